@@ -89,7 +89,7 @@ class Controller:
         out = OutgoingMessages(identity.name, managers, replica)
         self._out = out
         self._role = CoordinatorRole(identity, managers, replica, out)
-        self._node = LocalNode(identity, managers, replica, out, self._role.fencing)
+        self._node = LocalNode(identity, managers, replica, out, self._role.fencing, self._role.pending)
         self._settings = SettingsCache()
         self._keeper_policy = KeeperPolicy(managers, replica, out)
         self._tools = ToolRequestDispatcher(self._node, self._role, replica, out, VERBS)

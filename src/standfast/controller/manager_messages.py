@@ -110,6 +110,20 @@ class RemoteOperationEnded(msgspec.Struct, frozen=True, tag="remote-landed"):
     ended: OperationEnded
 
 
+class PendingOperation(msgspec.Struct, frozen=True, array_like=True):
+    """An operation that was commanded and has no result yet. `key` is its transition key, and `node` is a node's name."""
+
+    key: str
+    resource: str
+    action: str
+    node: str
+    timeout_ms: int
+
+    @property
+    def description(self) -> str:
+        return f"{self.resource} {self.action} on {self.node}".lstrip()
+
+
 class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
     """A manager's announcement that it is ready to work as node `name`, because it has the same CIB as the other members.
 
@@ -138,6 +152,8 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
     """
     was_cut_off: bool = False
     """True if no client could reach the sender before the merge. Older releases omit and ignore this field."""
+    operations: tuple[PendingOperation, ...] | None = None
+    """The operations in progress on the sender and its remote nodes. Older releases omit and ignore this field."""
 
 
 class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):

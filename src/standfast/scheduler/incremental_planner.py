@@ -23,6 +23,7 @@ from standfast.base.report import Refused
 from standfast.cib.apply_change import apply, write_version
 from standfast.cib.change_format import decode_change
 from standfast.cib.cib_document import LAST_CHANGE_ATTRIBUTES, VERSION_COUNTERS, Cib, CibTransaction, Version
+from standfast.scheduler.adjacent_addresses import graph_with_address_steps
 from standfast.scheduler.duplicates_after_split_brain import plan_to_stop_duplicates
 from standfast.scheduler.immediate_address_starts import immediate_address_starts
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan, unpack
@@ -271,7 +272,8 @@ class IncrementalPlanner:
         self._set_remote_support(connects=connects)
         key = self.key()
         made = self._compute_plan(now_s, utc_offset_s, connects=connects)
-        return PrecomputedPlan(key, _PACK(made), now_s, made.until_s, utc_offset_s, immediate_address_starts(made.plan.graph))
+        starts = immediate_address_starts(graph_with_address_steps(made.plan))
+        return PrecomputedPlan(key, _PACK(made), now_s, made.until_s, utc_offset_s, starts)
 
     def _set_remote_support(self, *, connects: bool) -> None:
         """Record whether Pacemaker Remote nodes are supported (`connects`), and discard the last plan if it assumed otherwise."""

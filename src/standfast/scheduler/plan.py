@@ -30,6 +30,7 @@ from standfast.scheduler.actions.reload_on_config_change import (
     run_deferred_digest_checks,
 )
 from standfast.scheduler.actions.start_stop_promote_demote import create_group_actions, create_primitive_actions
+from standfast.scheduler.adjacent_addresses import adjacent_addresses
 from standfast.scheduler.apply_orderings import (
     apply_ordering_to_group_action,
     apply_orderings,
@@ -78,6 +79,7 @@ from standfast.scheduler.placement.stickiness_and_location_scores import (
     set_initial_node_scores,
 )
 from standfast.scheduler.plan_result import Graph, Plan
+from standfast.scheduler.resource_ties import resource_ties
 from standfast.scheduler.skip_unchanged_resources import (
     UnchangedResourceTracker,
     do_nothing,
@@ -198,6 +200,8 @@ def _run_scheduler_phases(cluster: Cluster) -> Plan:
         loads=tuple(cluster.loads),
         fencing=fencing,
         blocking_addresses=blocking_addresses,
+        ties=resource_ties(cluster),
+        adjacent_addresses=tuple(adjacent_addresses((rsc for rsc in cluster.resources if rsc.variant is Variant.GROUP), graph)),
     )
 
 

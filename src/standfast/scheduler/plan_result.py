@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from enum import StrEnum
+from typing import NamedTuple
 
 from standfast.base.agent_names import FAILOVER_IP
+from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.dataclass import dataclass
 from standfast.base.fencing_configuration import FencingConfiguration
 from standfast.base.report import Report
+
+FENCING_OPERATION = "stonith"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +88,26 @@ class Change:
         return self.verb.removeprefix("Fence (").removesuffix(")") if self.verb.startswith("Fence (") else ""
 
 
+class Tie(NamedTuple):
+    """Top-level resources that an ordering or a mandatory colocation connects, on all nodes or only on each node by itself."""
+
+    resources: tuple[str, ...]
+    is_per_node: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ResourceTies:
+    """How the resources of a plan depend on others (resource_ties.py).
+
+    `top_levels` pairs each primitive in a group, clone or bundle with its top-level resource. The instances of the
+    `interleaved_clones` do not depend on each other.
+    """
+
+    ties: tuple[Tie, ...] = ()
+    top_levels: tuple[tuple[str, str], ...] = ()
+    interleaved_clones: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Plan:
     """The complete result of one scheduler run.
@@ -96,7 +120,8 @@ class Plan:
     If `is_first_part` is true, the plan only stops resources that run twice after a split brain. Another plan
     must follow immediately.
 
-    `blocking_addresses` are the suspended failover IPs for which other resources wait.
+    `blocking_addresses` are the suspended failover IPs for which other resources wait. Each item of `adjacent_addresses`
+    names failover IPs that are started and stopped together (adjacent_addresses.py).
     """
 
     graph: Graph
@@ -110,6 +135,8 @@ class Plan:
     fencing: FencingConfiguration = FencingConfiguration()
     is_first_part: bool = False
     blocking_addresses: tuple[str, ...] = ()
+    ties: ResourceTies = ResourceTies()
+    adjacent_addresses: tuple[tuple[str, ...], ...] = ()
 
     def without_explanations(self) -> Plan:
         """Return a copy of the plan without the parts that only explain it: scores, reasons, utilization and cluster status."""
@@ -131,7 +158,6 @@ class Action:
     - `operation` is, for a cluster event, clear_failcount, do_shutdown, stonith or lrm_delete.
     - `attributes` holds the instance parameters and CRM_meta_* values, sorted by name.
     - `inputs` holds the ids of the actions that must complete first.
-    - `why` explains the action to the user.
     - `shutdown_lock_s` is when `shutdown-lock` locked the resource to the node, or 0. It must be recorded in the history.
     """
 
@@ -153,8 +179,12 @@ class Action:
     internal_key: str = ""
     downed: tuple[str, ...] = ()
     maintenance: tuple[tuple[str, str], ...] = ()  # The maintenance modes to record for remote nodes, as (node id, "1" or "0").
-    why: str = ""
     shutdown_lock_s: int = 0
+
+    @property
+    def is_post_notification(self) -> bool:
+        """Return True if the action tells a clone instance of a completed operation. No abort cancels such an action."""
+        return self.operation == "notify" and self.priority >= INFINITY
 
     @property
     def uses_builtin_ipaddr2(self) -> bool:
@@ -172,7 +202,6 @@ class Graph:
 
     actions: tuple[Action, ...]
     cluster_delay_ms: int = 60_000
-    stonith_timeout_ms: int = 60_000
     failed_start_offset: str = "INFINITY"
     failed_stop_offset: str = "INFINITY"
     batch_limit: int = 0

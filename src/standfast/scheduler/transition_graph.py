@@ -1,4 +1,4 @@
-"""Builds the transition graph: selects the actions to execute and computes their inputs, attributes and reasons.
+"""Builds the transition graph: selects the actions to execute and computes their inputs and attributes.
 
 Actions are added resource by resource, newest first within each resource.
 """
@@ -19,7 +19,7 @@ from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.actions.parameter_digests import bundle_connection_host, crm_meta_variable_name
 from standfast.scheduler.cluster_model import Cluster, Node, Op, OrderingEdge, Resource, Variant, op_key, self_and_ancestors
-from standfast.scheduler.cluster_options import FEATURE_SET, Role
+from standfast.scheduler.cluster_options import FEATURE_SET
 from standfast.scheduler.flags_and_policies import (
     ALWAYS_IN_GRAPH,
     DEDUPLICATED,
@@ -56,7 +56,6 @@ def build_graph(cluster: Cluster) -> Graph:
     return Graph(
         actions=tuple(actions),
         cluster_delay_ms=interval_ms(cluster.option("cluster-delay")),
-        stonith_timeout_ms=interval_ms(cluster.option("fencing-timeout")),
         failed_start_offset="INFINITY" if cluster.start_failure_fatal else "1",
         batch_limit=parse_int_or_default(cluster.option("batch-limit"), 0),
         migration_limit=limit if limit > 0 else -1,
@@ -180,7 +179,6 @@ def _build_graph_action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Ac
         router_node="" if gateway is None else gateway.name,
         downed=() if node is None else _node_ids_taken_offline(op, node),
         maintenance=_remote_maintenance_updates(cluster) if op.task == MAINTENANCE_NODES_ACTION else (),
-        why=_explain_action(op),
         shutdown_lock_s=_shutdown_lock_time(op),
     )
 
@@ -407,36 +405,3 @@ def reachable_from(start_ids: Iterable[int], edges: Mapping[int, Sequence[int]])
         found |= new
         left += new
     return found
-
-
-def _explain_action(op: Op) -> str:
-    """Return a sentence that explains why the action is scheduled."""
-    where = "" if op.node is None else f" on {op.node.name}"
-    rsc = op.rsc
-    if rsc is None:
-        node = "" if op.node is None else op.node.name
-        named = {"stonith": f"fence {node}: {op.reason or 'node is unclean'}", "do_shutdown": f"{node} asked to leave"}
-        return named.get(op.task, "a point in time that others wait for")
-    if rsc.children:
-        return f"marks when {rsc.id} is {op.task}"
-
-    interval = op.meta.get("interval", "0")
-    if op.task == "monitor" and interval == "0":
-        return f"whether {rsc.id} is active{where} is not known"
-    if op.task == "cancel":
-        return f"{op.cancel_task} every {interval} ms of {rsc.id} is no longer wanted{where}"
-
-    because = f": {op.reason}" if op.reason else ""
-    sentences = {
-        "start": f"{rsc.id} belongs{where}",
-        "stop": f"{rsc.id} has to stop{where}" if rsc.next_role == Role.STOPPED else f"{rsc.id} has to stop{where} first",
-        "promote": f"{rsc.id} is to be promoted{where}",
-        "demote": f"{rsc.id} has to be demoted{where}",
-        "clear_failcount": f"the failures of {rsc.id}{where} are over",
-        "delete": f"{rsc.id}{where} is to be forgotten",
-        "lrm_delete": f"the history of {rsc.id}{where} is out of date",
-        "reload-agent": f"parameters of {rsc.id} changed that its agent can reload",
-    }
-    if rsc.failed and op.task == "stop":
-        because = because or ": it failed there"
-    return sentences.get(op.task, f"{rsc.id} is to be {op.task} every {interval} ms{where}") + because

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.cib.cib_document import Cib, Version
-from standfast.controller.coordinator.overlapping_transitions import FENCING_OPERATION
-from standfast.scheduler.plan_result import Action, ActionKind, Plan
+from standfast.scheduler.plan_result import FENCING_OPERATION, Action, ActionKind, Plan
 from tests.sim.world.engine_invariants import InvariantViolated
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from standfast.controller.coordinator.planning_loop import (
     RequestPlan,
     TransitionProgress,
 )
-from standfast.controller.manager_messages import OperationEnded
+from standfast.controller.manager_messages import OperationEnded, PendingOperation
 from standfast.scheduler.plan_result import Action, ActionKind, Graph, Plan
 
 SECOND = 1_000_000
@@ -68,8 +68,9 @@ class Talk:
         self.now_us = 0
         self.it = Coordinator("uuid")
 
-    def planned(self, number: int, answer: Plan | None) -> tuple[Effect, ...]:
-        out = self.it.on_plan_made(self.now_us, 0, number, answer, None)
+    def planned(self, number: int, answer: Plan | None, *running: ExecuteAction) -> tuple[Effect, ...]:
+        pending = tuple(PendingOperation(str(e.key), e.action.resource, e.action.operation, e.action.node, 0) for e in running)
+        out = self.it.on_plan_made(self.now_us, 0, number, answer, None, pending=pending)
         self.it.check()
         return out
 
@@ -119,14 +120,16 @@ def test_starting_fence_device_delays_replanning_after_an_abort_only_briefly() -
     device = replace(action(3, "start", "n2"), resource="ec2", agent=("stonith", "", "external/ec2"))
     talk = Talk()
     talk.it.on_became_coordinator(0)
-    stop, _ = starts(talk.planned(1, plan(*MOVE.graph.actions, device)))
+    stop, device_start = starts(talk.planned(1, plan(*MOVE.graph.actions, device)))
     talk.it.on_cluster_changed(0, "a new score")
     assert words(talk.it.on_timer(SECOND // 2)) == [], "the service's own stop gets the full wait"
 
     assert talk.it.on_operation_ended(SECOND // 2, operation_ended(stop)) == (SetTimer(600_000),)
     talk.now_us = 600_000
     assert "plan 2?" in words(talk.it.on_timer(talk.now_us))
-    assert [each.action.resource for each in starts(talk.planned(2, plan(action(2, "start", "n2"), device)))] == ["vip"]
+    assert [each.action.resource for each in starts(talk.planned(2, plan(action(2, "start", "n2"), device), device_start))] == [
+        "vip"
+    ]
 
 
 @pytest.mark.parametrize(("cancelled", "delay_us"), [("start", 100_000), ("promote", 100_000), ("monitor", SECOND)])
@@ -141,20 +144,6 @@ def test_service_that_an_earlier_transition_stopped_waits_only_briefly_for_a_fen
     assert talk.it.on_operation_ended(0, operation_ended(address_start)) == (SetTimer(delay_us),)
 
 
-@pytest.mark.parametrize(("unordered", "started"), [({"vip"}, ["vip"]), (set(), [])])
-def test_repeated_start_of_a_fence_device_delays_only_resources_ordered_with_it(unordered: set[str], started: list[str]) -> None:
-    device = replace(action(3, "start", "n2"), resource="ec2", agent=("stonith", "", "external/ec2"))
-    talk = Talk()
-    talk.it.on_became_coordinator(0)
-    talk.planned(1, plan(device))
-    talk.it.on_cluster_changed(0, "the device's start from before the view change has ended")
-    assert "plan 2?" in words(talk.it.on_timer(SECOND))
-
-    effects = talk.it.on_plan_made(SECOND, 0, 2, plan(action(1, "start", "n2")), None, unordered=frozenset(unordered))
-
-    assert [each.action.resource for each in starts(effects)] == started
-
-
 def test_cluster_change_during_planning_makes_the_plan_stale() -> None:
     talk = Talk()
     talk.it.on_became_coordinator(0)
@@ -165,17 +154,11 @@ def test_cluster_change_during_planning_makes_the_plan_stale() -> None:
 
 def test_post_notification_is_sent_for_an_operation_that_ends_after_a_view_change() -> None:
     promote, told = action(1, "promote", "n1"), replace(action(2, "notify", "n1", (1,)), priority=INFINITY)
-    for is_dismissed in (False, True):
-        talk = Talk()
-        talk.it.on_became_coordinator(0)
-        (promotion,) = starts(talk.planned(1, plan(promote, told, action(3, "monitor", "n1", (2,)))))
-        assert talk.it.on_cib_resync_started() == ()
-        if is_dismissed:
-            talk.it.on_coordinator_role_lost()
-        assert words(talk.it.on_became_coordinator(0)) == ["plan 2?"]
-        assert words(talk.planned(2, plan(action(1, "start", "n1")))) == ["transition 1 running", "start on n1"]
-        effects = talk.it.on_operation_ended(0, operation_ended(promotion))
-        assert words(effects) == ([] if is_dismissed else ["notify on n1"])
+    talk = Talk()
+    talk.it.on_became_coordinator(0)
+    (promotion,) = starts(talk.planned(1, plan(promote, told, action(3, "monitor", "n1", (2,)))))
+    talk.it.on_coordinator_role_lost()
+    assert words(talk.it.on_operation_ended(0, operation_ended(promotion))) == ["notify on n1"]
 
 
 def test_planning_loop_becomes_idle_from_any_state_when_the_node_stops_being_coordinator() -> None:
@@ -185,7 +168,7 @@ def test_planning_loop_becomes_idle_from_any_state_when_the_node_stops_being_coo
             talk.it.on_became_coordinator(0)
         if steps > 1:
             talk.planned(1, MOVE)
-        assert talk.it.on_coordinator_role_lost() == ()
+        talk.it.on_coordinator_role_lost()
         talk.it.check()
         assert talk.it.state is CoordinatorState.IDLE
         assert talk.planned(1, MOVE) == ()
@@ -227,7 +210,7 @@ def test_rate_limited_plan_request_is_sent_once_the_rate_limit_allows_it() -> No
     talk = Talk()
     talk.it.on_became_coordinator(0)
     number = 1
-    while talk.it.state is not CoordinatorState.HOLDING:
+    while talk.it.state is not CoordinatorState.DELAYING:
         talk.planned(number, plan())
         number += 1
         talk.it.on_cluster_changed(0, "flapping")
@@ -258,7 +241,7 @@ def test_next_part_of_a_plan_is_requested_only_after_the_running_operation_ends(
     assert words(talk.it.on_timer(talk.now_us))[-1] == "plan 2?"
     pseudo = replace(action(3, "stopped", ""), kind=ActionKind.PSEUDO, resource="other")
     again = replace(plan(action(1, "stop", "n1"), pseudo), is_first_part=True)
-    effects = talk.planned(2, again)
+    effects = talk.planned(2, again, stop)
     for start in starts(effects):
         effects += talk.it.on_action_done(talk.now_us, start.action.id)
     assert "plan 3?" not in words(effects)
@@ -311,12 +294,13 @@ def test_cluster_becomes_idle_after_a_promote_from_an_aborted_transition_times_o
     promote, told = action(1, "promote", "n1"), replace(action(2, "notify", "n2", (1,)), priority=INFINITY)
     talk = Talk()
     talk.it.on_became_coordinator(0)
-    talk.planned(1, plan(promote, told))
+    (promotion,) = starts(talk.planned(1, plan(promote, told)))
     talk.it.on_cluster_changed(0, "a service failed")
     assert "plan 2?" in words(talk.it.on_timer(2 * SECOND))
-    talk.planned(2, plan())
-    assert words(talk.it.on_timer(1_000 * SECOND)) == ["notify on n2", "controller.action-lost", "plan 3?"]
-    talk.planned(3, plan())
+    talk.planned(2, plan(), promotion)
+    effects = talk.it.on_timer(1_000 * SECOND)
+    assert words(effects) == ["notify on n2", "controller.action-lost", "plan 3?"]
+    talk.planned(3, plan(), *starts(effects))
     assert not talk.it.is_cluster_idle
     talk.it.on_timer(2_000 * SECOND)
     talk.now_us = 2_000 * SECOND

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.controller.coordinator.overlapping_transitions import independent_actions_graph
+from standfast.controller.coordinator.beside_pending import holds_beside
+from standfast.controller.manager_messages import PendingOperation
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 from tests.unit.controller.node_rig import DUMMY, Rig, options
 from tests.unit.controller.remote_rig import with_far
+from tests.unit.controller.test_controller_planning_loop import plan
 
 SECOND = 1_000_000
 SLOW = DUMMY.replace("dummy", "slow").replace('type="Dummy"', 'type="Slow"')
@@ -107,42 +107,14 @@ def plans(draw: st.DrawFn) -> Graph:
     return Graph(tuple(actions))
 
 
-def reaches(graph: Graph, first: int, then: int) -> bool:
-    """Return True if action `then` depends on action `first`, directly or indirectly."""
-    inputs = {action.id: action.inputs for action in graph.actions}
-    return first == then or any(reaches(graph, first, needed) for needed in inputs[then])
-
-
-@given(plans(), st.data())
-def test_actions_that_depend_on_a_running_operation_are_left_out_of_the_next_transition(
-    graph: Graph, data: st.DataObject
-) -> None:
-    real = [action for action in graph.actions if action.kind is ActionKind.RSC_OP]
-    if not real:
-        return
-    under_way = data.draw(st.sampled_from(real))
-    part = independent_actions_graph(graph, [under_way])
-    part.check()
-    for action in part.actions:
-        assert action.resource != under_way.resource
-        assert not reaches(graph, under_way.id, action.id)
-        assert action.kind is not ActionKind.RSC_OP or not reaches(graph, action.id, under_way.id) or fences_between(graph)
-    left_out = {action.id for action in graph.actions} - {action.id for action in part.actions}
-    waiting = {a.resource for a in graph.actions if a.id in left_out and a.kind is ActionKind.RSC_OP}
-    assert not waiting & {a.resource for a in part.actions if a.kind is ActionKind.RSC_OP}, "what moves, moves as a whole"
-    if not any(a.resource == under_way.resource or reaches(graph, a.id, under_way.id) for a in graph.actions if a != under_way):
-        followers = {a.resource for a in real if reaches(graph, under_way.id, a.id)}
-        if followers == {under_way.resource}:
-            assert all(reaches(graph, under_way.id, action_id) for action_id in left_out), "what has nothing to do with it begins"
-
-
-def fences_between(graph: Graph) -> bool:
-    return any(action.operation == "stonith" for action in graph.actions)
-
-
-def test_only_fencing_may_run_alongside_a_promotion_that_the_new_plan_omits() -> None:
-    agent = ("ocf", "heartbeat", "Dummy")
-    start = Action(1, ActionKind.RSC_OP, "start", "", "n1", "1", "b", agent, 0, (), ())
-    fencing = Action(2, ActionKind.CRM, "stonith", "", "n3", "3", "", ("", "", ""), 0, (), ())
-    promotion = replace(start, resource="a", operation="promote")
-    assert independent_actions_graph(Graph((start, fencing)), [promotion]).actions == (fencing,)
+@given(plans(), st.sampled_from("abcde"))
+def test_resources_wait_as_a_whole_and_fencing_never_waits(graph: Graph, busy: str) -> None:
+    holds = holds_beside(plan(*graph.actions), [PendingOperation("key", busy, "start", "n1", 0)])
+    operations = [action for action in graph.actions if action.kind is ActionKind.RSC_OP]
+    waiting = {busy} | {action.resource for action in operations if action.id in holds}
+    for action in operations:
+        assert (action.id in holds) == (action.resource in waiting)
+        assert action.id in holds or holds.keys().isdisjoint(action.inputs)
+    for resource in waiting - {busy}:
+        assert any(holds.keys() & action.inputs for action in operations if action.resource == resource), "it has no reason"
+    assert not [action for action in graph.actions if action.operation == "stonith" and action.id in holds]

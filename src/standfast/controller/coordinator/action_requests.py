@@ -26,11 +26,14 @@ from standfast.executor import lrm_rsc_op
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import fencing_devices
 from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS
-from standfast.scheduler.plan_result import Action
+from standfast.scheduler.plan_result import Action, ActionKind
 
 META_PREFIX = "CRM_meta_"
 _META_ATTRIBUTE_HIDDEN_FROM_AGENTS = "op_target_rc"
 """A meta attribute that only the controller reads. It is not passed to agents (as in Pacemaker's construct_op)."""
+
+AWAITED_START_DELAY_MS_MAX = 300_000
+"""A transition does not wait for a recurring operation whose first run is further away (Pacemaker's START_DELAY_THRESHOLD)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +47,13 @@ class PreparedAction:
     operations: tuple[StatusChange, ...] = ()
     order: NodeCommand | None = None
     completes_on_delivery: bool = False
+
+
+def awaits_agent_result(action: Action) -> bool:
+    """Return True if the action is complete when its resource agent has run, and False if something else completes it."""
+    if action.kind is not ActionKind.RSC_OP or action.operation in ("delete", "cancel"):
+        return False
+    return not action.interval_ms or _int_or_default(_meta_attributes(action).get("start_delay"), 0) <= AWAITED_START_DELAY_MS_MAX
 
 
 def prepare_action(
@@ -80,7 +90,11 @@ def prepare_action(
             return PreparedAction(order=_build_cancel_command(action, node, key))
         case _ if action.resource:
             request = build_executor_request(action, key, handover=handover, is_restart=is_restart, successor=successor)
-            return PreparedAction(_pending_operation_records(request, node, action.node, now_s), ExecuteOperation(node, request))
+            return PreparedAction(
+                _pending_operation_records(request, node, action.node, now_s),
+                ExecuteOperation(node, request),
+                completes_on_delivery=not awaits_agent_result(action),
+            )
         case _:
             raise Refused(error("controller.unknown-action", f"{action.operation} on {action.node} is not known here"))
 
@@ -105,6 +119,7 @@ def _prepare_for_remote_node(action: Action, key: TransitionKey, now_s: int, rou
             return PreparedAction(
                 _pending_operation_records(request, remote, remote, now_s),
                 RelayRemoteNodeCommand(remote, ExecuteOperation(router, request)),
+                completes_on_delivery=not awaits_agent_result(action),
             )
         case _:
             raise Refused(error("controller.unknown-action", f"{action.operation} on {action.node} is not known here"))

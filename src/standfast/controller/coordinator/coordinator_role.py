@@ -20,18 +20,17 @@ from standfast.controller.coordinator import action_requests, planning_loop
 from standfast.controller.coordinator.action_holds import ActionHolds
 from standfast.controller.coordinator.coordinator_election import CoordinatorElection
 from standfast.controller.coordinator.fencing_actions import FencingActions
-from standfast.controller.coordinator.overlapping_transitions import FENCING_OPERATION, delays_only_ordered_resources
-from standfast.controller.coordinator.pending_clone_starts import with_waits_for_starting_clones
 from standfast.controller.coordinator.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
 from standfast.controller.coordinator.scheduler_client import SchedulerProcessClient
 from standfast.controller.node import fail_counts, keeper_policy
 from standfast.controller.node_effects import PlanMade
 from standfast.controller.outgoing_messages import OutgoingMessages
+from standfast.controller.pending_operations import PendingOperations
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
 from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.executor.load_throttling import parse_action_limit
-from standfast.scheduler.plan_result import Action, ActionKind, Plan
+from standfast.scheduler.plan_result import FENCING_OPERATION, Action, ActionKind, Plan
 
 ACTIONS_PER_LOG_LINE_MAX = 5
 """The maximum number of actions that are listed in one log line."""
@@ -55,12 +54,16 @@ class CoordinatorRole:
         self._out = out
         self.election = CoordinatorElection(identity.cluster_name, managers, replica, out)
         self.holds = ActionHolds(managers, replica, out)
-        self._coordinator = Coordinator(identity.boot, self.holds.find_hold)
+        self.pending = PendingOperations(managers)
+        self._coordinator = Coordinator(identity.boot, self.holds.find_hold, self._transition_delay_us)
         self.scheduler = SchedulerProcessClient(identity.name, identity.cluster_name, managers, replica, out)
         self.takeover = PreparedTakeover(managers, replica, out)
         self.fencing = FencingActions(identity.boot, managers, replica, out, self._coordinator.is_action_in_progress)
         self._settled_waiters: list[tuple[NodeId, int]] = []
         self._logged_cycles: tuple[str, ...] = ()
+
+    def _transition_delay_us(self) -> int:
+        return self._managers.settings.duration_ms("transition-delay") * US_PER_MS
 
     # ---- Taking and losing the role ----
 
@@ -79,6 +82,7 @@ class CoordinatorRole:
         self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start)
         if sender in self._managers.present_node_ids:
             self._managers.merge.on_manager_present(present, is_late=self._managers.coordinator is not None)
+        self.pending.on_manager_present(sender, present, self._replica.cib.root)
         if sender == self._managers.coordinator:
             self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
         if self._managers.is_coordinator:
@@ -98,8 +102,8 @@ class CoordinatorRole:
                 self.on_cluster_changed("the membership has changed")
         else:  # Another node is the coordinator now, so give up the role in case this node had it.
             self.fencing.on_coordinator_role_lost()
-            self._out.drop_queued_commands()
-            self._perform_effects(self._coordinator.on_coordinator_role_lost())
+            if self._coordinator.state is not CoordinatorState.IDLE:
+                self.abandon_plan()
             self._managers.merge.on_other_node_became_coordinator(self._managers.settings)
         if before != self._managers.coordinator:
             self.fencing.resend_pending_to_new_coordinator()
@@ -116,9 +120,9 @@ class CoordinatorRole:
             managers.merge.on_cluster_idle()
 
     def abandon_plan(self) -> None:
-        """Abandon the current plan, because this node has lost its membership or the members are resynchronizing the CIB."""
+        """Abandon the current plan, because this node has lost its role, or the members are resynchronizing the CIB."""
         self._out.drop_queued_commands()
-        self._perform_effects(self._coordinator.on_cib_resync_started())
+        self._coordinator.on_coordinator_role_lost()
 
     # ---- Events for the coordinator ----
 
@@ -157,7 +161,7 @@ class CoordinatorRole:
         `suspicion_number` tells this silence of the peer from earlier ones. Prepare only if the cluster is idle, because
         resource operations in progress could delay the start of those IPs.
         """
-        if self._coordinator.is_cluster_idle:
+        if self._coordinator.is_cluster_idle and not self.pending.on_present_nodes and not self._transition_delay_us():
             self.takeover.on_takeover_expected(suspicion_number)
 
     def on_plan_made(self, event: PlanMade) -> None:
@@ -199,21 +203,11 @@ class CoordinatorRole:
         at_a_time = self._managers.action_limits
         if limit:
             at_a_time = dict.fromkeys(self._managers.names.values(), limit)
-        busy = [
-            action.resource
-            for action in self._coordinator.operations_of_earlier_transitions
-            if delays_only_ordered_resources(action)
-        ]
-        unordered = cib_queries.resources_with_no_ordering_to(self._replica.cib.root, busy)
+        pending = self.pending.on_present_nodes
         recheck_us = self._managers.settings.duration_ms("cluster-recheck-interval") * US_PER_MS
-        plan = made.plan
-        if plan is not None:
-            plan = with_waits_for_starting_clones(
-                plan, self._replica.cib.root, self._coordinator.operations_of_earlier_transitions
-            )
         self._perform_effects(
             self._coordinator.on_plan_made(
-                now.us, now.wall_s, made.number, plan, made.fault, at_a_time, unordered, recheck_us=recheck_us
+                now.us, now.wall_s, made.number, made.plan, made.fault, at_a_time, pending, recheck_us=recheck_us
             )
         )
 
@@ -233,13 +227,12 @@ class CoordinatorRole:
             )
 
     def on_operation_ended(self, note: manager_messages.OperationEnded, remote: str = "") -> None:
-        """Handle an operation result on the coordinator: update the fail count and continue the transition.
+        """Handle an operation result. The coordinator updates the fail count and continues the transition.
 
         `remote` names the remote node if the operation ran on one.
         """
-        if not self._managers.is_coordinator:
-            return
-        if fail_counts.counts_as_failure(note):
+        self.pending.forget(note.transition_key)
+        if self._managers.is_coordinator and fail_counts.counts_as_failure(note):
             name = remote or self._managers.name(note.node)
             root = self._replica.cib.root
             now_s = self._out.now.wall_s
@@ -340,6 +333,8 @@ class CoordinatorRole:
                     self.scheduler.request_plan(number, keep=True)
                 case planning_loop.ExecuteAction():
                     self._execute_action(effect)
+                case planning_loop.OperationLost(key):
+                    self.pending.forget(key)
                 case LogReport(report):
                     self._out.log(report)
                 case planning_loop.TransitionProgress(number, state, count, reason):
@@ -391,8 +386,11 @@ class CoordinatorRole:
                 successor=self._direct_handover_target_node(action),
             )
         except Refused as refusal:
-            self._perform_effects(self._coordinator.on_action_failed(self._out.now.us, action.id, str(refusal)))
+            if self._coordinator.is_action_in_progress(start.key):
+                self._perform_effects(self._coordinator.on_action_failed(self._out.now.us, action.id, str(refusal)))
             return
+        if self._managers.is_coordinator:  # The next plan may arrive before the command is delivered.
+            self.pending.on_command(prepared.order, is_delivered=False)
         done = action.id if prepared.completes_on_delivery else 0
         # Clearing a fail count may let the resource run on the node again, so that CIB change must trigger a new plan.
         opens_nodes = action.operation == "clear_failcount"

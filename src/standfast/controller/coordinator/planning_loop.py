@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
 from types import MappingProxyType
 
@@ -12,27 +12,21 @@ from standfast.base.effects import SetTimer
 from standfast.base.holds import Hold
 from standfast.base.ids import US_PER_S
 from standfast.base.report import LogReport, Report, notice, warning
+from standfast.controller.coordinator.action_requests import awaits_agent_result
 from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
-from standfast.controller.coordinator.overlapping_transitions import (
-    FENCING_OPERATION,
-    PromotedInstance,
-    independent_actions_graph,
-    instances_demoted_and_repromoted,
-)
+from standfast.controller.coordinator.beside_pending import holds_beside
+from standfast.controller.coordinator.result_deadlines import ResultDeadlines
 from standfast.controller.coordinator.running_transition import (
-    AbandonedTransitions,
     HoldRule,
     RunningTransition,
     TransitionState,
-    can_overlap_next_transition,
     never_hold,
-    renew_deadlines,
     resource_operations_of,
-    result_deadline_us,
 )
-from standfast.controller.manager_messages import OperationEnded
+from standfast.controller.manager_messages import OperationEnded, PendingOperation
 from standfast.executor.lrm_rsc_op import TransitionKey, parse_transition_key
-from standfast.scheduler.plan_result import Action, Graph, Plan
+from standfast.scheduler.adjacent_addresses import graph_with_address_steps
+from standfast.scheduler.plan_result import FENCING_OPERATION, Action, Plan
 
 PLANS_PER_BURST_MAX = 20
 PLAN_BURST_WINDOW_US = 2 * US_PER_S
@@ -46,6 +40,8 @@ FENCING_RETRY_INTERVAL_US = 60 * US_PER_S
 Retries continue because a device can recover without any notification, and services are waiting for the fencing.
 """
 
+ROLE_CHANGES = ("start", "stop", "promote", "demote")
+
 
 class CoordinatorState(Enum):
     """The states of the coordinator.
@@ -54,14 +50,14 @@ class CoordinatorState(Enum):
     - SETTLED: there is nothing to do.
     - PLANNING: a plan has been requested from the scheduler.
     - RUNNING: a transition is being executed.
-    - HOLDING: the next plan request is delayed by the rate limit.
+    - DELAYING: the next plan request is delayed by the rate limit or by transition-delay.
     """
 
     IDLE = auto()
     SETTLED = auto()
     PLANNING = auto()
     RUNNING = auto()
-    HOLDING = auto()
+    DELAYING = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +91,13 @@ class TransitionProgress:
 
 
 @dataclass(frozen=True, slots=True)
+class OperationLost:
+    """Report that the operation with this transition key is no longer pending, because its result is overdue."""
+
+    key: str
+
+
+@dataclass(frozen=True, slots=True)
 class PlanAgain:
     """A message that asks the coordinator for a new plan, because something outside the CIB has changed."""
 
@@ -118,7 +121,7 @@ class FencingFailed:
 CoordinatorFeedback = PlanAgain | FencingFailed
 """Messages to the coordinator from fencing_actions.py."""
 
-Effect = RequestPlan | ExecuteAction | LogReport | TransitionProgress | SetTimer
+Effect = RequestPlan | OperationLost | ExecuteAction | LogReport | TransitionProgress | SetTimer
 
 
 class Coordinator:
@@ -128,25 +131,31 @@ class Coordinator:
     effects in order.
 
     Invariants (`check`): at most one plan request is open. A transition exists exactly in the state RUNNING.
-    Only the coordinator node starts actions, and never for a resource instance that has an operation in progress
-    from an earlier transition.
+    Apart from "post" notifications, only the coordinator node starts actions, and it never repeats an
+    operation in progress from an earlier transition. Every operation that is awaited has a deadline.
     """
 
-    def __init__(self, uuid: str, find_hold: HoldRule = never_hold) -> None:
+    def __init__(self, uuid: str, find_hold: HoldRule = never_hold, transition_delay_us: Callable[[], int] = lambda: 0) -> None:
         """Create an idle coordinator. `uuid` identifies this manager process, and is part of each transition key."""
         self.uuid = uuid
         self._find_hold = find_hold
         self.state = CoordinatorState.IDLE
         self.plan: Plan | None = None
         self._run: RunningTransition | None = None
-        self._earlier = AbandonedTransitions()
+        self._transition_delay_us = transition_delay_us
+        self._abandoned: list[RunningTransition] = []
+        """Aborted transitions with operations in progress. They are kept to send the "post" notifications of those."""
+        self._pending: tuple[PendingOperation, ...] = ()
+        """The operations that were in progress when the plan arrived. The end of each one leads to a new plan."""
+        self._has_blocked_changes = False
         self._last_progress_us = 0
         """When an action of the running transition last started or ended."""
         self._request_number = 0
         self._number = -1
         self._replan_reason = ""
         self._request_times_us: list[int] = []
-        self._deadline_us: dict[int, int] = {}
+        self._request_at_us = 0
+        self._deadlines = ResultDeadlines()
         self._recheck_at_us: int | None = None
         self._stopped: set[str] = set()
         self._was_aborted_by_status = False
@@ -164,38 +173,28 @@ class Coordinator:
 
         The transition resumes if a new plan consists of exactly these operations.
         """
-        self._primaries: frozenset[PromotedInstance] = frozenset()
-        """Promoted instances that failed while another instance of the same clone was starting.
-
-        They are promoted again without waiting for that start to finish.
-        """
 
     # ---- Inputs ----
 
     def on_became_coordinator(self, now_us: int) -> tuple[Effect, ...]:
         """Take the coordinator role for the current membership, and request the first plan."""
-        self._drop_transition()
+        self.on_coordinator_role_lost()
         self.state = CoordinatorState.SETTLED
         return self._request_plan(now_us, "a new view")
 
-    def on_cib_resync_started(self) -> tuple[Effect, ...]:
-        """Drop the running transition, because the members have begun to resynchronize their copies of the CIB.
+    def on_coordinator_role_lost(self) -> None:
+        """Abandon the running transition, because another node coordinates or the members must choose one again.
 
-        Operations in progress continue, and the clone notifications that follow them are still sent.
+        Operations in progress continue, and this node still sends the clone notifications that follow them.
         """
-        self._earlier.on_view_changed(self._run, self._deadline_us)
-        return self._become_idle()
-
-    def on_coordinator_role_lost(self) -> tuple[Effect, ...]:
-        self._earlier.forget()
-        return self._become_idle()
-
-    def _become_idle(self) -> tuple[Effect, ...]:
-        self._drop_transition()
+        if self._run is not None:
+            self._run.abort("the membership has changed")
+            self._abandon(self._run)
+        self._run = None
         self.state = CoordinatorState.IDLE
+        self._pending = ()
         self._replan_reason = ""
         self._recheck_at_us = None
-        return ()
 
     def on_cluster_changed(self, now_us: int, reason: str, *, is_status: bool = False) -> tuple[Effect, ...]:
         """Handle a change that invalidates the current plan: abort the running transition, if any, and replan.
@@ -214,11 +213,12 @@ class Coordinator:
                         return self._pause_and_replan(reason)
                     self._was_aborted_by_status = True
                 self._replan_reason = self._replan_reason or reason
-                self._run.is_paused = False
                 self._run.abort(reason)
                 return self._continue_transition(now_us)
-            case CoordinatorState.PLANNING | CoordinatorState.HOLDING:
+            case CoordinatorState.PLANNING | CoordinatorState.DELAYING:
                 self._replan_reason = self._replan_reason or reason
+                # As in Pacemaker, each change restarts the transition-delay.
+                self._request_at_us = max(self._request_at_us, now_us + self._transition_delay_us())
                 return ()
 
     def on_plan_made(
@@ -229,20 +229,19 @@ class Coordinator:
         plan: Plan | None,
         fault: Report | None,
         at_a_time: Mapping[str, int] = MappingProxyType({}),
-        unordered: frozenset[str] = frozenset(),
+        pending: tuple[PendingOperation, ...] = (),
         *,
         recheck_us: int = DEFAULT_RECHECK_INTERVAL_US,
     ) -> tuple[Effect, ...]:
         """Handle the scheduler's reply, and start a transition if the plan is still current.
 
         `now_s` is the wall clock, used for the plan's recheck time. `at_a_time` maps node names to their action limits.
-        `unordered` are the resources that no order constraint links to an unfinished promotion, notification or device start
-        (overlapping_transitions.py). `recheck_us` is cluster-recheck-interval, where 0 means never.
+        `pending` are the operations in progress. `recheck_us` is cluster-recheck-interval, where 0 means never.
         """
         if request_number != self._request_number:
             return ()
         if self._run is not None and self._run.is_paused:
-            return self._resume_if_plan_unchanged(now_us, plan, unordered)
+            return self._resume_if_plan_unchanged(now_us, plan)
         if self.state is not CoordinatorState.PLANNING:
             return ()
         if self._replan_reason:
@@ -262,78 +261,84 @@ class Coordinator:
             self._schedule_replan_no_later_than(now_us + max(US_PER_S, recheck_us))
         if plan.recheck_s is not None:
             self._schedule_replan_no_later_than(now_us + max(1, plan.recheck_s - now_s) * US_PER_S)
-        under_way = self._earlier.awaited_operations
-        starting = {action.resource for action in under_way if action.operation == "start"}
-        primaries: frozenset[PromotedInstance] = frozenset()
-        if starting:
-            primaries = self._primaries | instances_demoted_and_repromoted(plan.graph)
-        self._primaries = frozenset(primary for primary in primaries if primary[0] in starting)
-        graph = self._runnable_part_of_plan(plan, unordered)
-        if not graph.actions:
+        self._pending = pending
+        for operation in pending:
+            self._deadlines.watch(now_us, operation, plan.graph.cluster_delay_ms)
+        if not plan.graph.actions:
             self.state = CoordinatorState.SETTLED
             return self._set_next_timer(now_us)
+        return self._begin_transition(now_us, plan, at_a_time)
 
+    def _begin_transition(self, now_us: int, plan: Plan, at_a_time: Mapping[str, int]) -> tuple[Effect, ...]:
         self._number += 1
         self._stopped.clear()
-        limits = TransitionLimits(graph.batch_limit, graph.migration_limit, at_a_time)
-        self._run = RunningTransition(graph, self._number, self.uuid, limits, self._find_hold)
+        self._has_blocked_changes = any(change.blocked for change in plan.changes)
+        graph = graph_with_address_steps(plan)
+        holds = holds_beside(plan, self._pending)
+        batch_limit = max(1, graph.batch_limit - len(self._pending)) if graph.batch_limit > 0 else 0
+        limits = TransitionLimits(batch_limit, graph.migration_limit, at_a_time)
+        self._run = RunningTransition(
+            graph, self._number, self.uuid, limits, lambda action: holds.get(action.id) or self._find_hold(action)
+        )
         self.state = CoordinatorState.RUNNING
-        # If the scheduler has planned only the first part of the work, request another plan after this transition.
-        # That is unnecessary while operations of an earlier transition are running, because their end triggers a plan.
-        if plan.is_first_part and not under_way:
-            self._replan_reason = "that was the first part"
-        # A new monitor may find that a suspended address is back, so that its dependents can start.
-        # Ask for the next plan here, because a successful monitor triggers none.
-        elif any(action.operation == "monitor" and action.resource in plan.blocking_addresses for action in graph.actions):
-            self._replan_reason = "a suspended failover IP may be back"
-        first = TransitionProgress(self._number, "running", len(graph.actions))
-        return (first, *self._continue_transition(now_us))
+        return (TransitionProgress(self._number, "running", len(graph.actions)), *self._continue_transition(now_us))
 
     def on_operation_ended(self, now_us: int, ended: OperationEnded) -> tuple[Effect, ...]:
         """Handle an operation result. A result that is unexpected, or not part of the running transition, triggers a new plan."""
-        if self.state is CoordinatorState.IDLE:
-            return ()
-        key = _parse_transition_key_or_none(ended.transition_key)
-        if self._run is None or key is None or not self._run.is_action_in_progress(key):
-            reason = f"{ended.resource} {ended.action} on its node ended outside the plan (rc {ended.rc})"
-            told = tuple(
-                ExecuteAction(action, its_key, handover=False)
-                for action, its_key in self._earlier.on_operation_ended(now_us, key, ended)
-            )
-            return (*told, *self.on_cluster_changed(now_us, reason))
+        self._deadlines.on_result(now_us, ended.transition_key)
+        reason = f"{ended.resource} {ended.action} on its node ended outside the plan (rc {ended.rc})"
+        found = self._find_action_in_progress(ended.transition_key)
+        if found is None:
+            return self.on_cluster_changed(now_us, reason)
 
-        self._record_action_end(now_us, key.action)
-        self._was_aborted_by_status = self._was_aborted_by_status and ended.action == "notify"
+        run, key = found
         is_good = ended.status == 0 and ended.rc == key.target_rc
-        if is_good or self._run.ignores_failure(key.action):
-            # Remember a clean stop, so that the next node can start a failover IP without probing for a duplicate address.
-            # A stop that gives an exit reason is not clean: it found the address missing, so another host may be using it.
-            if is_good and ended.action == "stop" and not ended.reason:
-                self._stopped.add(ended.resource)
-            return self._start_actions(now_us, self._run.on_action_succeeded(key.action))
+        is_failure = not is_good and not run.ignores_failure(key.action)
+        if is_failure:
+            reason = f"{ended.resource} {ended.action} ended with rc {ended.rc} instead of {key.target_rc}"
+            run.on_unexpected_result(key.action, reason)
+        if run is not self._run:
+            notifications = self._notify_for_abandoned(now_us, run, run.on_action_succeeded(key.action))
+            return (*notifications, *self.on_cluster_changed(now_us, reason))
 
-        reason = f"{ended.resource} {ended.action} ended with rc {ended.rc} instead of {key.target_rc}"
-        self._replan_reason = self._replan_reason or reason
-        self._run.on_unexpected_result(key.action, reason)
-        return self._continue_transition(now_us)
+        self._was_aborted_by_status = self._was_aborted_by_status and ended.action == "notify"
+        if is_failure:
+            self._last_progress_us = now_us
+            self.replan_after_transition(reason)
+            return self._continue_transition(now_us)
+        # Remember a clean stop, so that the next node can start a failover IP without probing for a duplicate address.
+        # A stop that gives an exit reason is not clean: it found the address missing, so another host may be using it.
+        if is_good and ended.action == "stop" and not ended.reason:
+            self._stopped.add(ended.resource)
+        return self.on_action_done(now_us, key.action)
 
     def ignores_failure(self, ended: OperationEnded) -> bool:
         """Return True if the transition continues even though this operation failed."""
-        key = _parse_transition_key_or_none(ended.transition_key)
-        if key is None:
-            return False
-        run = self._run
-        if run is None or not run.is_action_in_progress(key):
-            run = self._earlier.transition_of(key)
-        return run is not None and run.ignores_failure(key.action)
+        found = self._find_action_in_progress(ended.transition_key)
+        return found is not None and found[0].ignores_failure(found[1].action)
 
     def on_action_done(self, now_us: int, action_id: int) -> tuple[Effect, ...]:
-        """Complete an action that has no operation result, such as a CIB change, and start the actions that it unblocks."""
-        if self._run is None:
+        """Complete an action of the running transition, and start the actions that it unblocks."""
+        if self._run is None or (action := self._run.action_in_flight(action_id)) is None:
             return ()
-        self._deadline_us.pop(action_id, None)
+        self._deadlines.on_result(now_us, str(self._run.key(action)))
         self._last_progress_us = now_us
+        self.replan_after_transition(self._reason_to_plan_after(action))
         return self._start_actions(now_us, self._run.on_action_succeeded(action_id))
+
+    def _reason_to_plan_after(self, action: Action) -> str:
+        """Return why the success of `action` may allow actions that the plan lacks, or "" if it does not."""
+        assert self.plan is not None
+        if self.plan.is_first_part:
+            return "that was the first part"
+        if action.operation == FENCING_OPERATION:  # Fencing erases the node's status, such as its resources in maintenance.
+            return "actions that waited only for fencing may begin"
+        if action.operation == "monitor" and action.resource in self.plan.blocking_addresses:
+            return "a suspended failover IP may be back"
+        # For example, a stop that is ordered after a demotion is blocked while no instance is promoted.
+        if action.operation in ROLE_CHANGES and self._has_blocked_changes:
+            return "actions that were blocked may be possible now"
+        return ""
 
     def on_action_failed(self, now_us: int, action_id: int, reason: str) -> tuple[Effect, ...]:
         """Abort the transition because one of its actions could not be executed.
@@ -342,7 +347,6 @@ class Coordinator:
         """
         if self._run is None:
             return ()
-        self._deadline_us.pop(action_id, None)
         self._run.on_action_failed(action_id, reason)
         return (LogReport(warning("controller.action-failed", reason)), *self._continue_transition(now_us))
 
@@ -389,70 +393,78 @@ class Coordinator:
     def on_timer(self, now_us: int) -> tuple[Effect, ...]:
         """Fail overdue actions, and request a delayed or periodic plan if one is due. Calling too early is harmless."""
         out: list[Effect] = []
-        if self.state is CoordinatorState.HOLDING and now_us >= self._request_times_us[-1] + PLAN_BURST_WINDOW_US:
-            self.state = CoordinatorState.SETTLED
-            out += self._request_plan(now_us, self._replan_reason or "the pause after many plans is over")
-
+        if self.state is CoordinatorState.DELAYING and now_us >= self._request_at_us:
+            out += self._request_plan_now(now_us)
+        for operation in self._deadlines.take_overdue(now_us):
+            out += self._on_result_overdue(now_us, operation)
+        self._forget_ended_transitions()
         if self._run is not None:
             self._run.review_holds()
-            for action_id in [i for i, at_us in self._deadline_us.items() if now_us >= at_us]:
-                del self._deadline_us[action_id]
-                reason = f"action {action_id} of transition {self._number} was not answered in time"
-                self._replan_reason = self._replan_reason or reason
-                self._run.on_action_failed(action_id, reason)
-                out.append(LogReport(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
             out += self._continue_transition(now_us)
-
-        lost, follows = self._earlier.fail_overdue_operations(now_us)
-        out += (ExecuteAction(action, key, handover=False) for action, key in follows)
-        for action in lost:
-            reason = f"{action.resource} {action.operation} on {action.node}, of an earlier transition, was not answered in time"
-            out.append(LogReport(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
-            out += self.on_cluster_changed(now_us, reason)
-
         if self._is_waiting_for_events and self._recheck_at_us is not None and now_us >= self._recheck_at_us:
             out += self.on_cluster_changed(now_us, "periodic recheck")
-        if not out:
-            out += self._set_next_timer(now_us)
-        return tuple(out)
+        return (*out, *self._set_next_timer(now_us))
+
+    def _on_result_overdue(self, now_us: int, operation: PendingOperation) -> tuple[Effect, ...]:
+        run, key = self._find_action_in_progress(operation.key) or (None, None)
+        is_in_running_transition = run is not None and run is self._run
+        if not is_in_running_transition and all(operation.key != pending.key for pending in self._pending):
+            return ()  # No plan waits for the operation any more, for example because its node has left.
+        reason = f"{operation.description} was not answered in time"
+        out: list[Effect] = [OperationLost(operation.key)]
+        if run is not None and key is not None:
+            run.on_action_failed(key.action, reason)
+            if not is_in_running_transition:
+                out += self._notify_for_abandoned(now_us, run, run.start_ready_actions())
+        out.append(LogReport(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
+        return (*out, *self.on_cluster_changed(now_us, reason))
 
     @property
     def is_cluster_idle(self) -> bool:
         """Return True if no plan is being computed or executed, and no earlier operation is in progress."""
-        if self._earlier.awaited_operations or not all(hold.is_indefinite for _, hold in self.held_actions):
+        if self._pending or not all(hold.is_indefinite for _, hold in self.held_actions):
             return False
         return self.state is CoordinatorState.IDLE or self._is_waiting_for_events
-
-    @property
-    def operations_of_earlier_transitions(self) -> tuple[Action, ...]:
-        """Return the operations of earlier transitions that are still in progress. The next plan must not interfere with them."""
-        return self._earlier.awaited_operations
-
-    @property
-    def actions_in_flight(self) -> tuple[Action, ...]:
-        if self._run is None:
-            return ()
-        return self._run.actions_in_flight
 
     def check(self) -> None:
         assert (self._run is not None) == (self.state is CoordinatorState.RUNNING), self.state
         if self._run is not None:
             self._run.check()
             assert not self._run.is_over, "a finished graph was kept"
-            busy = {(action.resource, action.node) for action in self._earlier.awaited_operations}
-            own = {(action.resource, action.node) for action in self.actions_in_flight if action.resource}
-            assert not busy & own, "two operations of an instance are under way"
-        assert set(self._deadline_us) <= {a.id for a in self.actions_in_flight}, "a deadline for an action that is not in flight"
-        self._earlier.check()
+            busy = {(operation.resource, operation.action, operation.node) for operation in self._pending}
+            for action in filter(awaits_agent_result, self._run.actions_in_flight):
+                assert str(self._run.key(action)) in self._deadlines, "an operation would be awaited for ever"
+                is_repeated = (action.resource, action.operation, action.node) in busy
+                assert action.is_post_notification or not is_repeated, "an operation in progress was repeated"
+        for run in self._abandoned:
+            run.check()
+            assert run.state is TransitionState.ENDING, f"an abandoned transition is {run.state}"
+
+    # ---- Abandoned transitions ----
+
+    def _abandon(self, run: RunningTransition) -> None:
+        self._abandoned.append(run)
+        self._forget_ended_transitions()
+
+    def _forget_ended_transitions(self) -> None:
+        self._abandoned = [
+            run for run in self._abandoned if any(str(run.key(action)) in self._deadlines for action in run.actions_in_flight)
+        ]
+
+    def _notify_for_abandoned(self, now_us: int, run: RunningTransition, ready: tuple[Action, ...]) -> list[ExecuteAction]:
+        notifications = [self._execute(now_us, run, action) for action in ready if action.is_post_notification]
+        self._forget_ended_transitions()
+        return notifications
+
+    def _find_action_in_progress(self, key_text: str) -> tuple[RunningTransition, TransitionKey] | None:
+        """Return the running or abandoned transition that awaits the action with this key, and the parsed key."""
+        try:
+            key = parse_transition_key(key_text)
+        except Malformed:  # A tool may have made the key up.
+            return None
+        return next(((run, key) for run in (self._run, *self._abandoned) if run and run.is_action_in_progress(key)), None)
 
     # ---- Running the transition ----
-
-    def _runnable_part_of_plan(self, plan: Plan, unordered: frozenset[str]) -> Graph:
-        """Return the part of `plan` that can run alongside the operations in progress from earlier transitions."""
-        under_way = self._earlier.awaited_operations
-        if not under_way:
-            return plan.graph
-        return independent_actions_graph(plan.graph, under_way, self._primaries, unordered)
 
     def _pause_and_replan(self, reason: str) -> tuple[Effect, ...]:
         """Pause the running transition, and request a new plan to see whether the transition is still valid.
@@ -471,12 +483,12 @@ class Coordinator:
         self._outdated_by = ""
         return (RequestPlan(self._request_number),)
 
-    def _resume_if_plan_unchanged(self, now_us: int, plan: Plan | None, unordered: frozenset[str]) -> tuple[Effect, ...]:
+    def _resume_if_plan_unchanged(self, now_us: int, plan: Plan | None) -> tuple[Effect, ...]:
         """Resume the paused transition if the new `plan` has the same remaining steps. Otherwise abort it."""
         assert self._run is not None
         reason, left = self._to_compare
         self._run.is_paused = False
-        if plan is None or resource_operations_of(self._runnable_part_of_plan(plan, unordered).actions) != left:
+        if plan is None or resource_operations_of(plan.graph.actions) != left:
             return self.on_cluster_changed(now_us, reason)
         again = self._outdated_by
         self._outdated_by = ""
@@ -491,15 +503,21 @@ class Coordinator:
             self._recheck_at_us = at_us
 
     def _request_plan(self, now_us: int, reason: str) -> tuple[Effect, ...]:
+        """Request a plan, or set the timer for the request if transition-delay or the rate limit delays it."""
+        delay_us = self._transition_delay_us()
+        out: tuple[Effect, ...] = ()
         self._request_times_us = [at_us for at_us in self._request_times_us if now_us - at_us < PLAN_BURST_WINDOW_US]
         if len(self._request_times_us) >= PLANS_PER_BURST_MAX:
-            self.state = CoordinatorState.HOLDING
-            self._replan_reason = reason
+            delay_us = max(delay_us, PLAN_BURST_WINDOW_US)
             pause = f"{PLANS_PER_BURST_MAX} plans within {PLAN_BURST_WINDOW_US // US_PER_S} s, the last because: {reason}"
-            return (
-                LogReport(warning("controller.many-plans", "the scheduler runs too often; the next run is delayed", pause)),
-                SetTimer(now_us + PLAN_BURST_WINDOW_US),
-            )
+            out = (LogReport(warning("controller.many-plans", "the scheduler runs too often; the next run is delayed", pause)),)
+        if not delay_us:
+            return self._request_plan_now(now_us)
+        self.state = CoordinatorState.DELAYING
+        self._request_at_us = now_us + delay_us
+        return (*out, *self._set_next_timer(now_us))
+
+    def _request_plan_now(self, now_us: int) -> tuple[Effect, ...]:
         self._request_times_us.append(now_us)
         self._replan_reason = ""
         self._request_number += 1
@@ -508,24 +526,19 @@ class Coordinator:
 
     def _start_actions(self, now_us: int, actions: tuple[Action, ...]) -> tuple[Effect, ...]:
         assert self._run is not None
-        out: list[Effect] = []
-        for action in actions:
+        if actions:
             self._last_progress_us = now_us
-            # Fencing needs no deadline here, because it has its own timeouts (fencing/fencing_requests.py).
-            if action.operation != FENCING_OPERATION:
-                self._deadline_us[action.id] = result_deadline_us(now_us, self._run, action)
-            out.append(
-                ExecuteAction(action, self._run.key(action), action.operation == "start" and action.resource in self._stopped)
-            )
-        return (*out, *self._finish_transition_if_over(now_us))
+        elif self._replan_reason and self._run.has_only_held_actions:
+            return self.on_cluster_changed(now_us, self._replan_reason)
+        return (*[self._execute(now_us, self._run, action) for action in actions], *self._finish_transition_if_over(now_us))
 
-    def _record_action_end(self, now_us: int, action_id: int) -> None:
-        assert self._run is not None
-        self._last_progress_us = now_us
-        self._deadline_us.pop(action_id, None)
-        node = next(action.node for action in self._run.actions_in_flight if action.id == action_id)
-        renew_deadlines(now_us, self._run, self._deadline_us, node)
-        self._earlier.on_node_progress(now_us, node)
+    def _execute(self, now_us: int, run: RunningTransition, action: Action) -> ExecuteAction:
+        key = run.key(action)
+        # Fencing needs no deadline here, because it has its own timeouts (fencing/fencing_requests.py).
+        if action.operation != FENCING_OPERATION:
+            operation = PendingOperation(str(key), action.resource, action.operation, action.node, action.timeout_ms)
+            self._deadlines.watch(now_us, operation, run.graph.cluster_delay_ms)
+        return ExecuteAction(action, key, handover=action.operation == "start" and action.resource in self._stopped)
 
     def _continue_transition(self, now_us: int) -> tuple[Effect, ...]:
         if self._run is None:
@@ -541,20 +554,15 @@ class Coordinator:
         if not run.is_over:
             if not self._can_abandon_transition or now_us < self._last_progress_us + run.replan_delay_after_abort_us:
                 return self._set_next_timer(now_us)
-            self._earlier.track_abandoned_transition(run, self._deadline_us)
+            self._abandon(run)
             goes_on = ", ".join(
                 f"{action.resource} {action.operation} on {action.node}"
                 for action in run.actions_in_flight[:OPERATIONS_PER_LOG_LINE_MAX]
             )
 
-        self._drop_transition()
+        self._run = None
         self.state = CoordinatorState.SETTLED
         state = "complete" if run.state is TransitionState.COMPLETE else "aborted"
-        if run.state is TransitionState.COMPLETE and any(action.operation == FENCING_OPERATION for action in run.graph.actions):
-            # Request a new plan after fencing, because fencing erases the fenced node's status and so allows more actions.
-            # For example, the resources of a node in maintenance mode are recovered only after its status is erased.
-            # Also, a plan that covered only the first part of the work omitted the actions that wait for the fencing.
-            self._replan_reason = self._replan_reason or "actions that waited only for fencing may begin"
         out: tuple[Effect, ...] = (TransitionProgress(run.number, state, len(run.graph.actions), run.abort_reason),)
         if run.abort_reason:
             text = f"transition {run.number} was aborted"
@@ -572,29 +580,15 @@ class Coordinator:
         run = self._run
         if run is None or run.state is not TransitionState.ENDING or not self._replan_reason:
             return False
-        return can_overlap_next_transition(run.actions_in_flight, self._deadline_us)
+        return all(map(awaits_agent_result, run.actions_in_flight))
 
     def _set_next_timer(self, now_us: int) -> tuple[Effect, ...]:
-        times = [*self._deadline_us.values(), *self._earlier.deadlines_us]
-        times += [hold.recheck_us for _, hold in self.held_actions if hold.recheck_us is not None]
+        times = [self._deadlines.next_check_us, *(hold.recheck_us for _, hold in self.held_actions)]
         if self._run is not None and self._can_abandon_transition:
             times.append(self._last_progress_us + self._run.replan_delay_after_abort_us)
-        if self._is_waiting_for_events and self._recheck_at_us is not None:
+        if self._is_waiting_for_events:
             times.append(self._recheck_at_us)
-        if self.state is CoordinatorState.HOLDING:
-            times.append(self._request_times_us[-1] + PLAN_BURST_WINDOW_US)
-        if not times:
-            return ()
-        return (SetTimer(max(now_us, min(times))),)
-
-    def _drop_transition(self) -> None:
-        self._run = None
-        self._deadline_us.clear()
-
-
-def _parse_transition_key_or_none(text: str) -> TransitionKey | None:
-    """Parse a transition key. Return None if it is malformed, for example because a tool made it up."""
-    try:
-        return parse_transition_key(text)
-    except Malformed:
-        return None
+        if self.state is CoordinatorState.DELAYING:
+            times.append(self._request_at_us)
+        next_us = min((at_us for at_us in times if at_us is not None), default=None)
+        return () if next_us is None else (SetTimer(max(now_us, next_us)),)

@@ -1,10 +1,8 @@
-"""Executes transition graphs: decides which actions may start, and tracks the operations that are still running when a newer
-plan replaces their graph.
-"""
+"""Executes a transition graph: decides which actions may start, and which ones an abort cancels."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field
 from enum import Enum, auto
 
@@ -13,8 +11,8 @@ from standfast.base.dataclass import dataclass
 from standfast.base.holds import Hold
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
-from standfast.controller.manager_messages import OperationEnded
 from standfast.executor.lrm_rsc_op import TransitionKey
+from standfast.scheduler.adjacent_addresses import STEP_END_OPERATION
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 
 
@@ -91,6 +89,8 @@ class RunningTransition:
     _ready: list[int] = field(default_factory=list)
     _throttled: list[int] = field(default_factory=list)
     _held: dict[int, Hold] = field(default_factory=dict)
+    _starts_after: dict[int, dict[str, Action]] = field(default_factory=dict)
+    """A cache for `find_start_waiting_only_for`, by the id of a stop or of the end of its step."""
     _after_failure: set[int] = field(default_factory=set)
 
     def __post_init__(self) -> None:
@@ -161,6 +161,9 @@ class RunningTransition:
     def key(self, action: Action) -> TransitionKey:
         return TransitionKey(action.id, self.number, target_rc(action), self.uuid)
 
+    def action_in_flight(self, action_id: int) -> Action | None:
+        return self._in_flight.get(action_id)
+
     def is_action_in_progress(self, key: TransitionKey) -> bool:
         """Return True if `key` identifies an action of this transition that is in progress."""
         return key.uuid == self.uuid and key.transition == self.number and key.action in self._in_flight
@@ -168,22 +171,32 @@ class RunningTransition:
     def find_start_waiting_only_for(self, stop: Action) -> Action | None:
         """Return the action that starts the resource again after `stop`, if `stop` is all that it still waits for.
 
-        Pseudo actions may lie between the two. Return None if there is no such start action.
+        Pseudo actions may lie between the two. The stops of adjacent addresses count as one, once all of them have begun.
+        Return None if there is no such start action.
         """
         if self.state is not TransitionState.RUNNING:
             return None
-        ended = {stop.id}
-        unblocking = [stop.id]
+        followers = (self._by_id[each] for each in self._followers.get(stop.id, ()))
+        last = next((each for each in followers if each.operation == STEP_END_OPERATION), stop)
+        if last.id not in self._starts_after:
+            has_begun = self._started.issuperset(last.inputs)
+            self._starts_after[last.id] = self._starts_unblocked_by(last) if has_begun else {}
+        return self._starts_after[last.id].get(stop.resource)
+
+    def _starts_unblocked_by(self, action: Action) -> dict[str, Action]:
+        starts = {}
+        ended = {action.id}
+        unblocking = [action.id]
         for action_id in unblocking:  # The loop also visits the actions that it appends to `unblocking`.
             for follower in (self._by_id[each] for each in self._followers.get(action_id, ())):
                 if follower.id in ended or not self._waiting[follower.id] <= ended:
                     continue
-                if follower.kind is ActionKind.RSC_OP and (follower.resource, follower.operation) == (stop.resource, "start"):
-                    return follower
-                if follower.kind is ActionKind.PSEUDO and not follower.downed:
+                if follower.kind is ActionKind.RSC_OP and follower.operation == "start":
+                    starts[follower.resource] = follower
+                elif follower.kind is ActionKind.PSEUDO and not follower.downed:
                     ended.add(follower.id)
                     unblocking.append(follower.id)
-        return None
+        return starts
 
     def ignores_failure(self, action_id: int) -> bool:
         """Return True if a failure of this action does not abort the transition.
@@ -209,6 +222,7 @@ class RunningTransition:
 
     def abort(self, reason: str, priority: int = INFINITY) -> None:
         """Cancel the unstarted actions whose priority is below `priority`. The transition ends when the others have finished."""
+        self.is_paused = False
         if self.state is TransitionState.RUNNING:
             self.state = TransitionState.ENDING
             self.abort_reason = reason
@@ -298,7 +312,7 @@ class RunningTransition:
         Pseudo actions are never cancelled, because they cost nothing and may lead to post notifications.
         """
         action = self._by_id[action_id]
-        if action.kind is ActionKind.PSEUDO or (action.operation == "notify" and action.priority >= INFINITY):
+        if action.kind is ActionKind.PSEUDO or action.is_post_notification:
             return False
         return action_id in self._after_failure or action.priority < self._abort_priority or self._abort_priority >= INFINITY
 
@@ -327,165 +341,3 @@ It applies if a resource may be down until the next plan, and only fence device 
 node's shutdown is the usual case, because its fence devices move along with its services. A device's start and first monitor
 each contact its hardware or cloud, which often takes seconds.
 """
-
-_CIB_CHANGING_OPERATIONS = ("delete", "lrm_delete", "cancel", "clear_failcount")
-
-
-Notifications = tuple[tuple[Action, TransitionKey], ...]
-
-
-@dataclass(slots=True, eq=False)
-class _AbandonedTransition:
-    run: RunningTransition
-    deadline_us: dict[int, int]
-    is_awaited: bool = True
-
-    def track_started_actions(self, now_us: int, actions: tuple[Action, ...]) -> Notifications:
-        self.deadline_us.update((action.id, result_deadline_us(now_us, self.run, action)) for action in actions)
-        return tuple((action, self.run.key(action)) for action in actions)
-
-
-class AbandonedTransitions:
-    """Tracks abandoned transitions whose operations are still running, and handles the results of those operations.
-
-    Pacemaker replans only after the last operation has ended (daemons/controld/controld_te_utils.c, te_graph_trigger), so no
-    other service is recovered while a database takes minutes to start. Standfast abandons an aborted transition after
-    REPLAN_DELAY_AFTER_ABORT_US without progress, and starts the independent part of the next plan
-    (overlapping_transitions.py). After a view change, plans do not wait for these operations, because each executor keeps a
-    resource's operations in order.
-
-    Invariants (`check`): each tracked transition is aborted and has an operation with a deadline, so none is kept forever.
-    Every awaited operation has a deadline.
-    """
-
-    def __init__(self) -> None:
-        self._all: list[_AbandonedTransition] = []
-
-    def track_abandoned_transition(self, run: RunningTransition, deadline_us: Mapping[int, int]) -> None:
-        """Keep track of the operations that are still running from `run`, a transition that a newer plan replaces.
-
-        Each operation is awaited until its deadline.
-        """
-        self._all.append(_AbandonedTransition(run, dict(deadline_us)))
-
-    def on_view_changed(self, run: RunningTransition | None, deadline_us: Mapping[int, int]) -> None:
-        """Handle a membership change: abandon the current transition `run`, and stop waiting for all earlier transitions.
-
-        A node that is cut off never reports its results, so a new plan could otherwise wait forever. A clone's "post"
-        notifications are still sent for results that arrive in time.
-        """
-        if run is not None:
-            self.track_abandoned_transition(run, deadline_us)
-        for earlier in self._all:
-            earlier.run.abort("the membership has changed")
-            earlier.is_awaited = False
-        self._drop_ended_transitions()
-
-    def forget(self) -> None:
-        self._all.clear()
-
-    @property
-    def awaited_operations(self) -> tuple[Action, ...]:
-        """Return the operations that earlier, aborted transitions started and whose results are still awaited.
-
-        The next plan must not interfere with these operations.
-        """
-        actions: list[Action] = []
-        for earlier in self._all:
-            if earlier.is_awaited:
-                actions += earlier.run.actions_in_flight
-        return tuple(actions)
-
-    @property
-    def deadlines_us(self) -> list[int]:
-        """Return the deadlines of all running operations of abandoned transitions."""
-        deadlines_us: list[int] = []
-        for earlier in self._all:
-            deadlines_us += earlier.deadline_us.values()
-        return deadlines_us
-
-    def transition_of(self, key: TransitionKey | None) -> RunningTransition | None:
-        """Return the abandoned transition that has a running action with `key`, or None."""
-        if key is None:
-            return None
-        return next((earlier.run for earlier in self._all if earlier.run.is_action_in_progress(key)), None)
-
-    def on_operation_ended(self, now_us: int, key: TransitionKey | None, ended: OperationEnded) -> Notifications:
-        """Handle the result of an operation whose transition was abandoned for a newer plan.
-
-        Return the clone "post" notifications that can now be sent.
-        """
-        if key is None:
-            return ()
-        earlier = next((each for each in self._all if each.run.is_action_in_progress(key)), None)
-        if earlier is None:
-            return ()
-        run = earlier.run
-        if (ended.status != 0 or ended.rc != key.target_rc) and not run.ignores_failure(key.action):
-            run.on_unexpected_result(key.action, "")
-        earlier.deadline_us.pop(key.action, None)
-        follows = earlier.track_started_actions(now_us, run.on_action_succeeded(key.action))
-        self._drop_ended_transitions()
-        return follows
-
-    def on_node_progress(self, now_us: int, node: str) -> None:
-        """Restart the deadlines of the operations sent to `node`, because the node is still working through its queue."""
-        for earlier in self._all:
-            renew_deadlines(now_us, earlier.run, earlier.deadline_us, node)
-
-    def fail_overdue_operations(self, now_us: int) -> tuple[tuple[Action, ...], Notifications]:
-        """Mark the operations of aborted transitions as failed if their deadlines have passed.
-
-        Return those operations, and the clone "post" notifications that are now due.
-        """
-        lost: list[Action] = []
-        follows: Notifications = ()
-        for earlier in self._all:
-            late = {action_id for action_id, at_us in earlier.deadline_us.items() if now_us >= at_us}
-            for action_id in late:
-                del earlier.deadline_us[action_id]
-            if earlier.is_awaited:
-                for action in [action for action in earlier.run.actions_in_flight if action.id in late]:
-                    lost.append(action)
-                    earlier.run.on_action_failed(action.id, "")
-                follows += earlier.track_started_actions(now_us, earlier.run.start_ready_actions())
-        self._drop_ended_transitions()
-        return tuple(lost), follows
-
-    def _drop_ended_transitions(self) -> None:
-        self._all = [earlier for earlier in self._all if earlier.deadline_us]
-
-    def check(self) -> None:
-        for earlier in self._all:
-            earlier.run.check()
-            assert earlier.run.state is TransitionState.ENDING, f"an earlier transition is {earlier.run.state}"
-            assert earlier.deadline_us, "an earlier transition would be kept for ever"
-            is_timed = all(action.id in earlier.deadline_us for action in earlier.run.actions_in_flight)
-            assert is_timed or not earlier.is_awaited, "an operation would be awaited for ever"
-
-
-def result_deadline_us(now_us: int, run: RunningTransition, action: Action) -> int:
-    """Return the deadline for the result of an action that is sent at `now_us`."""
-    return now_us + (action.timeout_ms + run.graph.cluster_delay_ms) * US_PER_MS
-
-
-def renew_deadlines(now_us: int, run: RunningTransition, deadline_us: dict[int, int], node: str) -> None:
-    """Restart the deadlines of the running actions on `node`, because that node has just reported a result.
-
-    The actions may have been queued behind the one that finished, so part of their time was spent waiting. A hanging action is
-    still noticed, because the node enforces each action's timeout itself.
-    """
-    for action in run.actions_in_flight:
-        if action.node == node and action.id in deadline_us:
-            deadline_us[action.id] = result_deadline_us(now_us, run, action)
-
-
-def can_overlap_next_transition(actions: tuple[Action, ...], deadline_us: Mapping[int, int]) -> bool:
-    """Return True if a new transition may begin while `actions` of the old one are still running.
-
-    Each action must be a resource agent operation with an entry in `deadline_us`. Fencing actions have none.
-    """
-    return all(
-        action.kind is ActionKind.RSC_OP and action.operation not in _CIB_CHANGING_OPERATIONS and action.id in deadline_us
-        for action in actions
-    )

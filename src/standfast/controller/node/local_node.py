@@ -19,7 +19,7 @@ from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
-from standfast.base.operations import STARTING_ACTIONS, OperationRequest, StartMayBeRetried
+from standfast.base.operations import STARTING_ACTIONS, OperationRequest, OpStatus, Rc, StartMayBeRetried
 from standfast.base.report import Report, error, notice, warning
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -34,6 +34,7 @@ from standfast.controller.manager_messages import (
     ForgetResourceHistory,
     ManagerPresent,
     NodeCommand,
+    OperationEnded,
     RelayRemoteNodeCommand,
     RunFencing,
     StopNode,
@@ -41,6 +42,7 @@ from standfast.controller.manager_messages import (
 from standfast.controller.node import node_commands
 from standfast.controller.node.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.outgoing_messages import OutgoingMessages
+from standfast.controller.pending_operations import PendingOperations
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.controller.rejoin.rejoining import Rejoining
 from standfast.engine.engine_contract import LeaveCluster, View
@@ -62,6 +64,7 @@ from standfast.remote.remote_effects import (
     RemoteNodeConnected,
     RemoteNodeDisconnected,
     RemoteOperationFinished,
+    RequestRemoteOperation,
 )
 
 BATCH_RESULTS_ABOVE_PENDING_PER_SLOT = OUTSTANDING_ACTIONS_PER_SLOT_MAX // 2
@@ -97,12 +100,14 @@ class LocalNode:
         replica: ReplicatedCib,
         out: OutgoingMessages,
         fencing: FencingActions,
+        pending: PendingOperations,
     ) -> None:
         self.identity = identity
         self.managers = managers
         self._replica = replica
         self._out = out
         self._fencing = fencing
+        self._pending = pending
         self._operations = LocalOperationHistory()
         self.rejoining = Rejoining(identity.id, managers.merge)
         self.attributes = OwnAttributeBackup(identity.id, identity.name, self._operations)
@@ -152,7 +157,10 @@ class LocalNode:
             case RequestFencingApproval(job):
                 self.orders.submit(FencingApproved(job.id))
                 self.orders.request_membership_confirmation()
-            case RemoteNodeConnected() | RemoteNodeDisconnected() | RemoteHostStopping() | RemoteOperationFinished():
+            case RemoteOperationFinished(_, result):
+                self._pending.on_own_operation_over(result.request.transition_key)
+                self.remote.on_connection_event(event)
+            case RemoteNodeConnected() | RemoteNodeDisconnected() | RemoteHostStopping():
                 self.remote.on_connection_event(event)
             case PublishCloudIdentity() | SetNodeAttribute() | node_effects.WatchdogStatus():
                 self._record_node_info_in_cib(event)
@@ -166,6 +174,7 @@ class LocalNode:
     def _on_operation_result(self, result: Result) -> None:
         own = self.identity
         request = result.request
+        self._pending.on_own_operation_over(request.transition_key)
         self.rejoining.on_result(result, has_peers=len(self.managers.members) > 1)
         if request.transition_key in self._stale_keys and request.action in STARTING_ACTIONS and lrm_rsc_op.has_failed(result):
             # The start probably failed because this node was frozen, or because another node took over what it needs.
@@ -250,9 +259,12 @@ class LocalNode:
             self._fencing.on_job_assigned(order)
         command = order.order if isinstance(order, RelayRemoteNodeCommand) else order
         is_by_coordinator = isinstance(command, ExecuteOperation | CancelRecurringOperation | RunFencing)
-        if is_by_coordinator and self.managers.coordinator not in (None, sender):
+        # Only the coordinator that began an operation knows its "post" notifications, even if it has lost its role since.
+        is_owed = isinstance(command, ExecuteOperation) and ("notify_type", "post") in command.request.meta
+        if is_by_coordinator and not is_owed and self.managers.coordinator not in (None, sender):
             self._reject_command(order)
             return
+        self._pending.on_command(order, is_delivered=True)
         match order:
             case RelayRemoteNodeCommand(remote, inner):
                 self.remote.on_command(remote, inner, self.orders)
@@ -313,7 +325,11 @@ class LocalNode:
         for void in self.orders.drop_waiting_commands():
             match void:
                 case OperationRequest() as request:
+                    self._pending.on_own_operation_over(request.transition_key)
                     self._out.add(*self._operations.withdraw(request))
+                case RequestRemoteOperation(_, OperationRequest() as request):
+                    self._pending.on_own_operation_over(request.transition_key)
+                    self.remote.needs_resend = True
                 case FencingApproved(job):
                     self._out.add(FencingDenied(job, "the view changed before it began"))
                 case _:
@@ -322,8 +338,12 @@ class LocalNode:
     def _erase_history_to_force_probe(self, request: OperationRequest) -> None:
         """Erase the history of the request's resource, so that the cluster probes it to learn its real state."""
         self._out.add(*self._operations.withdraw(request))
+        key = request.transition_key
+        self._pending.on_own_operation_over(key)
         if self._replica.is_synced:
-            self._out.propose((status_records.delete_resource_history(self.identity.id, request.resource),))
+            local = self.identity.id
+            ended = OperationEnded(local, request.resource, request.action, 0, key, Rc.UNKNOWN_ERROR, OpStatus.CANCELLED, "")
+            self._out.propose((status_records.delete_resource_history(local, request.resource),), event=ended)
 
     # ---- Losing contact and rejoining ----
 
@@ -402,7 +422,16 @@ class LocalNode:
         fenced = self._fencing.history.last_fenced_manager_ids()
         jobs = self._fencing.local_fencing_jobs
         present = ManagerPresent(
-            own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, standing.rank, standing.was_cut_off
+            own.name,
+            own.level,
+            __version__,
+            own.at_a_time,
+            own.boot,
+            fenced,
+            jobs,
+            standing.rank,
+            standing.was_cut_off,
+            operations=self._pending.own,
         )
         self._out.propose(records, event=present, expected=True)
         # Request the shutdown again: the members may have agreed on a CIB that lacks this node's earlier request.

@@ -10,6 +10,7 @@ from dataclasses import asdict
 
 from standfast.api.status_json import plan_to_json
 from standfast.base.ids import NodeId
+from standfast.base.operations import Rc
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_node, no_such_resource
@@ -31,6 +32,7 @@ from standfast.controller.requests.tool_requests import ApiRequest, HandlersByVe
 from standfast.fencing.fencing_devices import usable_devices
 from standfast.fencing.fencing_topology import fencing_levels_for_target
 from standfast.scheduler.plan_result import Plan
+from standfast.scheduler.unpack.history_entries import read_history
 from standfast.sharing.sharing_effects import (
     ListSecrets,
 )
@@ -78,6 +80,8 @@ def _handle_resource_cleanup(request: ApiRequest) -> None:
     The request's `resource` and `node` narrow the selection, and `refresh` includes resources that have not failed. Naming a
     group, clone or bundle selects all of its members. With `whole`, naming a member selects its parent too. With `operation`,
     only that operation's fail count is cleared, and only on nodes where it failed.
+
+    A history stays if it is the only evidence that the resource may run on a node that cannot be probed.
     """
     wanted = request.text_argument("resource")
     node_name = request.text_argument("node")
@@ -101,14 +105,18 @@ def _handle_resource_cleanup(request: ApiRequest) -> None:
         raise no_such_resource("cib.no-such-resource", wanted, sorted(cib_queries.resource_ids(root)))
 
     cleaned: list[tuple[NodeId | str, str]] = []
+    kept = []
     for node, resource, failed in known:
         if node not in names or not (refresh or failed):
             continue
         if task and not cib_queries.has_fail_count(root, node, resource, task, interval_ms):
             continue
+        if _may_run_out_of_reach(request.cib, node, resource):
+            kept.append([resource, names[node]])
+            continue
         cleaned.append((node, resource))
     if not cleaned:
-        request.answer(cleaned=[])
+        request.answer(cleaned=[], kept=kept)
         return
 
     operations: list[Operation] = []
@@ -118,8 +126,19 @@ def _handle_resource_cleanup(request: ApiRequest) -> None:
 
     user = request.text_argument("user") or "root"
     client = request.text_argument("client") or "crm_resource"
-    answer = {"cleaned": [[resource, names[node]] for node, resource in cleaned]}
+    answer = {"cleaned": [[resource, names[node]] for node, resource in cleaned], "kept": kept}
     request.change(tuple(operations), user, client, answer, forgotten=tuple(cleaned))
+
+
+def _may_run_out_of_reach(cib: Cib, node: NodeId | str, resource: str) -> bool:
+    """Return True if the CIB shows `node` as offline, and the last operation there did not leave `resource` stopped."""
+    state = element_lookup.node_state(cib.root, str(node))
+    if state is None or (state.get("in_ccm") == "true" and state.get("crmd") != "offline"):
+        return False
+    histories = element_lookup.children_with_id([state], "lrm/lrm_resources/lrm_resource", resource)
+    last_entries = [entry for history in histories for entry in read_history(history).ordered[-1:]]
+    stopped = (("stop", Rc.OK), ("monitor", Rc.NOT_RUNNING), ("monitor", Rc.NOT_INSTALLED))
+    return any((entry.task, entry.rc) not in stopped for entry in last_entries)
 
 
 def _handle_wait_until_idle(request: ApiRequest) -> None:

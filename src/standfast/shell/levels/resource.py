@@ -390,10 +390,13 @@ class ResourceLevel(Level):
             raise usage_error(f"{call.name} [RSC] [NODE] [force]")
         arguments: dict[str, Any] = {"refresh": refresh, "whole": not (is_forced or self.is_forced)}
         arguments |= dict(zip(("resource", "node"), words, strict=False))
-        cleaned: list[Sequence[str]] = []
+        reply: dict[str, Any] = {}
         done = self.session.run_and_wait(
-            lambda: cleaned.extend(self.cluster.call("resource.cleanup", **arguments).get("cleaned", [])), shows_progress=True
+            lambda: reply.update(self.cluster.call("resource.cleanup", **arguments)), shows_progress=True
         )
+        cleaned = reply.get("cleaned", [])
+        for resource, node in reply.get("kept", []):
+            self.output.write(f"Skipped {resource} on {node}: it may still run there, and {node} is offline")
         for resource, node in cleaned:
             self.output.write(f"Cleaned up {resource} on {node}")
         if not cleaned:
