@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId, RunOwner
+from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId, RunOwner, SecretsAwaited
 from standfast.fencing.device_actions import FencingJobRunner
 from standfast.fencing.fencing_effects import (
     FENCING_RECORDS_MAX,
@@ -351,3 +351,13 @@ def test_host_check_timeout_reason_says_whether_list_or_status_timed_out(check: 
     bench.feed(RunFencingJob(job(pcmk_host_check=check)))
     bench.run()
     assert question in bench.ran[0].reason
+
+
+def test_only_a_device_with_a_secret_waits_for_secrets_in_transit() -> None:
+    bench = Bench("off")
+    bench.feed(SecretsAwaited(is_waiting=True))
+    bench.feed(RunFencingJob(job(password="lrm://")))
+    bench.feed(RunFencingJob(job(number=2)))
+    assert bench.ran == [FencingJobResult("j2", ok=True)]
+    bench.feed(SecretsAwaited(is_waiting=False))
+    assert bench.ran[1:] == [FencingJobResult("j1", ok=True)]
