@@ -2,7 +2,7 @@
 
 ./run sim --seeds 100                     whole nodes; --engine: engines alone, with a heavier load of messages
 ./run sim --seeds 300 --nodes 2           of these seeds only those with two hosts
-./run sim --seed 31 --seeds 1 --log       one history, with its log
+./run sim --seed 31 --seeds 1 --log       one history, with its log (--trace: with what the checker sees)
 ./run sim --seed 31 --shrink              leave out what a failure does not need; prints the plan that is left
 ./run sim --play FILE [--timeline OUT.html]  a plan from a file (--timeline with --seed works too)
 ./run sim --seeds 1000 --situations       fails when a situation that must be reached was not
@@ -29,8 +29,10 @@ from functools import partial
 from pathlib import Path
 
 from standfast.base.ids import US_PER_S
+from tests.checker.verdict import coverage_text
 from tests.sim.runs import engine_run, exhaustive_search
 from tests.sim.runs.choose_configuration import choose_varied_plan
+from tests.sim.runs.choose_day import choose_day
 from tests.sim.runs.choose_faults import choose_plan
 from tests.sim.runs.exhaustive_progress import BadTally, search_cluster
 from tests.sim.runs.pause_run import BadCounts, Counts, PauseRun, read_counts
@@ -66,7 +68,10 @@ def settle() -> None:
 
 
 def plan_of(seed: int, *, is_basic: bool) -> RunPlan:
-    return choose_plan(seed) if is_basic else choose_varied_plan(seed)
+    """Return a storm of faults for an odd seed, and an ordinary bad day for an even one. A basic plan is always a storm."""
+    if is_basic:
+        return choose_plan(seed)
+    return choose_varied_plan(seed) if seed % 2 else choose_day(seed)
 
 
 def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: bool = False) -> SeedResult:
@@ -86,6 +91,7 @@ def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: boo
         cpu_s,
         outcome.plan.settings.nodes,
         outcome.situations,
+        outcome.coverage,
     )
 
 
@@ -99,7 +105,7 @@ def results(options: argparse.Namespace) -> Iterator[SeedResult]:
     """Yield the result of each selected seed. Seeds that the tally already has come first, and are not played again."""
     seeds: Sequence[int] = range(options.seed, options.seed + options.seeds)
     if options.nodes and not options.engine:
-        seeds = [seed for seed in seeds if choose_plan(seed).settings.nodes == options.nodes]
+        seeds = [seed for seed in seeds if plan_of(seed, is_basic=options.basic).settings.nodes == options.nodes]
     tally = SeedTally(options.tally, f"engine={options.engine} basic={options.basic} every-change={options.every_change}")
     earlier = [tally.earlier_results[seed] for seed in seeds if seed in tally.earlier_results]
     if earlier:
@@ -131,7 +137,9 @@ def many(options: argparse.Namespace) -> int:
     begun_s, failed, faults, played = time.monotonic(), [], 0, 0
     by_size: dict[int, tuple[int, float]] = {}
     reached: dict[str, int] = {}
+    coverages = []
     for result in results(options):
+        coverages.append(result.coverage)
         faults += result.faults
         played += 1
         before_us, before_s = by_size.get(result.nodes, (0, 0.0))
@@ -158,6 +166,7 @@ def many(options: argparse.Namespace) -> int:
     )
     if not options.engine:
         say("x real time by nodes: " + ", ".join(f"{n}: {_speed([by_size[n]])}" for n in sorted(by_size)))
+        say(coverage_text(coverages))
     untested = missing(reached) if options.situations else []
     if options.situations:
         say(f"{len(REQUIRED) - len(untested)} of {len(REQUIRED)} situations reached")
@@ -185,6 +194,11 @@ def one(options: argparse.Namespace, plan: RunPlan) -> int:
         say(plan.text())
         run.world.heard.append(lambda us, node, text: say(f"{us / US_PER_S:10.3f} s  {f'n{node}' if node else '--'}  {text}"))
     outcome = run.play()
+    if options.trace:
+        say(run.world.recorder.trace.text())
+    say(coverage_text([outcome.coverage]))
+    for finding in outcome.findings:
+        say(str(finding))
     say(cluster_sentence(outcome))
     if options.timeline:
         Path(options.timeline).write_text(timeline.page(f"seed {plan.seed}: {outcome.failure or 'held'}", run.world.now_us))
@@ -264,6 +278,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     help_change = "plan after every change of the CIB, asked for or not, and compare with the plan from scratch (slow)"
     parser.add_argument("--every-change", action="store_true", help=help_change)
     parser.add_argument("--log", action="store_true", help="with one seed or --play: its plan and its log")
+    parser.add_argument("--trace", action="store_true", help="with one seed or --play: the trace that the checker judges")
     parser.add_argument("--shrink", action="store_true", help="with one seed or --play: make the failure small")
     parser.add_argument("--timeline", "--lanes", metavar="FILE", help="with one seed or --play: draw it as HTML")
     parser.add_argument("--play", metavar="FILE", help="play the plan in a file")
@@ -291,7 +306,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if options.play:
         text = "\n".join(line for line in Path(options.play).read_text().splitlines() if line != "> play")
         return one(options, read(text))
-    if options.log or options.shrink or options.timeline:
+    if options.log or options.trace or options.shrink or options.timeline:
         return one(options, plan_of(options.seed, is_basic=options.basic))
     try:
         return many(options)

@@ -31,6 +31,10 @@
     mark N | contest N                  a change of the configuration; one of a value that others change, too
     move N TARGET | clear N | standby N TARGET on|off | role N RSC Stopped|Started | cleanup N | votes N COUNT
     maintenance N cluster|nX|RSC true|false     maintenance mode of the cluster, of a node or of a resource
+    ban N RSC TARGET on|off | refresh N
+    slow RSC ACTION MS | crash-service N RSC    a healthy operation takes so long on every node; a service fails
+    cast RSC                            from now on, A stands for the node that has it (or its primary), and B and C for others
+    port N blocks|forwards              its switch port, with carrier. Unlike `rejoin`, it leaves other hosts' ports as they are
     replay N                            datagrams recorded long ago come again
 
 Owns: the commands and what each does. Does not own: when (play_run.py).
@@ -38,6 +42,7 @@ Owns: the commands and what each does. Does not own: when (play_run.py).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -48,10 +53,12 @@ from standfast.sim.cluster.network_segment import FIRST_CLIENT_SWITCH_PORT
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NIC, DiskFault, HeldAddress
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
+from tests.checker.facts import Facts
+from tests.checker.trace import Fault, Trace
 from tests.sim.world.checked_cluster import CheckedCluster
 from tests.sim.world.faulty_agents import AgentBehaviour, SwitchBehaviour
 from tests.sim.world.faulty_neutron import ApiFault, CloudUsers
-from tests.sim.world.simulated_people import SERVICE
+from tests.sim.world.simulated_people import SERVICE, VIP
 
 RELEASED_NAMES = {
     "starve": "cpu-bursts",
@@ -83,7 +90,10 @@ class FaultCommands:
         self.count = 0
         self.done: dict[str, int] = {}
         self._cpu_bursts_until_us: dict[NodeId, int] = {}
+        self._cast = [int(node) for node in world.hosts]
+        self._blocked_ports: set[NodeId] = set()
         self._each = {
+            "refresh": world.people.refresh,
             "start": world.boot,
             "stop": world.stop,
             "power": world.power_off,
@@ -98,7 +108,7 @@ class FaultCommands:
             "flip-byte": self._flip_byte,
             "crash": lambda node: world.machines[node].agents.crash(SERVICE),
             "add-address": self._add_address,
-            "delete-address": lambda node: world.machines[node].kernel.drop_address(ADDRESS),
+            "delete-address": self.delete_address,
             "source-routes": self.source_routes,
             "back-up": world.back_up,
             "reinstall": lambda node: world.replace_disk(node, from_backup=False),
@@ -136,6 +146,11 @@ class FaultCommands:
             "standby": lambda words: world.people.attribute(_node(words[0]), _node(words[1]), "standby", words[2]),
             "role": lambda words: world.people.role(_node(words[0]), words[1], words[2]),
             "maintenance": lambda words: world.people.maintenance(_node(words[0]), words[1], words[2]),
+            "ban": lambda words: world.people.ban(_node(words[0]), words[1], _node(words[2]), words[3]),
+            "slow": self._slow,
+            "port": self._port,
+            "crash-service": lambda words: world.machines[_node(words[0])].agents.crash(words[1]),
+            "cast": self._name_nodes,
             "votes": self._votes,
             "fence-device": self._fence_device,
             "cloud": self._cloud,
@@ -152,6 +167,7 @@ class FaultCommands:
 
     def do(self, text: str) -> None:
         """Execute one command line."""
+        text = with_nodes(text, self._cast)
         verb, *words = text.split()
         verb = RELEASED_NAMES.get(verb, verb)
         self.count += 1
@@ -162,6 +178,7 @@ class FaultCommands:
                 self._each[verb](_node(word))
         else:
             self._verbs[verb](words)
+        self.world.recorder.observe()
 
     def knows(self, verb: str) -> bool:
         """Return True if `verb` is the name of a command."""
@@ -262,6 +279,16 @@ class FaultCommands:
         for other in self._others(node):
             self._mend([str(node), str(other)])
 
+    def _port(self, words: list[str]) -> None:
+        node = _node(words[0])
+        if words[1] == "blocks":
+            self._blocked_ports.add(node)
+        else:
+            self._blocked_ports.discard(node)
+            self._rejoin(node)
+        for blocked in sorted(self._blocked_ports):
+            self._isolate(blocked)
+
     def _lan(self, words: list[str], *, is_cut: bool) -> None:
         a, b = (int(word) for word in words if word != "->")
         for pair in ((a, b),) if "->" in words else ((a, b), (b, a)):
@@ -274,7 +301,11 @@ class FaultCommands:
             self._wires(node, self.world.cut_link_one_way)
         elif words[1] == "on" and not kernel.is_forwarded:
             port_ms = int(words[2]) if len(words) > 2 else 0
-            kernel.plug_in_cable(port_ms, lambda: self._wires(node, self.world.mend_wire))
+            kernel.plug_in_cable(port_ms, lambda: self._wires(node, self._mend_if_plugged_in))
+
+    def _mend_if_plugged_in(self, source: NodeId, target: NodeId, link: int) -> None:
+        if all(self.world.machines[node].kernel.is_forwarded for node in (source, target)):
+            self.world.mend_wire(source, target, link)
 
     def _wires(self, node: NodeId, change: Callable[[NodeId, NodeId, int], None]) -> None:
         """Apply `change` to the node's first cluster link to every peer, if that link runs over the clients' LAN segment."""
@@ -297,6 +328,7 @@ class FaultCommands:
 
     def _flip_byte(self, node: NodeId) -> None:
         self.world.invariants.is_forgiving_disks = True
+        self.world.recorder.event(Fault.LOST_DISK, node)
         self.world.machines[node].disk.corrupt_byte()
 
     def _agent(self, words: list[str]) -> None:
@@ -310,8 +342,6 @@ class FaultCommands:
             slow_ms=int(given.get("slow_ms", 0)),
             garbage="garbage" in given,
         )
-        if behaviour.lies:
-            self.world.invariants.false_confirmations[node] = None
         self.world.machines[node].agents.behaviours[SERVICE] = behaviour
 
     def _fence_device(self, words: list[str]) -> None:
@@ -349,8 +379,20 @@ class FaultCommands:
         kernel = self.world.machines[node].kernel
         if kernel.host.is_powered and ADDRESS not in kernel.held:
             self.world.invariants.by_hand[node] = None
+            self.world.recorder.event(Fault.ADDED_BY_HAND, node, VIP)
             kernel.held[ADDRESS] = HeldAddress(InterfaceAddress(NIC, ADDRESS, 24, "", None), None, 0)
             kernel.changed()
+
+    def delete_address(self, node: NodeId) -> None:
+        self.world.recorder.event(Fault.CRASH, node, VIP)
+        self.world.machines[node].kernel.drop_address(ADDRESS)
+
+    def _slow(self, words: list[str]) -> None:
+        for machine in self.world.machines.values():
+            machine.agents.takes_ms[words[0], words[1]] = int(words[2])
+
+    def _name_nodes(self, words: list[str]) -> None:
+        self._cast = cast_of(self.world.recorder.trace, words[0], self.world.recorder.now_s)
 
     def source_routes(self, node: NodeId) -> None:
         kernel = self.world.machines[node].kernel
@@ -363,6 +405,18 @@ class FaultCommands:
         if self.world.hosts[node].is_up and not self.world.hosts[node].is_paused:
             self.world.is_overridden = True
             self.world.adjust(node, OperatorCommand("expected_votes", NodeId(0), int(words[1])))
+
+
+def cast_of(trace: Trace, resource: str, now_s: float) -> list[int]:
+    """Return the numbers of all nodes, beginning with the one that has the resource, or its primary."""
+    role = max(role for role in trace.configuration.roles if role.resource == resource)
+    nodes = sorted(trace.configuration.nodes, key=lambda node: now_s not in Facts(trace).active(role, node))
+    return [int(node.removeprefix("n")) for node in nodes]
+
+
+def with_nodes(command: str, cast: list[int]) -> str:
+    """Replace A, B and C in a command by the numbers in `cast`."""
+    return re.sub(r"[ABC]\b", lambda letter: str(cast["ABC".index(letter[0])]), command)
 
 
 def _node(word: str) -> NodeId:

@@ -1,7 +1,7 @@
 """Runs a plan in two phases: safety under faults, then liveness with some faults healed and the others permanent.
 
-The core is the set of nodes that are healed. This module checks the liveness bounds (L1 to L4, L6, L7). cluster_invariants.py
-checks safety, and fault_commands.py implements the faults.
+The core is the set of nodes that are healed. This module checks that the daemons recover (L1 to L4, L7, L8), and then has
+tests/checker judge the whole run. fault_commands.py implements the faults.
 """
 
 from __future__ import annotations
@@ -10,19 +10,22 @@ from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 from itertools import product
+from math import inf
 
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused
-from standfast.controller.node.keeper_policy import address_keeper_settings
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
 from standfast.sim.cluster.simulated_processes import FULL_CPU_PER_MILLE
 from standfast.sim.seeded_random import SeededRandom
+from tests.checker.facts import Facts
+from tests.checker.rules import wanted_services
+from tests.checker.trace import Fault, Seen
+from tests.checker.verdict import Finding, judge
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.reached_situations import ReachedSituations
 from tests.sim.runs.run_plan import RunPlan
-from tests.sim.runs.running_services import misplaced_service
 from tests.sim.runs.undisturbed_holder import UndisturbedHolder
 from tests.sim.world.checked_cluster import CheckedCluster
 from tests.sim.world.checked_host import CheckedHost
@@ -48,7 +51,9 @@ ALLOWED_US = 60 * US_PER_S
 """Every cloud port must allow the right addresses within this time after the cloud's API has recovered."""
 
 CLOUDED_US = 20 * US_PER_S
-UNDER_WAY_US = 30 * US_PER_S
+OUTAGE_US_MAX = 120 * US_PER_S
+"""A run goes on for this long while a service is down, which outlasts the deadline of rule 3 and its timed excuses."""
+
 BACK_MS = (100, 700)
 """The range of times after which a killed engine runs again. systemd waits 100 ms, and Python needs 300 ms or more to start."""
 
@@ -62,11 +67,7 @@ upgraded, and all hosts stall now and then.
 CUT_SEEDS = 200
 """Seeds per 1,000 that end with a network cut that heals by itself."""
 
-BASIC_RESOURCES = ("vip", "vip+svc")
-"""L2 and L8 cover these configurations. L15 covers the others."""
-
 AFTERMATH_US = 4 * US_PER_S
-CALM_OF_SHOTS_US = 30 * US_PER_S
 REPAIR_US = 500 * US_PER_MS
 HUNG_US = 5 * US_PER_S  # This is longer than the timeouts of the service's operations.
 STOPPED_US = 25 * US_PER_S
@@ -94,6 +95,8 @@ class Outcome:
     takeovers: int = 0
     overlap_us: int = 0
     situations: dict[str, int] = field(default_factory=dict)
+    findings: list[Finding] = field(default_factory=list)
+    coverage: dict[str, float] = field(default_factory=dict)
 
 
 def _is_at_work(machine: CheckedHost) -> bool:
@@ -117,14 +120,18 @@ class ClusterRun:
         self._absent_when_tidied: set[NodeId] = set()
 
     def play(self) -> Outcome:
-        """Run the plan to its end, or to the first violated invariant."""
+        """Run the plan to its end, or to the first violated invariant, and judge its trace."""
         outcome = Outcome(self.plan)
+        self.world.is_judged_at_end = True
         try:
             self.safety()
             self.liveness()
         except BUGS as broken:
             outcome.failure = describe(broken)
         world = self.world
+        verdict = judge(world.recorder.trace, world.recorder.now_s)
+        outcome.findings, outcome.coverage = verdict.findings, verdict.coverage
+        outcome.failure = "; ".join(filter(None, [*map(str, verdict.findings[:1]), outcome.failure]))
         outcome.trace = world.trace.hexdigest() if world.is_traced else ""
         outcome.simulated_us, outcome.events = world.now_us, world.events
         self.situations.ended(self.plan, self.world, self.commands.done)
@@ -174,14 +181,15 @@ class ClusterRun:
         settling_us = (
             SWITCH_PORT_SETTLING_US if len(core) == 1 else 0
         )  # A lone node has no peer that could confirm that its switch port forwards again.
+        self._run_while(self._is_a_service_down, OUTAGE_US_MAX, CALM_US)
         self._until(SERVED_US + settling_us + (ALLOWED_US if self.plan.settings.cloud else 0), self._not_served)
-        if self.plan.settings.resources not in BASIC_RESOURCES:
-            self._until(SERVED_US + settling_us, self._misplaced_service)
+        if self.plan.settings.addresses:
+            return  # An ordinary day has had its incidents in a calm cluster already.
         if world.neutron is not None:
             self._until(ALLOWED_US, self._ports_wrong)
             self._with_cloud(world.neutron)
         if self.plan.settings.fencing:
-            self._no_shots()
+            world.run(CONSTANT_US)  # A request from the time of the faults might still fence a healthy node.
         if any(verb.startswith("cut") for verb in self.plan.broken):
             self._constant()
         if not self.plan.broken:
@@ -211,7 +219,7 @@ class ClusterRun:
             if not machine.kernel.is_forwarded:
                 self.commands.do(f"carrier {node} on")
             if node in world.invariants.by_hand:
-                machine.kernel.drop_address(ADDRESS)
+                self.commands.delete_address(node)
             world.thaw(node, clock_stood=False)
             world.resume_processes(node)
             self._repair(node)
@@ -238,9 +246,11 @@ class ClusterRun:
         self._undo_commands()
         self.world.run(REPAIR_US)
         self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
-        people.cleanup(by)
-        # No monitor watches a copy that a lying agent has reported as stopped. Only a new probe finds it, as in Pacemaker.
-        if any(self.world.machines[node].agents.running.get(SERVICE) for node in self.world.invariants.false_confirmations):
+        # Only a failed start or stop needs a cleanup, and only a lying agent a refresh (docs/limits.md).
+        trace = self.world.recorder.trace
+        if any(call.exit_code and call.action != "monitor" for call in trace.entries(Seen.CALL)):
+            people.cleanup(by)
+        if trace.entries(Fault.LYING_AGENT):
             people.refresh(by)
 
     def _undo_commands(self) -> None:
@@ -250,6 +260,8 @@ class ClusterRun:
         people.clear(by)
         for node in self.world.hosts:
             people.attribute(by, node, "standby", "off")
+        for resource, target in tuple(people.banned):
+            people.ban(by, resource, target, "off")
         for target in tuple(people.maintained):
             people.maintenance(by, target, "false")
         if self.plan.settings.has("vip"):
@@ -281,10 +293,10 @@ class ClusterRun:
         """Wait until no agent runs and no plan is under way. No agent runs between two plans, although a move may follow."""
         self._run_while(lambda: any(map(_is_at_work, self.world.machines.values())), HUNG_US)
 
-    def _run_while(self, is_busy: Callable[[], bool], limit_us: int) -> None:
+    def _run_while(self, is_busy: Callable[[], bool], limit_us: int, step_us: int = REPAIR_US) -> None:
         deadline_us = self.world.now_us + limit_us
         while self.world.now_us < deadline_us and is_busy():
-            self.world.run(REPAIR_US)
+            self.world.run(step_us)
 
     def _until(self, within_us: int, wrong: object) -> None:
         assert callable(wrong)
@@ -348,9 +360,8 @@ class ClusterRun:
             return why
         for client in world.segment.clients.values() if world.settings.has("vip") else ():
             there = world.segment.answering_nodes(client.id, ADDRESS)
-            may_overlap = world.goes_on_alone or world.invariants.is_overlap_left_from_maintenance(client.id)
-            if not there or (len(there) > 1 and not may_overlap):
-                return f"L2: client {client.id - 99} is answered by {', '.join(f'n{n}' for n in there) or 'nobody'}"
+            if not there:
+                return f"L2: client {client.id - 99} is answered by nobody"
             for holder in there:
                 if world.segment.announced.get((ADDRESS, holder), -1) < world.machines[holder].kernel.held[ADDRESS].since_us:
                     return f"L2: n{holder} has the address and has not announced it"
@@ -369,11 +380,10 @@ class ClusterRun:
         coordinators = [n for n in members if (node := world.machines[n].node) is not None and node.controller.is_coordinator]
         return "" if coordinators else "L4: nobody coordinates"
 
-    def _misplaced_service(self) -> str:
-        if why := self._not_agreed():  # A node whose stop outlasted the faults may be restarting, and then has no engine.
-            return why
-        view = self.world.checks.lives[self.plan.core[0]].view
-        return misplaced_service(self.world, () if view is None else view.members)
+    def _is_a_service_down(self) -> bool:
+        self._undo_commands_of_returned_hosts()
+        recorder = self.world.recorder
+        return any(recorder.now_s in claim.seen for claim in wanted_services(Facts(recorder.trace)) if inf in claim.applies.ends)
 
     def _ports_wrong(self) -> str:
         """Return why a node's cloud port does not allow the right addresses, or "" if all ports do."""
@@ -391,10 +401,7 @@ class ClusterRun:
 
     def _is_left_in_maintenance(self, node: NodeId) -> bool:
         """Return True if the host is cut off and has not learned that maintenance has ended, so that it keeps the address."""
-        manager = self.world.machines[node].node
-        if manager is None or f"isolate {node}" not in self.plan.broken:
-            return False
-        return "vip" in (address_keeper_settings(manager.controller.cib.root).unmanaged or ())
+        return f"isolate {node}" in self.plan.broken and self.world.machines[node].kernel.held[ADDRESS].ends_us is None
 
     def _with_cloud(self, neutron: FaultyNeutron) -> None:
         """Check that no fault of the cloud's API stops or moves an address that is up.
@@ -472,21 +479,11 @@ class ClusterRun:
         holders = " ".join(f"n{node}" for node in counts.holders)
         return f"address on {holders}, {counts.takeovers} takeovers, {counts.starts} starts, {fenced} fenced"
 
-    def _no_shots(self) -> None:
-        """L5: check that no node of the core is fenced once the faults have ended."""
-        self.world.run(UNDER_WAY_US)  # Let fencing requests from the fault phase finish or expire.
-        fenced = self.world.switch.fenced
-        before = {node: fenced.get(node, 0) for node in self.plan.core}
-        self.world.run(CALM_OF_SHOTS_US)
-        for node, count in before.items():
-            if fenced.get(node, 0) > count:
-                raise InvariantViolated(f"L5: n{node} is fenced, and nothing is wrong with it")
-
     def _stop(self) -> None:
         """L7: stop the core's nodes one after the other, and check that each stops in time."""
         world = self.world
         for node in self.plan.core:
-            world.stop(node)
+            self.commands.do(f"stop {node}")
             begun_us = world.now_us
             while world.hosts[node].is_up or world.machines[node].node is not None:
                 world.run(100 * US_PER_MS)

@@ -13,7 +13,12 @@ import standfast
 from standfast.base.dataclass import dataclass
 from tests.sim.runs.exhaustive_progress import BadTally
 
-SIMULATED_CODE = (Path(standfast.__file__).parent, Path(__file__).parent, Path(__file__).parents[1] / "world")
+SIMULATED_CODE = (
+    Path(standfast.__file__).parent,
+    Path(__file__).parent,
+    Path(__file__).parents[1] / "world",
+    Path(__file__).parents[2] / "checker",
+)
 """The folders whose code decides the result of a seed."""
 
 
@@ -29,6 +34,7 @@ class SeedResult:
     cpu_s: float
     nodes: int = 0
     situations: dict[str, int] = field(default_factory=dict)
+    coverage: dict[str, float] = field(default_factory=dict)
 
 
 def code_digest(folders: Iterable[Path]) -> str:

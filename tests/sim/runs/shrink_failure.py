@@ -19,9 +19,9 @@ TRIES_MAX = 300
 
 
 def kind_of(failure: str) -> str:
-    """Return the violated invariant (`S1`, `L2`) or the exception type that a failure message names."""
+    """Return the violated rule or invariant (`R1`, `S5`, `L2`) or the exception type that a failure message names."""
     for word in failure.replace(":", " ").replace("(", " ").split():
-        if len(word) in (2, 3) and word[0] in "SL" and word[1:].isdigit():
+        if len(word) in (2, 3) and word[0] in "RSL" and word[1:].isdigit():
             return word
     return failure.partition(":")[0]
 

@@ -18,6 +18,7 @@ from standfast.sim.cluster.simulated_kernel import ADDRESS
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_device import SimulatedQuorumDevice
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
+from tests.checker.trace import Fault
 from tests.sim.world.checked_engines import CheckedEngines
 from tests.sim.world.checked_host import CheckedHost, PlanCheck
 from tests.sim.world.cluster_invariants import ClusterInvariants, ManagedEngineInvariants
@@ -26,6 +27,7 @@ from tests.sim.world.faulty_agents import DATABASE, PowerSwitch
 from tests.sim.world.faulty_neutron import NET, CloudUsers, FaultyNeutron
 from tests.sim.world.simulated_people import SimulatedPeople
 from tests.sim.world.simulated_watchdog import SimulatedWatchdog
+from tests.sim.world.trace_recorder import TraceRecorder
 
 SCRATCH_EVERY = 4
 RECORD_EVERY = 37
@@ -50,6 +52,7 @@ class ClusterSettings:
     - `token_ms`: totem.token, or 0 for the default.
     - `has_silence_floor`: silence_floor_ms is set in addition to the token, so that the timeout still adapts.
     - `has_early_takeover`: standfast.early_takeover is set.
+    - `addresses`: if not 0, `resources` names those of day_resources.py, with this many addresses.
     """
 
     nodes: int = 3
@@ -73,6 +76,7 @@ class ClusterSettings:
     token_ms: int = 0
     has_silence_floor: bool = False
     has_early_takeover: bool = False
+    addresses: int = 0
 
     def has(self, resource: str) -> bool:
         return resource in self.resources.split("+")
@@ -108,6 +112,9 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
     def __init__(self, seed: int, settings: ClusterSettings | None = None, conditions: NetworkConditions | None = None) -> None:
         self.settings = settings = settings or ClusterSettings()
         self.invariants: ClusterInvariants = ClusterInvariants(self)
+        self.recorder = TraceRecorder(self)
+        self.is_judged_at_end = False
+        """Set by a caller that applies all rules itself. Otherwise each `run` ends with a check of copies and orders."""
         self.is_overridden = False
         self.extra_lease_us = settings.times.lease_us - EngineTimeouts().lease_us
         super().__init__(
@@ -133,13 +140,14 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         self.switch: PowerSwitch = PowerSwitch(
             SeededRandom(seed, "switch"), self.at, self.power_off, self.boot, lambda node: self.hosts[node].is_powered
         )
-        self.switch.disks, self.switch.gave_access = settings.disks, self.invariants.access_given
+        self.switch.disks, self.switch.on_access_changed = settings.disks, self.recorder.observe
+        self.switch.on_lie = partial(self.recorder.event, Fault.FALSE_FENCING)
         self.people = SimulatedPeople(
             self, settings.policy, settings.resources, self.invariants.configured, self.invariants.acknowledged
         )
         for node, machine in self.machines.items():
             machine.agents.switch = self.switch
-            if DATABASE in settings.resources:
+            if DATABASE in settings.resources and not settings.addresses:
                 machine.agents.scored = partial(self.people.score, node)
         self.people.fenced = tuple(machine.name for machine in self.machines.values()) if settings.fencing else ()
         self.people.delay, self.people.disks = settings.delay, settings.disks
@@ -152,6 +160,33 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         self._backups: dict[NodeId, dict[str, bytes]] = {}
         self._recorded: deque[tuple[NodeId, NodeId, int, tuple[str, int], bytes]] = deque(maxlen=RECORDED_MAX)
         self._arrivals = 0
+        self.recorder.watch_clients()
+
+    def run(self, for_us: int) -> None:
+        self.recorder.observe()
+        super().run(for_us)
+        if not self.is_judged_at_end:
+            self.recorder.check_copies_and_orders()
+
+    def engine_started(self, host: EngineHost) -> None:
+        super().engine_started(host)
+        self.recorder.observe()
+
+    def engine_ended(self, host: EngineHost) -> None:
+        super().engine_ended(host)
+        self.recorder.observe()
+
+    def manager_ended(self, node: NodeId, *, is_restart: bool) -> None:
+        super().manager_ended(node, is_restart=is_restart)
+        self.recorder.observe()
+
+    def pause_processes(self, node: NodeId, process_name: str = "all") -> None:
+        super().pause_processes(node, process_name)
+        self.recorder.observe()
+
+    def resume_processes(self, node: NodeId) -> None:
+        super().resume_processes(node)
+        self.recorder.observe()
 
     @property
     def goes_on_alone(self) -> bool:

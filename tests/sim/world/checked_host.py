@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -31,9 +30,6 @@ from tests.sim.world.idle_coordinator import IdleCoordinator
 
 if TYPE_CHECKING:
     from tests.sim.world.checked_cluster import CheckedCluster
-
-UNTIMELY = re.compile(r"lease ran out|has not confirmed this node's membership|manager does not answer")
-"""Matches the log messages for an address that was removed because a confirmation or renewal came too late."""
 
 CHECK_EVERY = 4
 PLANS_MAX = 512
@@ -108,6 +104,10 @@ class CheckedKeeper(SimulatedKeeper):
         self._adopted_by: object | None = None
         """The keeper that has adopted the address after an administrator added it, until that keeper removes it."""
 
+    def start(self) -> None:
+        super().start()
+        self._machine.world.recorder.observe()
+
     def _decide(self, event: KeeperInput | NetworkChange) -> tuple[KeeperEffect, ...]:
         effects = super()._decide(event)
         self._machine.world.traced(self.id, event, effects)
@@ -132,7 +132,7 @@ class CheckedKeeper(SimulatedKeeper):
             self._adopted_by = None
         super()._perform_one(effect)
         if is_put:
-            world.invariants.put(self._machine, ADDRESS)
+            world.invariants.by_hand.pop(self.id, None)
 
     def _check_cloud_allows_put(self) -> None:
         """Check that the cloud was ready if the keeper is about to take the address.
@@ -162,11 +162,8 @@ class CheckedHost(SimulatedHost):
     def __init__(self, world: CheckedCluster, host: EngineHost) -> None:
         super().__init__(world, host)
         self.keeper = CheckedKeeper(self)
-        self.kernel.expired = lambda address: world.invariants.let_go(self, address, "nobody has renewed it")
-        self.agents = FaultyAgents(SeededRandom(world.seed, f"agents {host.id}"), world, self._on_agent_exited, self.processor)
-        self.agents.overlap = lambda one, other: world.invariants.overlapped(self, one, other)
-        self.agents.started = lambda resource: world.invariants.service_started(self, resource)
-        self.agents.fences = lambda target: world.invariants.fences(self, target)
+        chance = SeededRandom(world.seed, f"agents {host.id}")
+        self.agents = FaultyAgents(chance, world, host.id, self._on_agent_exited, self.processor)
         self.interruption: tuple[int, Callable[[], None]] | None = None
         self.writes_until_kill = 0
         """The daemon that makes this many more writes to the host's disk is killed right afterwards. 0 means never."""
@@ -232,14 +229,16 @@ class CheckedHost(SimulatedHost):
         super().start()
         if self.life != life:
             (self.world.invariants.began if self.is_running else self.world.invariants.refused)(self)
+            self.world.recorder.observe()
+
+    def ask(self, asker: Callable[[dict[str, Any]], None], verb: str, arguments: dict[str, Any]) -> None:
+        super().ask(self.world.recorder.on_request(self.id, verb, arguments, asker), verb, arguments)
 
     def on_engine_event(self, event: ClientEvent) -> None:
         self._unread += 1
         super().on_engine_event(event)
 
     def tell(self, report: Report) -> None:
-        if report.code in ("ip.lost", "ip.suspended") and UNTIMELY.search(report.why):
-            self.world.invariants.let_go(self, ADDRESS, report.why)
         self.world.say(self.id, f"{report.severity}: {report.as_one_line()}")
 
     def _new_scheduler(self) -> SimulatedScheduler:

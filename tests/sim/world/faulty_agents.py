@@ -7,14 +7,19 @@ access to a shared disk instead of its power. The switch has its own network lin
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from enum import StrEnum
+from typing import TYPE_CHECKING
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.sim.cluster.simulated_processes import NOT_RUNNING, PROMOTED, AgentProcess, SimulatedAgents, SimulatedCpuBacklog
 from standfast.sim.seeded_random import SeededRandom
-from standfast.sim.simulated_engine import SimulationWorld
+from tests.checker.trace import Fault
+
+if TYPE_CHECKING:
+    from tests.sim.world.checked_cluster import CheckedCluster
 
 DATABASE = "db"
 STALL_MS = (100, 400)
@@ -46,15 +51,13 @@ class AgentBehaviour:
 
 
 class FaultyAgents(SimulatedAgents):
-    """The agents of one host.
-
-    `overlap` is called when two agents run for one service at once. `begun_us` records when each service's last action began.
-    """
+    """The agents of one host. `takes_ms` says how long a healthy action takes, by service and action."""
 
     def __init__(
         self,
         chance: SeededRandom,
-        world: SimulationWorld,
+        world: CheckedCluster,
+        node: NodeId,
         exited: Callable[[int, AgentExited], None],
         processor: SimulatedCpuBacklog,
     ) -> None:
@@ -63,12 +66,10 @@ class FaultyAgents(SimulatedAgents):
         self.stops: dict[str, int] = {}
         self.starts: dict[str, int] = {}
         self.behaviours: dict[str, AgentBehaviour] = {}
-        self.begun_us: dict[str, int] = {}
-        self.overlap: Callable[[AgentProcess, AgentProcess], None] = lambda _one, _other: None
-        self.started: Callable[[str], None] = lambda _resource: None
+        self.takes_ms: dict[tuple[str, str], int] = {}
+        self._node = node
         self.scored: Callable[[str], None] = lambda _resource: None
         """Called when the database agent writes its promotion score, as the PostgreSQL and MariaDB agents do in each monitor."""
-        self.fences: Callable[[str], None] = lambda _host: None
         self.switch: PowerSwitch | None = None
 
     def run(self, life: int, effect: RunAgent) -> None:
@@ -79,14 +80,12 @@ class FaultyAgents(SimulatedAgents):
 
     def begin_agent_action(self, process: AgentProcess) -> None:
         """Start an agent action. It ends after a random delay, or never if it is set to hang."""
-        for other in self.processes.values():
-            if other.resource == process.resource and other.life == process.life:
-                self.overlap(process, other)
         self.processes[process.life, process.run] = process
-        self.begun_us[process.resource] = self._world.now_us
+        self._world.recorder.on_call(self._node, process)
         behaviour = self.behaviours.get(process.resource, AgentBehaviour())
         if process.action not in behaviour.hangs.split(","):
             took_us = self._processor.duration_of_work_us(self._chance.between(2_000, 30_000)) + behaviour.slow_ms * US_PER_MS
+            took_us += self.takes_ms.get((process.resource, process.action), 0) * US_PER_MS
             self._at(took_us, lambda: self._finish_agent_action(process))
 
     def end(self, life: int, effect: KillAgent) -> None:
@@ -97,16 +96,32 @@ class FaultyAgents(SimulatedAgents):
     def _speak_to_switch(self, life: int, effect: RunAgent) -> None:
         assert self.switch is not None
         action, host = asked(effect)
+        process = self.processes[life, effect.run] = AgentProcess(effect.run, life, AGENT, f"{effect.run}")
         if action in ("off", "reboot"):
-            self.fences(host)
-        self.processes[life, effect.run] = AgentProcess(effect.run, life, AGENT, f"{effect.run}")
+            self._world.recorder.on_call(self._node, process, fencing_target=host)
         self.switch.run(effect, lambda rc, output: self._exit(life, effect.run, rc, output))
+
+    def crash(self, resource: str) -> None:
+        self._world.recorder.event(Fault.CRASH, self._node, resource)
+        super().crash(resource)
+
+    def power_off(self) -> None:
+        for process in self.processes.values():
+            self._world.recorder.on_exit(process, None)
+        super().power_off()
+
+    def _exit(self, incarnation: int, run_id: int, rc: int, output: bytes) -> None:
+        if process := self.processes.get((incarnation, run_id)):
+            self._world.recorder.on_exit(process, rc)
+        super()._exit(incarnation, run_id, rc, output)
 
     def is_at_work(self, life: int) -> bool:
         """Return True if an agent that this incarnation of the manager started is still running."""
         return any(of == life for of, _ in self.processes)
 
     def _apply_agent_action(self, process: AgentProcess) -> tuple[int, bytes]:
+        if process.action.startswith("migrate_"):
+            process = replace(process, action="stop" if process.action == "migrate_to" else "start")
         resource, action = process.resource, process.action
         behaviour, is_here = self.behaviours.get(resource, AgentBehaviour()), resource in self.running
         lies = action in behaviour.lies.split(",")
@@ -117,7 +132,7 @@ class FaultyAgents(SimulatedAgents):
             rc, output = super()._apply_agent_action(process)
             if action == "start":
                 self.starts[resource] = self.starts.get(resource, 0) + (not is_here)
-                self.started(resource)
+                self._world.invariants.counts.starts += 1
             elif action == "stop":
                 self.stops[resource] = self.stops.get(resource, 0) + is_here
         if resource == DATABASE and action != "stop":
@@ -172,7 +187,8 @@ class PowerSwitch:
         self.fenced: dict[NodeId, int] = {}
         self.disks = False
         self.cut_off: dict[NodeId, None] = {}
-        self.gave_access: Callable[[NodeId], None] = lambda _node: None
+        self.on_access_changed: Callable[[], None] = lambda: None
+        self.on_lie: Callable[[NodeId], None] = lambda _node: None
 
     def run(self, effect: RunAgent, answer: Callable[[int, bytes], None]) -> None:
         """Handle a fence agent's request, and call `answer` with the agent's exit code and output."""
@@ -200,6 +216,7 @@ class PowerSwitch:
             return ON if self._is_on(node) and self.behaviour is not SwitchBehaviour.LIES else OFF
         if self.behaviour is SwitchBehaviour.LIES:
             self.has_confirmed_falsely = True
+            self.on_lie(node)
             return 0
         if self.disks:
             self._set_access(node, is_given=action == "on")
@@ -216,10 +233,10 @@ class PowerSwitch:
     def _set_access(self, node: NodeId, *, is_given: bool) -> None:
         if is_given:
             self.cut_off.pop(node, None)
-            self.gave_access(node)
         else:
             self.fenced[node] = self.fenced.get(node, 0) + 1
             self.cut_off[node] = None
+        self.on_access_changed()
 
 
 def asked(effect: RunAgent) -> tuple[str, str]:

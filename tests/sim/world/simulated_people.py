@@ -5,7 +5,7 @@ Owns: their requests, and the record of which were acknowledged. Does not own: w
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -17,6 +17,8 @@ from standfast.base.ids import US_PER_MS, NodeId
 from standfast.cib import merge_conflicts
 from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
 from standfast.sim.cluster.simulated_kernel import ADDRESS
+from tests.checker.trace import Seen
+from tests.sim.world import day_resources
 from tests.sim.world.faulty_agents import AGENT, DATABASE
 
 if TYPE_CHECKING:
@@ -42,8 +44,6 @@ class Mark:
     name: str
     node: NodeId
     is_acknowledged: bool = False
-    saved_on: tuple[NodeId, ...] = ()
-    """The nodes that must keep the change. These are `node` itself, or the others if the answer warned that it saved nothing."""
 
 
 @dataclass(slots=True)
@@ -61,8 +61,10 @@ class SimulatedPeople:
     """For each node, the manager that was running when `mark` set the node's transient attribute."""
     maintained: dict[str, None] = field(default_factory=dict)
     """Everything that was ever put into maintenance."""
+    banned: dict[tuple[str, NodeId], None] = field(default_factory=dict)
     _unanswered: list[NodeId] = field(default_factory=list, init=False)
     """The node of each change that awaits its answer."""
+    _set_aside: set[str] = field(default_factory=set, init=False)
     is_configured: bool = False
     refused: int = 0
     scores: int = 0
@@ -89,6 +91,7 @@ class SimulatedPeople:
         def answered(answer: Json) -> None:
             if answer.get("ok"):
                 self.is_configured = True
+                self._record_confirmation(self.first_resource, answer, node)
                 self.configured()
 
         if nodes:
@@ -111,11 +114,8 @@ class SimulatedPeople:
         return node in self._unanswered
 
     def on_configuration_set_aside(self, root: etree._Element) -> None:
-        """Stop expecting the changes in `root`, which a node has saved to a file instead of merging them."""
-        saved = _change_names(root)
-        for mark in (*self.marks.values(), *self.contested.values()):
-            if mark.name in saved:
-                mark.saved_on = ()
+        """Count the changes in `root` as reported. A node has saved them to a file instead of merging them."""
+        self._set_aside |= _change_names(root)
 
     def add_resources(self, node: NodeId, count: int) -> None:
         """Add `count` Dummy services in one change, like `crm configure load update`."""
@@ -135,7 +135,7 @@ class SimulatedPeople:
             self.heard(mark.name, answer)
             if answer.get("ok"):
                 mark.is_acknowledged = True
-                mark.saved_on = self._nodes_that_saved(answer, node)
+                self._record_confirmation(mark.name, answer, node)
                 self.scored[node] = manager
                 self.acknowledged(mark, str(answer.get("version", "")))
             else:
@@ -162,7 +162,7 @@ class SimulatedPeople:
         def answered(answer: Json) -> None:
             self.heard(own, answer)
             mark.is_acknowledged = bool(answer.get("ok"))
-            mark.saved_on = self._nodes_that_saved(answer, node)
+            self._record_confirmation(mark.name, answer, node)
 
         self.apply(node, [operation], answered)
 
@@ -176,12 +176,22 @@ class SimulatedPeople:
         members = () if manager is None else manager.controller.managers.members
         return tuple(member for member in members if f"n{member}" not in unconfirmed)
 
-    def lost(self, root: etree._Element, nodes: Collection[NodeId]) -> list[str]:
-        """Return the changes acknowledged on `nodes` that are neither in the configuration nor recorded as a merge conflict."""
-        there = _change_names(root)
-        made = (*self.marks.values(), *self.contested.values())
-        kept = [mark for mark in made if mark.is_acknowledged and any(node in nodes for node in mark.saved_on)]
-        return [mark.name for mark in kept if mark.name not in there]
+    def _record_confirmation(self, change: str, answer: Json, node: NodeId) -> None:
+        for saver in self._nodes_that_saved(answer, node) if answer.get("ok") and change else ():
+            self.world.recorder.event(Seen.CONFIRMED, saver, change)
+
+    def read_configuration(self, node: NodeId) -> None:
+        """Record which changes `crm configure show` and the reports of conflicts have on a node."""
+        manager = self.world.machines[node].node
+        assert manager is not None
+        root = manager.controller.cib.root
+        names = {*_change_names(root), *self._set_aside, *root.xpath("configuration/resources//@id")}
+        self.world.recorder.event(Seen.READ, node, " ".join(sorted(names)))
+
+    def ban(self, node: NodeId, resource: str, target: NodeId, switch: str) -> None:
+        """Simulate `crm resource ban` if `switch` is "on", and otherwise lift that ban."""
+        self.banned[resource, target] = None
+        self.apply(node, [_modify("constraints", day_resources.ban(resource, f"n{target}", switch))], partial(self.heard, "ban"))
 
     def attribute(self, node: NodeId, target: NodeId, name: str, value: str) -> None:
         """Set an attribute of the node `target`, such as standby or maintenance."""
@@ -257,7 +267,12 @@ class SimulatedPeople:
         sticky = '<meta_attributes id="rsc-options"><nvpair id="s" name="resource-stickiness" value="1000"/></meta_attributes>'
         operations = [_modify("crm_config", properties("cib-bootstrap-options", options)), _modify("rsc_defaults", sticky)]
         texts = {"vip": _VIP, "svc": _SERVICE, DATABASE: _DATABASE, "clone": _CLONE, "group": _GROUP}
-        operations += [{"kind": "create", "scope": "resources", "xml": texts[name]} for name in self.resources.split("+") if name]
+        settings, parts = self.world.settings, self.resources.split("+")
+        if settings.addresses:
+            created = day_resources.day_resources(parts, settings.addresses, settings.nodes)
+        else:
+            created = [("resources", texts[name]) for name in parts if name]
+        operations += [{"kind": "create", "scope": scope, "xml": xml} for scope, xml in created]
         if self.fenced and not self.has_watchdogs:
             xml = _SWITCH.format(hosts=" ".join(self.fenced), delay=DELAYS[self.delay], meta=_UNFENCES if self.disks else "")
             operations.append({"kind": "create", "scope": "resources", "xml": xml})

@@ -23,6 +23,7 @@ from standfast.sbd.watcher import (
     Watcher,
     WatcherSettings,
 )
+from tests.checker.trace import Seen
 from tests.sim.world.checked_host import CheckedHost
 
 if TYPE_CHECKING:
@@ -104,6 +105,7 @@ class SimulatedWatchdog:
 
     def _reset(self) -> None:
         self.resets += 1
+        self._world.recorder.event(Seen.WATCHDOG_RESET, self._machine.id)
         self._world.say(self._machine.id, "the watchdog resets the host")
         self._world.power_off(self._machine.id)
         self._world.at(BOOT_US, lambda: self._world.boot(self._machine.id))

@@ -1,0 +1,115 @@
+"""What the administrator has configured, as read from the XML that was sent to the cluster.
+
+This reader knows the XML that the rigs write: no rules, id-refs, resource sets or templates.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import groupby, pairwise, product
+from typing import NamedTuple
+from xml.etree.ElementTree import Element
+
+
+class Role(NamedTuple):
+    """A resource that runs, or the primary role of a resource."""
+
+    resource: str
+    is_primary: bool = False
+
+    def __str__(self) -> str:
+        return f"the primary of {self.resource}" if self.is_primary else self.resource
+
+
+class Order(NamedTuple):
+    """`then` starts after `first`, and stops before it. If `is_local`, that holds on each node by itself."""
+
+    first: Role
+    then: Role
+    is_local: bool
+
+
+class Setting(NamedTuple):
+    """A switch that a command sets. `action` is "on" or "off", and `subject` is a phrase such as "standby n1"."""
+
+    subject: str
+    action: str
+
+
+@dataclass
+class Configuration:
+    nodes: tuple[str, ...]
+    silence_s: float
+    """The silence that the cluster promises to tolerate."""
+    timeout_s: float
+    """The silence after which the cluster must have given a node up."""
+    has_fencing: bool = False
+    fencing_delay_s: float = 0
+    has_third_vote: bool = False
+    serves_alone: bool = False
+    """Whether a single node may start resources, as with two_node or no-quorum-policy=ignore."""
+    stops_without_quorum: bool = True
+    waits_for_all: bool = False
+    lag_s: float = 0
+    """How much later than on an idle machine a daemon or a command may act. Virtual time has no lag."""
+    roles: dict[Role, bool] = field(default_factory=dict)
+    """Every role, and whether only one node may have it."""
+    addresses: dict[str, str] = field(default_factory=dict)
+    orders: list[Order] = field(default_factory=list)
+    members: dict[str, list[str]] = field(default_factory=dict)
+
+    def apply(self, xml: Element) -> list[Setting]:
+        """Read one change of the configuration, and return the switches that it sets."""
+        self._add(xml)
+        created = [Setting(f"create {each.get('id')}", "on") for each in xml.iter("primitive") if each.get("class")]
+        return [*created, *self._settings_in(xml)]
+
+    def _add(self, xml: Element) -> None:
+        """Add the resources and mandatory orders that `xml` defines."""
+        cloned = {each: clone for clone in xml.iter("clone") for each in clone.iter("primitive")}
+        for primitive in xml.iter("primitive"):
+            name = primitive.attrib.get("id", "")
+            if primitive.get("class") != "ocf" or Role(name) in self.roles:
+                continue
+            self.roles[Role(name)] = primitive not in cloned
+            if primitive.get("type") == "IPaddr2":
+                self.addresses[name] = _value(primitive, "ip")
+            if primitive in cloned and _value(cloned[primitive], "promotable") == "true":
+                self.roles[Role(name, True)] = _value(cloned[primitive], "promoted-max") in ("", "1")
+                self.orders.append(Order(Role(name), Role(name, True), is_local=True))
+        for parent in (*xml.iter("group"), *xml.iter("clone")):
+            self.members.setdefault(parent.attrib["id"], [each.attrib["id"] for each in parent.iter("primitive")])
+        for group in xml.iter("group"):
+            # Adjacent addresses are one step of their group.
+            steps = groupby(self.members[group.attrib["id"]], lambda name: name in self.addresses or name)
+            for earlier, later in pairwise([list(names) for _, names in steps]):
+                self.orders += [Order(Role(first), Role(then), is_local=True) for first, then in product(earlier, later)]
+        for order in xml.iter("rsc_order"):
+            if order.get("kind") == "Mandatory":
+                ends = (self._roles(order.get(end, ""), order.get(f"{end}-action") == "promote") for end in ("first", "then"))
+                self.orders += [Order(first, then, is_local=False) for first, then in product(*ends)]
+        self.orders = list(dict.fromkeys(self.orders))
+
+    def _settings_in(self, xml: Element) -> Iterator[Setting]:
+        """Yield the switches that a change sets. A location without a score is one that is being deleted."""
+        owner = xml.get("uname") or xml.get("id", "")
+        for pair in xml.iter("nvpair"):
+            name, action = pair.get("name"), "on" if pair.get("value") in ("on", "true", "Stopped") else "off"
+            if name == "maintenance-mode":
+                yield Setting("maintenance cluster", action)
+            elif name in ("standby", "maintenance", "target-role"):
+                yield from (Setting(f"{name} {each}", action) for each in self.members.get(owner, [owner]))
+        if owner.startswith("cli-ban-"):
+            for role in self._roles(xml.get("rsc", ""), xml.get("role") == "Promoted"):
+                yield Setting(f"ban {role} {xml.get('node')}", "on" if xml.get("score") == "-INFINITY" else "off")
+        elif owner.startswith("cli-prefer-"):
+            for role, node in product(self._roles(owner.removeprefix("cli-prefer-"), False), self.nodes):
+                yield Setting(f"move {role} from {node}", "off" if xml.get("node") in (None, node) else "on")
+
+    def _roles(self, name: str, is_primary: bool) -> list[Role]:
+        return [Role(each, is_primary) for each in self.members.get(name, [name]) if Role(each, is_primary) in self.roles]
+
+
+def _value(parent: Element, name: str) -> str:
+    return next((pair.get("value", "") for pair in parent.iterfind(f"*/nvpair[@name='{name}']")), "")

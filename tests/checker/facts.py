@@ -1,0 +1,211 @@
+"""What follows from a trace: where each resource ran, which nodes could hear each other, and what each had been told."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from functools import cached_property, wraps
+from itertools import combinations
+from math import inf
+
+from tests.checker.configuration import Role
+from tests.checker.times import ALWAYS, NEVER, Times, between, instants, union
+from tests.checker.trace import Entry, Fault, Seen, Trace, times_of
+
+SUCCESS, NOT_RUNNING, PROMOTED = 0, 7, 8  # OCF exit codes
+STARTS = {False: ("start", "migrate_from"), True: ("promote",)}
+STOPS = {False: ("stop", "migrate_to"), True: ("demote", "stop")}
+"""The actions that begin and end a role, by whether it is the primary role."""
+
+REJOIN_S = 12
+"""Nodes that hear each other again are one cluster after this time, even if their link was flapping."""
+
+DELIVERY_S = 0.5
+"""A confirmed command governs every connected node after this time."""
+
+
+def remembered(method):
+    """Cache the results of a method of `Facts` for as long as its object lives."""
+
+    @wraps(method)
+    def look_up(facts, *arguments):
+        key = method, arguments
+        if key not in facts.results:
+            facts.results[key] = method(facts, *arguments)
+        return facts.results[key]
+
+    return look_up
+
+
+class Facts:
+    """Answers questions about a trace that no longer changes. Most answers are the times at which something was true."""
+
+    before_boot = Times([(-inf, 1)])
+    """The first second of a trace, in which a rig starts the daemons. Their absence is no fault yet."""
+
+    def __init__(self, trace: Trace) -> None:
+        self.trace, self.times, self.configuration = trace, trace.times, trace.configuration
+        self.nodes = trace.configuration.nodes
+        self.results: dict[object, object] = {}
+        self.calls: dict[tuple[str, str], list[Entry]] = defaultdict(list)
+        for call in trace.entries(Seen.CALL):
+            self.calls[call.subject, call.node].append(call)
+
+    # ---- resources ----
+
+    def is_address(self, role: Role) -> bool:
+        return role.resource in self.configuration.addresses
+
+    @remembered
+    def active(self, role: Role, node: str) -> Times:
+        """Return the times from the beginning of a start to the end of a successful stop."""
+        if self.is_address(role):
+            return self.times(Seen.ADDRESS, node=node, subject=role.resource)
+        ends = self._ends(role, node, STOPS[role.is_primary], SUCCESS) + self._ends(role, node, ("monitor",), NOT_RUNNING)
+        return between(self.starts(role, node).begins + self.ready(role, node).begins, ends + self._deaths(role, node))
+
+    @remembered
+    def ready(self, role: Role, node: str) -> Times:
+        """Return the times from the end of a successful start to the beginning of a stop."""
+        if self.is_address(role):
+            return self.active(role, node)
+        begins = self._ends(role, node, STARTS[role.is_primary], SUCCESS)
+        begins += self._ends(role, node, ("monitor",), PROMOTED if role.is_primary else SUCCESS)
+        stops = [call.begin_s for call in self.calls[role.resource, node] if call.action in STOPS[role.is_primary]]
+        return between(begins, stops + self._deaths(role, node))
+
+    def starts(self, role: Role, node: str) -> Times:
+        if self.is_address(role):
+            return instants(self.active(role, node).begins) - self.times(Fault.ADDED_BY_HAND, node=node)
+        return instants(call.begin_s for call in self.calls[role.resource, node] if call.action in STARTS[role.is_primary])
+
+    @remembered
+    def stops(self, role: Role, node: str) -> Times:
+        """Return the moments at which the cluster began to take a working copy away."""
+        return instants(self.ready(role, node).ends) - instants(self._deaths(role, node))
+
+    @remembered
+    def doubled(self, role: Role) -> Times:
+        pairs = combinations(self.nodes, 2) if self.configuration.roles[role] else ()
+        return union(self.active(role, one) & self.active(role, other) for one, other in pairs)
+
+    def failures(self, resource: str, node: str, *actions: str) -> Times:
+        calls = [call for call in self.calls[resource, node] if call.action in actions]
+        return instants(call.end_s for call in calls if call.exit_code not in (None, SUCCESS))
+
+    @remembered
+    def related(self, role: Role) -> frozenset[Role]:
+        """Return the roles that groups and orders tie to this one, including itself."""
+        ties = [{order.first, order.then} for order in self.configuration.orders]
+        ties += [set(map(Role, names)) & self.configuration.roles.keys() for names in self.configuration.members.values()]
+        found = {role}
+        while more := [tie for tie in ties if tie & found and tie - found]:
+            found.update(*more)
+        return frozenset(found)
+
+    @remembered
+    def at_work(self, node: str | None = None) -> Times:
+        """Return when an agent was running on the node, or on any node. No deadline counts that time."""
+        return self.times(Seen.CALL, Seen.FENCING, node=node)
+
+    def _ends(self, role: Role, node: str, actions: tuple[str, ...], exit_code: int) -> list[float]:
+        lies = self.times(Fault.LYING_AGENT, node=node, subject=role.resource) if "monitor" in actions else ()
+        calls = self.calls[role.resource, node]
+        return [call.end_s for call in calls if call.action in actions and call.exit_code == exit_code and call.end_s not in lies]
+
+    def _deaths(self, role: Role, node: str) -> list[float]:
+        return self.times(Fault.POWER_OFF, node=node).begins + self.times(Fault.CRASH, node=node, subject=role.resource).begins
+
+    # ---- nodes ----
+
+    @remembered
+    def unwell(self, node: str) -> Times:
+        faults = Fault.POWER_OFF, Fault.FROZEN, Fault.HUNG, Fault.DEAD, Fault.BAD_DISK, Seen.NO_DISK_ACCESS
+        return self.times(*faults, node=node)
+
+    def unreachable(self, node: str) -> Times:
+        """Return when the network kept a client from the node."""
+        return self.times(Fault.NO_CARRIER, node=node) | self.times(Fault.LAN_CUT, node=node, subject="client")
+
+    @remembered
+    def cut(self, one: str, other: str, kind: Fault = Fault.CUT) -> Times:
+        cuts = self.times(kind, node=one, subject=other) | self.times(kind, node=other, subject=one)
+        return cuts | self.times(Fault.PACKET_LOSS)
+
+    @remembered
+    def together(self, *nodes: str) -> Times:
+        """Return when all of these nodes were well and could hear each other."""
+        return ~union([*map(self.unwell, nodes), *(self.cut(*pair) for pair in combinations(nodes, 2))])
+
+    @remembered
+    def may_have_quorum(self, *nodes: str) -> Times:
+        """Return when these nodes were together, and had enough votes."""
+        if 2 * len(nodes) > len(self.nodes):
+            return self.together(*nodes)
+        if self.configuration.serves_alone or self.configuration.has_third_vote:
+            return self.together(*nodes) - self.times(Fault.NO_CARRIER, Fault.NO_THIRD_VOTE, node=nodes[0])
+        return NEVER
+
+    @cached_property
+    def partitions(self) -> dict[tuple[str, ...], Times]:
+        """For each set of nodes, when it had quorum and no other node could have taken the place of a member."""
+        found = {}
+        for members in (each for size in range(len(self.nodes)) for each in combinations(self.nodes, size + 1)):
+            times = self.may_have_quorum(*members)
+            for outsider in set(self.nodes) - set(members) if times else ():
+                for others in combinations(members, len(members) - 1):
+                    times -= self.may_have_quorum(outsider, *others) if not others else self.together(outsider, *others)
+            found[members] = times
+        return found
+
+    @remembered
+    def in_quorum(self, node: str) -> Times:
+        return union(times for members, times in self.partitions.items() if node in members)
+
+    def outlasting(self, silence: Times) -> Times:
+        """Return the part of each silence that exceeds the tolerated one. A second of contact does not end a silence."""
+        return silence.bridged(1).after(self.configuration.silence_s)
+
+    # ---- commands ----
+
+    def arrival_s(self, command: Entry, node: str) -> float:
+        """Return the time by which `node` must know of a command that was typed on any node."""
+        if node == command.node:
+            return command.end_s
+        contact = self.together(node, command.node) & self.in_quorum(node)
+        contact -= (~contact - self.before_boot).extended(REJOIN_S)
+        return min((contact & Times([(command.end_s, inf)])).after(DELIVERY_S).begins, default=inf)
+
+    @remembered
+    def maybe(self, setting: str, node: str, action: str = "on") -> Times:
+        """Return when the setting may have been on for this node: from each command until a later one surely undid it."""
+        commands = self.trace.entries(Seen.COMMAND, subject=setting)
+        undoing = [each for each in commands if each.action != action and each.exit_code == SUCCESS]
+        periods = []
+        if action == "off":
+            periods.append((-inf, min((self.arrival_s(each, node) for each in undoing), default=inf)))
+        for command in (each for each in commands if each.action == action):
+            later = [each for each in undoing if self.arrival_s(command, each.node) <= each.begin_s]
+            periods.append((command.begin_s, min((self.arrival_s(each, node) for each in later), default=inf)))
+        return Times(periods)
+
+    def surely(self, setting: str, node: str) -> Times:
+        return (ALWAYS - self.maybe(setting, node, "off")).after(DELIVERY_S + self.configuration.lag_s)
+
+    @remembered
+    def maybe_unmanaged(self, roles: frozenset[Role], node: str) -> Times:
+        owners = ("cluster", *self.nodes, *(role.resource for role in roles))
+        return union(self.maybe(f"maintenance {owner}", node) for owner in owners)
+
+    @remembered
+    def maybe_banned(self, roles: frozenset[Role], node: str) -> Times:
+        settings = {setting for role in roles for setting in bans(role, node)}
+        return union(self.maybe(setting, node) for setting in settings) | self.times(Fault.SHUTDOWN, node=node)
+
+    @cached_property
+    def cleanups(self) -> Times:
+        return times_of([command for command in self.trace.entries(Seen.COMMAND) if command.action == "cleanup"])
+
+
+def bans(role: Role, node: str) -> list[str]:
+    """Return the settings that keep a role off a node."""
+    return [f"standby {node}", f"target-role {role.resource}", f"ban {role} {node}"]

@@ -1,0 +1,99 @@
+"""The record of one run: what was configured, what was done to the cluster, and what the cluster did."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass
+from enum import StrEnum, auto
+from math import inf
+
+from tests.checker.configuration import Configuration
+from tests.checker.times import INSTANT_S, Times
+
+
+class Fault(StrEnum):
+    """What a rig does to a cluster. A comment names the entry's subject, if it has one."""
+
+    POWER_OFF = auto()
+    FROZEN = auto()
+    HUNG = auto()  # The daemon: engine, manager or keeper.
+    DEAD = auto()  # The daemon.
+    SHUTDOWN = auto()
+    CUT = auto()  # The node that gets no cluster traffic from this one.
+    LAN_CUT = auto()  # The node or client to which the addresses' network is cut, in either direction.
+    NO_CARRIER = auto()
+    PACKET_LOSS = auto()
+    OVERLOAD = auto()
+    BAD_DISK = auto()
+    LOST_DISK = auto()
+    CRASH = auto()  # The service that dies, or the address that somebody deletes.
+    BAD_AGENT = auto()  # The resource.
+    LYING_AGENT = auto()  # The resource.
+    BAD_FENCE_DEVICE = auto()
+    FALSE_FENCING = auto()
+    NO_THIRD_VOTE = auto()
+    FORCED_QUORUM = auto()
+    BAD_CLOUD = auto()
+    FOREIGN_HOLDER = auto()  # The address.
+    ADDED_BY_HAND = auto()  # The address.
+
+
+class Seen(StrEnum):
+    """What a rig observes."""
+
+    COMMAND = auto()  # From when it is typed until its answer. The action is a `Setting`'s, or "cleanup".
+    CALL = auto()  # An agent works on the resource.
+    ADDRESS = auto()  # The node's kernel has the address.
+    UNANSWERED = auto()  # The client gets no answer from the address.
+    FENCING = auto()  # A fence agent works against the node.
+    WATCHDOG_RESET = auto()
+    NO_DISK_ACCESS = auto()  # Fencing keeps the node from the shared disk.
+    CONFIRMED = auto()  # A user was told that the node has saved the change.
+    READ = auto()  # The subject lists the changes that the node's configuration has, or reports as conflicts.
+
+
+@dataclass(slots=True)
+class Entry:
+    """Something that lasted from `begin_s` to `end_s`. Addresses are named by their resources."""
+
+    kind: Fault | Seen
+    begin_s: float
+    end_s: float = inf
+    node: str = ""
+    subject: str = ""
+    action: str = ""
+    exit_code: int | None = None
+
+
+class Trace:
+    def __init__(self, configuration: Configuration) -> None:
+        self.configuration = configuration
+        self._entries: dict[Fault | Seen, list[Entry]] = defaultdict(list)
+
+    def begin(self, kind: Fault | Seen, at_s: float, node: str = "", subject: str = "", action: str = "") -> Entry:
+        """Record and return an entry that lasts until the caller sets its end."""
+        entry = Entry(kind, at_s, inf, node, subject, action)
+        self._entries[kind].append(entry)
+        return entry
+
+    def event(self, kind: Fault | Seen, at_s: float, node: str = "", subject: str = "") -> None:
+        self.begin(kind, at_s, node, subject).end_s = at_s
+
+    def entries(self, *kinds: Fault | Seen, node: str | None = None, subject: str | None = None) -> list[Entry]:
+        found = (entry for kind in kinds for entry in self._entries[kind])
+        return [entry for entry in found if node in (None, entry.node) and subject in (None, entry.subject)]
+
+    def times(self, *kinds: Fault | Seen, node: str | None = None, subject: str | None = None) -> Times:
+        return times_of(self.entries(*kinds, node=node, subject=subject))
+
+    def text(self) -> str:
+        """Return one line for each entry, in the order of their beginnings."""
+        lines = []
+        for entry in sorted(self.entries(*Fault, *Seen), key=lambda entry: entry.begin_s):
+            words = [entry.kind, entry.node, entry.subject, entry.action, entry.exit_code and f"exit {entry.exit_code}"]
+            lines.append(f"{entry.begin_s:9.3f} {entry.end_s:9.3f}  {' '.join(filter(None, words))}")
+        return "\n".join(lines)
+
+
+def times_of(entries: list[Entry]) -> Times:
+    return Times((entry.begin_s, max(entry.end_s, entry.begin_s + INSTANT_S)) for entry in entries)

@@ -1,0 +1,137 @@
+"""Derives an ordinary bad day from a seed: a usual configuration, and a few incidents with calm between them.
+
+A storm (choose_faults.py) leaves so little calm that almost any stop has a cause. On these days most stops would be wrong.
+Each incident begins with `cast`, which names the nodes: A has the main resource, and B and C are the others.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from standfast.base.ids import NodeId
+from standfast.sim.seeded_random import SeededRandom
+from standfast.sim.simulated_engine import NetworkConditions
+from tests.sim.runs.run_plan import Fault, RunPlan
+from tests.sim.world.checked_cluster import ClusterSettings
+
+FIRST_INCIDENT_MS = 20_000
+CALM_MS = 45_000
+"""The time between two incidents. It is long enough for every cause and excuse of the first to run out."""
+
+RESOURCES = ("vip", "vip+grouped", "vip+clone", "vip+app", "vip+app", "vip+db", "vip+db", "vip+app+db", "vip+app+db", "vip+vm")
+ADDRESSES = (1, 1, 1, 1, 2, 2, 3, 3, 9, 30)
+SILENCES_MS = ((200, 1_000), (1_000, 3_000), (3_000, 4_900), (5_000, 10_000))
+SILENT, UNPLUGGED = ("port {} blocks", "port {} forwards"), ("carrier {} off", "carrier {} on")
+PLAIN_CLUSTERS = (
+    ClusterSettings(nodes=3, fencing=True),
+    ClusterSettings(nodes=3, fencing=True),
+    ClusterSettings(nodes=3),
+    ClusterSettings(nodes=2, two_node=True, fencing=True, delay="base"),
+    ClusterSettings(nodes=2, two_node=True),
+)
+"""The clusters that real hosts in namespaces can be, too."""
+CLUSTERS = (
+    *PLAIN_CLUSTERS,
+    ClusterSettings(nodes=3, fencing=True, watchdog=True),
+    ClusterSettings(nodes=2, qnetd=True),
+    ClusterSettings(nodes=2, qnetd=True, fencing=True),
+)
+
+
+def choose_day(seed: int, *, is_live: bool = False) -> RunPlan:
+    """Return the day of a seed. A day for real hosts has one incident and at most three addresses, to keep it short."""
+    chance = SeededRandom(seed, "day")
+    settings = replace(
+        chance.choice(PLAIN_CLUSTERS if is_live else CLUSTERS),
+        resources=chance.choice(RESOURCES),
+        addresses=chance.choice(ADDRESSES[:-2] if is_live else ADDRESSES),
+        clients=1,
+    )
+    day = _Day(chance, settings)
+    for _ in range(1 if is_live else chance.between(1, 3)):
+        day.add_incident()
+    nodes = tuple(NodeId(number + 1) for number in range(settings.nodes))
+    faults = tuple(sorted(day.faults, key=lambda fault: fault.at_ms))
+    return RunPlan(seed, settings, NetworkConditions(), faults, nodes, (), day.now_ms)
+
+
+class _Day:
+    def __init__(self, chance: SeededRandom, settings: ClusterSettings) -> None:
+        self._chance, self._nodes = chance, "ABC"[: settings.nodes]
+        self._main = next(name for name in ("db", "vm", "app", "vip") if settings.has(name))
+        self.faults: list[Fault] = []
+        self.now_ms = FIRST_INCIDENT_MS
+
+    def add_incident(self) -> None:
+        self._add(0, f"cast {self._main}")
+        incidents = [self._blip, self._blip, self._switch_reboot, self._loss, self._hung_daemon]
+        if self._main != "vip":
+            incidents += [self._slow_operation] * 4
+        self._chance.choice(incidents)()
+        while self._chance.happens(300):
+            self._command(self._chance.below(12_000))
+        self.now_ms = max(max(fault.at_ms, fault.until_ms) for fault in self.faults) + CALM_MS
+
+    def _add(self, after_ms: int, verb: str, for_ms: int = 0, undo: str = "") -> None:
+        at_ms = self.now_ms + after_ms
+        self.faults.append(Fault(at_ms, verb, at_ms + for_ms if undo else 0, undo))
+
+    def _node(self) -> str:
+        return self._chance.choice(f"A{self._nodes}")
+
+    def _silence_ms(self) -> int:
+        return self._chance.between(*self._chance.choice(SILENCES_MS))
+
+    def _blip(self) -> None:
+        verb, undo = self._chance.choice((SILENT, ("freeze {}", "thaw {}"), UNPLUGGED))
+        node = self._node()
+        self._add(0, verb.format(node), self._silence_ms(), undo.format(node))
+
+    def _switch_reboot(self) -> None:
+        """Take all ports down together, and bring one of them back later than the others."""
+        verb, undo = self._chance.choice((SILENT, UNPLUGGED))
+        off_ms, last = self._silence_ms(), self._node()
+        for node in self._nodes:
+            late_ms = self._chance.between(200, 3_000) if node == last else 0
+            self._add(0, verb.format(node), off_ms + late_ms, undo.format(node))
+
+    def _loss(self) -> None:
+        verb, undo = self._chance.choice((("power", "start"), ("power", "start"), ("isolate", "rejoin"), ("stop", "start")))
+        node = self._node()
+        self._add(0, f"{verb} {node}", self._chance.between(8_000, 40_000), f"{undo} {node}")
+
+    def _hung_daemon(self) -> None:
+        node, daemon = self._node(), self._chance.choice(("engine", "engine", "manager", "keeper"))
+        self._add(0, f"pause {node} {daemon}", self._chance.choice((self._silence_ms(), 20_000)), f"resume {node}")
+
+    def _slow_operation(self) -> None:
+        """Move the main resource with one slow operation. Meanwhile a node joins or leaves, or another one has to coordinate."""
+        chance, main, bystander = self._chance, self._main, self._nodes[-1]
+        actions = {"db": ("demote", "promote"), "vm": ("migrate_to", "migrate_from"), "app": ("stop", "start")}[main]
+        begin_ms, takes_ms = 4_000, chance.between(3_000, 20_000)
+        self._add(0, f"slow {main} {chance.choice(actions)} {takes_ms}")
+        trigger = chance.choice(("standby B A", f"ban B {'db-clone' if main == 'db' else main} A"))
+        self._add(begin_ms, f"{trigger} on", takes_ms + 5_000, f"{trigger} off")
+
+        meanwhile_ms = begin_ms + chance.between(500, takes_ms // 2)
+        match chance.choice(("join", "join", "leave", "coordinate", "crash")):
+            case "join":
+                self._add(0, f"stop {bystander}", meanwhile_ms, f"start {bystander}")
+            case "leave":
+                self._add(meanwhile_ms, f"{chance.choice(('stop', 'power'))} {bystander}", takes_ms, f"start {bystander}")
+            case "coordinate":
+                self._add(meanwhile_ms, f"kill-manager {self._node()}")
+            case "crash":
+                self._add(meanwhile_ms, f"crash-service {self._node()} {main}")
+        if chance.happens(600):
+            self._command(chance.between(begin_ms, meanwhile_ms))
+
+    def _command(self, after_ms: int) -> None:
+        by, target, for_ms = self._chance.choice(self._nodes), self._node(), self._chance.between(2_000, 15_000)
+        match self._chance.choice(("cleanup", "refresh", "standby", "standby", "maintenance")):
+            case "standby":
+                self._add(after_ms, f"standby {by} {target} on", for_ms, f"standby {by} {target} off")
+            case "maintenance":
+                self._add(after_ms, f"maintenance {by} n{target} true", for_ms, f"maintenance {by} n{target} false")
+            case verb:
+                self._add(after_ms, f"{verb} {by}")
