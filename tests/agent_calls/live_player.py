@@ -44,6 +44,11 @@ class CleanPacemaker(Pacemaker):
 STACKS = {"pacemaker": CleanPacemaker, "standfast": Standfast}
 
 
+def install_agent(host: Host) -> None:
+    host.write(f"{NOTES}/agent", (Path(__file__).parent / "noting_agent.sh").read_bytes(), 0o755)
+    host.run(["mount", "--bind", f"{NOTES}/agent", f"/usr/lib/ocf/resource.d/heartbeat/{AGENT}"])
+
+
 class LivePlayer:
     """One live cluster that plays histories one after another."""
 
@@ -56,10 +61,8 @@ class LivePlayer:
         wait_until("n1 coordinates", lambda: "Current DC: n1" in self.type("crm_mon -1"), ONLINE_S, 0.3)
         self.stack.boot_host(lab.hosts["n2"])
         wait_until("both hosts are online", self.stack.is_settled, ONLINE_S, 0.3)
-        agent = (Path(__file__).parent / "noting_agent.sh").read_bytes()
         for host in lab.hosts.values():
-            host.write(f"{NOTES}/agent", agent, 0o755)
-            host.run(["mount", "--bind", f"{NOTES}/agent", f"/usr/lib/ocf/resource.d/heartbeat/{AGENT}"])
+            install_agent(host)
         unhurried = ("load-threshold", "100000%")  # Otherwise Pacemaker serializes operations on a busy machine.
         for name, value in (("stonith-enabled", "false"), ("no-quorum-policy", "ignore"), unhurried):
             self.type(f"crm_attribute -t crm_config -n {name} -v {value}")

@@ -3,6 +3,7 @@
 #
 # /run/noting/calls.RESOURCE: the calls. /run/noting/orders.RESOURCE.OPERATION, if there: "EXIT_CODE SECONDS TIMES COMMAND...", the next
 # TIMES calls run COMMAND, take SECONDS and end with EXIT_CODE ("-": the usual one). /run/noting/state.RESOURCE: what runs.
+# If /run/noting/timeline exists, the agent notes only when each call begins and ends, in that file.
 dir=/run/noting
 name=$OCF_RESOURCE_INSTANCE
 operation=$1
@@ -31,7 +32,15 @@ X
   exit 0 ;;
 esac
 
-{
+note_time() { echo "$(date +%s.%N) $host $$ $name $operation $1" >> "$dir/timeline"; }
+if [ -e "$dir/timeline" ] && [ "$1" != validate-all ]; then
+  read -r host < /proc/sys/kernel/hostname
+  note_time -
+  trap 'note_time $?' EXIT
+  trap 'exit 1' TERM
+fi
+
+[ -e "$dir/timeline" ] || {
   echo "= $operation"
   tr '\0' '\n' < /proc/$$/environ | LC_ALL=C sort
   echo ".folder=$(readlink /proc/$$/cwd)"

@@ -44,6 +44,8 @@ class Configuration:
     """The silence that the cluster promises to tolerate."""
     timeout_s: float
     """The silence after which the cluster must have given a node up."""
+    service_silence_s: float = 0
+    """The silence that stops no service, even in a cluster whose addresses move sooner."""
     has_fencing: bool = False
     fencing_delay_s: float = 0
     has_third_vote: bool = False

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from tests.checker.facts import REJOIN_S, Facts
-from tests.checker.rules import MONITOR_S, RECOVERY_S, Claim, Harm
+from tests.checker.rules import MONITOR_S, RECOVERY_S, Claim, Harm, lost
 from tests.checker.times import NEVER, Times, between, union
 from tests.checker.trace import Fault, Seen
 
@@ -113,8 +113,8 @@ def split_in_maintenance(facts: Facts, claim: Claim) -> Times:
     roles = facts.related(claim.role)
     missed = union(facts.maybe_unmanaged(roles, node) - facts.in_quorum(node) for node in claim.nodes)
     unmanaged = union(facts.maybe_unmanaged(roles, node) for node in claim.nodes)
-    lost = missed if claim.harm is Harm.OUTAGE else _split(facts, claim)
-    return _until_rejoined(facts, claim, _unfenced(facts, claim, between((unmanaged & lost).begins, unmanaged.ends)))
+    absent = missed if claim.harm is Harm.OUTAGE else _split(facts, claim)
+    return _until_rejoined(facts, claim, _unfenced(facts, claim, between((unmanaged & absent).begins, unmanaged.ends)))
 
 
 @excuses(*DOUBLED, *OUT_OF_ORDER, Harm.NEEDLESS_STOP, Harm.NEEDLESS_FENCING)
@@ -161,15 +161,14 @@ def address_goes_first(facts: Facts, claim: Claim) -> Times:
     needed = [order.first for order in facts.configuration.orders if order.then == claim.role]
     if not any(map(facts.is_address, needed if claim.harm is Harm.EARLY_START else [claim.role])):
         return NEVER
-    lost = facts.outlasting(_away(facts, claim) | facts.unreachable(*claim.nodes)) | _on_nodes(facts, claim, Fault.CRASH)
-    lost |= _away(facts, claim) & (facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1))
-    return _until_rejoined(facts, claim, lost | facts.doubled(claim.role))
+    taken = lost(facts, *claim.nodes) | _on_nodes(facts, claim, Fault.CRASH) | facts.doubled(claim.role)
+    return _until_rejoined(facts, claim, taken)
 
 
 @excuses(Harm.REPEATED)
 def lost_result(facts: Facts, claim: Claim) -> Times:
-    lost = facts.outlasting(_away(facts, claim)) | (_on_nodes(facts, claim, Fault.DEAD) - facts.before_boot)
-    return _until_rejoined(facts, claim, lost)
+    absent = facts.outlasting(_away(facts, claim)) | (_on_nodes(facts, claim, Fault.DEAD) - facts.before_boot)
+    return _until_rejoined(facts, claim, absent)
 
 
 @excuses(Harm.OUTAGE)

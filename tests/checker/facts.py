@@ -161,9 +161,9 @@ class Facts:
     def in_quorum(self, node: str) -> Times:
         return union(times for members, times in self.partitions.items() if node in members)
 
-    def outlasting(self, silence: Times) -> Times:
+    def outlasting(self, silence: Times, at_least_s: float = 0) -> Times:
         """Return the part of each silence that exceeds the tolerated one. A second of contact does not end a silence."""
-        return silence.bridged(1).after(self.configuration.silence_s)
+        return silence.bridged(1).after(max(self.configuration.silence_s, at_least_s))
 
     # ---- commands ----
 

@@ -91,7 +91,9 @@ def service_returns(facts: Facts) -> Iterator[Claim]:
     changes |= facts.times(Fault.CRASH).extended(MONITOR_S)
     recovery_s = RECOVERY_S + 2 * facts.configuration.timeout_s + facts.configuration.fencing_delay_s
     for claim in wanted_services(facts):
-        yield claim._replace(applies=claim.applies - (changes | ~claim.applies).extended(recovery_s, facts.at_work()))
+        recovering = (changes | ~claim.applies).extended(recovery_s, facts.at_work())
+        postponed = Times((begin_s, end_s - recovery_s) for begin_s, end_s in recovering)
+        yield claim._replace(seen=claim.seen - recovering, applies=claim.applies - postponed)
 
 
 def wanted_services(facts: Facts) -> Iterator[Claim]:
@@ -128,21 +130,22 @@ def nothing_without_cause(facts: Facts) -> Iterator[Claim]:
 
     for node in facts.nodes if facts.configuration.has_fencing else ():
         causes = _causes_to_fence(facts, node)
-        resets = facts.times(Seen.WATCHDOG_RESET, node=node) - (causes | _lost(facts, node)).extended(REJOIN_S)
+        resets = facts.times(Seen.WATCHDOG_RESET, node=node) - (causes | lost(facts, node)).extended(REJOIN_S)
         fencings = instants(facts.times(Seen.FENCING, node=node).begins)
         yield Claim(Harm.NEEDLESS_FENCING, Role("a host"), (node,), fencings | resets, ~causes)
 
 
-def _lost(facts: Facts, node: str) -> Times:
+def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
     """Return when the node had been without quorum for longer than the tolerated silence, or because others were gone."""
     outside = ~facts.in_quorum(node) | facts.unreachable(node)
     gone = (facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1)) & outside
-    return (facts.outlasting(outside) | gone) - facts.before_boot
+    return (facts.outlasting(outside, at_least_s) | gone) - facts.before_boot
 
 
 @remembered
 def _causes_to_stop(facts: Facts, roles: frozenset[Role], node: str) -> Times:
-    causes = [_lost(facts, node), facts.maybe_banned(roles, node)]
+    silence_s = 0 if any(map(facts.is_address, roles)) else facts.configuration.service_silence_s
+    causes = [lost(facts, node, silence_s), facts.maybe_banned(roles, node)]
     for role in roles:
         faults = Fault.CRASH, Fault.BAD_AGENT, Fault.FOREIGN_HOLDER, Fault.ADDED_BY_HAND
         causes += [facts.times(*faults, subject=role.resource).extended(MONITOR_S), facts.doubled(role)]
@@ -167,8 +170,8 @@ def changes_survive(facts: Facts) -> Iterator[Claim]:
     readings = facts.trace.entries(Seen.READ)
     for change in facts.trace.entries(Seen.CONFIRMED):
         lacking = [each for each in readings if change.subject not in each.subject.split()]
-        lost = instants(each.begin_s for each in lacking if facts.arrival_s(change, each.node) <= each.begin_s)
-        yield Claim(Harm.LOST_CHANGE, Role(change.subject), (change.node,), lost, Times([(change.end_s, inf)]))
+        missed = instants(each.begin_s for each in lacking if facts.arrival_s(change, each.node) <= each.begin_s)
+        yield Claim(Harm.LOST_CHANGE, Role(change.subject), (change.node,), missed, Times([(change.end_s, inf)]))
 
 
 RULES = (one_copy, orders_hold, service_returns, nothing_without_cause, changes_survive)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum, auto
 from math import inf
@@ -66,9 +67,11 @@ class Entry:
 
 
 class Trace:
-    def __init__(self, configuration: Configuration) -> None:
+    def __init__(self, configuration: Configuration, entries: Iterable[Entry] = ()) -> None:
         self.configuration = configuration
         self._entries: dict[Fault | Seen, list[Entry]] = defaultdict(list)
+        for entry in entries:
+            self._entries[entry.kind].append(entry)
 
     def begin(self, kind: Fault | Seen, at_s: float, node: str = "", subject: str = "", action: str = "") -> Entry:
         """Record and return an entry that lasts until the caller sets its end."""

@@ -1,5 +1,6 @@
 """`./run faults`: a storm of live faults over three hosts in namespaces, each held to the rules of live_faults.py as it passes.
 
+With --days, it plays ordinary bad days under Standfast and Pacemaker instead (tests/agent_calls/compare_days.py).
 Owns: options, the lines that tell it, the history as JSON. Does not own: faults and rules (tests/live/live_faults.py).
 Exit code 1 when a rule was broken; the hosts' logs are kept then.
 """
@@ -17,6 +18,8 @@ from pathlib import Path
 
 from standfast.base.exit_codes import EXIT_INTERRUPTED, EXIT_USAGE
 from standfast.lab.machine_rights import acquire_lab_rights
+from tests.agent_calls.compare_days import compare_days
+from tests.agent_calls.live_player import STACKS
 from tests.live import clock_jumps
 from tests.live.live_faults import KINDS, Outcome, Storm
 
@@ -31,6 +34,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     if obstacle := acquire_lab_rights([sys.executable, "-m", "tests.live.faults_command", *words], "./run faults"):
         sys.stderr.write(f"faults: {obstacle.as_one_line()}\n")
         return EXIT_USAGE
+    if options.days:
+        return _play_days(options)
     if reason := clock_jumps.missing():
         sys.stderr.write(f"faults: clocks do not jump: {reason}\n")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_INTERRUPTED))
@@ -52,6 +57,16 @@ def main(argv: Sequence[str] | None = None) -> int:
         options.json.write_text(json.dumps([dataclasses.asdict(outcome) for outcome in outcomes], indent=1) + "\n")
     _tell(summary(outcomes, time.monotonic() - begun_s))
     return EXIT_BROKEN if any(outcome.broken for outcome in outcomes) else 0
+
+
+def _play_days(options: argparse.Namespace) -> int:
+    stacks = [options.stack] if options.stack else ["standfast", "pacemaker"]
+    for stack in stacks:
+        if reason := STACKS[stack].missing():
+            sys.stderr.write(f"faults: {stack} cannot run: {reason}\n")
+            return EXIT_USAGE
+    seeds = range(options.seed, options.seed + options.days)
+    return 0 if compare_days(seeds, stacks, options.jobs, options.keep) else EXIT_BROKEN
 
 
 def line(at_s: float, outcome: Outcome) -> str:
@@ -76,13 +91,19 @@ def summary(outcomes: Sequence[Outcome], took_s: float) -> str:
 def _options(words: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./run faults", description=(__doc__ or "").partition("\n\n")[0])
     parser.add_argument("--minutes", type=float, default=MINUTES, help=f"how long (default {MINUTES:g})")
-    parser.add_argument("--seed", type=int, default=1, help="which storm (default 1)")
+    parser.add_argument("--seed", type=int, default=1, help="which storm, or the first day (default 1)")
+    parser.add_argument("--days", type=int, default=0, help="instead of a storm, this many drawn days under both stacks")
+    parser.add_argument("--stack", choices=sorted(STACKS), help="with --days: only this one")
+    parser.add_argument("--jobs", type=int, default=4, help="with --days: how many clusters run at once (default 4)")
     parser.add_argument("--kind", action="append", choices=sorted(KINDS), help="this kind only; may be repeated")
     parser.add_argument("--json", type=Path, metavar="FILE", help="the whole history")
     parser.add_argument(
         "--keep", type=Path, metavar="DIR", default=Path("storm-logs"), help="where logs go when a rule is broken"
     )
-    return parser.parse_args(words)
+    options = parser.parse_args(words)
+    if options.days < 0 or options.jobs < 1:
+        parser.error("--days and --jobs must be positive")
+    return options
 
 
 def _tell(text: str) -> None:

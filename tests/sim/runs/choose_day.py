@@ -70,7 +70,9 @@ class _Day:
         self._chance.choice(incidents)()
         while self._chance.happens(300):
             self._command(self._chance.below(12_000))
-        self.now_ms = max(max(fault.at_ms, fault.until_ms) for fault in self.faults) + CALM_MS
+        end_ms = max(max(fault.at_ms, fault.until_ms) for fault in self.faults)
+        self._add((end_ms - self.now_ms) // 2, "mark B")
+        self.now_ms = end_ms + CALM_MS
 
     def _add(self, after_ms: int, verb: str, for_ms: int = 0, undo: str = "") -> None:
         at_ms = self.now_ms + after_ms

@@ -32,8 +32,8 @@ Json = dict[str, Any]
 State = tuple[Fault | Seen, str, str]
 """The kind, node and subject of an entry that has not ended."""
 
-FAST_SILENCE_S, FAST_TIMEOUT_S = 0.125, 1.5
-"""A cluster of addresses gives a node up after 0.375 to 1.5 s without a heartbeat. A cut of 0.125 s can make such a gap."""
+FAST_SILENCE_S, FAST_TIMEOUT_S = 0, 1.5
+"""In a cluster of addresses, any blip may move one."""
 PATIENT_SILENCE_S, PATIENT_TIMEOUT_S = 5, 5.5
 TWO_HEARTBEATS_S = 0.25
 HARMLESS_LOSS_PER_MILLE = 150
@@ -48,12 +48,14 @@ def promises_of(settings: ClusterSettings) -> Configuration:
         silence_s, timeout_s = token_s - TWO_HEARTBEATS_S, token_s + 1
     elif settings.fencing or set(settings.resources.split("+")) - {"vip", "grouped", "clone"}:
         silence_s, timeout_s = PATIENT_SILENCE_S, PATIENT_TIMEOUT_S
-    if settings.mixed or settings.has_silence_floor or (settings.has_early_takeover and not token_s):
+    is_made_fast = settings.mixed or settings.has_silence_floor or (settings.has_early_takeover and not token_s)
+    if is_made_fast:
         silence_s = FAST_SILENCE_S
     return Configuration(
         nodes=tuple(f"n{number + 1}" for number in range(settings.nodes)),
         silence_s=silence_s,
         timeout_s=timeout_s,
+        service_silence_s=0 if is_made_fast or token_s else PATIENT_SILENCE_S,
         has_fencing=settings.fencing,
         fencing_delay_s=10 if settings.watchdog else 4 * bool(settings.delay),
         has_third_vote=settings.qnetd,
