@@ -14,29 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 SOURCE = Path(__file__).parents[2] / "src" / "standfast"
-SAFETY_CORE = {
-    "membership": ("engine/embedded/membership.py", "engine/embedded/embedded_engine.py"),
-    "lease": (
-        "engine/embedded/membership_lease.py",
-        "engine/embedded/lost_nodes.py",
-        "controller/coordinator/action_holds.py",
-        "controller/coordinator/lost_host_start_delay.py",
-        "controller/coordinator/openstack_start_gate.py",
-    ),
-    "quorum": ("engine/quorum/votequorum.py", "engine/quorum/third_vote.py"),
-    "journal": ("cib/journal.py", "runtime/journal_file.py"),
-    "keeper": ("processes/keeper.py", "agents/ip/failover_ip.py", "agents/ip/admission.py", "agents/ip/address_lease.py"),
-    "fencing": (
-        "fencing/fencing_requests.py",
-        "fencing/fencing_devices.py",
-        "fencing/watchdog_fencing.py",
-        "fencing/fencing_delay.py",
-        "fencing/fencing_topology.py",
-        "scheduler/fencing.py",
-        "scheduler/unpack/unpack_fence_devices.py",
-    ),
-    "access rules": ("cib/access_control_lists.py", "api/permissions.py"),
-}
+SAFETY_CORE = ("agents/ip", "api", "cib", "controller", "engine", "executor", "fencing", "processes", "sbd", "sharing")
+"""The packages whose decisions can double a service, lose a change, fence a host or grant access. New files count at once."""
+
+OUTPOSTS = ("runtime/journal*.py", "scheduler/**/*fenc*.py")
+"""Safety rules in other packages. The rest of the scheduler is compared with Pacemaker's instead."""
 
 
 @dataclass(frozen=True)
@@ -73,13 +55,22 @@ def conditions_of(file: str, tree: ast.Module) -> list[Condition]:
     return found
 
 
+def core_files() -> list[str]:
+    """Return the files of the safety core. Raise LookupError if a part of it has moved."""
+    files = []
+    for pattern in (*(f"{package}/**/*.py" for package in SAFETY_CORE), *OUTPOSTS):
+        if not (paths := sorted(SOURCE.glob(pattern))):
+            raise LookupError(f"no file of the safety core matches {pattern}")
+        files += [str(path.relative_to(SOURCE)) for path in paths]
+    return files
+
+
 def all_mutants() -> list[Mutant]:
     """Return every mutant of the safety core."""
     mutants = []
-    for files in SAFETY_CORE.values():
-        for file in files:
-            for condition in conditions_of(file, ast.parse((SOURCE / file).read_text())):
-                mutants += [Mutant(condition, forced=True), Mutant(condition, forced=False)]
+    for file in core_files():
+        for condition in conditions_of(file, ast.parse((SOURCE / file).read_text())):
+            mutants += [Mutant(condition, forced=True), Mutant(condition, forced=False)]
     return mutants
 
 

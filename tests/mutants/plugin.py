@@ -17,9 +17,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.mutants.conditions import SAFETY_CORE, SOURCE, conditions_of
+from tests.mutants.conditions import SOURCE, conditions_of, core_files
 
-FILES = {str(SOURCE / file): file for files in SAFETY_CORE.values() for file in files}
+FILES = {str(SOURCE / file): file for file in core_files()}
 FORCED_NAME, _, FORCED_VALUE = os.environ.get("MUTANT", "").rpartition(" -> ")
 TRACE = os.environ.get("MUTANT_TRACE")
 observed: set[tuple[str, bool]] = set()
