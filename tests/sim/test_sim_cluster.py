@@ -204,8 +204,8 @@ def test_resources_do_not_fail_over_while_the_fence_device_is_failing(behaviour:
 def test_checker_detects_two_address_holders_on_one_segment_immediately() -> None:
     world = served()
     world.machines[NodeId(2)].kernel.held.update(world.machines[NodeId(1)].kernel.held)
-    with pytest.raises(InvariantViolated, match="S1"):
-        world.segment.changed()
+    with pytest.raises(InvariantViolated, match="R1: vip has two holders"):
+        world.run(0)
 
 
 def test_fault_plan_round_trips_through_its_text_format() -> None:

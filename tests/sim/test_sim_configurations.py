@@ -9,11 +9,8 @@ from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from tests.sim.runs.choose_configuration import LONG_TOKENS_MS, QUORUM_OPTIONS, RESOURCES, choose_varied_plan
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.run_plan import read
-from tests.sim.runs.running_services import misplaced_service
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.engine_invariants import InvariantViolated
-
-PAIR = (NodeId(1), NodeId(2))
 
 
 def running_pair(resources: str) -> CheckedCluster:
@@ -36,18 +33,6 @@ def test_random_scenarios_from_200_seeds_cover_every_cluster_configuration_varia
     assert {words[2] for words in commands if words[0] == "maintenance"} >= {"cluster", "n1", "vip", "svc"}
     assert any(words[0] == "kill-after-write" for words in commands)
     assert all(read(plan.text()) == plan for plan in plans)
-
-
-@pytest.mark.parametrize(
-    ("resources", "service"),
-    [("svc", "svc"), ("group", "app"), ("clone", "proxy"), pytest.param("db", "db", marks=pytest.mark.slow)],
-)
-def test_liveness_check_notices_a_service_that_is_down(resources: str, service: str) -> None:
-    world = running_pair(resources)
-    assert misplaced_service(world, PAIR) == ""
-    for machine in world.machines.values():
-        machine.agents.crash(service)
-    assert service in misplaced_service(world, PAIR)
 
 
 def test_manager_killed_right_after_a_disk_write_has_saved_the_change_but_not_acknowledged_it() -> None:

@@ -57,7 +57,7 @@ def test_newly_booted_coordinator_waits_for_the_isolated_host_to_stop_its_servic
 def test_invariant_checker_detects_a_service_started_before_the_isolated_host_stopped_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StartDelayAfterHostLoss, StartDelayAfterHostLoss.find_hold.__name__, lambda *_: None)
     cluster = Cluster(1, QUIET)
-    with pytest.raises(InvariantViolated, match="S17"):
+    with pytest.raises(InvariantViolated, match="R1: svc runs twice"):
         cluster.cut_off_often()
 
 

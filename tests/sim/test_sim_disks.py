@@ -1,4 +1,4 @@
-"""Tests that a shared disk never has two writers when a device fences a running host from it (invariants S6 and S16)."""
+"""Tests that a shared disk never has two writers when a device fences a running host from it."""
 
 from __future__ import annotations
 

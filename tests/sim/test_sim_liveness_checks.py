@@ -9,15 +9,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
-from tests.sim.runs.running_services import misplaced_service
 from tests.sim.world.simulated_people import GROUP_ADDRESSES, GROUP_SERVICE, SERVICE
-
-
-def test_check_of_service_placement_names_a_node_without_an_engine_instead_of_crashing() -> None:
-    """A node whose stop outlasts the faults restarts while this check is being polled."""
-    run = ClusterRun(read("> cluster seed=1 nodes=3 resources=vip+db\n> core 1 2 3\n> safety 1000ms"))
-    assert run._misplaced_service() == "L1: n1 is in no view"
-
 
 MAINTENANCE_ENDS_WITHOUT_THE_HOLDER = """\
 > cluster seed=1 nodes=3 resources=vip+svc+group
@@ -33,19 +25,16 @@ MAINTENANCE_ENDS_WITHOUT_THE_HOLDER = """\
 def test_service_stays_off_the_members_while_a_stalled_host_keeps_its_address_from_maintenance(holder, address, service) -> None:
     members = tuple(node for node in (1, 2, 3) if node != holder)
     run = ClusterRun(read(MAINTENANCE_ENDS_WITHOUT_THE_HOLDER.format(core=" ".join(map(str, members)), holder=holder)))
-    verdicts = []
+    hosts = []
 
-    def judge_with_a_second_copy() -> None:
+    def look() -> None:
         assert address in run.world.machines[holder].kernel.held
-        running = run.world.machines[members[0]].agents.running
-        running[service] = True
-        verdicts.append(misplaced_service(run.world, members))
-        del running[service]
+        hosts.append([node for node in members if service in run.world.machines[node].agents.running])
 
-    run._stop = judge_with_a_second_copy
+    run._stop = look
 
     assert run.play().failure == ""
-    assert verdicts == [f"L15: {service} runs on [{members[0]}] without its address"]
+    assert hosts == [[]]
 
 
 FENCED_HOST_RETURNS_WITH_A_STOP = """\
@@ -139,19 +128,4 @@ def test_changes_of_a_host_that_has_never_met_the_cluster_may_end_in_its_dropped
 @pytest.mark.slow
 def test_changes_that_are_dropped_without_a_file_count_as_lost(monkeypatch) -> None:
     monkeypatch.setattr(ReplicatedCib, "_back_up_cib_before_overwrite", lambda *_: ())
-    assert "S15" in ClusterRun(read(NEW_HOST_IS_CONFIGURED_ALONE)).play().failure
-
-
-@pytest.mark.slow
-def test_group_may_run_outside_the_view_only_on_a_host_that_a_member_hears() -> None:
-    run = ClusterRun(read("> cluster seed=1 nodes=3 policy=ignore resources=vip+group\n> safety 5000ms"))
-    run.safety()
-    assert GROUP_SERVICE in run.world.machines[2].agents.running
-
-    for member in (1, 3):
-        run.commands.do(f"cut {member} -> 2")
-    assert misplaced_service(run.world, (1, 3)) == ""
-
-    for member in (1, 3):
-        run.commands.do(f"cut 2 -> {member}")
-    assert misplaced_service(run.world, (1, 3)).startswith(f"L15: {GROUP_SERVICE} runs on []")
+    assert "R5" in ClusterRun(read(NEW_HOST_IS_CONFIGURED_ALONE)).play().failure

@@ -8,6 +8,8 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.controller.coordinator.fencing_actions import FencingActions
 from standfast.controller.node import node_commands
 from standfast.fencing.device_actions import FencingJobRunner
+from tests.checker.rules import Harm
+from tests.checker.verdict import findings
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
@@ -61,7 +63,7 @@ def test_resumed_host_does_not_execute_a_stale_start_request(seed: int, after_ms
 
 def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_start_request(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_commands, "_is_harmful_if_stale", lambda _: False)
-    with pytest.raises(InvariantViolated, match="S6"):
+    with pytest.raises(InvariantViolated, match="R1: svc runs twice"):
         freeze_where_it_moves(1, 3, "")
 
 
@@ -104,6 +106,9 @@ def freeze_where_it_fences(seed: int, early_ms: int) -> int:
     assert len(view.members) == 3, "n4 is not back in time"
     do(f"thaw {host}")
     world.run(3 * US_PER_S)
+    needless = [each for each in findings(world.recorder.trace, world.recorder.now_s) if each.claim.harm is Harm.NEEDLESS_FENCING]
+    if needless:
+        raise InvariantViolated(str(needless[0]))
     return world.switch.fenced.get(NodeId(4), 0)
 
 
@@ -120,7 +125,7 @@ def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_fencing_re
     """Both defences are removed: the approval before each attempt, and the cancellation when the target joins the view."""
     monkeypatch.setattr(FencingActions, "on_view_installed", lambda _: None)
     monkeypatch.setattr(FencingJobRunner, "_request_approval", FencingJobRunner._run_fencing_action)
-    with pytest.raises(InvariantViolated, match="S20"):
+    with pytest.raises(InvariantViolated, match="R4: a host is fenced"):
         freeze_where_it_fences(1, 2)
 
 

@@ -203,7 +203,7 @@ def test_invariant_checker_detects_an_isolated_host_that_never_stops_its_service
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(StepDownTimer, StepDownTimer.on_view_installed.__name__, lambda *_: None)
-    with pytest.raises(InvariantViolated, match="S17"):
+    with pytest.raises(InvariantViolated, match="R1: svc runs twice"):
         Services(1, EngineTimeouts()).flap_one_way((600, 300, 4000))
 
 

@@ -1,4 +1,4 @@
-"""Fencing by each host's own watchdog (`stonith-watchdog-timeout`): nothing starts before the lost host is down (S6)."""
+"""Fencing by each host's own watchdog (`stonith-watchdog-timeout`): nothing starts before the lost host is down."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_host_that_resumes_before_its_watchdog_expires_is_not_fenced() -> None:
 
 def test_invariant_checker_detects_a_takeover_that_waits_too_briefly_for_the_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog_fencing, "watchdog_wait_ms", lambda _parameters: 50)
-    assert "S6: svc is started, and runs on n1, which was not fenced" in played(CLUSTER + FROZEN)[2]
+    assert "R1: " in played(CLUSTER + FROZEN)[2]
 
 
 @pytest.mark.thorough

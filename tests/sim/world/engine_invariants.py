@@ -327,7 +327,7 @@ class EngineInvariants:
         """Return True if a member of `view` has been in a later quorate view, and `node` need not have noticed that yet.
 
         A new view does not wait for the old lease (docs/protocol.md). With majorities, the two views then share a member. If a
-        minority can be quorate, that member may already have left again. S1 and S17 check that nothing runs twice meanwhile.
+        minority can be quorate, that member may already have left again. Rule 1 checks that nothing runs twice meanwhile.
         """
         if MINORITY_QUORUM_FLAGS.isdisjoint(quorum.flags):
             return False
