@@ -102,10 +102,10 @@ class Configuration:
                 yield Setting("maintenance cluster", action)
             elif name in ("standby", "maintenance", "target-role"):
                 yield from (Setting(f"{name} {each}", action) for each in self.members.get(owner, [owner]))
-        if owner.startswith("cli-ban-"):
-            for role in self._roles(xml.get("rsc", ""), xml.get("role") == "Promoted"):
-                yield Setting(f"ban {role} {xml.get('node')}", "on" if xml.get("score") == "-INFINITY" else "off")
-        elif owner.startswith("cli-prefer-"):
+        for ban in (each for each in xml.iter("rsc_location") if each.get("id", "").startswith("cli-ban-")):
+            for role in self._roles(ban.get("rsc", ""), ban.get("role") == "Promoted"):
+                yield Setting(f"ban {role} {ban.get('node')}", "on" if ban.get("score") == "-INFINITY" else "off")
+        if owner.startswith("cli-prefer-"):
             for role, node in product(self._roles(owner.removeprefix("cli-prefer-"), False), self.nodes):
                 yield Setting(f"move {role} from {node}", "off" if xml.get("node") in (None, node) else "on")
 

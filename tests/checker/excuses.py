@@ -16,6 +16,8 @@ Excuse = Callable[[Facts, Claim], Times]
 EXCUSES: dict[Harm, dict[str, Excuse]] = {harm: {} for harm in Harm}
 DOUBLED = Harm.TWO_COPIES, Harm.TWO_HOLDERS
 OUT_OF_ORDER = Harm.EARLY_START, Harm.EARLY_STOP
+ANNOUNCED_S = 16.5
+"""A holder announces its address every 15 s, and a second one that hears it has yielded 1.5 s later."""
 
 
 def excuses(*harms: Harm) -> Callable[[Excuse], Excuse]:
@@ -73,7 +75,8 @@ def split_brain(facts: Facts, claim: Claim) -> Times:
     if facts.configuration.stops_without_quorum:
         split &= facts.times(Fault.FORCED_QUORUM)
     if claim.harm is Harm.TWO_HOLDERS:
-        return split.extended(16.5, _no_arp(facts, claim))
+        heard = facts.cut(*claim.nodes, Fault.ONE_WAY) - facts.times(Fault.PACKET_LOSS, Fault.NO_CARRIER, Fault.FROZEN)
+        return split.extended(ANNOUNCED_S, _no_arp(facts, claim)) - (claim.seen & heard).after(ANNOUNCED_S)
     return _until_rejoined(facts, claim, split)
 
 
@@ -124,11 +127,8 @@ def lying_fence_device(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.TWO_COPIES, *OUT_OF_ORDER)
 def lying_agent(facts: Facts, claim: Claim) -> Times:
-    lies = facts.trace.entries(Fault.LYING_AGENT)
-    hidden = [(role, lie.node) for lie in lies for role in facts.related(claim.role) if role.resource == lie.subject]
-    return union(
-        facts.active(*copy) & between(facts.times(Fault.LYING_AGENT).begins, facts.active(*copy).ends) for copy in hidden
-    )
+    lies = _of_related(facts, claim, Fault.LYING_AGENT)
+    return _until_recovered(facts, between(lies.begins, (facts.cleanups - lies).ends))
 
 
 @excuses(Harm.TWO_HOLDERS, *OUT_OF_ORDER, Harm.OUTAGE)

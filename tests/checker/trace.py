@@ -22,6 +22,7 @@ class Fault(StrEnum):
     SHUTDOWN = auto()
     CUT = auto()  # The node that gets no cluster traffic from this one.
     LAN_CUT = auto()  # The node or client to which the addresses' network is cut, in either direction.
+    ONE_WAY = auto()  # The node that still hears this one, despite a LAN_CUT between them.
     NO_CARRIER = auto()
     PACKET_LOSS = auto()
     OVERLOAD = auto()

@@ -18,7 +18,10 @@ FIRST_INCIDENT_MS = 20_000
 CALM_MS = 45_000
 """The time between two incidents. It is long enough for every cause and excuse of the first to run out."""
 
-RESOURCES = ("vip", "vip+grouped", "vip+clone", "vip+app", "vip+app", "vip+db", "vip+db", "vip+app+db", "vip+app+db", "vip+vm")
+RESOURCES = (
+    *("vip", "vip+grouped", "vip+clone", "vip+app", "vip+app"),
+    *("vip+db", "vip+db+pair", "vip+app+db", "vip+app+db+pair", "vip+vm"),
+)
 ADDRESSES = (1, 1, 1, 1, 2, 2, 3, 3, 9, 30)
 SILENCES_MS = ((200, 1_000), (1_000, 3_000), (3_000, 4_900), (5_000, 10_000))
 SILENT, UNPLUGGED = ("port {} blocks", "port {} forwards"), ("carrier {} off", "carrier {} on")

@@ -283,7 +283,7 @@ class ClusterRun:
 
     def _until_commands_are_answered(self) -> None:
         """Wait for the commands that were typed during the faults. A later command on another node could overtake them."""
-        limit_us = CALM_US + 2 * self.plan.settings.token_ms * US_PER_MS
+        limit_us = CALM_US + 2 * self.plan.settings.long_timeout_ms * US_PER_MS
         self._run_while(lambda: any(map(self.world.people.is_waiting_for, self.plan.core)), limit_us)
 
     def _until_agents_rest(self) -> None:
@@ -303,7 +303,7 @@ class ClusterRun:
         world, begun_us = self.world, self.world.now_us
         if self.plan.settings.fencing:
             within_us += FENCED_US
-        within_us += 2 * self.plan.settings.token_ms * US_PER_MS  # A silent host is declared down, and then waited for.
+        within_us += 2 * self.plan.settings.long_timeout_ms * US_PER_MS  # A silent host is declared down, and then waited for.
         limit_us = begun_us + within_us
         step_us = 100 * US_PER_MS
         while True:

@@ -32,6 +32,7 @@ from tests.sim.world.trace_recorder import TraceRecorder
 SCRATCH_EVERY = 4
 RECORD_EVERY = 37
 RECORDED_MAX = 200
+SILENCE_FLOOR_MS = 375
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +51,7 @@ class ClusterSettings:
     - `boots_alone`: `wait_for_all: 0` is set together with `two_node`.
     - `quorum_option`: one further votequorum option that is enabled.
     - `token_ms`: totem.token, or 0 for the default.
-    - `has_silence_floor`: silence_floor_ms is set in addition to the token, so that the timeout still adapts.
+    - `has_silence_floor`: silence_floor_ms is set, which keeps the cluster fast despite services or a token.
     - `has_early_takeover`: standfast.early_takeover is set.
     - `addresses`: if not 0, `resources` names those of day_resources.py, with this many addresses.
     """
@@ -84,9 +85,23 @@ class ClusterSettings:
     @property
     def times(self) -> EngineTimeouts:
         times = EngineTimeouts(has_early_takeover=self.has_early_takeover)
-        if not self.token_ms:
-            return times
-        return replace(times, token_ms=self.token_ms, promised_ms=0 if self.has_silence_floor else self.token_ms)
+        if self.token_ms:
+            times = replace(times, token_ms=self.token_ms, promised_ms=self.token_ms)
+        return replace(times, promised_ms=SILENCE_FLOOR_MS) if self.has_silence_floor else times
+
+    @property
+    def has_services_or_fencing(self) -> bool:
+        return self.fencing or self.watchdog or bool(set(self.resources.split("+")) - {"", "vip", "grouped", "clone"})
+
+    @property
+    def longest_times(self) -> EngineTimeouts:
+        """The timeouts once the resources are configured."""
+        return self.times.with_patience() if self.has_services_or_fencing else self.times
+
+    @property
+    def long_timeout_ms(self) -> int:
+        """The token, or the timeout that services and fencing bring. It is 0 in a fast cluster."""
+        return self.token_ms or (0 if self.has_silence_floor else self.longest_times.promised_ms)
 
     @property
     def quorum(self) -> QuorumSettings:
@@ -116,7 +131,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         self.is_judged_at_end = False
         """Set by a caller that applies all rules itself. Otherwise each `run` ends with a check of copies and orders."""
         self.is_overridden = False
-        self.extra_lease_us = settings.times.lease_us - EngineTimeouts().lease_us
+        self.extra_lease_us = settings.longest_times.lease_us - EngineTimeouts().lease_us
         super().__init__(
             seed,
             settings.nodes,

@@ -3,6 +3,7 @@
 vip     failover IPs: a group, if "app" or "grouped" is given too, and otherwise independent
 app     a file system and an application, in the group after the addresses
 db      a primary with replicas. The group runs on the primary, after its promotion, as on DRBD
+pair    the database has two copies, and a third node only votes
 clone   a proxy on every node
 vm      a service that moves by live migration
 """
@@ -26,6 +27,8 @@ def day_resources(parts: list[str], addresses: int, nodes: int) -> list[tuple[st
         database = _service("db", "promote 0", "demote 0", "monitor 4 role=Promoted")
         resources.append(clone("db-clone", database, promotable="true"))
         constraints += [_location(f"db-n{n + 1}", "db-clone", f"n{n + 1}", "100") for n in range(nodes)]
+    if "pair" in parts and nodes > 2:
+        constraints.append('<rsc_location id="cli-ban-voter" rsc="db-clone" node="n3" score="-INFINITY"/>')
     if "db" in parts and "app" in parts:
         constraints += [
             '<rsc_colocation id="on-db" rsc="stack" with-rsc="db-clone" with-rsc-role="Promoted" score="INFINITY"/>',

@@ -67,6 +67,7 @@ class FaultyAgents(SimulatedAgents):
         self.starts: dict[str, int] = {}
         self.behaviours: dict[str, AgentBehaviour] = {}
         self.takes_ms: dict[tuple[str, str], int] = {}
+        self.begun_us: dict[str, int] = {}
         self._node = node
         self.scored: Callable[[str], None] = lambda _resource: None
         """Called when the database agent writes its promotion score, as the PostgreSQL and MariaDB agents do in each monitor."""
@@ -82,6 +83,7 @@ class FaultyAgents(SimulatedAgents):
         """Start an agent action. It ends after a random delay, or never if it is set to hang."""
         self.processes[process.life, process.run] = process
         self._world.recorder.on_call(self._node, process)
+        self.begun_us[process.resource] = self._world.now_us
         behaviour = self.behaviours.get(process.resource, AgentBehaviour())
         if process.action not in behaviour.hangs.split(","):
             took_us = self._processor.duration_of_work_us(self._chance.between(2_000, 30_000)) + behaviour.slow_ms * US_PER_MS

@@ -46,9 +46,10 @@ def promises_of(settings: ClusterSettings) -> Configuration:
     silence_s, timeout_s = FAST_SILENCE_S, FAST_TIMEOUT_S
     if token_s:
         silence_s, timeout_s = token_s - TWO_HEARTBEATS_S, token_s + 1
-    elif settings.fencing or set(settings.resources.split("+")) - {"vip", "grouped", "clone"}:
+    elif settings.has_services_or_fencing and not settings.has_silence_floor:
         silence_s, timeout_s = PATIENT_SILENCE_S, PATIENT_TIMEOUT_S
-    is_made_fast = settings.mixed or settings.has_silence_floor or (settings.has_early_takeover and not token_s)
+    is_made_fast = settings.mixed or settings.has_silence_floor
+    is_made_fast |= not (settings.addresses or token_s)  # Until patience is the default, only ordinary days demand it.
     if is_made_fast:
         silence_s = FAST_SILENCE_S
     return Configuration(
@@ -161,6 +162,8 @@ class TraceRecorder:
                 yield Fault.CUT, f"n{source}", f"n{target}"
         for low, high in map(sorted, world.segment.cuts):
             yield Fault.LAN_CUT, f"n{low}", f"n{high}" if high in world.machines else "client"
+        for source, target in sorted({(target, source) for source, target in world.segment.cuts} - set(world.segment.cuts)):
+            yield Fault.ONE_WAY, f"n{source}", f"n{target}"
         for machine in world.machines.values():
             yield from ((kind, machine.name, subject) for kind, subject, is_true in self._host_states(machine) if is_true)
 
@@ -175,7 +178,8 @@ class TraceRecorder:
             yield Fault.DEAD, name, not process.is_running
             yield Fault.HUNG, name, process.is_paused and not machine.is_frozen
         yield Fault.NO_CARRIER, "", not machine.kernel.is_forwarded
-        yield Fault.LAN_CUT, "client", machine.id in world.segment.firewalled
+        for other in ("client", *self.trace.configuration.nodes):
+            yield Fault.LAN_CUT, other, machine.id in world.segment.firewalled
         yield Fault.OVERLOAD, "", machine.processor.per_mille < FULL_CPU_PER_MILLE
         yield Fault.BAD_DISK, "", machine.disk.disk_fault is not DiskFault.NONE
         yield Fault.NO_THIRD_VOTE, "", device is not None and (device.server is None or bool(device.cuts.get(machine.id)))

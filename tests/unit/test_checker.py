@@ -1,0 +1,155 @@
+"""Each rule of the checker catches a planted violation, and each excuse is in the manual and runs out."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from random import Random
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.checker.configuration import Configuration
+from tests.checker.excuses import EXCUSES
+from tests.checker.rules import Harm
+from tests.checker.times import Times
+from tests.checker.trace import Entry, Fault, Seen, Trace
+from tests.checker.verdict import coverage_text, findings, judge
+from tests.sim.world.day_resources import day_resources
+
+ROOT = Path(__file__).parents[2]
+END_S = 400
+
+
+def call(at_s: float, node: str, resource: str, action: str, takes_s: float = 0.1, exit_code: int = 0) -> Entry:
+    return Entry(Seen.CALL, at_s, at_s + takes_s, node, resource, action, exit_code)
+
+
+def command(at_s: float, setting: str, action: str = "on") -> Entry:
+    return Entry(Seen.COMMAND, at_s, at_s + 0.1, "n1", setting, action, 0)
+
+
+def silence(node: str, begin_s: float, end_s: float) -> list[Entry]:
+    return [Entry(Fault.CUT, begin_s, end_s, node, peer) for peer in {"n1", "n2", "n3"} - {node}]
+
+
+def restart(at_s: float) -> list[Entry]:
+    return [call(at_s, "n1", "app", "stop"), call(at_s + 1, "n1", "app", "start")]
+
+
+def trace_with(*entries: Entry, **settings: bool) -> Trace:
+    """Return the trace of three healthy nodes with these further entries. Everything runs on n1."""
+    configuration = Configuration(("n1", "n2", "n3"), 5, 5.5, **{"has_fencing": True, **settings})
+    for _, xml in day_resources(["vip", "app", "db", "vm"], addresses=2, nodes=3):
+        configuration.apply(ElementTree.fromstring(xml))
+    healthy = [
+        command(1, "create db"),
+        *(call(2, node, "db", "start") for node in configuration.nodes),
+        call(2, "n1", "vm", "start"),
+        call(3, "n1", "db", "promote"),
+        Entry(Seen.ADDRESS, 4, node="n1", subject="vip1"),  # Adjacent addresses may start in any order.
+        Entry(Seen.ADDRESS, 5, node="n1", subject="vip"),
+        call(6, "n1", "fs", "start"),
+        call(7, "n1", "app", "start"),
+    ]
+    return Trace(configuration, [*healthy, *entries])
+
+
+def harms(*entries: Entry, **settings: bool) -> set[Harm]:
+    return {finding.claim.harm for finding in findings(trace_with(*entries, **settings), END_S)}
+
+
+CRASH = Entry(Fault.CRASH, 50, 50, "n1", "app")
+CHANGE = Entry(Seen.CONFIRMED, 50, 50, "n1", "mark")
+FENCING = Entry(Seen.FENCING, 58.5, 59, "n3")
+MOVE = command(49, "ban vm n1"), call(50, "n1", "vm", "stop", 10)
+PLANTED = {
+    "a second primary": (Harm.TWO_COPIES, [call(50, "n2", "db", "promote")]),
+    "a start during the stop": (Harm.TWO_COPIES, [*MOVE, call(59, "n2", "vm", "start", 5)]),
+    "a second holder of the second address": (Harm.TWO_HOLDERS, [Entry(Seen.ADDRESS, 50, 50.001, "n2", "vip1")]),
+    "a start without the file system": (Harm.EARLY_START, [CRASH, call(70, "n2", "app", "start")]),
+    "a demotion under the group": (Harm.EARLY_STOP, [call(50, "n1", "db", "demote")]),
+    "a repeated promotion": (Harm.REPEATED, [call(50, "n1", "db", "promote")]),
+    "a monitor during the start": (Harm.CONCURRENT, [call(7.05, "n1", "app", "monitor")]),
+    "a late recovery": (Harm.OUTAGE, [CRASH, *restart(90)]),
+    "no takeover during a lasting fault": (Harm.OUTAGE, [Entry(Fault.POWER_OFF, 50, node="n1")]),
+    "an address that clients do not reach": (Harm.OUTAGE, [Entry(Seen.UNANSWERED, 50, 51, subject="vip")]),
+    "a restart after a blip": (Harm.NEEDLESS_STOP, [*silence("n1", 50, 54), *restart(54)]),
+    "a restart because a standby is lost": (Harm.NEEDLESS_STOP, [*silence("n3", 50, 70), *restart(60)]),
+    "a port that returns late": (Harm.NEEDLESS_FENCING, [*silence("n1", 50, 58), *silence("n3", 50, 59), FENCING]),
+    "a start in maintenance": (Harm.FORBIDDEN_START, [command(40, "maintenance cluster"), CRASH, *restart(55)]),
+    "a start despite a ban": (Harm.FORBIDDEN_START, [*MOVE, call(61, "n1", "vm", "start")]),
+    "a start after a failed stop": (Harm.FORBIDDEN_START, [call(50, "n1", "vm", "stop", 1, 1), call(52, "n1", "vm", "start")]),
+    "a change that another node lacks": (Harm.LOST_CHANGE, [CHANGE, Entry(Seen.READ, 60, 60, "n2", "")]),
+}
+RIGHT = {
+    "nothing happens": [],
+    "a start after the stop": [*MOVE, call(61, "n2", "vm", "start", 60)],
+    "a timely recovery": [CRASH, *restart(60)],
+    "a restart after a long silence": [*silence("n1", 50, 57), *restart(56)],
+    "a silent node is fenced": [*silence("n3", 50, 59), FENCING],
+    "a change is kept": [CHANGE, Entry(Seen.READ, 60, 60, "n2", "mark")],
+}
+
+
+@pytest.mark.parametrize("name", PLANTED)
+def test_checker_finds_the_planted_violation(name: str) -> None:
+    harm, entries = PLANTED[name]
+    assert harm in harms(*entries)
+
+
+def test_each_harm_has_a_planted_violation() -> None:
+    assert {harm for harm, _ in PLANTED.values()} == set(Harm)
+
+
+@pytest.mark.parametrize("name", RIGHT)
+def test_checker_accepts_right_behaviour(name: str) -> None:
+    assert harms(*RIGHT[name]) == set()
+
+
+def split_brain_until(end_s: float) -> list[Entry]:
+    return [*silence("n1", 50, 70), call(57, "n2", "vm", "start"), call(end_s - 1, "n2", "vm", "stop", 1)]
+
+
+def test_split_brain_is_excused_only_without_fencing_and_quorum_and_only_for_a_time() -> None:
+    assert harms(*split_brain_until(75), has_fencing=False, stops_without_quorum=False) == set()
+    assert harms(*split_brain_until(95), has_fencing=False, stops_without_quorum=False) == {Harm.TWO_COPIES}
+    assert harms(*split_brain_until(75), has_fencing=False) == {Harm.TWO_COPIES}
+    assert harms(*split_brain_until(75), stops_without_quorum=False) == {Harm.TWO_COPIES}
+
+
+def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None:
+    text = coverage_text([judge(trace_with(*split_brain_until(75), has_fencing=False, stops_without_quorum=False), 100).coverage])
+    assert "18.0 s in    1 cases  split brain" in text
+    assert "78%  R1 two copies" in text  # Two of three pairs are excused for 33.5 s.
+
+
+@pytest.mark.parametrize("has_fencing", [False, True])
+def test_no_fault_excuses_anything_once_it_is_long_over(has_fencing: bool) -> None:
+    subjects = ("", "manager", "vip", "vm", "n2", "client")
+    faults = [Entry(kind, 50, 70, "n1", subject) for kind in Fault for subject in subjects]
+    trace = trace_with(*faults, command(80, "", "cleanup"), has_fencing=has_fencing, stops_without_quorum=False)
+    before, after = judge(trace, 200).coverage, judge(trace, 300).coverage
+    assert {round(after[name] - before[name]) for name in after if name.endswith("in force")} == {100}
+
+
+def test_each_excuse_is_a_marked_row_of_the_manual_and_each_marked_row_is_an_excuse() -> None:
+    rows = re.findall(r"^\| \*\*(.+?)\*\* \|", (ROOT / "docs/limits.md").read_text(), re.M)
+    assert set(rows) == {name for names in EXCUSES.values() for name in names}
+
+
+def test_checker_imports_nothing_from_the_product_or_the_rigs() -> None:
+    for path in (ROOT / "tests/checker").glob("*.py"):
+        assert not re.findall(r"^\s*(?:from|import) (?:standfast|tests(?!\.checker))", path.read_text(), re.M), path
+
+
+def test_times_combine_like_sets() -> None:
+    def moments(times: Times) -> set[int]:
+        return {at_s for at_s in range(20) if at_s in times}
+
+    chance = Random(1)
+    for _ in range(200):
+        one, other = (Times((chance.randrange(20), chance.randrange(20)) for _ in range(4)) for _ in range(2))
+        assert moments(one | other) == moments(one) | moments(other)
+        assert moments(one & other) == moments(one) & moments(other)
+        assert moments(one - other) == moments(one) - moments(other)
