@@ -101,7 +101,7 @@ def slow_stop(facts: Facts, claim: Claim) -> Times:
     for node in claim.nodes:
         work = facts.at_work(node).bridged(0.2 + facts.configuration.lag_s)
         found.append(work.touching(work.after(0.5)).touching(facts.outlasting(~facts.in_quorum(node)).extended(1)))
-    return _unfenced(facts, claim, union(found))
+    return _unfenced(facts, claim, union(found).extended(1, facts.at_work()))
 
 
 @excuses(Harm.TWO_COPIES)

@@ -128,7 +128,9 @@ class _Day:
                 self._add(meanwhile_ms, f"kill-manager {self._node()}")
             case "crash":
                 self._add(meanwhile_ms, f"crash-service {self._node()} {main}")
-        if chance.happens(600):
+        if trigger.startswith("ban") and chance.happens(600):  # The administrator loses patience with the slow node.
+            self._add(chance.between(begin_ms, meanwhile_ms), "standby B A on", takes_ms + 5_000, "standby B A off")
+        elif chance.happens(600):
             self._command(chance.between(begin_ms, meanwhile_ms))
 
     def _command(self, after_ms: int) -> None:

@@ -1,0 +1,68 @@
+"""Each kind of fault that the checker has found on a drawn day, cut down to its cause, and what the seeds must draw."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.checker.verdict import findings
+from tests.sim.runs.__main__ import plan_of
+from tests.sim.runs.choose_day import choose_day
+from tests.sim.runs.play_run import ClusterRun
+from tests.sim.runs.run_plan import read
+
+KINDS = {
+    "two primaries after a join": """nodes=3 fencing=yes resources=vip+db+pair
+        at 3s cast db; at 3s slow db demote 9000; at 3s stop C until 9s start C
+        at 4s ban B db-clone A on; at 6s standby B A on; safety 16s""",
+    "a group starts during the promotion after a join": """nodes=3 fencing=yes resources=vip+app+db+pair
+        at 3s cast db; at 3s slow db promote 9000; at 3s stop C until 7s start C; at 4s standby B A on; safety 16s""",
+    "a join repeats a demotion": """nodes=3 fencing=yes resources=vip+db
+        at 3s cast db; at 3s slow db demote 6000; at 3s stop C until 7s start C; at 4s standby B A on; safety 14s""",
+    "a join restarts a migrating service": """nodes=3 fencing=yes resources=vip+vm
+        at 3s cast vm; at 3s slow vm migrate_from 6000; at 3s stop C until 7s start C; at 4s ban B vm A on; safety 14s""",
+    "a switch reboot fences a healthy node": """nodes=3 fencing=yes resources=vip
+        at 6s port 1 blocks until 15s port 1 forwards; at 6s port 2 blocks until 14s port 2 forwards
+        at 6s port 3 blocks until 14s port 3 forwards; safety 20s""",
+    "a short silence fences a node of a pair": """nodes=2 two_node=yes fencing=yes delay=base resources=vip
+        at 6s port 2 blocks until 10500ms port 2 forwards; safety 14s""",
+    "a short silence restarts a service": """nodes=3 resources=vip+app
+        at 6s cast app; at 6s port A blocks until 7s port A forwards; safety 12s""",
+    "a short silence stops a clone": """nodes=3 resources=vip+clone
+        at 6s port 3 blocks until 8s port 3 forwards; safety 12s""",
+    "a short loss of carrier restarts a service": """nodes=3 fencing=yes resources=vip+app
+        at 6s cast app; at 6s carrier A off until 6500ms carrier A on; safety 12s""",
+    "a short pause doubles a service": """nodes=2 qnetd=yes resources=vip+app
+        at 6s cast app; at 6s freeze A until 10s thaw A; safety 14s""",
+    "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
+        at 4s cut 2 -> 1; safety 40s""",
+}
+NOT_MENDED: set[str] = set()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "kind", [pytest.param(kind, marks=pytest.mark.xfail(kind in NOT_MENDED, reason=kind, strict=True)) for kind in KINDS]
+)
+def test_day_that_went_wrong_breaks_no_rule(kind: str) -> None:
+    lines = f"cluster addresses=1 {KINDS[kind]}".replace(";", "\n").splitlines()
+    run = ClusterRun(read("\n".join(f"> {line.strip()}" for line in lines)))
+    run.safety()
+    assert [str(finding) for finding in findings(run.world.recorder.trace, run.world.recorder.now_s)] == []
+
+
+def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:
+    plans = [plan_of(seed, is_basic=False) for seed in range(200)]
+    enforced = [plan for plan in plans if not plan.settings.goes_on_alone and " votes " not in plan.text()]
+    fenced = [plan for plan in plans if plan.settings.fencing and "fence-device lies" not in plan.text()]
+    assert len({plan.seed for plan in enforced + fenced}) > len(plans) / 2
+    assert len(fenced) > len(plans) / 3
+
+
+def test_days_draw_every_incident_and_can_be_played_from_their_text() -> None:
+    days = [choose_day(seed) for seed in range(100)]
+    verbs = {fault.verb.split()[0] for day in days for fault in day.faults}
+    assert verbs >= {"slow", "stop", "kill-manager", "port", "carrier", "pause", "cleanup", "refresh", "standby", "maintenance"}
+    assert {day.settings.addresses for day in days} >= {1, 30}
+    assert any(day.settings.qnetd for day in days)
+    assert any(day.settings.watchdog for day in days)
+    assert all(read(day.text()) == day for day in days)
