@@ -1,4 +1,4 @@
-"""Plays a day of the simulator (sim/runs/choose_day.py) on live hosts, under either stack, and records the checker's trace."""
+"""Plays a day of the simulator (choose_day.py) on live hosts, under either stack, and records the checker's trace."""
 
 from __future__ import annotations
 

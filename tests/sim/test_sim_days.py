@@ -36,7 +36,14 @@ KINDS = {
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
         at 4s cut 2 -> 1; safety 40s""",
 }
-NOT_MENDED: set[str] = set()
+NOT_MENDED: set[str] = {
+    "a switch reboot fences a healthy node",
+    "a short silence fences a node of a pair",
+    "a short silence restarts a service",
+    "a short silence stops a clone",
+    "a short loss of carrier restarts a service",
+    "a short pause doubles a service",
+}
 
 
 @pytest.mark.slow
