@@ -64,6 +64,7 @@ VALID: dict[str, list[dict]] = {
         {"operations": [{"kind": "replace", "scope": "resources", "xml": PRIMITIVE}], "base_version": "0.1.0"},
         {"operations": [{"kind": "patch", "xml": '<diff format="2"><change operation="move" path="/cib" position="1"/></diff>'}]},
     ],
+    "attribute.update": [{"name": "load", "value": "1", "delay_ms": 1}, {"name": "note", "value": "1", "private": True}],
     "cib.query": [{"scope": "constraints"}, {"xpath": "//primitive"}],
     "fence": [{"node": "n9", "action": "on", "timeout_s": 1}],
     "fence.confirm": [{"node": "n9"}],

@@ -91,6 +91,7 @@ COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**32 - 1), f"a wh
 LARGE_COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**62), f"a whole number from 0 to {2**62}")
 SECONDS_FIELD = FieldKind(lambda value: isinstance(value, int | float), "a number")
 STRING_LIST_FIELD = FieldKind(_is_string_list, f"a list of strings without control characters and with {_DOCUMENT_LIMITS_TEXT}")
+VALUE_FIELD = FieldKind(lambda value: value is None or _is_string_list([value]), "a string without control characters")
 CIB_OPERATIONS_FIELD = FieldKind(
     _is_valid_cib_operation_list,
     f"a list of objects whose scope and xpath have {_NAME_LIMITS_TEXT}, and whose xml has {_DOCUMENT_LIMITS_TEXT}",
@@ -100,6 +101,7 @@ HISTORY_ENTRY_FIELD = FieldKind(_is_valid_history_entry, f"an object of at most 
 COMMON_FIELDS = {"verb": NAME, "user": NAME, "as_user": FLAG_FIELD, "client": NAME}
 
 FIELDS: dict[str, dict[str, FieldKind]] = {
+    "attribute.update": {"node": NAME, "name": NAME, "value": VALUE_FIELD, "delay_ms": COUNT_FIELD, "private": FLAG_FIELD},
     "cib.apply": {"operations": CIB_OPERATIONS_FIELD, "force": FLAG_FIELD, "base_version": NAME},
     "cib.query": {"scope": NAME, "xpath": NAME},
     "events": {},

@@ -19,11 +19,13 @@ class Timer(StrEnum):
     CLOUD = "cloud"
     CONNECTION_SCAN = "connection-scan"
     CONNECTION_UPDATE = "connection-update"
+    DAMPENING = "dampening"
     ENGINE_GRACE = "engine-grace"
     EXECUTOR = "executor"
     FENCING = "fencing"
     REMOTE = "remote"
     SECRETS = "secrets"
+    SHUTDOWN_ESCALATION = "shutdown-escalation"
 
 
 @dataclass(frozen=True, slots=True)

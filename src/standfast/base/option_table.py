@@ -115,7 +115,7 @@ _CONTROLLER_PROPERTIES = {
     "stonith-watchdog-timeout": Option(
         "after this time a silent node with a watchdog is assumed to be off; -1: automatic", "0", "wait"
     ),
-    "fence-reaction": _choice("what a node does if it learns of its own fencing; panic acts as stop", "stop", "stop panic"),
+    "fence-reaction": _choice("what a node does if it learns of its own fencing; panic reboots the host", "stop", "stop panic"),
     "node-action-limit": Option("actions at once on a node, 0 for twice its processors", "0", "integer"),
     "load-threshold": Option("CPU load above which fewer actions are started", "80%", "percentage"),
     "dc-deadtime": Option("how long a starting cluster waits for nodes that it has not seen", "20s", "time"),
@@ -181,7 +181,9 @@ PRIMITIVE_META: Mapping[str, Option] = {
     "remote-addr": Option("address of a guest node, if it is not the node's name", level="advanced"),
     "remote-port": Option("port of a guest node", "3121", "integer", level="advanced"),
     "remote-connect-timeout": Option("how long connecting to a guest node may take", "60s", "time", level="advanced"),
-    "remote-allow-migrate": _boolean("a guest node may move while it runs", "true", level="advanced"),
+    "remote-allow-migrate": _boolean(
+        "the connection to a guest node moves with it, instead of restarting", "false", level="advanced"
+    ),
 }
 
 RESOURCE_META: Mapping[str, Option] = {
@@ -208,5 +210,5 @@ OPERATION_ATTRIBUTES: Mapping[str, Option] = {
     "on-fail": _choice("what to do if it fails", "", "ignore block stop restart standby fence restart-container demote"),
     "role": _choice("only while the resource has this role", "", "Started Stopped Promoted Unpromoted Master Slave"),
     "enabled": _boolean("false disables the operation without deleting it", "true"),
-    "record-pending": _boolean("show it while it is in progress", "true"),
+    "record-pending": _boolean("has no effect: an operation in progress is always recorded", "true"),
 }

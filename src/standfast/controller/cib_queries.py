@@ -14,9 +14,9 @@ from standfast.base.ids import NodeId
 from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.base.primitive_settings import agent_of
 from standfast.cib import element_lookup
+from standfast.compat.xml_text import PRIVATE_PREFIX, PRIVATE_SET_TAG
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.openstack import wanted_addresses
-from standfast.scheduler.cluster_options import option_value
 
 RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle", "template")
 
@@ -24,7 +24,7 @@ RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle", "template")
 def cluster_option(root: Element, name: str, default: str) -> str:
     """Return the raw text of a cluster option in crm_config, or `default` if the option is not set.
 
-    For options that the scheduler also reads, use `option_value` instead.
+    This is for the options that the cluster sets itself. To act on an option, use `PresentManagers.settings`.
     """
     return element_lookup.option_value_in_section(root, "crm_config", name) or default
 
@@ -89,11 +89,6 @@ def expected_node_state(root: Element, node: NodeId) -> str:
     return state.get("expected", "")
 
 
-def may_start_resources_without_quorum(root: Element) -> bool:
-    """Return True if `no-quorum-policy` is "ignore", which lets resources start without quorum."""
-    return option_value(root, "no-quorum-policy") == "ignore"
-
-
 def openstack_mode(root: Element) -> str:
     """Return the OpenStack mode ("pairs", "exclusive" or "fenced"), or "" if no cloud is configured."""
     if not cluster_option(root, wanted_addresses.CLOUD, "").strip():
@@ -109,16 +104,14 @@ def transient_attributes(root: Element, node: NodeId | str) -> dict[str, str]:
     state = element_lookup.node_state(root, str(node))
     if state is None:
         return {}
-    return merge_attribute_sets(state.iterfind("transient_attributes/instance_attributes"))
+    found = merge_attribute_sets(state.iterfind("transient_attributes/instance_attributes"))
+    private = state.iterfind(f"transient_attributes/{PRIVATE_SET_TAG}/nvpair")
+    return found | {PRIVATE_PREFIX + pair.get("name", ""): pair.get("value", "") for pair in private}
 
 
-def cluster_and_node_watchdog_timeouts(root: Element) -> tuple[str, dict[str, str]]:
-    """Return the stonith-watchdog-timeout option, and each node's own watchdog timeout by node name.
-
-    A node's value is the number of seconds after which its watchdog resets it, or "" if the node has not reported one.
-    """
-    asked = cluster_option(root, "fencing-watchdog-timeout", cluster_option(root, "stonith-watchdog-timeout", "0"))
-    return asked, {node.get("uname") or "": node_watchdog_timeout(node) for node in root.iterfind("configuration/nodes/node")}
+def node_watchdog_timeouts(root: Element) -> dict[str, str]:
+    """Return, by node name, the seconds after which each node's watchdog resets it, or "" if the node has not reported that."""
+    return {node.get("uname") or "": node_watchdog_timeout(node) for node in root.iterfind("configuration/nodes/node")}
 
 
 def node_watchdog_timeout(node: Element) -> str:

@@ -19,7 +19,7 @@ from __future__ import annotations
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import TimerFired
+from standfast.base.effects import Timer, TimerFired
 from standfast.base.exit_codes import EXIT_TEMPORARY_FAILURE
 from standfast.base.ids import NodeId
 from standfast.base.operations import StartMayBeRetried
@@ -32,6 +32,7 @@ from standfast.controller import cib_queries, manager_messages, node_effects, ou
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.coordinator.openstack_start_gate import DesiredCloudStateTracker
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
+from standfast.controller.node.attribute_updates import Dampener
 from standfast.controller.node.keeper_policy import KeeperPolicy
 from standfast.controller.node.local_node import LocalNode
 from standfast.controller.outgoing_messages import Effect, OutgoingMessages
@@ -92,6 +93,7 @@ class Controller:
         self._node = LocalNode(identity, managers, replica, out, self._role.fencing, self._role.pending)
         self._settings = SettingsCache()
         self._keeper_policy = KeeperPolicy(managers, replica, out)
+        self._dampener = Dampener(managers, replica, out)
         self._tools = ToolRequestDispatcher(self._node, self._role, replica, out, VERBS)
         self._repeated = OverwrittenChangeReplay(identity.name, managers, replica, out, self._step_cib_replica)
         self._openstack = DesiredCloudStateTracker(identity, managers)
@@ -184,16 +186,25 @@ class Controller:
                 self._role.fencing.on_local_job_finished(ran)
             case ReportBlockedPorts() | ReportAddressOwners() | AddressesInUseElsewhere():
                 self._role.holds.cloud.on_cloud_report(event)
-            case TimerFired(outgoing_messages.BROADCAST_TIMER_NAME):
-                self._out.flush()
-            case TimerFired(outgoing_messages.REPLY_DEADLINE_TIMER_NAME):
-                self._out.reply_to_overdue_requests()
             case TimerFired(timer):
-                self._role.on_timer(timer)
+                self._on_timer(timer)
             case node_effects.DiskFailed() | node_effects.DiskRecovered():
                 self._on_disk_failed_or_recovered(event)
             case _:
                 self._node.on_local_event(event)
+
+    def _on_timer(self, timer: str) -> None:
+        match timer:
+            case outgoing_messages.BROADCAST_TIMER_NAME:
+                self._out.flush()
+            case outgoing_messages.REPLY_DEADLINE_TIMER_NAME:
+                self._out.reply_to_overdue_requests()
+            case Timer.DAMPENING:
+                self._dampener.update()
+            case Timer.SHUTDOWN_ESCALATION:
+                self._node.on_shutdown_overdue()
+            case _:
+                self._role.on_timer(timer)
 
     def _on_disk_failed_or_recovered(self, event: node_effects.DiskFailed | node_effects.DiskRecovered) -> None:
         if isinstance(event, node_effects.DiskFailed):
@@ -404,6 +415,7 @@ class Controller:
         if self._out.answers.take_due_journal_write_request(self._out.now.us, at_once=True):
             self._out.send(None, asks=True)
         self._node.announce_presence()
+        self._dampener.update()
         self._repeated.reapply_oldest_lost_configuration()
         self._node.remote.on_cib_agreed(replaced=synced.replaced)
         self._role.scheduler.on_cib_sync_finished(synced.version, replaced=synced.replaced)
@@ -436,6 +448,8 @@ class Controller:
         if outcome.changed:
             self._role.scheduler.on_change_applied(outcome, message.change)
             self._node.on_cib_changed(message.change, is_mine=is_mine, is_status=outcome.has_status_changes)
+        if outcome.has_status_changes:
+            self._dampener.update()
         if is_mine and self.managers.view is not None:
             place = (self.managers.view.id.seq, seq)
             self._out.answers.on_change_applied(message.number, place, outcome.after, changed_configuration=is_configuration)

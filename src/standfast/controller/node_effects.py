@@ -251,10 +251,11 @@ class AskPlan(Struct, frozen=True):
 
 
 class ExitManager(Struct, frozen=True):
-    """Exit the manager process with `exit_code`. `report` gives the reason."""
+    """Exit the manager process with `exit_code`. `report` gives the reason. With `resets_host`, reboot the host at once."""
 
     exit_code: int
     report: Report
+    resets_host: bool = False
 
 
 ProcessEffect = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent

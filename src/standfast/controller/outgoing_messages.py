@@ -225,14 +225,20 @@ class OutgoingMessages:
             self._sent_batches[number] = proposals
 
     def send(
-        self, change: Change | None, *, order: manager_messages.NodeCommand | None = None, base: str = "", asks: bool = False
+        self,
+        change: Change | None,
+        *,
+        order: manager_messages.NodeCommand | None = None,
+        base: str = "",
+        asks: bool = False,
+        expected: bool = False,
     ) -> int:
         """Broadcast a CIB change or a command without a batching delay, and return the message's number.
 
         The queued messages are sent first. Raise Refused if the CIB change is too large.
         """
         self.flush()
-        return self._build_and_broadcast_message(change, Attachment(order), base=base, asks=asks)
+        return self._build_and_broadcast_message(change, Attachment(order), expected=expected, base=base, asks=asks)
 
     def send_membership_check(self) -> int:
         """Broadcast an empty message to test whether this node is still a cluster member. Return the message's number.

@@ -28,10 +28,13 @@ from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
 from standfast.cib.element_lookup import children_with_id
 from standfast.compat.xml_text import (
+    PRIVATE_PREFIX,
+    PRIVATE_SET_TAG,
     AttributeSetLocation,
     build_attribute_update_xml,
     new_nvpair_id,
     transient_attribute_location,
+    xpath_literal,
 )
 from standfast.controller import cib_queries
 from standfast.controller.present_managers import PresentManagers
@@ -301,7 +304,20 @@ def delete_degraded_history_entries(node: NodeKey, resource: str, operation_key:
 
 def set_transient_attribute(node: NodeKey, node_name: str, key: str, value: str) -> Operation:
     """Return an operation that sets a transient attribute of a node."""
-    return set_attribute(transient_attribute_location(node_name, str(node)), key, value)
+    return set_attribute(_transient_set_of(node, node_name, key), key.removeprefix(PRIVATE_PREFIX), value)
+
+
+def _transient_set_of(node: NodeKey, node_name: str, key: str) -> AttributeSetLocation:
+    set_tag = PRIVATE_SET_TAG if key.startswith(PRIVATE_PREFIX) else "instance_attributes"
+    return transient_attribute_location(node_name, str(node), set_tag)
+
+
+def replace_transient_attributes(node: NodeKey, node_name: str, values: Mapping[str, str | None]) -> Iterator[Operation]:
+    """Yield the operations that set transient attributes, whatever XML ids they have. The value None deletes an attribute."""
+    for key, value in values.items():
+        yield delete_transient_attribute(node, key)
+        if value is not None:
+            yield set_transient_attribute(node, node_name, key, value)
 
 
 def set_attribute(location: AttributeSetLocation, key: str, value: str) -> Operation:
@@ -309,10 +325,14 @@ def set_attribute(location: AttributeSetLocation, key: str, value: str) -> Opera
     return _build_modify_operation(location.scope, build_attribute_update_xml(location, key, value))
 
 
-def delete_transient_attribute(node: NodeKey, name: str) -> Operation:
-    """Return an operation that deletes a transient attribute of a node."""
-    where = f"{_node_state_xpath(node)}/transient_attributes/instance_attributes"
-    return Operation(OpKind.DELETE, xpath=f"{where}/nvpair[@name='{name}']", multiple=True)
+def delete_transient_attribute(node: NodeKey, name: str, if_value: str | None = None) -> Operation:
+    """Return an operation that deletes a transient attribute of a node, or does so only if its value is `if_value`."""
+    xpath = f"{_transient_set_of(node, '', name).path}/nvpair[@name={xpath_literal(name.removeprefix(PRIVATE_PREFIX))}]"
+    if if_value is not None:
+        # An XPath cannot hold every value. For the others, compare only the length.
+        fits = len(if_value) < element_lookup.XPATH_CHARS_MAX // 4 and "'" not in if_value
+        xpath += f"[@value='{if_value}']" if fits else f"[string-length(@value)={len(if_value)}]"
+    return Operation(OpKind.DELETE, xpath=xpath, multiple=True)
 
 
 def delete_transient_attributes_by_prefix(node: NodeKey, prefix: str) -> Operation:

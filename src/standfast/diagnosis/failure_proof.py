@@ -24,6 +24,7 @@ from lxml import etree
 
 from standfast.base.agent_names import ADDRESS_AGENTS, FAILOVER_IP, HEALTH_CHECK_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.cib_values import parse_int_or_default
+from standfast.base.configuration_reader import LocalTime
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import interval_ms, parse_ms
 from standfast.base.nvpair_sets import merge_attribute_sets
@@ -297,7 +298,7 @@ def membership_simulation_input(scheduler_input: SchedulerInput, engine_status: 
     return MembershipSimulationInput(
         tuple(nodes.items()),
         members,
-        option_value(scheduler_input.root, "no-quorum-policy"),
+        option_value(scheduler_input.root, "no-quorum-policy", LocalTime(scheduler_input.now_s, scheduler_input.utc_offset_s)),
         tuple(sorted(pulled)),
         has_third_vote=(engine_status.get("device") or {}).get("state", "Connected") == "Connected",
         bound_ms=max((peer["bound_ms"] for peer in peers), default=0)
@@ -460,7 +461,10 @@ class _FaultSimulator:
 
     def _parallel_action_limits(self) -> dict[str, int]:
         """Return how many operations each node runs at once, or 0 if that is unknown."""
-        options = merge_attribute_sets(self._question.root.iterfind("configuration/crm_config/cluster_property_set"))
+        options = merge_attribute_sets(
+            self._question.root.iterfind("configuration/crm_config/cluster_property_set"),
+            LocalTime(self._question.now_s, self._question.utc_offset_s),
+        )
         configured = parse_int_or_default(options.get("node-action-limit"), 0)
         limits = {}
         for node in self.cluster.nodes:

@@ -83,6 +83,9 @@ def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> Da
         case "cib.apply":
             yield from _apply_cib_change(request)
             return {"version": ""}
+        case "attribute.update":
+            yield from _update_attribute(request)
+            return {}
         case "resource.cleanup":
             return (yield from _clean_up_resources(request))
     raise _unsupported_on_remote_error(f"a remote node does not support {request['verb']}")
@@ -206,6 +209,22 @@ def _set_attributes_via_attrd(values: list[NodeAttributeChange]) -> DaemonExchan
         if all(_attribute_value(cib, node, name) == value for node, name, value in values):
             return
         yield WaitBeforeNextMessage(ATTRIBUTE_POLL_INTERVAL_MS)
+
+
+def _update_attribute(request: Json) -> DaemonExchangePart:
+    """Pass a private or dampened attribute on to `attrd`."""
+    name = str(request.get("name"))
+    about = {"task": "update", "attr_name": name, "attr_host": str(request.get("node") or "localhost"), "attr_is_private": "0"}
+    if request.get("value") is not None:
+        about["attr_value"] = str(request["value"])
+    if request.get("delay_ms") is not None:
+        about |= {"task": "update-both", "attr_dampening": f"{request['delay_ms']}ms"}
+    if request.get("private"):
+        # Queries on this host read the CIB, in which Pacemaker would not store a private attribute.
+        cib = yield from _fetch_cib()
+        if "standfast" in (element_lookup.option_value_in_section(cib.root, "crm_config", "dc-version") or ""):
+            about["attr_is_private"] = "1"
+    yield from _send_to_attrd(about, f"the cluster refused to set the attribute {name}")
 
 
 def _attribute_value(cib: Cib, node: str, name: str) -> str | None:

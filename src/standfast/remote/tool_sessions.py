@@ -16,6 +16,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES, EXIT_NO_SUCH_OBJECT
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Report, notice
+from standfast.compat.xml_text import latest_attribute_values
 from standfast.remote.remote_session import Json, ToolMessage, build_xml_element
 
 SESSIONS_MAX = 1000
@@ -186,6 +187,10 @@ def _translate_attrd_request(node: str, message: Element) -> TranslatedToolReque
     if task in ("update", "update-both") and name:
         value = message.get("attr_value")
         change = ["-D"] if value is None else ["-U", value]
+        if delay := message.get("attr_dampening"):
+            change += ["-d", delay]
+        if message.get("attr_is_private") == "1":
+            change.append("-p")
         words = ["attrd_updater", "-n", name, "-N", host or node, *change]
         return TranslatedToolRequest({"verb": "tool.call", "words": words}, _acknowledgement_for_reply)
     if task == "clear-failure":
@@ -207,8 +212,8 @@ def _build_attrd_values_reply(reply: Json, name: str, host: str) -> ToolAnswer:
     answer = build_xml_element("build_query_reply", t="attrd", subt="query", attr_version="4")
     found = []
     for state in _parse_reply_xml(reply).iter("node_state"):
-        pairs = state.iterfind("transient_attributes/*/nvpair")
-        found += [(state.get("uname", ""), pair.get("value", "")) for pair in pairs if pair.get("name") == name]
+        pairs = [(pair.get("name", ""), pair.get("value", "")) for pair in state.iterfind("transient_attributes/*/nvpair")]
+        found += [(state.get("uname", ""), value) for value in latest_attribute_values(pairs, name)]
     if found:
         answer.set("attr_name", name)
     for where, value in found:

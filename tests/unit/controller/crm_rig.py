@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import shlex
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from lxml.etree import _Element as Element
@@ -12,7 +13,7 @@ from lxml.etree import _Element as Element
 from standfast.base.ids import NodeId
 from standfast.base.iso8601_dates import datetime_from_epoch
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
-from standfast.controller.node_effects import PreparePlans
+from standfast.controller.node_effects import NodeInput, PlanMade, PreparePlans
 from standfast.shell.command_files import run_commands_in_text
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
@@ -60,6 +61,7 @@ class CrmCluster(FencedRig):
         self.states: dict[tuple[str, str], int] = {}
         self.takes_s: dict[str, float] = {}
         self.fails: dict[str, int] = {}
+        self.load = 0.0
         self._under_way: set[tuple[str, object]] = set()
         super().__init__(nodes)
         self.plans.every = 1000
@@ -76,6 +78,13 @@ class CrmCluster(FencedRig):
                 super().touch(host, effect)
             case _:
                 super().touch(host, effect)
+
+    def step(self, host: Host, event: NodeInput) -> None:
+        """Deliver an event. A plan takes longer than a broadcast, as on real hosts."""
+        if isinstance(event, PlanMade):
+            self.at(2_000, partial(super().step, host, event))
+        else:
+            super().step(host, event)
 
     def _call_agent(self, host: Host, effect: RunAgent) -> None:
         environment = dict(effect.environment)
@@ -97,7 +106,7 @@ class CrmCluster(FencedRig):
                 self.states[host.name, resource] = _STATE_AFTER[action]
             elif action in ("monitor", "probe"):
                 rc = self.states.get((host.name, resource), STOPPED)
-            self.step(host, AgentExited(effect.run, rc, b"", b""))
+            self.step(host, AgentExited(effect.run, rc, b"", b"", load=self.load))
 
         self.at(int(next((self.takes_s[key] for key in keys if key in self.takes_s), 0.005) * SECOND), end)
 

@@ -425,7 +425,7 @@ class Rig:
     # ---- user requests -------------------------------------------------------------------------------------------
 
     def ask(
-        self, name: str, verb: str, *, uid: int = 0, by: tuple[str, ...] = (), wait: bool = True, **arguments: Any
+        self, name: str, /, verb: str, *, uid: int = 0, by: tuple[str, ...] = (), wait: bool = True, **arguments: Any
     ) -> dict[str, Any]:
         """Send a tool's request, and return its first answer. `by` is the user's name followed by the user's groups."""
         self.requests += 1

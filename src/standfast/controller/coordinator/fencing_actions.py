@@ -13,6 +13,7 @@ from dataclasses import replace
 from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import FENCE_WATCHDOG, effective_fence_agent, translate_glue_plugin_parameters
+from standfast.base.cib_values import parse_score
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import interval_ms
 from standfast.base.effects import SetTimer, TimerFired
@@ -46,12 +47,11 @@ from standfast.fencing.fencing_effects import FencingPhase
 from standfast.fencing.fencing_requests import MANUAL_CONFIRMATION_DELEGATE, Requests, operation_id_of_job
 from standfast.scheduler.cluster_options import option_value
 from standfast.scheduler.plan_result import Action, Plan
+from standfast.scheduler.settings import Settings
 
 GRAPH, CLIENT = "graph", "client"
 PLANNED_FENCING_CLIENT = "pacemaker-controld"
 """The client that the fencing history names if the scheduler asked for the fencing, as in Pacemaker."""
-DEFAULT_FENCING_ATTEMPTS_MAX = 10
-"""The default value of the stonith-max-attempts cluster option."""
 BROADCAST_HISTORY_RECORDS_MAX = 200
 TRACKED_FAILED_FENCING_TARGETS_MAX = 1024
 
@@ -108,7 +108,7 @@ class FencingActions:
             self._first_plan_us = self._out.now.us
         if plan is None:
             return
-        self._requests.configuration = effective_fencing_config(plan.fencing, self._replica.cib.root)
+        self._requests.configuration = effective_fencing_config(plan.fencing, self._replica.cib.root, self._managers.settings)
         for ordered in self._requests.ordered.succeeded_jobs():
             if ordered.fencing_operation_id not in self._requests.pending_request_ids and ordered.ran is not None:
                 self._on_job_result_for_former_coordinator(ordered.node, ordered.ran)
@@ -272,7 +272,7 @@ class FencingActions:
         quorum = self._managers.quorum
         if quorum is not None and quorum.quorate:
             return False
-        if job.action == "on" or cib_queries.may_start_resources_without_quorum(root):
+        if job.action == "on" or self._managers.settings.starts_resources_without_quorum:
             return False
         lost_nodes = [name for node, name in cib_queries.configured_nodes(root) if node not in self._managers.members]
         manual_operations = [record.id for record in self.history.records() if record.client != PLANNED_FENCING_CLIENT]
@@ -484,13 +484,7 @@ class FencingActions:
         count = self._failures.get(target, 0) + 1
         if len(self._failures) < TRACKED_FAILED_FENCING_TARGETS_MAX or target in self._failures:
             self._failures[target] = count
-        root = self._replica.cib.root
-        text = cib_queries.cluster_option(
-            root, "fencing-max-attempts", cib_queries.cluster_option(root, "stonith-max-attempts", "")
-        )
-        most = DEFAULT_FENCING_ATTEMPTS_MAX
-        if text.isdecimal() and int(text):
-            most = int(text)
+        most = parse_score(self._managers.settings.option("fencing-max-attempts")) or 1
         again = not ended.is_final and count < most
         if count == most and not ended.is_final:
             what = f"{target} was not fenced in {count} attempts; retrying once a minute"
@@ -542,13 +536,15 @@ class FencingActions:
         self.history.check()
 
 
-def effective_fencing_config(planned: FencingConfiguration, root: Element) -> FencingConfiguration:
+def effective_fencing_config(planned: FencingConfiguration, root: Element, settings: Settings) -> FencingConfiguration:
     """Return the scheduler's fencing configuration, adjusted to the devices and agents that Standfast really runs.
 
     The built-in watchdog device is added if it applies. An agent such as `external/sbd` is replaced by its equivalent.
     """
     devices = tuple(_device_with_effective_agent(device) for device in planned.devices)
-    own = watchdog_fencing.build_watchdog_fence_device(*cib_queries.cluster_and_node_watchdog_timeouts(root), devices)
+    own = watchdog_fencing.build_watchdog_fence_device(
+        settings.option("fencing-watchdog-timeout"), cib_queries.node_watchdog_timeouts(root), devices
+    )
     devices = tuple(device for device in devices if device.agent != FENCE_WATCHDOG)
     if own is not None:
         devices += (own,)

@@ -16,8 +16,9 @@ from standfast import __version__
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import AddressesRevoked, LeaveAddressesUp, RunIpOperation
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
+from standfast.base.effects import SetTimer, Timer
 from standfast.base.exit_codes import EXIT_CONFIG
-from standfast.base.ids import NodeId
+from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
 from standfast.base.operations import STARTING_ACTIONS, OperationRequest, OpStatus, Rc, StartMayBeRetried
 from standfast.base.report import Report, error, notice, warning
@@ -525,8 +526,18 @@ class LocalNode:
         else:
             self._out.log(notice("controller.stopping", "stopping: resources leave this node first"))
             self._asked_to_stop_s = self._out.now.wall_s
+            if limit_ms := self.managers.settings.duration_ms("shutdown-escalation"):
+                self._out.add(SetTimer(self._out.now.us + limit_ms * US_PER_MS, Timer.SHUTDOWN_ESCALATION))
         if self._replica.is_synced:
             self._request_shutdown()
+
+    def on_shutdown_overdue(self) -> None:
+        """Leave without the coordinator's command. The other nodes treat that as the loss of this node."""
+        if self._is_stopping:
+            what = "stopping although resources may still run here"
+            remedy = "check for their processes before they start elsewhere"
+            self._out.log(warning("controller.stopped-regardless", what, "shutdown-escalation has passed", remedy))
+            self._leave_cluster()
 
     def _request_shutdown(self) -> None:
         self._out.propose((self._build_own_attribute_update("shutdown", str(self._asked_to_stop_s)),))
@@ -558,7 +569,7 @@ class LocalNode:
             self._exit(0, notice("controller.stopped", "stopped; the engine exited first"))
 
     def stop_if_fenced(self) -> bool:
-        """Stop the manager and return True if the cluster considers this node fenced (fence-reaction=stop).
+        """Stop the manager and return True if the cluster considers this node fenced.
 
         The node must stop because the other nodes are taking over its resources.
         """
@@ -577,5 +588,6 @@ class LocalNode:
 
     def _exit(self, code: int, report: Report) -> None:
         self._out.log(report)
-        self._out.add(node_effects.ExitManager(code, report))
+        resets_host = self._fencing.was_fenced and self.managers.settings.option("fence-reaction") == "panic"
+        self._out.add(node_effects.ExitManager(code, report, resets_host))
         self._phase = _Phase.STOPPED

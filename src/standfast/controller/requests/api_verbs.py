@@ -219,7 +219,7 @@ def _handle_fence_devices_query(request: ApiRequest) -> None:
     node = request.text_argument("node")
 
     def render(plan: Plan) -> Json:
-        configuration = effective_fencing_config(plan.fencing, request.cib.root)
+        configuration = effective_fencing_config(plan.fencing, request.cib.root, request.managers.settings)
         if node:
             chosen = usable_devices(configuration, node)
             levels = fencing_levels_for_target(configuration, node)
@@ -253,6 +253,7 @@ def _handle_node_releases_query(request: ApiRequest) -> None:
 
 
 VERBS: HandlersByVerb = {
+    "attribute.update": tool_calls.update_attribute,
     "cib.apply": _handle_cib_apply,
     "cib.query": _handle_cib_query,
     "events": _subscribe_to_events,

@@ -21,10 +21,12 @@ import msgspec
 from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_NO_SUCH_OBJECT
 from standfast.base.quoting import has_control_chars
 from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Refused, error
+from standfast.base.unknown_names import no_such_node
 from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.change_format import Operation, OpKind
@@ -33,16 +35,20 @@ from standfast.cib.merge_conflicts import cluster_status_fields_from_cib
 from standfast.compat.status_text_parts import ALL_SECTIONS_DISPLAY_OPTIONS
 from standfast.compat.status_xml import render_xml
 from standfast.compat.xml_text import (
+    DELAY_PREFIX,
+    PRIVATE_PREFIX,
     AttributeSetLocation,
+    latest_attribute_values,
     location_of_option_set,
     new_nvpair_id,
     permanent_attribute_location,
     transient_attribute_location,
     unclean_node_state_xpath,
 )
-from standfast.controller import status_records
+from standfast.controller import cib_queries, status_records
+from standfast.controller.node.attribute_updates import AttributeUpdate
 from standfast.controller.requests.pending_answers import Json
-from standfast.controller.requests.tool_requests import ApiRequest
+from standfast.controller.requests.tool_requests import ApiRequest, usage_error
 
 TOOL_CALL_ARGUMENTS_MAX = 32
 RESOURCE_LOCATE_STATUS_BYTES_MAX = 1 << 18
@@ -234,25 +240,55 @@ def _run_attrd_updater(request: ApiRequest, call: _ToolCommandLine) -> None:
     if not action or not name:
         raise _unsupported_call_error()
 
-    attribute = _locate_attribute(request, call, "status", name)
+    node, node_name = _target_node(request, call)
     if action == "query":
-        node_id = dict(attribute.place.levels[0][1])["id"]
-        attribute = attribute._replace(place=transient_attribute_location(attribute.node_name, node_id, "*"))
-
-    present = _attribute_values(request, attribute)
-    if action == "query":
-        lines = [f'name="{name}" host="{attribute.node_name}" value="{value}"\n' for value in present]
-        if lines:
-            request.answer(**_tool_reply(out="".join(lines)))
+        sets = _attribute_sets(request, transient_attribute_location(node_name, node, "*"))
+        values = latest_attribute_values([(pair.get("name", ""), pair.get("value", "")) for each in sets for pair in each], name)
+        if values:
+            request.answer(**_tool_reply(out="".join(f'name="{name}" host="{node_name}" value="{value}"\n' for value in values)))
         else:
             why = f"attrd_updater: Could not query value of {name}: attribute does not exist\n"
             request.answer(**_tool_reply(err=why, exit_code=EXIT_CONFIG))
-    elif action == "update" and present[:1] == [call.option("update")]:
+        return
+
+    value = call.option("update")
+    delay_ms = parse_ms(call.option("delay"))
+    if ("delay" in call.options and delay_ms is None) or _is_increment(value):
+        raise _unsupported_call_error()
+    stored = cib_queries.transient_attributes(request.cib.root, node)
+    if delay_ms or "private" in call.options or DELAY_PREFIX + name in stored or PRIVATE_PREFIX + name in stored:
+        update = AttributeUpdate(name, value or None, delay_ms, "private" in call.options)
+        _submit_attribute_update(request, node, node_name, update, _tool_reply())
+    elif value and stored.get(name) == value:
         request.answer(**_tool_reply())
-    elif action == "update" and call.option("delay") not in {"", "0"}:
-        raise _unsupported_call_error()  # A delayed update (--delay) needs a process that waits, so leave it to the Python tool.
     else:
-        _set_or_delete_attribute(request, call, attribute, call.option("update"))
+        _set_or_delete_attribute(request, call, _locate_attribute(request, call, "status", name), value)
+
+
+def update_attribute(request: ApiRequest) -> None:
+    """Handle the verb `attribute.update`, which sets or deletes a transient node attribute as attrd_updater does."""
+    fields, root = request.fields, request.cib.root
+    node_name = request.text_argument("node") or request.managers.name(request.managers.local)
+    node = cib_queries.node_id(root, node_name)
+    if node is None:
+        raise no_such_node("cib.no-such-node", node_name, tuple(element_lookup.nodes(root).values()))
+    if not request.text_argument("name"):
+        raise usage_error("name", "the name of an attribute is required")
+    update = AttributeUpdate(fields["name"], fields.get("value"), fields.get("delay_ms"), request.flag_argument("private"))
+    _submit_attribute_update(request, node, element_lookup.nodes(root)[node], update, {})
+
+
+def _submit_attribute_update(request: ApiRequest, node: str, node_name: str, update: AttributeUpdate, answer: Json) -> None:
+    request.require_synced_cib()
+    changes = update.changes_to(cib_queries.transient_attributes(request.cib.root, node))
+    if operations := tuple(status_records.replace_transient_attributes(node, node_name, changes)):
+        request.change(operations, "root", "attrd_updater", answer, needs_plan=update.name in changes)
+    else:
+        request.answer(**answer)
+
+
+def _is_increment(value: str) -> bool:
+    return value.endswith("++") or "+=" in value
 
 
 def _run_crm_node(request: ApiRequest, call: _ToolCommandLine) -> None:
@@ -459,7 +495,7 @@ def _set_or_delete_attribute(request: ApiRequest, call: _ToolCommandLine, attrib
         # Leave the call to the Python tool, which explains the problem to the user.
         raise _unsupported_call_error()
     is_set = _attribute_exists(request, attribute)
-    if value.endswith("++") or "+=" in value:
+    if _is_increment(value):
         raise _unsupported_call_error()  # An increment is not idempotent, so leave it to the Python tool.
     if value:
         operation = status_records.set_attribute(attribute.place, attribute.name, value)

@@ -173,11 +173,12 @@ class ApiRequest:
         *,
         forgotten: ResourceHistoryKeys = (),
         base: str = "",
+        needs_plan: bool = True,
     ) -> None:
         """Submit a CIB change. Reply with `answer` and the new version once enough nodes have saved the change.
 
         `forgotten` lists the (node, resource) pairs whose operation history the change deletes. If `base` is set, the change
-        is applied only if the configuration still has that version.
+        is applied only if the configuration still has that version. Without `needs_plan`, it aborts no transition.
         """
         if self.is_restricted:
             user = self._caller.user
@@ -196,6 +197,7 @@ class ApiRequest:
             Change(operations, self.out.cib_change_origin(user, client)),
             order=ForgetResourceHistory(own) if own else None,
             base=base,
+            expected=not needs_plan,
         )
         for remote, resource in forgotten:
             if isinstance(remote, str):

@@ -58,6 +58,7 @@ from standfast.runtime.agents.service_checks import ServiceHealthChecker
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, success
 from standfast.runtime.cloud_worker_connection import CloudWorkerConnection
 from standfast.runtime.dedicated_thread import DedicatedThread
+from standfast.runtime.host_watchdog import HostReset
 from standfast.runtime.journal_file import JOURNAL_FILE_NAME, JournalFile, read_file, write_file
 from standfast.runtime.keeper.address_keeper_connection import Answer as KeeperAnswer
 from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
@@ -267,6 +268,8 @@ class ManagerProcessRunner:
                 case fx.SaveDroppedCib(name, data):
                     self._save_discarded_cib(name, data)
                 case fx.ExitManager():
+                    if effect.resets_host:
+                        HostReset().reset_or_power_off("reboot", effect.report.what, flushes=False)
                     if not self._stopped.done():
                         self._stopped.set_result(effect)
                 case _:

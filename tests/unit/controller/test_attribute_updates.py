@@ -1,0 +1,95 @@
+"""Tests of private and dampened node attributes, through the Python tool and through the manager's own answer to the tool."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from standfast.controller.cib_queries import transient_attribute
+from tests.unit.controller.crm_rig import CrmCluster, service
+
+Update = Callable[[CrmCluster, str], object]
+
+
+def call(cluster: CrmCluster, line: str) -> str:
+    return str(cluster.ask(cluster.first.name, "tool.call", words=["attrd_updater", *line.split()])["out"])
+
+
+@pytest.fixture(params=["tool", "manager"])
+def update(request: pytest.FixtureRequest) -> Update:
+    return call if request.param == "manager" else lambda cluster, line: cluster.tool(f"attrd_updater {line}")
+
+
+def connected() -> CrmCluster:
+    cluster = CrmCluster(service("web", on="n2"), "location connected web rule -inf: not_defined pingd or pingd lte 0")
+    for node in ("n2", "n3"):
+        call(cluster, f"-N {node} -n pingd -U 100")
+    assert cluster.nodes_of("web") == "n2"
+    cluster.history.clear()
+    return cluster
+
+
+@pytest.mark.parametrize("loss", ["-B 0", "-D"])
+def test_value_that_returns_within_the_delay_never_takes_effect(update: Update, loss: str) -> None:
+    cluster = connected()
+    update(cluster, f"-N n2 -n pingd {loss} -d 5s")
+    cluster.run(4)
+    assert "100" not in call(cluster, "-N n2 -n pingd -Q")
+    update(cluster, "-N n2 -n pingd -B 100 -d 5s")
+    cluster.run(8)
+    assert cluster.calls("stop") == []
+    assert transient_attribute(cluster.root, "n2", "#waiting-pingd") is None
+
+
+def test_values_of_all_nodes_take_effect_together_after_the_last_change(update: Update) -> None:
+    cluster = connected()
+    for node in ("n2", "n3", "n3"):  # Repeating a value does not restart the delay.
+        assert cluster.nodes_of("web") == "n2"
+        update(cluster, f"-N {node} -n pingd -B 0 -d 5s")
+        cluster.run(3)
+    assert (cluster.nodes_of("web"), cluster.calls("start")) == ("", [])
+
+
+def test_attribute_keeps_its_delay_until_another_is_given(update: Update) -> None:
+    cluster = connected()
+    cluster.tool("attrd_updater -N n2 -n pingd -Y -d 5s")
+    update(cluster, "-N n2 -n pingd -U 0")
+    assert transient_attribute(cluster.root, "n2", "pingd") == "100"
+    update(cluster, "-N n2 -n pingd -B 7 -d 0")
+    for _ in range(2):
+        assert transient_attribute(cluster.root, "n2", "pingd") == "7"
+        cluster.run(6)
+
+
+def test_waiting_value_outlives_the_coordinator() -> None:
+    cluster = connected()
+    call(cluster, "-N n2 -n pingd -D -d 10s")
+    cluster.lose("n1")
+    assert cluster.nodes_of("web") == "n3"
+
+
+def test_private_attribute_is_seen_only_by_queries_and_survives_a_split(update: Update) -> None:
+    cluster = CrmCluster(service("web"), "location never web rule -inf: defined note")
+    update(cluster, "-N n3 -p -n note -U 1")
+    update(cluster, "-N n3 -n note -U 2")
+    cluster.install(1, 2)
+    cluster.install(3)
+    cluster.meet()
+    cluster.crm("resource move web n3")
+    assert cluster.nodes_of("web") == "n3"
+    assert "note" not in cluster.crm("status full")
+    assert call(cluster, "-N n3 -n note -Q") == 'name="note" host="n3" value="2"\n'
+    update(cluster, "-N n3 -n note -D")
+    assert call(cluster, "-N n3 -n note -Q") == ""
+
+
+@pytest.mark.parametrize(("line", "is_repeated"), [("-p -U 1", False), ("-d 60 -U 1", False), ("-U 1", True)])
+def test_only_a_visible_change_repeats_a_notification(update: Update, line: str, is_repeated: bool) -> None:
+    cluster = CrmCluster(service("db"), "clone dbs db meta promotable=true notify=true", nodes=1)
+    cluster.history.clear()
+    cluster.takes_s["db notify"] = 1
+    call(cluster, "-n master-db -U 10")
+    update(cluster, f"-n veto {line}")
+    cluster.run(5)
+    assert len(cluster.calls("notify")) == 2 + is_repeated
