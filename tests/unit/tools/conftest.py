@@ -54,7 +54,7 @@ class FakeDaemon:
         number, verb = request.pop("id"), request["verb"]
         self.asked.append(request)
         if verb not in self.answers:
-            report = {"code": "api.verb", "severity": "error", "what": f"unknown verb {verb}"}
+            report = {"code": "api.unknown-verb", "severity": "error", "what": f"unknown verb {verb}"}
             return {"id": number, "ok": False, "exit_code": 1, "reports": [report]}
         try:
             return {"id": number, "ok": True, **self.answers[verb](request)}
