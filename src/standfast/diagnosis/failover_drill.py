@@ -358,6 +358,11 @@ class Drill:
         """Return the names of the ping and TCP probes that watch the services during the current move."""
         return (*(PING_PROBE_NAME_PREFIX + address for address in self._trips[0].addresses), *self._given)
 
+    @property
+    def is_turning_back(self) -> bool:
+        """True if the drill was aborted, and still has to move a service home."""
+        return bool(self._abort_reason) and self._phase is not _DrillPhase.END
+
     def check(self) -> None:
         assert self._trips, "the last trip stays, for what is said at the end"
         assert self._wanted or not self._moves or self._phase is _DrillPhase.END

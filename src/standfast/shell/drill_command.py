@@ -235,10 +235,9 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
                     report["unmeasured"] = [service for service in own if service in reached]
                     return _complete_and_record_report(session, report, effect)
                 # The way back after a failed move must not wait for the history.
-                is_served = effect.facts["arrived"] and not any(
-                    each["silent_ms"] and not each["answers"] for each in effect.facts["probes"]
+                effect.facts["outage"] = (
+                    None if machine.is_turning_back else _longest_new_outage(session, seen, effect.facts, counted)
                 )
-                effect.facts["outage"] = _longest_new_outage(session, seen, effect.facts, counted) if is_served else None
                 report["moves"].append(effect.facts)
                 _record_in_history(session, "drill-move", {"drill": report["drill"], **effect.facts})
                 noticed = describe_drill_client_outages(effect.facts) if effect.facts["arrived"] else "did not arrive"
@@ -252,7 +251,7 @@ def _longest_new_outage(session: CommandContext, snapshot: ClusterSnapshot, move
     A drill does not connect to the services' ports unasked. MariaDB, for one, blocks a host that keeps hanging up.
     """
     services = [top for top in snapshot.situation.resources if top.id in (move["service"], *move["with"])]
-    moved = {part.id for part in all_primitives(top for top in services if top.kind != "clone") if part.nodes}
+    moved = {part.id for part in all_primitives(top for top in services if top.kind in ("primitive", "group")) if part.nodes}
     until_s = time.monotonic() + HISTORY_WAIT_S_MAX
     while True:
         try:
@@ -260,7 +259,7 @@ def _longest_new_outage(session: CommandContext, snapshot: ClusterSnapshot, move
         except Refused:
             return None
         # The target's entries take a moment to arrive. Without all of them, the longest outage could be missing.
-        if moved <= {each.resource for each in new} or time.monotonic() > until_s:
+        if moved <= {each.resource for each in new} or time.monotonic() >= until_s:
             break
         time.sleep(POLL_INTERVAL_S)
     counted.update(each.id for each in new)

@@ -445,3 +445,9 @@ def test_server_is_tested_with_its_real_arguments_or_not_at_all(
         server_commands.command_of_unit([str(unit), str(drop_in)]),
     ):
         assert (server and " ".join(server.test_argv)) == command
+
+
+def test_file_that_the_services_own_stop_removes_is_not_missing(hosts: Hosts) -> None:
+    hosts.run_on_standby()
+    assert "stays down" in hosts.verdict(hosts.certificate.unlink)
+    assert sentence(hosts.tested(hosts.question, "beta", stopped_s={"web": time.time() + 1})) == PROVEN

@@ -159,10 +159,13 @@ class ResourceReadinessTests:
     ) -> ResourceResult:
         """Return the results of the files, and note in `saved_state` which files the last start on this node has used."""
         worked = saved_state.worked
-        earlier_stopped_s = max((self._settings.stopped_s.get(name, 0.0) for name in resource.awaited), default=0.0)
+        stopped_s = max(self._settings.stopped_s.get(name, 0.0) for name in (resource.id, *resource.awaited))
         for path, seen in named.seen.items():
-            if seen.fingerprint.contents == FILE_MISSING and seen.changed_s <= earlier_stopped_s:
-                worked[path] = seen.fingerprint  # The file went away with an earlier resource, which would bring it back.
+            # A file that a stop has removed or unmounted comes back with the next start.
+            was_removed = resource.started_s is None and resource.last_active_s <= seen.changed_s <= stopped_s
+            was_unmounted = bool(resource.awaited) and seen.changed_s <= min(saved_state.loaded_s, stopped_s)
+            if seen.fingerprint.contents == FILE_MISSING and (was_removed or was_unmounted):
+                worked[path] = seen.fingerprint
             elif seen.changed_s <= saved_state.loaded_s:
                 worked.setdefault(path, seen.fingerprint)
         changed = {
