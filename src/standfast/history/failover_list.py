@@ -1,7 +1,7 @@
 """Derives failovers, outages and their metrics from the stored history entries of all members.
 
 An outage lasts from when a resource last ran anywhere until it runs again. The history, the drill, the web page and the exporter
-all take that figure from `outages`.
+all take that figure from `outages`. A promotable clone counts as running only while an instance is promoted.
 
 The results depend only on the history, so they are the same on every member and after a restart. history_observer.py records
 each member's own measurements, and history_text.py formats the results.
@@ -90,7 +90,7 @@ def outages(entries: Iterable[Entry] | PlacementReconstructor) -> tuple[Failover
 
     This includes outages that no single node recorded, and that show only when the entries of several nodes are combined.
     """
-    starts = (entry for entry in replay_placements(entries).entries if entry.kind == "taken")
+    starts = (entry for entry in replay_placements(entries).entries if entry.kind in ("taken", "promoted"))
     return tuple(_failover_from_entry(entry) for entry in starts if _has_measured_outage(entry.facts))
 
 
@@ -268,6 +268,7 @@ class PlacementReconstructor:
         self._lost: dict[str, ReplayedResourceState] = {}  # Resources that have been down since their node was lost.
         self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
         self.resources: dict[str, ReplayedResourceState] = {}
+        self.primaries: dict[str, ReplayedResourceState] = {}  # The same for the promoted role of each clone.
         self.entries = tuple(told for entry in entries for told in self._replay_entry(entry))
 
     def _replay_entry(self, entry: Entry) -> Iterator[Entry]:
@@ -281,7 +282,7 @@ class PlacementReconstructor:
             yield self._on_resource_started(entry, served)
             return
 
-        yield entry
+        yield self._follow_primary(entry, resource) if isinstance(resource, str) else entry
         if served is not None and (entry.kind == "failed" or _shows_resource_stopped(entry)):
             yield from _on_resource_stopped_or_failed(entry, served, is_clean_stop=self._is_stop_for_node_shutdown(entry))
         elif entry.kind == "view":
@@ -291,6 +292,7 @@ class PlacementReconstructor:
                 if name in self.resources:
                     self.resources[name], self._removed[name] = ReplayedResourceState(), None
                     self._lost.pop(name, None)
+                    self.primaries.pop(name, None)
         elif (
             entry.kind == "fencing"
             and entry.facts.get("state") == "success"
@@ -298,14 +300,29 @@ class PlacementReconstructor:
         ):
             self._on_node_fenced(str(entry.facts.get("node")))
         elif entry.kind == "begun":
-            for each in self.resources.values():
+            for each in (*self.resources.values(), *self.primaries.values()):
                 if len(each.on) > 1:
                     # This node has just restarted and the resource also runs elsewhere, so forget the copy on this node.
                     each.on.pop(entry.node, None)
 
+    def _follow_primary(self, entry: Entry, resource: str) -> Entry:
+        """Note where a clone is promoted. Return `entry`, with the time without a primary if it is a promotion."""
+        state = self.primaries.get(resource, ReplayedResourceState())
+        if entry.kind == "promoted":
+            outage = self._outage_in_merged_record(entry, state)
+            others = {} if outage else state.on
+            self.primaries[resource] = ReplayedResourceState({**others, entry.node: None})
+            return replace(entry, facts={**entry.facts, **outage})
+        if entry.node in state.on and (entry.kind == "demoted" or _shows_resource_stopped(entry)):
+            del state.on[entry.node]
+            state.loss = None
+            if not state.on:
+                state.ended, state.cause = entry, FAILED if entry.kind == "failed" else MOVED
+        return entry
+
     def _on_node_fenced(self, node: str) -> None:
         """End the resources of a fenced node. Their outage counts from its loss, even if it kept running behind a cut."""
-        for state in self.resources.values():
+        for state in (*self.resources.values(), *self.primaries.values()):
             if node not in state.on:
                 continue
             state.fenced = node
@@ -392,6 +409,9 @@ class PlacementReconstructor:
         # A node that has recorded the same loss from its side was only cut off. Its own entries say what it has stopped.
         cut_off = {node for node in left if _is_any_time_near(self._losses.get((node, view.node), ()), view.at_us)}
         gone = {*left} - {*members} - cut_off
+        for primary in self.primaries.values():
+            if primary.on and primary.on.keys() <= gone:
+                primary.loss = view
         for resource, served in self.resources.items() if gone else ():
             if served.ended is None and served.on and served.on.keys() <= gone:
                 served.ended, served.cause = view, LOST

@@ -129,6 +129,11 @@ def _describe_takeover(node: str, facts: EntryFacts) -> str:
     return f"{resource} was moved from {source} to {node}{how}"
 
 
+def _describe_promotion(node: str, facts: EntryFacts) -> str:
+    outage = f": {format_outage_phrase(facts['unserved_ms'])}" if "unserved_ms" in facts else ""
+    return f"{facts['resource']} was promoted on {node}{outage}"
+
+
 def _describe_failure(node: str, facts: EntryFacts) -> str:
     reason = facts.get("reason") or f"exit code {facts['rc']}"
     parsed = exit_reasons.parse(reason)
@@ -218,7 +223,7 @@ _SENTENCES: dict[str, Callable[[str, EntryFacts], str]] = {
     "view": _describe_membership_change,
     "taken": _describe_takeover,
     "released": lambda node, facts: f"{facts['resource']} was stopped on {node}",
-    "promoted": lambda node, facts: f"{facts['resource']} was promoted on {node}",
+    "promoted": _describe_promotion,
     "demoted": lambda node, facts: f"{facts['resource']} was demoted on {node}",
     "failed": _describe_failure,
     "fencing": _describe_fencing,

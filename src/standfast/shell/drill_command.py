@@ -36,7 +36,7 @@ from standfast.compat.status_text_resources import all_primitives
 from standfast.compat.xml_text import build_attribute_update_xml, permanent_attribute_location
 from standfast.crm_language.configuration import Configuration, outermost_container
 from standfast.diagnosis import failover_drill as drills
-from standfast.diagnosis.cluster_findings import find_cluster_problems
+from standfast.diagnosis.cluster_findings import PROMOTED_ROLE_NAMES, find_cluster_problems
 from standfast.diagnosis.evidence import DRILL_FAILED_REPORT_CODE, TakeoverEvidence
 from standfast.diagnosis.failover_drill import (
     PASSED,
@@ -252,6 +252,7 @@ def _longest_new_outage(session: CommandContext, snapshot: ClusterSnapshot, move
     """
     services = [top for top in snapshot.situation.resources if top.id in (move["service"], *move["with"])]
     moved = {part.id for part in all_primitives(top for top in services if top.kind in ("primitive", "group")) if part.nodes}
+    moved |= {part.id.partition(":")[0] for part in all_primitives(services) if part.role in PROMOTED_ROLE_NAMES}
     until_s = time.monotonic() + HISTORY_WAIT_S_MAX
     while True:
         try:

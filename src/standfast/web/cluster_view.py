@@ -214,17 +214,21 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter) -> Cluster
         ),
         in_maintenance=cluster_option(situation, "maintenance-mode") == "true",
         has_record=sources.entries is not None,
-        down_since_us=tuple(_current_outages(services, record)),
+        down_since_us=tuple(_current_outages(services, situation, record)),
         proof=failure_prediction_line(status),
         is_at_risk=any(kind == "host" for kind, *_ in (status.get("proof") or {}).get("harms", ())),
     )
 
 
-def _current_outages(services: Sequence[ServiceView], replay: PlacementReconstructor) -> Iterator[tuple[str, int]]:
-    for service in services:
-        state = replay.resources.get(service.id, ReplayedResourceState())
-        if service.tone == BAD and (began := state.ended or state.loss):
-            yield service.id, began.at_us
+def _current_outages(
+    services: Sequence[ServiceView], situation: ObservedClusterState, replay: PlacementReconstructor
+) -> Iterator[tuple[str, int]]:
+    troubled = {service.id for service in services if service.tone == BAD}
+    clones = (top for top in situation.resources if top.kind == "clone" and top.id in troubled)
+    for name in sorted(troubled | {part.id.partition(":")[0] for part in all_primitives(clones)}):
+        state = replay.primaries.get(name) or replay.resources.get(name, ReplayedResourceState())
+        if began := state.ended or state.loss:
+            yield name, began.at_us
 
 
 def _address_views(

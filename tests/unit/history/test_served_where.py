@@ -247,3 +247,18 @@ def test_requested_restart_is_planned_downtime_but_no_failover() -> None:
     entries = record(*BEGINNING, (10.0, "a", "released", VIP), (12.0, "a", "taken", VIP))
     assert failovers(entries) == ()
     assert downtime_of_addresses(entries, 0, 20 * S)[0].planned_s == 2.0
+
+
+@pytest.mark.parametrize(
+    ("end", "cause"),
+    [
+        (("a", "demoted", {"resource": "db"}), "moved"),
+        (("a", "failed", {"resource": "db", "operation": "monitor", "rc": 7}), "failed"),
+        (("b", "view", view("b", left=("a",))), "node-lost"),
+        (("b", "released", {"resource": "db"}), None),
+    ],
+)
+def test_database_is_down_while_it_has_no_primary(end: tuple[str, str, dict[str, Any]], cause: str | None) -> None:
+    db = {"resource": "db"}
+    entries = record((1.0, "a", "promoted", db), (10.0, *end), (14.0, "b", "promoted", db))
+    assert [(f.cause, f.source, f.unserved_ms) for f in failovers(entries)] == ([(cause, "a", 4000.0)] if cause else [])
