@@ -129,6 +129,7 @@ def _settle(plain: Lab, rich: Lab) -> None:
 def _started(others: tuple[str, ...]) -> Iterator[Lab]:
     with Lab(list(NAMES), others=others) as lab:
         stack = Standfast(lab)
+        stack.extra_sections = "standfast {\n  silence_floor_ms: 375\n}\n"  # The goal is that of a fast cluster.
         stack.prepare()
         third = engine_clusters.COROSYNC_CONF.replace("nodelist {", "nodelist {\n  node {\n    ring0_addr: 172.16.0.30\n  }")
         key = os.urandom(4096)

@@ -80,6 +80,7 @@ def test_isolated_ip_holder_is_fenced_and_its_address_is_taken_over(rig: Rig, sw
 def test_host_that_recovers_from_two_short_freezes_is_not_fenced(rig: Rig, switch: Switch) -> None:
     """The test must resume the host within 3.5 s of its last heartbeat, so it is timed."""
     holder, other = up(rig, switch)
+    holder.type("crm corosync set standfast.silence_floor_ms 375")
     for _ in range(2):
         holder.signal_all(signal.SIGSTOP)
         wait_until("it is lost", lambda: f"Node {holder.name}: UNCLEAN" in other.type("crm_mon -1 -r", check=False), 10)

@@ -29,7 +29,7 @@ BACK_S = 60.0
 
 def cable(disk: SharedDisk, holder: str) -> None:
     disk.lab.cut(holder)
-    time.sleep(5)
+    time.sleep(7)
     disk.lab.heal(holder)
 
 

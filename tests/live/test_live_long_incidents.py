@@ -217,7 +217,13 @@ def test_hung_manager_is_diagnosed_and_fixed_by_the_printed_remedy(lab: Lab, typ
     one.type(f"crm configure primitive {name} ocf:heartbeat:Dummy op monitor interval=10s meta resource-stickiness=1000")
     one.type(f"crm resource move {name} {two.name}; crm wait; crm resource clear {name}; crm wait")
     holders, engines = lab.holders(), two.named("sf-engine")
+    hung = two.named("sf-manager")
     two.type("pkill -STOP -x sf-manager")
+    if "the manager hangs: replacing it" not in one.type("crm history log"):
+        # The engine replaces a manager only once in ten minutes.
+        wait_until("the manager is replaced", lambda: two.named("sf-manager") != hung and len(online(two)) == 3, WITHIN_S, 1.0)
+        one.type("crm wait")
+        two.type("pkill -STOP -x sf-manager")
 
     cause = "the manager of test-node-2 has stopped or hangs"
     found = {one.name: diagnosis(one, cause), two.name: diagnosis(two, "the manager of this node hangs")}

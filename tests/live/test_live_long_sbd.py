@@ -23,8 +23,9 @@ DEVICE = 'primitive stonith-sbd stonith:fence_sbd params pcmk_delay_base="test-n
 
 @pytest.mark.timed
 @pytest.mark.parametrize(("lost", "other"), [("test-node-1", "test-node-2"), ("test-node-2", "test-node-1")])
-def test_the_service_of_a_crashed_host_is_back_within_15_s(lost: str, other: str) -> None:
+def test_the_service_of_a_crashed_host_is_back_within_15_s_in_a_fast_cluster(lost: str, other: str) -> None:
     with sbd_hosts(DEVICE, watchdog_s=4, msgwait_s=8) as disk:
+        disk.lab.hosts[other].type("crm corosync set standfast.silence_floor_ms 375")
         if disk.writer() != lost:
             disk.lab.hosts[other].type("crm --wait node standby; crm --wait node online")
         wait_until(f"{lost} writes", lambda: disk.writer() == lost, 30, 0.2)

@@ -76,12 +76,18 @@ def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remo
     assert runs(other, "web", "far")
     assert began(far) == since, "the service ran on while the connection moved"
 
+    rig.lab.silence("far")
+    time.sleep(4)
+    rig.lab.hear("far")
+    time.sleep(2)
+    assert "far is lost" not in other.type("crm history", check=False), "a blip is ridden out"
+
     cut_s = time.monotonic()
     rig.lab.cut("far")
     wait_until("the loss is told", lambda: "far is lost" in other.type("crm history", check=False), 20, 0.2)
     noticed_s = time.monotonic() - cut_s
     wait_until("the service runs elsewhere", partial(runs, other, "web", other.name), 30, 0.2)
-    assert noticed_s < 10, "on a machine that does nothing else: 3 s"
+    assert noticed_s < 10, "on a machine that does nothing else: 8 s"
 
     rig.lab.heal("far")
     wait_until("the host comes back by itself, and its service with it", partial(runs, other, "web", "far"), 30, 0.2)

@@ -40,6 +40,7 @@ def test_sbd_resets_a_frozen_host_but_not_hosts_that_lose_only_the_sbd_disk() ->
         lost = disk.writer()
         other = next(name for name in disk.lab.hosts if name != lost)
         survivor = disk.lab.hosts[other]
+        survivor.type("crm corosync set standfast.silence_floor_ms 375")
         wait_until("the device works", lambda: "fence_sbd):\t Started" in survivor.type("crm_mon -1"), 30, 0.3)
         disk.lab.hosts[lost].signal_all(signal.SIGSTOP)
         wait_until("the message is on the disk", lambda: disk.mailbox(lost) == "reset", 20, 0.05)

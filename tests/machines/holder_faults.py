@@ -141,7 +141,8 @@ OF_STANDFAST = (
     # under emulation, its restart may take over 5 s
     Fault("kill -9 of sf-manager", typed("pkill -KILL -x sf-manager"), moves=None),
     Fault("engine hangs", typed("pkill -STOP -x sf-engine; sleep 10; pkill -CONT -x sf-engine || true"), moves=True),
-    Fault("manager hangs", typed("pkill -STOP -x sf-manager; sleep 40; pkill -CONT -x sf-manager || true"), moves=True),
+    # it is replaced after 30 s, as if it had been killed
+    Fault("manager hangs", typed("pkill -STOP -x sf-manager; sleep 40; pkill -CONT -x sf-manager || true"), moves=None),
     Fault("disk full", typed("fallocate -l 9G /filler; sleep 15; rm /filler"), moves=False),
     Fault("disk read-only", typed(_READ_ONLY, "sleep 15; mount -o remount,rw /dev/vda /"), moves=False),
     Fault("busy", typed(_BUSY), moves=False),

@@ -9,7 +9,8 @@ from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.simulated_people import SERVICE
 
 QUIET, LOSSY = NetworkConditions(), NetworkConditions(delay_us=500, jitter_us=50_000, loss=50)
-SETTINGS = ClusterSettings(nodes=3, resources="vip+svc")
+SETTINGS = ClusterSettings(nodes=3, resources="vip+svc", has_silence_floor=True)
+"""A fast cluster, because a patient one would ride out the short faults that most tests script."""
 STEP_US = 2 * US_PER_MS
 
 

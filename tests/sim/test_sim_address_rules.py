@@ -20,7 +20,12 @@ class Cluster:
 
     def __init__(self, nodes: int = 2, *, has_early_takeover: bool = False, lan: str = "shared") -> None:
         settings = ClusterSettings(
-            nodes=nodes, two_node=nodes == 2, resources="vip+svc", has_early_takeover=has_early_takeover, lan=lan
+            nodes=nodes,
+            two_node=nodes == 2,
+            resources="vip+svc",
+            has_early_takeover=has_early_takeover,
+            lan=lan,
+            has_silence_floor=True,
         )
         self.world = world = CheckedCluster(1, settings)
         self.do = FaultCommands(world).do

@@ -41,7 +41,7 @@ manager. 129: a node was paused, and its peer answered and then left.
 
 
 def served(nodes: int = 3, **settings: object) -> CheckedCluster:
-    world = CheckedCluster(1, ClusterSettings(nodes=nodes, **settings))  # type: ignore[arg-type]
+    world = CheckedCluster(1, ClusterSettings(nodes=nodes, has_silence_floor=True, **settings))  # type: ignore[arg-type]
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)

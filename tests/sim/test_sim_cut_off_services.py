@@ -85,7 +85,7 @@ def test_start_waits_for_the_isolated_host_if_the_cib_of_a_rebooted_node_has_won
 
 @pytest.mark.parametrize("fencing", [False, True], ids=["without fencing", "with fencing"])
 def test_start_waits_for_the_isolated_host_if_all_other_nodes_have_rebooted(fencing: bool) -> None:
-    cluster = cluster_as_in_the_exhaustive_search(token_ms=10_000, fencing=fencing)
+    cluster = cluster_as_in_the_exhaustive_search(token_ms=10_000, has_silence_floor=False, fencing=fencing)
     cluster.play("cut 1 2", "cut 1 3", "power 2 3", 100, "start 2 3", 30_000 if fencing else 14_000)
     assert cluster.running() in ([2], [3])
 

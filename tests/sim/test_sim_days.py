@@ -36,20 +36,10 @@ KINDS = {
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
         at 4s cut 2 -> 1; safety 40s""",
 }
-NOT_MENDED: set[str] = {
-    "a switch reboot fences a healthy node",
-    "a short silence fences a node of a pair",
-    "a short silence restarts a service",
-    "a short silence stops a clone",
-    "a short loss of carrier restarts a service",
-    "a short pause doubles a service",
-}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "kind", [pytest.param(kind, marks=pytest.mark.xfail(kind in NOT_MENDED, reason=kind, strict=True)) for kind in KINDS]
-)
+@pytest.mark.parametrize("kind", KINDS)
 def test_day_that_went_wrong_breaks_no_rule(kind: str) -> None:
     lines = f"cluster addresses=1 {KINDS[kind]}".replace(";", "\n").splitlines()
     run = ClusterRun(read("\n".join(f"> {line.strip()}" for line in lines)))

@@ -20,7 +20,9 @@ class Pair:
     def __init__(self, resource: str, *, has_address: bool = False, lan: str = "shared") -> None:
         self.resource = resource
         resources = f"{resource}+{VIP}" if has_address else resource
-        self.world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=resources, lan=lan))
+        self.world = CheckedCluster(
+            1, ClusterSettings(nodes=2, two_node=True, resources=resources, lan=lan, has_silence_floor=True)
+        )
         self._commands = FaultCommands(self.world)
         for node in self.world.hosts:
             self.world.boot(node)
@@ -71,7 +73,7 @@ def test_service_duplicated_by_a_split_brain_stops_on_one_host_when_maintenance_
 
 @pytest.mark.parametrize("departure", ["stop 1", "power 1"])
 def test_only_one_copy_stops_if_the_coordinator_leaves_between_the_merge_and_the_end_of_maintenance(departure: str) -> None:
-    world = CheckedCluster(1, ClusterSettings(nodes=3, policy="ignore", resources=SERVICE))
+    world = CheckedCluster(1, ClusterSettings(nodes=3, policy="ignore", resources=SERVICE, has_silence_floor=True))
     commands = FaultCommands(world)
     for node in world.hosts:
         world.boot(node)
@@ -113,7 +115,7 @@ def test_older_copy_keeps_running_if_its_node_suspended_the_address_only_because
 
 
 def test_holder_keeps_the_address_if_it_rejoins_while_the_majority_is_still_probing() -> None:
-    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, policy="freeze", resources="vip+svc"))
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, policy="freeze", resources="vip+svc", has_silence_floor=True))
     counts = cluster.world.invariants.counts
     (holder,) = cluster.running()
 

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 def test_crash_on_a_cut_off_host_does_not_postpone_the_stop(
     token_ms: int, crash_ms: int, restart_ms: int, is_one_way: bool
 ) -> None:
-    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=token_ms))
+    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=token_ms, has_silence_floor=not token_ms))
     (host,) = cluster.running()
     for peer in cluster.world.hosts.keys() - {host}:
         cluster.play(f"cut {host} -> {peer}" if is_one_way else f"cut {host} {peer}")
@@ -35,7 +35,7 @@ def test_crash_on_a_cut_off_host_does_not_postpone_the_stop(
 
 @pytest.mark.parametrize("earlier_cut_ms", [0, 2_000])
 def test_crash_on_a_connected_host_stops_nothing(earlier_cut_ms: int) -> None:
-    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=3_000))
+    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=3_000, has_silence_floor=False))
     (host,) = cluster.running()
     cluster.play(f"isolate {host}", earlier_cut_ms, f"rejoin {host}", 1_500)
 
@@ -47,7 +47,7 @@ def test_crash_on_a_connected_host_stops_nothing(earlier_cut_ms: int) -> None:
 
 @pytest.mark.parametrize("token_ms", [36, 100, 375, 0, 3_000])
 def test_wait_for_a_new_engine_ends_before_the_takeover_with_any_token(token_ms: int) -> None:
-    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=token_ms))
+    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=token_ms, has_silence_floor=not token_ms))
     (host,) = cluster.running()
 
     cluster.play(f"isolate {host}", f"restart-engine {host} 60000")

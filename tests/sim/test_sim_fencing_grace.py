@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 
-WITH_FENCING = ClusterSettings(nodes=3, resources="svc", fencing=True)
+WITH_FENCING = ClusterSettings(nodes=3, resources="svc", fencing=True, has_silence_floor=True)
 
 
 def restart_and_stall_beside_a_frozen_node() -> Cluster:
@@ -29,7 +29,7 @@ def test_node_that_stays_frozen_is_fenced_by_a_node_that_never_heard_it() -> Non
 
 def test_peer_that_restarts_while_the_third_vote_is_awaited_is_not_fenced() -> None:
     """The engine withholds its events until the vote, so the manager learns of the peer's leave only after its return."""
-    cluster = Cluster(1, QUIET, ClusterSettings(nodes=2, resources="svc", fencing=True, qnetd=True))
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=2, resources="svc", fencing=True, qnetd=True, has_silence_floor=True))
     cluster.play("stop 1", 5_000, "start 1", 1_500, "qnetd cut 1", "stop 2", 500, "start 2", 8_000)
     assert not cluster.world.switch.fenced
     assert len(cluster.running()) == 1

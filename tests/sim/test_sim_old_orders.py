@@ -19,7 +19,7 @@ from tests.sim.world.simulated_people import SERVICE
 
 def freeze_where_it_moves(seed: int, after_ms: int, thaw: str) -> int:
     """Freeze the target of a move, then resume it. Return for how many milliseconds the service ran on two hosts."""
-    world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="svc", policy="stop"))
+    world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="svc", policy="stop", has_silence_floor=True))
     do = FaultCommands(world).do
 
     def running() -> list[NodeId]:
@@ -69,7 +69,7 @@ def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_start_requ
 
 def lost_host(seed: int) -> CheckedCluster:
     """Return a cluster in which n4 has lost power and is about to be fenced."""
-    world = CheckedCluster(seed, ClusterSettings(nodes=4, resources="svc", policy="stop", fencing=True))
+    world = CheckedCluster(seed, ClusterSettings(nodes=4, resources="svc", policy="stop", fencing=True, has_silence_floor=True))
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)
@@ -131,7 +131,7 @@ def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_fencing_re
 
 def test_resumed_host_may_fence_a_node_that_is_still_frozen() -> None:
     """The frozen host's last view is quorate, which the simulator must not take for its return."""
-    world = CheckedCluster(1, ClusterSettings(nodes=3, resources="svc", fencing=True))
+    world = CheckedCluster(1, ClusterSettings(nodes=3, resources="svc", fencing=True, has_silence_floor=True))
     do = FaultCommands(world).do
     for node in world.hosts:
         world.boot(node)
@@ -148,7 +148,7 @@ def test_resumed_host_may_fence_a_node_that_is_still_frozen() -> None:
 @pytest.mark.slow
 def test_resumed_host_may_fence_a_member_whose_manager_hangs() -> None:
     """The target's engine stays in a quorate view, which the simulator must not take for its return."""
-    world = CheckedCluster(1, ClusterSettings(nodes=3, resources="svc", fencing=True))
+    world = CheckedCluster(1, ClusterSettings(nodes=3, resources="svc", fencing=True, has_silence_floor=True))
     do = FaultCommands(world).do
     for node in world.hosts:
         world.boot(node)

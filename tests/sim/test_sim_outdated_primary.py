@@ -16,7 +16,7 @@ from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 
 pytestmark = pytest.mark.slow
 OLD, NEW = NodeId(1), NodeId(2)
-PAIR = ClusterSettings(nodes=2, two_node=True)
+PAIR = ClusterSettings(nodes=2, two_node=True, has_silence_floor=True)
 AGENT_CALL_S = 9
 
 
@@ -54,7 +54,9 @@ class Database:
         assert self.primaries() == [NEW]
 
 
-@pytest.mark.parametrize("settings", [PAIR, ClusterSettings(nodes=2, policy="ignore")], ids=["two_node", "ignore"])
+@pytest.mark.parametrize(
+    "settings", [PAIR, ClusterSettings(nodes=2, policy="ignore", has_silence_floor=True)], ids=["two_node", "ignore"]
+)
 @pytest.mark.parametrize("restart_s", [0, 3])
 @pytest.mark.parametrize("alone_s", [0, 1])
 def test_old_primary_yields_however_its_new_engine_rejoins(settings: ClusterSettings, restart_s: int, alone_s: int) -> None:
@@ -72,7 +74,7 @@ def test_old_primary_yields_however_its_new_engine_rejoins(settings: ClusterSett
 
 @pytest.mark.parametrize("policy", ["stop", "freeze"])
 def test_old_primary_yields_to_the_peer_that_got_the_third_vote(policy: str) -> None:
-    database = Database(ClusterSettings(nodes=2, qnetd=True, policy=policy))
+    database = Database(ClusterSettings(nodes=2, qnetd=True, policy=policy, has_silence_floor=True))
     database.do(f"qnetd cut {OLD}", wait_s=30)
     database.do(f"isolate {OLD}", wait_s=7)
     database.do(f"rejoin {OLD}")
@@ -81,7 +83,7 @@ def test_old_primary_yields_to_the_peer_that_got_the_third_vote(policy: str) -> 
 
 @pytest.mark.parametrize(("leave", "come_back"), [("isolate", "rejoin"), ("freeze", "thaw")])
 def test_old_primary_yields_even_if_the_new_one_has_lost_quorum_since(leave: str, come_back: str) -> None:
-    database = Database(ClusterSettings(nodes=3, policy="freeze"))
+    database = Database(ClusterSettings(nodes=3, policy="freeze", has_silence_floor=True))
     database.do(f"{leave} {OLD}", wait_s=7)
     database.do("power 3", wait_s=3)
     database.do(f"{come_back} {OLD}")
@@ -93,7 +95,7 @@ def test_old_primary_yields_even_if_the_new_one_has_lost_quorum_since(leave: str
     [(f"isolate {OLD}", f"mend {OLD} {NEW}"), (f"freeze {OLD}", f"thaw {OLD}"), (f"pause {OLD} manager", f"resume {OLD}")],
 )
 def test_old_primary_yields_if_another_node_joins_before_its_demotion(leave: str, come_back: str) -> None:
-    database = Database(ClusterSettings(nodes=3, policy="freeze"))
+    database = Database(ClusterSettings(nodes=3, policy="freeze", has_silence_floor=True))
     database.do(leave, wait_s=40)
     database.do("isolate 3", wait_s=3)
     database.do(come_back, wait_s=2)

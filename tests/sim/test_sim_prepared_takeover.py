@@ -19,7 +19,9 @@ class Cluster:
     """A settled cluster. `steps` records "start" when a keeper gets a start request, and "add" when a standby adds the IP."""
 
     def __init__(self, monkeypatch, *, has_early_takeover=True, **settings):
-        self.world = world = CheckedCluster(1, ClusterSettings(has_early_takeover=has_early_takeover, **settings))
+        self.world = world = CheckedCluster(
+            1, ClusterSettings(has_early_takeover=has_early_takeover, has_silence_floor=True, **settings)
+        )
         self.do = FaultCommands(world).do
         for node in world.hosts:
             world.boot(node)

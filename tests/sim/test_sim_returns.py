@@ -19,7 +19,9 @@ class Play:
     """A settled cluster whose first node fails repeatedly. That node holds the address and is preferred for it."""
 
     def __init__(self, nodes: int, *, fencing: bool, delay: str = "") -> None:
-        settings = ClusterSettings(nodes=nodes, two_node=nodes == 2, fencing=fencing, delay=delay, resources="vip+svc")
+        settings = ClusterSettings(
+            nodes=nodes, two_node=nodes == 2, fencing=fencing, delay=delay, resources="vip+svc", has_silence_floor=True
+        )
         self.world = world = CheckedCluster(1, settings)
         self.do = FaultCommands(world).do
         self.log: list[str] = []

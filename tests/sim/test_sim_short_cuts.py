@@ -17,7 +17,9 @@ class Pair:
     """Two hosts, with an address and a service on `holder`. The second host has the higher MAC."""
 
     def __init__(self, holder: int, lan: str = "shared") -> None:
-        self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources="vip+svc", lan=lan))
+        self.world = world = CheckedCluster(
+            1, ClusterSettings(nodes=2, two_node=True, resources="vip+svc", lan=lan, has_silence_floor=True)
+        )
         self.do = FaultCommands(world).do
         for node in world.hosts:
             world.boot(node)

@@ -18,7 +18,9 @@ from tests.sim.world.simulated_people import SERVICE
 def settled(nodes: int, seed: int = 1, clients: int = 1, lan: str = "shared", policy: str = "stop") -> UndisturbedHolder:
     """Start a cluster with an address and a service on the first node. A pair uses `two_node` only with policy "stop"."""
     two_node = nodes == 2 and policy == "stop"
-    settings = ClusterSettings(nodes=nodes, two_node=two_node, resources="vip+svc", clients=clients, lan=lan, policy=policy)
+    settings = ClusterSettings(
+        nodes=nodes, two_node=two_node, resources="vip+svc", clients=clients, lan=lan, policy=policy, has_silence_floor=True
+    )
     world = CheckedCluster(seed, settings)
     for node in world.hosts:
         world.boot(node)
@@ -84,7 +86,7 @@ def test_host_without_quorum_takes_over_only_with_no_quorum_policy_ignore(policy
 )
 def test_service_does_not_fail_back_when_the_daemons_of_its_former_host_return(goes: str, away_s: int, returns: str) -> None:
     """No failover IP decides which copy stays, and the old copy has run longer. Two rounds let each host coordinate once."""
-    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=SERVICE))
+    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=SERVICE, has_silence_floor=True))
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)
@@ -116,7 +118,7 @@ def test_address_is_served_again_after_a_partition_heals(cut: str, nodes: int) -
 @pytest.mark.parametrize("end", ["thaw {}", "thaw {} stood"])
 def test_split_brain_ends_with_one_primary_even_if_promotion_scores_keep_changing(end: str) -> None:
     """Each agent call takes half a second and writes a different score."""
-    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE))
+    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE, has_silence_floor=True))
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)

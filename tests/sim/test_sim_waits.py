@@ -163,7 +163,7 @@ class Services:
     """Three nodes that run one service without an address and without fencing."""
 
     def __init__(self, seed: int, times: EngineTimeouts) -> None:
-        self.world = world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="svc"))
+        self.world = world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="svc", has_silence_floor=True))
         world.times = times
         self.do = FaultCommands(world).do
         for node in world.hosts:

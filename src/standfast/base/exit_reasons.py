@@ -25,6 +25,8 @@ _NO_HOST_ANSWERS_TEXT = "this node is cut off on "
 _NO_CARRIER_TEXT = " has no carrier: its cable or switch port is down"
 _INTERFACE_DOWN_TEXT = " is down (ip link set "
 _INTERFACE_GONE_TEXT = " is gone"
+_PAUSED_PREFIX = "lease ran out: this node was paused"
+_UNCONFIRMED_PREFIX = "the cluster layer has not confirmed this node's membership"
 _NO_CONNECTION_PREFIX = "no connection to "
 _NO_ANSWER_PREFIX = "no answer from the remote host "
 _CHECK_FAILURE_PREFIX = "the check `"
@@ -135,6 +137,17 @@ def no_host_answers_reason(interface: str, witnesses: str) -> ExitReason:
     """Return the exit reason for a failover IP on an interface on which neither `witnesses` nor other nodes answer."""
     text = f"{_NO_HOST_ANSWERS_TEXT}{interface}: neither {witnesses} nor any other node answers there"
     return ExitReason(text, (ReasonCode.CUT_OFF,))
+
+
+def lease_expiry_reason(since_renewal_s: float, *, was_paused: bool) -> str:
+    if was_paused:
+        return f"{_PAUSED_PREFIX} for about {since_renewal_s:.1f} s"
+    return f"{_UNCONFIRMED_PREFIX} (last renewal {since_renewal_s:.1f} s ago)"
+
+
+def is_lease_expiry(text: str | None) -> bool:
+    """Return True if the exit reason says that a failover IP's lease has ended, which is no fault of the resource."""
+    return (text or "").startswith((_PAUSED_PREFIX, _UNCONFIRMED_PREFIX))
 
 
 def no_carrier_reason(interface: str) -> ExitReason:

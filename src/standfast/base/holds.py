@@ -15,6 +15,8 @@ class HoldReason(StrEnum):
     HOST_IS_ISOLATED = "host-is-isolated"
     MEMBER_IS_LATE = "member-is-late"
     CLOUD_NOT_READY = "cloud-not-ready"
+    NODE_IS_BEING_FENCED = "node-is-being-fenced"
+    QUORUM_MAY_RETURN = "quorum-may-return"
 
 
 _AWAITED_EVENTS: dict[str, str] = {
@@ -23,6 +25,8 @@ _AWAITED_EVENTS: dict[str, str] = {
     HoldReason.HOST_IS_ISOLATED: "the network is back, because {} may be running it",
     HoldReason.MEMBER_IS_LATE: "{} has reported what runs there",
     HoldReason.CLOUD_NOT_READY: "OpenStack {}",
+    HoldReason.NODE_IS_BEING_FENCED: "the fencing of {} has ended",
+    HoldReason.QUORUM_MAY_RETURN: "quorum has been lost for {}",
 }
 
 

@@ -26,6 +26,9 @@ The message that refuses a peer with such a level uses this to name the peer's r
 NEWEST_PROTOCOL_LEVEL = 5
 """The highest protocol level that this release supports."""
 
+PATIENCE_PROTOCOL_LEVEL = 5
+"""The first protocol level whose timeouts follow the CIB (engine/embedded/patience.py)."""
+
 
 CRM_DEBUG_ORIGIN = "standfast"
 """The value of crm-debug-origin, which names the program that wrote a history entry."""

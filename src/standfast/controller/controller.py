@@ -31,6 +31,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.coordinator.openstack_start_gate import DesiredCloudStateTracker
+from standfast.controller.current_stake import CurrentStake
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.node.attribute_updates import Dampener
 from standfast.controller.node.keeper_policy import KeeperPolicy
@@ -87,6 +88,8 @@ class Controller:
         managers = PresentManagers(identity.id, names={identity.id: identity.name})
         self.managers = managers
         self._replica = replica
+        self._stake = CurrentStake(replica)
+        self._reported_patience: bool | None = None
         out = OutgoingMessages(identity.name, managers, replica)
         self._out = out
         self._role = CoordinatorRole(identity, managers, replica, out)
@@ -145,6 +148,8 @@ class Controller:
         self._out.now = now
         self._renew_settings()
         self._dispatch(event)
+        if self.is_cib_synced and not self._node.is_stopped:
+            self._report_changed_patience()
         self._tools.retry_deferred_requests()
         if not self._node.is_stopped:
             self._node.broadcast_wall_clock_if_due()
@@ -229,12 +234,13 @@ class Controller:
                 if self._out.answers.is_awaiting_save_confirmations:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
-                self._out.add(node_effects.ToEngine(Alive(self.managers.settings.starts_resources_without_quorum)))
+                self._answer_engine()
                 self._keeper_policy.send_if_changed()
             case ViewInstalled():
                 self._on_view_installed(event)
             case QuorumChanged(quorum):
                 self.managers.set_quorum(quorum)
+                self._role.holds.on_membership_event(event)
                 self._node.on_quorum_changed(quorate=quorum.quorate)
                 self._step_cib_replica(cib_effects.QuorumChanged(quorum.quorate, self.managers.members_required_to_save_change))
                 self._role.election.claim_role()
@@ -248,6 +254,17 @@ class Controller:
                 self._tools.congestion = event if congested else None
                 if congested and why:
                     self._out.answer(self._out.answers.on_congestion(event))
+
+    def _answer_engine(self) -> None:
+        self._reported_patience = self._stake.needs_patience
+        self._out.add(
+            node_effects.ToEngine(Alive(self.managers.settings.starts_resources_without_quorum, self._reported_patience))
+        )
+
+    def _report_changed_patience(self) -> None:
+        """Tell the engine at once, so that it is patient before this node reports the probe that precedes a first start."""
+        if bool(self._stake.needs_patience) != bool(self._reported_patience):
+            self._answer_engine()
 
     # ---- Membership changes ----
 
@@ -264,7 +281,8 @@ class Controller:
         reason = managers.put_node_names_in_text(quorum.reason)
 
         self._out.journals.reset()
-        self._role.on_view_installed(event.stopping_until_us)
+        self._role.holds.on_membership_event(event)
+        self._role.on_view_installed()
         self._keeper_policy.confirmation.on_view_installed()
         self._node.drop_unconfirmed_commands()
         # Discard the messages whose CIB change was still unapplied when the membership changed.

@@ -50,6 +50,7 @@ from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Resource, self_and_ancestors, walk_resources
 from standfast.scheduler.cluster_options import Role, option_value
 from standfast.scheduler.plan_result import Plan
+from standfast.scheduler.stakes import find_stake
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state
 
 HOST, NETWORK, SERVICE = "host", "network", "service"
@@ -85,6 +86,7 @@ class MembershipSimulationInput:
     - `nodes`: (id, name) of each node.
     - `pulled`: (node name, link number) of each link that is already down.
     - `bound_ms`: how long a peer may currently be silent before it is declared down.
+    - `needs_patience`: the cluster has services or fencing (scheduler/stakes.py).
     """
 
     nodes: tuple[tuple[str, str], ...]
@@ -93,6 +95,7 @@ class MembershipSimulationInput:
     pulled: tuple[tuple[str, int], ...] = ()
     has_third_vote: bool = True
     bound_ms: int = 0
+    needs_patience: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -304,6 +307,7 @@ def membership_simulation_input(scheduler_input: SchedulerInput, engine_status: 
         bound_ms=max((peer["bound_ms"] for peer in peers), default=0)
         // DETECTION_TIMEOUT_ROUNDING_MS
         * DETECTION_TIMEOUT_ROUNDING_MS,
+        needs_patience=find_stake(scheduler_input.root) is not None,
     )
 
 

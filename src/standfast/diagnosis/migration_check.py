@@ -13,6 +13,7 @@ from lxml.etree import _Element as Element
 from standfast.agents.ip import ipaddr2_parameters
 from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
+from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentClass
 from standfast.base.primitive_settings import agent_of, fencing_devices, parameters_of, uses_builtin_ipaddr2
 from standfast.base.quoting import quoted
@@ -24,6 +25,8 @@ from standfast.config.cluster_config import COROSYNC_TOKEN_COEFFICIENT_MS, Clust
 from standfast.config.service_defaults import SbdSettings
 from standfast.crm_language.configuration_check import needs_dlm
 from standfast.diagnosis import migration_history, migration_state
+from standfast.engine.embedded.engine_settings import timeouts_from_config
+from standfast.scheduler.stakes import find_stake
 from standfast.scheduler.verify_configuration import verify_cib
 
 COROSYNC_DEFAULT_TOKEN_MS = 3000
@@ -131,9 +134,12 @@ def _failure_timeout_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     base_ms = int(totem.get("token", COROSYNC_DEFAULT_TOKEN_MS))
     token_ms = base_ms + max(0, len(config.nodelist) - 2) * coefficient_ms
     corosync_ms = token_ms + int(totem.get("consensus", COROSYNC_CONSENSUS_FACTOR * token_ms))
-    shortest_ms = min(config.tolerated_node_silence_ms or config.own.silence_floor_ms, config.effective_token_ms)
-    ours = f"{config.effective_token_ms / 1000:g} s"
-    if shortest_ms < config.effective_token_ms:
+    times = timeouts_from_config(config)
+    if find_stake(facts.cib):
+        times = times.with_patience()
+    shortest_ms, longest_ms = times.bound_us_min // US_PER_MS, times.bound_us_max // US_PER_MS
+    ours = f"{longest_ms / 1000:g} s"
+    if shortest_ms < longest_ms:
         ours = f"{shortest_ms / 1000:g} to {ours}"
     what = f"a silent node is declared down after {ours}, not {corosync_ms / 1000:g} s"
     if shortest_ms >= token_ms:

@@ -27,7 +27,7 @@ from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.byte_reader import Malformed
 from standfast.base.cib_values import escape_xml
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode
+from standfast.base.exit_reasons import ReasonCode, is_lease_expiry
 from standfast.base.operations import AgentClass, OperationRequest, OpStatus, Rc
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
 from standfast.base.releases import CRM_DEBUG_ORIGIN, FEATURE_SET
@@ -183,17 +183,19 @@ def cancelled_entry_id(result: Result) -> str | None:
 
 
 def abandoned_entry_ids(result: Result, history: Iterable[LrmRscOp | Element]) -> tuple[str, ...]:
-    """Return the ids of the pending monitor entries that must be deleted from a resource's `history` after `result`.
+    """Return the ids of the monitor entries that must be deleted from a resource's `history` after `result`.
 
     A recurring monitor's entry is pending until the monitor first succeeds. A stop, or any other state change, cancels the
     monitor, so the entry would stay pending forever. Because it has no call id, a new coordinator would sort it after the stop,
     and misjudge the resource's state.
+
+    The entry of an address whose lease has ended has done its job once the address is stopped. A blip leaves nothing to clean up.
     """
     request = result.request
     if request.interval_ms or request.action in READ_ONLY_ACTIONS or result.status is OpStatus.CANCELLED:
         return ()
-    pending = (entry for entry in history if entry.get("call-id") == str(PENDING_CALL_ID))
-    return tuple(str(entry.get("id")) for entry in pending if entry.get("interval") != "0")
+    ended = (each for each in history if each.get("call-id") == str(PENDING_CALL_ID) or is_lease_expiry(each.get("exit-reason")))
+    return tuple(str(entry.get("id")) for entry in ended if entry.get("interval") != "0")
 
 
 def entry_records_degraded_result(entry: LrmRscOp, request: OperationRequest) -> bool:

@@ -378,6 +378,9 @@ class TlsConnection:
             is_refused = isinstance(failed, PeerClosedConnection) and not self._is_open
             self._heard(ConnectionClosed(self._number, self._refused if is_refused else str(failed), is_final=not self._is_open))
 
+    def set_silence_timeout(self, timeout_ms: int) -> None:
+        self._connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, timeout_ms)
+
     def ms_since_last_received(self) -> int:
         """Return the milliseconds since any data or acknowledgement arrived from the peer."""
         told = self._connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_LAST_RECEIVED.size)
@@ -462,6 +465,7 @@ CERTIFICATE_REFUSED_TEXT = "it refuses this host's certificate (PCMK_cert_file),
 _NOT_LISTENING_TEXT = "nothing listens there: start pacemaker_remote (or standfast-remote) on that host"
 
 PEER_SILENCE_TIMEOUT_MS = 2_500
+"""The timeout in a fast cluster. It allows for the keepalive intervals before and after a blip, so patience is added to it."""
 PEER_SILENCE_CHECK_INTERVAL_S = 0.5
 """How often to ask the kernel when it last heard from each remote host."""
 KEEPALIVE_PROBE_INTERVAL_S = 1
@@ -471,7 +475,7 @@ class RemoteConnections:
     """The cluster manager's TLS connections to Pacemaker Remote nodes, each identified by a number.
 
     Dead hosts are detected by TCP keepalives, which the kernel sends after each second of silence at no cost to either
-    process. A connection is closed after PEER_SILENCE_TIMEOUT_MS without a reply.
+    process. A connection is closed after PEER_SILENCE_TIMEOUT_MS, plus the cluster's patience, without a reply.
 
     Invariants: each OpenConnection request is answered by exactly one event, always after `perform` has returned. No event is
     reported for a closed connection.
@@ -485,6 +489,14 @@ class RemoteConnections:
         self._attempts: dict[int, asyncio.Task[None]] = {}
         self._looks_at_s: float | None = None
         self._awake_since_s = 0.0
+        self._silence_timeout_ms = PEER_SILENCE_TIMEOUT_MS
+
+    def set_patience(self, patience_ms: int) -> None:
+        """Ride out a remote host's silence for as long as the cluster rides out that of a member."""
+        if self._silence_timeout_ms != PEER_SILENCE_TIMEOUT_MS + patience_ms:
+            self._silence_timeout_ms = PEER_SILENCE_TIMEOUT_MS + patience_ms
+            for line in self._lines.values():
+                line.set_silence_timeout(self._silence_timeout_ms)
 
     def perform(self, effect: ConnectionEffect) -> None:
         match effect:
@@ -528,6 +540,7 @@ class RemoteConnections:
             line = TlsConnection(number, self._loop, connection, tls, self._on_connection_event, refused)
             self._attempts.pop(number, None)
             self._lines[number] = line
+            line.set_silence_timeout(self._silence_timeout_ms)
             self._schedule_silence_check()
             line.on_socket_ready()
 
@@ -587,9 +600,9 @@ class RemoteConnections:
         if now_s - self._looks_at_s > PEER_SILENCE_CHECK_INTERVAL_S:
             self._awake_since_s = now_s
         self._looks_at_s = None
-        if now_s - self._awake_since_s >= PEER_SILENCE_TIMEOUT_MS / 1000:
+        if now_s - self._awake_since_s >= self._silence_timeout_ms / 1000:
             for number in [
-                number for number, line in self._lines.items() if line.ms_since_last_received() >= PEER_SILENCE_TIMEOUT_MS
+                number for number, line in self._lines.items() if line.ms_since_last_received() >= self._silence_timeout_ms
             ]:
                 self._on_connection_event(ConnectionClosed(number, "its host is silent"))
         if self._lines:

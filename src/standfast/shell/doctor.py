@@ -15,13 +15,16 @@ from standfast.api.status_json import cluster_state_from_json
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity
+from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import CONFIG_FILE
 from standfast.diagnosis.cluster_findings import Finding, resources_with_restricting_target_role
 from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, Advice, ShortFailureReason
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
 from standfast.diagnosis.stray_services import StrayService, stray_services
+from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
+from standfast.scheduler.stakes import find_stake
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.all_nodes import (
     AUTHKEY_PERMISSION_REPORT_CODES,
@@ -54,6 +57,7 @@ class Diagnosis(NamedTuple):
     stopped: Sequence[str] = ()
     notes: Sequence[Report] = ()
     strays: Sequence[StrayService] = ()
+    tolerated_silence: str = ""
 
 
 def run_doctor_command(session: CommandContext, *, is_json: bool) -> int:
@@ -96,7 +100,9 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     summary = _summarize_findings(found) if found else f"{runs}, and {online} nodes are online"
     # ACLs may hide the constraint that ties a service to the address.
     strays = [] if session.cluster.is_cib_partial else list(stray_services(configuration, situation))
-    return Diagnosis(code, summary, found, stopped, notes, strays)
+    engine = engine_status()
+    silence = describe_tolerated_silence(engine, find_stake(session.cluster.cib())) if engine else ""
+    return Diagnosis(code, summary, found, stopped, notes, strays, silence)
 
 
 def _hung_manager_diagnosis() -> Diagnosis:
@@ -181,6 +187,8 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield f"   {stray.command}"
     if len(diagnosis.strays) > HINTS_MAX:
         yield from ("", f"All {len(diagnosis.strays)} hints: crm -o json doctor")
+    if diagnosis.tolerated_silence:
+        yield from ("", diagnosis.tolerated_silence)
     if diagnosis.notes:
         yield from ("", f"The configuration has {len(diagnosis.notes)} warning{'s' * (len(diagnosis.notes) > 1)}: crm verify")
     if diagnosis.findings:
@@ -216,6 +224,7 @@ def _as_json(diagnosis: Diagnosis) -> dict[str, Any]:
         "exit_code": diagnosis.code,
         "summary": diagnosis.summary,
         "problems": problems,
+        "tolerated_silence": diagnosis.tolerated_silence,
         "stopped": list(diagnosis.stopped),
         "hints": [{**stray._asdict(), "command": stray.command} for stray in diagnosis.strays],
         "warnings": [report.as_one_line() for report in diagnosis.notes],

@@ -282,7 +282,12 @@ class _PartitionSimulation(RehearsalWorld):
             elif element.get("id") == "policy":
                 element.set("value", state.policy)
         cluster = build_rehearsed_cluster(config, root, quorum)
-        times = replace(cluster.times, floor_ms=max(cluster.times.floor_ms, state.bound_ms))
+        # The timeout is fixed here, because it must follow the user's resources and not the placeholders.
+        if state.needs_patience and not cluster.times.promised_ms:
+            times = cluster.times.with_patience()
+        else:
+            times = replace(cluster.times, floor_ms=max(cluster.times.floor_ms, state.bound_ms))
+            times = replace(times, promised_ms=times.bound_us_min // US_PER_MS)
         super().__init__(replace(cluster, times=times), agent_ms=1)
         self._nodes = {name: node for node, name in cluster.names.items()}
         self._lost_us: dict[NodeId, int] = {}

@@ -6,6 +6,13 @@
  *
  *   NODES                  2 to 4
  *   HAS_TIE_BREAKER        half of the nodes are quorate without node 0
+ *   HAS_THIRD_VOTE         node 0 waits for a quorum device before it stops, and the other node gets the device's vote
+ *   ENGINE_MAY_HANG        node 0's engine may hang while it is connected; its host then still answers pings
+ *
+ * Each of these weakens a rule:
+ *
+ *   EQUAL_WAITS            the winner of the third vote waits only as long as the loser waits for the device
+ *   UNWATCHED_ENGINE       the manager does not notice that its engine hangs
  *   OLD_READMISSION_RULE   node 0 does not step down; it relies on its own timeout and waits for readmission
  *   NO_HANDOVER            the wait counts from the last heartbeat that the coordinator heard
  *   IGNORES_PROMISES       a heartbeat acknowledges even if its sender has promised another view
@@ -21,6 +28,9 @@
 #define TAKEOVER_MS 1510
 #define LEASE_MS 1750
 #define READMISSION_MS 2500
+#define HANG_MS 1750
+#define FROZEN_TAKEOVER_MS 2268
+#define DECISION_MS 1750
 #endif
 
 /* Node 0's times are rounded up, and those of the other nodes down. */
@@ -29,7 +39,12 @@
 #define AGE_MAX UP(LEASE_MS)
 #define PEERS (NODES - 1)
 #define PEERS_FOR_LEASE (NODES / 2)
-#ifdef HAS_TIE_BREAKER
+#ifdef HAS_THIRD_VOTE
+#define VOTE_WAIT DECISION_MS
+#else
+#define VOTE_WAIT 0
+#endif
+#if defined(HAS_TIE_BREAKER) || defined(HAS_THIRD_VOTE)
 #define PEERS_FOR_QUORUM ((NODES + 1) / 2)
 #else
 #define PEERS_FOR_QUORUM (NODES / 2 + 1)
@@ -44,9 +59,12 @@ byte installed_age;
 byte wait;                  /* ticks until the new view may start the service */
 bool has_left;              /* node 0 has left its view, and is stopping the service */
 byte stopping;
+bool is_hung;
+byte hung_age;
 byte silence, excluded;     /* for OLD_READMISSION_RULE */
 
 #define runs_on_old_holder (!has_left || stopping > 0)
+#define takeover (is_hung -> DOWN(FROZEN_TAKEOVER_MS + VOTE_WAIT) : DOWN(TAKEOVER_MS + VOTE_WAIT))
 #define runs_on_new_holder (is_installed && wait == 0)
 
 inline count_fresh(limit) {
@@ -63,6 +81,7 @@ inline pass_time() {
     }
     wait = (wait > 0 -> wait - 1 : 0);
     stopping = (stopping > 0 -> stopping - 1 : 0);
+    hung_age = (is_hung && hung_age < UP(HANG_MS) -> hung_age + 1 : hung_age);
     installed_age = (is_installed && installed_age < AGE_MAX -> installed_age + 1 : installed_age)
 }
 
@@ -75,7 +94,10 @@ inline leave_if_due() {
     is_due = fresh < PEERS_FOR_LEASE;
 #endif
     if
-    :: is_due && !has_left -> has_left = true; stopping = UP(STOP_MS)
+    :: is_due && !is_hung && !has_left -> has_left = true; stopping = UP(VOTE_WAIT + STOP_MS)
+#ifndef UNWATCHED_ENGINE
+    :: hung_age == UP(HANG_MS) && !has_left -> has_left = true; stopping = UP(STOP_MS)
+#endif
     :: else
     fi
 }
@@ -89,9 +111,12 @@ inline promise() {
     is_due = true;
 #endif
     if
-    :: is_due && DOWN(TAKEOVER_MS) - unheard[p] > wait -> wait = DOWN(TAKEOVER_MS) - unheard[p]
+    :: is_due && takeover - unheard[p] > wait -> wait = takeover - unheard[p]
     :: else
     fi;
+#ifdef EQUAL_WAITS
+    wait = DOWN(VOTE_WAIT);
+#endif
     is_installed = promises >= PEERS_FOR_QUORUM
 }
 
@@ -100,11 +125,18 @@ active proctype cluster() {
     bool is_due;
     do
     :: atomic {
+#ifdef ENGINE_MAY_HANG
+        d_step { count_fresh(1); p = 0 }
+        if
+        :: true
+        :: fresh == PEERS && promises == 0 -> is_hung = true
+        fi;
+#endif
         d_step { pass_time(); leave_if_due() }
         for (p : 0 .. PEERS - 1) {
             if
             :: true
-            :: !has_promised[p] -> unheard[p] = 0; unacknowledged[p] = 0
+            :: !has_promised[p] && !is_hung -> unheard[p] = 0; unacknowledged[p] = 0
 #ifdef IGNORES_PROMISES
             :: has_promised[p] -> unacknowledged[p] = 0
 #endif

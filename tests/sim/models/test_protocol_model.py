@@ -14,6 +14,7 @@ from standfast.engine.embedded.engine_settings import SERVICE_STOP_ALLOWANCE_US,
 from standfast.engine.embedded.membership import READMISSION_WAIT_US
 
 HERE = Path(__file__).parent
+WITH_HANGS = ("NODES=2 HAS_THIRD_VOTE ENGINE_MAY_HANG", "NODES=3 ENGINE_MAY_HANG")
 
 needs_spin = pytest.mark.skipif(not (shutil.which("spin") and shutil.which("gcc")), reason="spin is not installed")
 
@@ -28,6 +29,9 @@ def constants_of(times: EngineTimeouts) -> dict[str, int]:
         "TAKEOVER_MS": times.takeover_us,
         "LEASE_MS": times.lease_us,
         "READMISSION_MS": READMISSION_WAIT_US,
+        "HANG_MS": times.engine_hang_us_max,
+        "FROZEN_TAKEOVER_MS": times.frozen_takeover_us,
+        "DECISION_MS": (EngineTimeouts() if times.is_patient else times).lease_us,
     }
     return {name: round(value_us / US_PER_MS) for name, value_us in values_us.items()}
 
@@ -54,7 +58,7 @@ def test_spin_model_uses_the_same_timeouts_as_the_engines_defaults() -> None:
 
 @needs_spin
 @pytest.mark.slow
-@pytest.mark.parametrize("cluster", ["NODES=2 HAS_TIE_BREAKER", "NODES=3", "NODES=4", "NODES=4 HAS_TIE_BREAKER"])
+@pytest.mark.parametrize("cluster", ["NODES=2 HAS_TIE_BREAKER", "NODES=3", "NODES=4", "NODES=4 HAS_TIE_BREAKER", *WITH_HANGS])
 def test_model_checker_proves_that_a_service_stops_before_another_node_starts_it(tmp_path: Path, cluster: str) -> None:
     assert violation(tmp_path, "takeover.pml", *cluster.split()) == ""
 
@@ -88,3 +92,18 @@ def test_model_never_reaches_two_quorate_views_under_any_quorum_option(tmp_path:
 def test_model_checker_finds_two_quorate_partitions_under_corosyncs_quorum_rules(tmp_path: Path, options: str) -> None:
     found = violation(tmp_path, "quorum.pml", "OLD_QUORUM_RULE", "VIEWS=4", f"OPTIONS={options}")
     assert re.search(r"assertion violated.*quorate_views", found)
+
+
+@needs_spin
+@pytest.mark.slow
+@pytest.mark.parametrize("cluster", WITH_HANGS)
+def test_model_checker_proves_stop_before_takeover_in_a_patient_cluster(tmp_path: Path, cluster: str) -> None:
+    constants = constants_of(EngineTimeouts().with_patience())
+    assert violation(tmp_path, "takeover.pml", *cluster.split(), *(f"{name}={value}" for name, value in constants.items())) == ""
+
+
+@needs_spin
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", ["EQUAL_WAITS", "UNWATCHED_ENGINE"])
+def test_model_checker_finds_two_copies_without_the_rule_for_a_third_vote_or_a_hung_engine(tmp_path: Path, rule: str) -> None:
+    assert re.search(r"assertion violated.*has_left", violation(tmp_path, "takeover.pml", *WITH_HANGS[0].split(), rule))

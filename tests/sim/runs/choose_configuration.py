@@ -18,6 +18,7 @@ QUORUM_SEEDS = 300
 TOKEN_SEEDS = 150
 MAINTENANCE_SEEDS = 200
 WRITE_CRASH_SEEDS = 200
+FAST_SEEDS = 300
 HUNG_MANAGER_SEEDS = 200
 EARLY_TAKEOVER_SEEDS = 500
 """Each of these is the number of seeds in 1,000 that get the variation."""
@@ -77,7 +78,7 @@ def _with_quorum_option(plan: RunPlan) -> RunPlan:
 def _with_long_token(plan: RunPlan) -> RunPlan:
     chance = SeededRandom(plan.seed, "long token")
     if not chance.happens(TOKEN_SEEDS):
-        return plan
+        return replace(plan, settings=replace(plan.settings, has_silence_floor=chance.happens(FAST_SEEDS)))
     settings = replace(plan.settings, token_ms=chance.choice(LONG_TOKENS_MS), has_silence_floor=chance.happens(300))
     return replace(plan, settings=settings)
 

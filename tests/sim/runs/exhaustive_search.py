@@ -36,8 +36,8 @@ from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.simulated_people import SERVICE
 
 CLUSTERS = {
-    2: ClusterSettings(nodes=2, two_node=True, fencing=True, resources="svc+vip", clients=1),
-    3: ClusterSettings(nodes=3, resources="svc+vip", clients=1),
+    2: ClusterSettings(nodes=2, two_node=True, fencing=True, resources="svc+vip", clients=1, has_silence_floor=True),
+    3: ClusterSettings(nodes=3, resources="svc+vip", clients=1, has_silence_floor=True),
 }
 """The configurations that guarantee at most one running copy of a service, by number of nodes.
 

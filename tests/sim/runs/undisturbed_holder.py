@@ -140,7 +140,7 @@ class UndisturbedHolder:
             takes_over = takes_over or stood != winner
         if settings.cloud == "exclusive":  # A new coordinator first reads the cloud, at one call per second.
             away_ms = max(away_ms, *STOOD_MS)
-        away_ms += 2 * settings.token_ms  # A paused host is declared down after the token, and is then waited for.
+        away_ms += 2 * settings.long_timeout_ms  # A paused host is declared down after that time, and is then waited for.
         begin, end = away
         self._commands.do(begin.format(stood))
         world.run(away_ms * 1000)

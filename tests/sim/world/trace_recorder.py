@@ -49,7 +49,6 @@ def promises_of(settings: ClusterSettings) -> Configuration:
     elif settings.has_services_or_fencing and not settings.has_silence_floor:
         silence_s, timeout_s = PATIENT_SILENCE_S, PATIENT_TIMEOUT_S
     is_made_fast = settings.mixed or settings.has_silence_floor
-    is_made_fast |= not (settings.addresses or token_s)  # Until patience is the default, only ordinary days demand it.
     if is_made_fast:
         silence_s = FAST_SILENCE_S
     return Configuration(

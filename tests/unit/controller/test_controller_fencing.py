@@ -415,8 +415,26 @@ def test_node_that_shuts_down_cleanly_is_not_fenced() -> None:
     assert rig.where("n2")["dummy"] == "n2"
 
 
-def test_never_seen_node_is_fenced_only_after_the_startup_grace_period() -> None:
-    rig = fenced()
+def test_nothing_starts_on_a_node_that_returns_while_its_fence_device_acts() -> None:
+    rig = fenced(3)
+    rig.replies["reboot"] = None
+    rig.install(1, 2)
+    rig.run(2)
+    reboot = rig.last_run
+    rig.install(1, 2, 3)
+    rig.configure("n1", "constraints", '<rsc_location id="l3" rsc="dummy" node="n3" score="INFINITY"/>', "create")
+    rig.run(3)
+    assert [(each["node"], each["reason"]) for each in rig.status("n1")["held"]] == [("n3", "node-is-being-fenced")]
+
+    helper, _, _ = next(asked for asked in rig.asked if "reboot" in asked).partition(" ")
+    rig.step(rig.host(helper), rig.exited(reboot, 1, b""))
+    rig.run(5)
+    assert rig.where()["dummy"] == "n3"
+
+
+@pytest.mark.parametrize(("properties", "deadtime_s"), [({}, 20), ({"dc_deadtime": "1min"}, 60)])
+def test_never_seen_node_is_fenced_only_after_the_startup_grace_period(properties: dict[str, str], deadtime_s: int) -> None:
+    rig = fenced(**properties)
     disks = {node: host.disk.durable for node, host in rig.hosts.items()}
     for node in list(rig.hosts):
         rig.hosts[node] = rig.boot(node, disks[node])
@@ -425,7 +443,7 @@ def test_never_seen_node_is_fenced_only_after_the_startup_grace_period() -> None
     rig.ran.clear()
     rig.asked.clear()
     rig.install(2)
-    rig.run(15)
+    rig.run(deadtime_s - 5)
     assert all("reboot" not in asked for asked in rig.asked)
     rig.run(10)
     assert "n2 reboot n1" in rig.asked

@@ -16,6 +16,7 @@ from standfast.controller.coordinator.openstack_start_gate import (
     CloudStartGate,
     DesiredCloudStateTracker,
 )
+from standfast.engine.engine_contract import ViewInstalled
 from standfast.openstack.openstack_effects import ReportBlockedPorts
 from standfast.scheduler.plan_result import ActionKind
 from standfast.scheduler.settings import Settings
@@ -47,7 +48,7 @@ def test_service_start_waits_for_a_missing_node_only_if_that_node_may_still_be_u
         is_node_state_current=lambda _node: True,
     )
     wait = StartDelayAfterHostLoss(managers, output())
-    wait.on_view_installed(US_PER_S)
+    wait.on_membership_event(ViewInstalled(managers.view, managers.quorum, stopping_until_us=US_PER_S))
 
     hold = wait.find_hold(etree.fromstring(CIB.format(expected)), start(1, "n1", ("ocf", "heartbeat", "Dummy")))
     assert (hold is not None) is waits

@@ -221,6 +221,7 @@ def test_config_check_reports_warnings_and_errors_with_exit_codes(tmp_path: Path
         "  node 167772161 a: 10.0.0.1 port 5405\n"
         "an unresponsive node is declared down after 375 to 1000 ms\n"
         "an isolated node drops its failover IPs within 1.75 s\n"
+        "with services or fencing, a node is declared down after 5375 ms\n"
     )
     bad = tmp_path / "bad.conf"
     bad.write_text(good.read_text().replace("version: 2", "version: 3"))

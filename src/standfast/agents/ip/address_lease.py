@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from standfast.agents.ip.ip_effects import PutAddress, RenewAddresses
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import lease_expiry_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 KERNEL_EARLY_EXPIRY_MARGIN_US = 50 * US_PER_MS
@@ -57,9 +58,7 @@ class Lease:
         if late_us < 0:
             return ""
         since_s = (now_us - self.renewed_us) / US_PER_S
-        if late_us > EXPIRY_LATENESS_IMPLYING_STALL_US:
-            return f"lease ran out: this node was paused for about {since_s:.1f} s"
-        return f"the cluster layer has not confirmed this node's membership (last renewal {since_s:.1f} s ago)"
+        return lease_expiry_reason(since_s, was_paused=late_us > EXPIRY_LATENESS_IMPLYING_STALL_US)
 
 
 def renew_together(leases: Iterable[Lease], now_us: int, member_until_us: int) -> list[tuple[Lease, RenewAddresses]]:

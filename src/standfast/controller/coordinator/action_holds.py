@@ -6,21 +6,31 @@ starts an action, and again after every event (running_transition.py). A held ac
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
 
+from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.holds import HeldAction, Hold, HoldReason
-from standfast.base.ids import NodeId
+from standfast.base.ids import US_PER_S, NodeId
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss, is_service_start_or_promote
+from standfast.controller.coordinator.lost_host_start_delay import (
+    DELAYED_OPERATIONS,
+    StartDelayAfterHostLoss,
+    is_service_start_or_promote,
+)
 from standfast.controller.coordinator.openstack_start_gate import CloudStartGate
+from standfast.controller.current_stake import CurrentStake
 from standfast.controller.manager_messages import ActionsHeld
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
+from standfast.engine.engine_contract import QuorumChanged, ViewInstalled
 from standfast.scheduler.plan_result import Action
 
 HELD_ACTIONS_SHOWN_MAX = 256
 """The maximum number of held actions in the status. It keeps the message that lists them small."""
+
+CLONE_STOP_DELAY_US = BLIP_US_MAX + 2 * US_PER_S
+"""How long plain clones run on after quorum is lost. It covers a blip, and the time that the nodes then need to rejoin."""
 
 _OPERATION_NAMES_FOR_USERS = {"stonith": "fencing", "do_shutdown": "shutdown"}
 
@@ -28,7 +38,13 @@ _OPERATION_NAMES_FOR_USERS = {"stonith": "fencing", "do_shutdown": "shutdown"}
 class ActionHolds:
     """Asks the rules whether an action must wait. `shown` is the coordinator's latest list of held actions."""
 
-    def __init__(self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
+    def __init__(
+        self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages, is_being_fenced: Callable[[str], bool]
+    ) -> None:
+        self._is_being_fenced = is_being_fenced
+        self._stake = CurrentStake(replica)
+        self._is_quorate = False
+        self._clones_run_until_us = 0
         self._managers = managers
         self._replica = replica
         self._out = out
@@ -36,10 +52,24 @@ class ActionHolds:
         self.lost_hosts = StartDelayAfterHostLoss(managers, out)
         self.shown: tuple[HeldAction, ...] = ()
 
+    def on_membership_event(self, event: ViewInstalled | QuorumChanged) -> None:
+        self.lost_hosts.on_membership_event(event)
+        was_quorate, self._is_quorate = self._is_quorate, event.quorum.quorate
+        if self._is_quorate:
+            self._clones_run_until_us = 0
+        elif was_quorate and event.stopping_until_us:  # Nodes that have left gracefully will not be back in a moment.
+            self._clones_run_until_us = self._out.now.us + CLONE_STOP_DELAY_US
+
     def find_hold(self, action: Action) -> Hold | None:
         """Return why `action` must not start now, or None if it may."""
         root = self._replica.cib.root
-        return self.cloud.find_hold(root, action) or self.lost_hosts.find_hold(root, action) or self._hold_for_late_member(action)
+        return (
+            self.cloud.find_hold(root, action)
+            or self.lost_hosts.find_hold(root, action)
+            or self._hold_for_late_member(action)
+            or self._hold_for_fencing(action)
+            or self._hold_for_returning_quorum(action)
+        )
 
     def _hold_for_late_member(self, action: Action) -> Hold | None:
         """Hold the start or promotion of a service while a member that may be running it has not announced itself.
@@ -54,6 +84,23 @@ class ActionHolds:
         if not late or not is_service_start_or_promote(action):
             return None
         return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(map(managers.name, late)), managers.join_announcement_deadline_us)
+
+    def _hold_for_fencing(self, action: Action) -> Hold | None:
+        """Hold a start on a node that has come back too late to cancel its fencing. The fencing may need a device to start."""
+        if action.operation not in DELAYED_OPERATIONS or action.agent[0] == "stonith" or not self._is_being_fenced(action.node):
+            return None
+        return Hold(HoldReason.NODE_IS_BEING_FENCED, action.node)
+
+    def _hold_for_returning_quorum(self, action: Action) -> Hold | None:
+        """Hold the stop of a clone instance just after a fast cluster has lost quorum, because that may be a blip.
+
+        The clones of such a cluster run on every node anyway, so no other node waits for the stop.
+        """
+        if self._out.now.us >= self._clones_run_until_us or action.operation not in ("stop", "notify"):
+            return None
+        if action.uses_builtin_ipaddr2 or "CRM_meta_clone" not in dict(action.attributes) or self._stake.needs_patience:
+            return None
+        return Hold(HoldReason.QUORUM_MAY_RETURN, f"{CLONE_STOP_DELAY_US // US_PER_S} s", self._clones_run_until_us)
 
     def publish(self, held: Iterable[tuple[Action, Hold]]) -> None:
         """Send the coordinator's held actions to the other nodes, if they have changed."""

@@ -30,6 +30,7 @@ from standfast.controller.pending_operations import PendingOperations
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
 from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.executor.load_throttling import parse_action_limit
+from standfast.fencing.fencing_effects import FencingPhase
 from standfast.scheduler.plan_result import FENCING_OPERATION, Action, ActionKind, Plan
 
 ACTIONS_PER_LOG_LINE_MAX = 5
@@ -53,7 +54,7 @@ class CoordinatorRole:
         self._replica = replica
         self._out = out
         self.election = CoordinatorElection(identity.cluster_name, managers, replica, out)
-        self.holds = ActionHolds(managers, replica, out)
+        self.holds = ActionHolds(managers, replica, out, self._is_being_fenced)
         self.pending = PendingOperations(managers)
         self._coordinator = Coordinator(identity.boot, self.holds.find_hold, self._transition_delay_us)
         self.scheduler = SchedulerProcessClient(identity.name, identity.cluster_name, managers, replica, out)
@@ -266,6 +267,10 @@ class CoordinatorRole:
         else:
             self.holds.lost_hosts.set_link_carries_traffic(is_forwarding=event.is_forwarding)
 
+    def _is_being_fenced(self, node_name: str) -> bool:
+        records = self.fencing.history.records()
+        return any(each.target == node_name and each.phase is FencingPhase.PENDING and each.action != "on" for each in records)
+
     def review_holds(self) -> None:
         """Start the held actions whose wait is over, and publish the rest. The controller calls this after each event."""
         self.holds.cloud.drop_outdated_state(self._replica.cib.root)
@@ -303,15 +308,12 @@ class CoordinatorRole:
         self._settled_waiters.append((requester, request_id))
         self._notify_idle_waiters()
 
-    def on_view_installed(self, stopping_until_us: int) -> None:
+    def on_view_installed(self) -> None:
         """Handle a change of the cluster membership.
-
-        `stopping_until_us` is the time until which a host that has dropped out may still be stopping its services.
 
         Clients that wait for an idle cluster are forgotten here, because their nodes register them again after the change.
         """
         self._settled_waiters.clear()
-        self.holds.lost_hosts.on_view_installed(stopping_until_us)
         self.fencing.on_view_installed()
 
     def _notify_idle_waiters(self) -> None:

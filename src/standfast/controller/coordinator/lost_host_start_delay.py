@@ -10,6 +10,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import cib_queries
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
+from standfast.engine.engine_contract import QuorumChanged, ViewInstalled
 from standfast.scheduler.plan_result import Action, ActionKind
 
 DELAYED_OPERATIONS = ("start", "promote")
@@ -45,13 +46,18 @@ class StartDelayAfterHostLoss:
         self._managers = managers
         self._out = out
         self.until_us = 0
+        self._is_lost_host_up = False
         self._is_cut_off = False
         self._forwarding_since_us: int | None = None
         self._rejoin_until_us = 0
 
-    def on_view_installed(self, stopping_until_us: int) -> None:
-        """Handle a new cluster membership. A lost host may still be stopping its services until `stopping_until_us`."""
-        self.until_us = stopping_until_us
+    def on_membership_event(self, event: ViewInstalled | QuorumChanged) -> None:
+        """Record until when a lost host may still be stopping its services."""
+        if isinstance(event, QuorumChanged):
+            self.until_us = max(self.until_us, event.stopping_until_us)
+            return
+        self.until_us = event.stopping_until_us
+        self._is_lost_host_up = event.is_lost_host_up
         self._rejoin_until_us = 0
 
     def set_isolated(self, *, is_cut_off: bool) -> None:
@@ -115,7 +121,10 @@ class StartDelayAfterHostLoss:
     def _would_lost_hosts_keep_services(self) -> bool:
         """Return True if a missing host would keep its services running without quorum, so that waiting for it is pointless."""
         quorum = self._managers.quorum
-        return quorum is None or TWO_NODE_QUORUM_FLAG in quorum.flags or self._managers.settings.keeps_resources_without_quorum
+        # With two_node, a host that is cut off keeps quorum. A host that answers pings has a hung engine, and stops.
+        if quorum is None or (TWO_NODE_QUORUM_FLAG in quorum.flags and not self._is_lost_host_up):
+            return True
+        return self._managers.settings.keeps_resources_without_quorum
 
     def _may_lost_host_be_stopping(self, root: Element) -> bool:
         """Return True if a missing host may be about to stop services that it still runs."""

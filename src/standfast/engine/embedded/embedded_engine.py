@@ -15,6 +15,7 @@ from standfast.base.bounded_queue import QueueFull
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, Entropy, NodeId
+from standfast.base.releases import PATIENCE_PROTOCOL_LEVEL
 from standfast.base.report import error, node_name_or_id, notice, warning
 from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE, ClusterProtocolLevel
@@ -36,7 +37,7 @@ from standfast.engine.embedded.membership import AgreedView, Membership
 from standfast.engine.embedded.membership_lease import HeartbeatAckTracker, StallRecovery
 from standfast.engine.embedded.network_faults import KernelEvent, NetworkFaultMonitor
 from standfast.engine.embedded.operator_requests import OperatorRequestHandler
-from standfast.engine.embedded.patience import PATIENCE_PROTOCOL_LEVEL, Patience
+from standfast.engine.embedded.patience import Patience
 from standfast.engine.embedded.reachability import ReachabilityTable
 from standfast.engine.embedded.step_down import StepDownTimer
 from standfast.engine.embedded.total_order import TotalOrderBroadcast

@@ -19,9 +19,6 @@ from enum import Enum, auto
 
 from standfast.engine.embedded.failure_detector import Peer
 
-PATIENCE_PROTOCOL_LEVEL = 5
-"""The first protocol level whose heartbeats have the flag. A cluster stays fast while it has a node with a lower level."""
-
 
 class _Phase(Enum):
     FAST = auto()

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error, warning
+from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import selected_cib_file
 from standfast.crm_language.configuration_edit import resources_stopped_by_deleting
 from standfast.crm_language.grammar_tables import RESOURCE_KEYWORDS
@@ -104,6 +105,18 @@ def warn_of_running_orphans(session: CommandContext, removed: Mapping[str, Confi
         why = "when maintenance ends, the cluster stops it"
         remedy = f"to keep it running, first run: crm resource refresh {quoted(name)}"
         session.output.say(warning("crm.left-running", what, why, remedy), "configure")
+
+
+def report_changed_patience(session: CommandContext, before: Configuration, after: Configuration) -> None:
+    """Tell the user if a commit has changed how much silence the cluster tolerates."""
+    from standfast.diagnosis.tolerated_silence import describe_new_stake, does_timeout_follow_stake
+    from standfast.scheduler.stakes import find_stake
+
+    stake = find_stake(after.configuration)
+    if (stake is None) == (find_stake(before.configuration) is None) or selected_cib_file():
+        return
+    if does_timeout_follow_stake(engine_status()):
+        session.output.info(describe_new_stake(stake))
 
 
 def confirm_if_rule_stops_resource(session: CommandContext, edit: EditState) -> bool:

@@ -572,8 +572,10 @@ class ConfigureLevel(Level):
         if not (has_errors or is_forced or was_planned or commit_checks.confirm_if_resilience_drops(self.session, edit)):
             return False
         gone = commit_checks.removed_resources(edit)
+        before = edit.base
         done = self.session.run_and_wait(lambda: edit.commit(self.cluster, is_forced=is_forced))
         commit_checks.warn_of_running_orphans(self.session, gone)
+        commit_checks.report_changed_patience(self.session, before, edit.base)
         return done and not missing
 
     def problems_in_pending_edit(self) -> tuple[Report, ...]:

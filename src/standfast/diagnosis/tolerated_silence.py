@@ -1,0 +1,44 @@
+"""Tells the user how much silence the cluster tolerates, and why."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from standfast.base.assumptions import BLIP_US_MAX
+from standfast.base.ids import US_PER_S
+from standfast.base.releases import PATIENCE_PROTOCOL_LEVEL
+from standfast.scheduler.stakes import Stake
+
+_NOTHING_AT_STAKE_TEXT = "only failover IPs would move"
+
+
+def describe_tolerated_silence(engine_status: Mapping[str, Any], stake: Stake | None) -> str:
+    """Return a sentence about the running engine's timeout, or "" if the engine does not report one."""
+    timeout_ms = engine_status.get("timeout_ms", 0)
+    if not timeout_ms:
+        return ""
+    if engine_status["is_timeout_configured"]:
+        why = "corosync.conf says so (token or silence_floor_ms)"
+    elif stake is None:
+        why = _NOTHING_AT_STAKE_TEXT
+    elif does_timeout_follow_stake(engine_status):
+        why = stake.text
+    else:
+        why = "a node still runs an older release (crm cluster upgrade)"
+    silence = f"{timeout_ms} ms" if timeout_ms < 1000 else f"{timeout_ms / 1000:.1f} s"
+    return f"A node may be silent for {silence}, because {why}."
+
+
+def does_timeout_follow_stake(engine_status: Mapping[str, Any]) -> bool:
+    """Return False if corosync.conf sets the timeout, if the engine is Corosync or etcd, or if a node runs an older release."""
+    if not engine_status.get("timeout_ms") or engine_status["is_timeout_configured"]:
+        return False
+    return not any(0 < peer["level"] < PATIENCE_PROTOCOL_LEVEL for peer in engine_status["peers"])
+
+
+def describe_new_stake(stake: Stake | None) -> str:
+    """Return the message for a commit that makes the cluster patient, or, if `stake` is None, fast again."""
+    if stake is None:
+        return f"the cluster fails over within a second again, because {_NOTHING_AT_STAKE_TEXT}"
+    return f"the cluster now rides out {BLIP_US_MAX // US_PER_S} s of silence, because {stake.text}"

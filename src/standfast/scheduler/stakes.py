@@ -1,0 +1,115 @@
+"""Derives from the configuration whether a needless failover would be costly, so that the cluster must be patient.
+
+Moving a failover IP is cheap and can be undone. Health checks and plain clones need not move at all. Stopping any other
+service, promoting a replica and fencing a host are costly. engine/embedded/patience.py applies the result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum
+from itertools import combinations
+from typing import TYPE_CHECKING, NamedTuple
+
+from standfast.base.agent_names import HEALTH_CHECK_AGENT
+from standfast.base.cib_values import INFINITY, is_true, parse_score
+from standfast.base.durations import parse_ms
+from standfast.base.primitive_settings import agent_of, fencing_devices, meta_attributes_of, uses_builtin_ipaddr2
+from standfast.scheduler.cluster_options import option_value
+
+if TYPE_CHECKING:
+    from lxml.etree import _Element as Element
+
+
+class StakeKind(Enum):
+    """What a needless failover would do. Each value is the text for users."""
+
+    FENCING = "fence a healthy host"
+    PROMOTION = "promote another instance of {resource}"
+    RESTART = "restart {resource}"
+
+
+class Stake(NamedTuple):
+    """One costly consequence of a needless failover."""
+
+    kind: StakeKind
+    resource: str = ""
+
+    @property
+    def text(self) -> str:
+        return f"a needless failover would {self.kind.value.format(resource=self.resource)}"
+
+
+def find_stake(root: Element) -> Stake | None:
+    """Return one reason why the cluster must be patient, or None if it may be fast.
+
+    `root` is a `cib` or `configuration` element. Stopped and unmanaged resources count too, so that starting a resource never
+    changes the timeout.
+    """
+    configuration = root if root.tag == "configuration" else root.find("configuration")
+    return None if configuration is None else next(_stakes(configuration), None)
+
+
+def _stakes(configuration: Element) -> Iterator[Stake]:
+    if _can_fence(configuration):
+        yield Stake(StakeKind.FENCING)
+    for bundle in configuration.iterfind("resources/bundle"):
+        yield Stake(StakeKind.RESTART, bundle.get("id", ""))
+
+    node_count = len(configuration.findall("nodes/node"))
+    addresses: set[str] = set()
+    plain_clones: set[str] = set()
+    for primitive in configuration.iterfind("resources//primitive"):
+        agent = agent_of(primitive)
+        if agent == HEALTH_CHECK_AGENT or agent[0] == "stonith":
+            continue
+        if uses_builtin_ipaddr2(primitive):
+            addresses.update(_ids_in_constraints(primitive))
+        elif kind := _stake_of_service(primitive, node_count):
+            yield Stake(kind, primitive.get("id", ""))
+        else:
+            plain_clones.update(_ids_in_constraints(primitive))
+
+    # A clone that depends on an address stops when the address moves.
+    for needed, dependent in _mandatory_dependencies(configuration) if plain_clones else ():
+        if needed in addresses and dependent in plain_clones:
+            yield Stake(StakeKind.RESTART, dependent)
+
+
+def _can_fence(configuration: Element) -> bool:
+    if option_value(configuration, "fencing-enabled") == "false":
+        return False
+    watchdog_timeout = option_value(configuration, "fencing-watchdog-timeout").strip()
+    return bool(parse_ms(watchdog_timeout.removeprefix("-")) or fencing_devices(configuration))
+
+
+def _stake_of_service(primitive: Element, node_count: int) -> StakeKind | None:
+    """Return what a failover does to the service, or None if it is a plain clone: one equal instance on every node."""
+    clone = next(primitive.iterancestors("clone", "master"), None)
+    if clone is None:
+        return StakeKind.RESTART
+    meta = meta_attributes_of(clone)
+    if clone.tag == "master" or is_true(meta.get("promotable", "")):
+        return StakeKind.PROMOTION
+    instances = parse_score(meta.get("clone-max", "INFINITY")) or 0
+    if is_true(meta.get("globally-unique", "")) or instances < node_count:
+        return StakeKind.RESTART
+    return None
+
+
+def _ids_in_constraints(primitive: Element) -> list[str]:
+    """Return the ids by which a constraint can name the primitive: its own, and those of its group and clone."""
+    return [each.get("id", "") for each in (primitive, *primitive.iterancestors("group", "clone"))]
+
+
+def _mandatory_dependencies(configuration: Element) -> Iterator[tuple[str, str]]:
+    """Yield (needed resource, dependent resource) for the mandatory order and colocation constraints."""
+    for order in configuration.iterfind("constraints/rsc_order"):
+        if order.get("kind", "Mandatory") == "Mandatory" and parse_score(order.get("score", "INFINITY")) != 0:
+            yield order.get("first", ""), order.get("then", "")
+            yield from combinations((ref.get("id", "") for ref in order.iter("resource_ref")), 2)
+    for colocation in configuration.iterfind("constraints/rsc_colocation"):
+        if abs(parse_score(colocation.get("score")) or 0) >= INFINITY:
+            yield colocation.get("with-rsc", ""), colocation.get("rsc", "")
+            # A member of a set depends on the members before it, but a set depends on the sets after it.
+            yield from combinations((ref.get("id", "") for members in reversed(colocation) for ref in members), 2)

@@ -1,0 +1,54 @@
+"""Which configurations make a cluster patient, and what the user is told."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
+from standfast.scheduler.stakes import Stake, StakeKind, find_stake
+from standfast.tools.rehearse import _parse_crm_text
+
+BASE = "node 1: one; node 2: two; primitive vip IPaddr2 params ip=192.0.2.1"
+CLONE = "primitive web Dummy; clone webs web"
+DEVICE = "primitive power stonith:fence_ipmilan"
+RESTART, PROMOTION, FENCING = StakeKind.RESTART, StakeKind.PROMOTION, StakeKind.FENCING
+
+
+@pytest.mark.parametrize(
+    ("more", "stake"),
+    [
+        ("", None),
+        ("primitive check ocf:standfast:check params command=true; group both check vip", None),
+        (f"{CLONE}; colocation c inf: vip webs; order o Mandatory: webs vip", None),
+        (f"{CLONE}; order o Optional: vip webs", None),
+        (f"{CLONE} meta clone-max=2", None),
+        (f"{DEVICE}; property stonith-enabled=false", None),
+        (DEVICE, Stake(FENCING)),
+        ("property stonith-watchdog-timeout=10", Stake(FENCING)),
+        ("primitive db Dummy meta target-role=Stopped; group both vip db", Stake(RESTART, "db")),
+        ("primitive shell IPaddr2 params ip=192.0.2.2 meta native=false", Stake(RESTART, "shell")),
+        (f"{CLONE} meta promotable=true", Stake(PROMOTION, "web")),
+        (f"{CLONE} meta clone-max=1", Stake(RESTART, "web")),
+        (f"{CLONE} meta globally-unique=true", Stake(RESTART, "web")),
+        (f"{CLONE}; order o Mandatory: vip webs", Stake(RESTART, "webs")),
+        (f"{CLONE}; colocation c inf: webs vip", Stake(RESTART, "webs")),
+    ],
+)
+def test_cluster_is_fast_only_if_a_needless_failover_is_cheap(more: str, stake: Stake | None) -> None:
+    assert find_stake(_parse_crm_text(f"{BASE}; {more}".replace("; ", "\n").encode(), "test.crm")) == stake
+
+
+@pytest.mark.parametrize(
+    ("timeout_ms", "is_configured", "level", "stake", "text"),
+    [
+        (375, False, 5, None, "375 ms, because only failover IPs would move"),
+        (5375, False, 5, Stake(RESTART, "db"), "5.4 s, because a needless failover would restart db"),
+        (3000, True, 5, Stake(FENCING), "3.0 s, because corosync.conf says so"),
+        (375, False, 4, Stake(FENCING), "375 ms, because a node still runs an older release"),
+    ],
+)
+def test_user_learns_the_timeout_and_its_reason(
+    timeout_ms: int, is_configured: bool, level: int, stake: Stake, text: str
+) -> None:
+    status = {"timeout_ms": timeout_ms, "is_timeout_configured": is_configured, "peers": [{"level": level}]}
+    assert text in describe_tolerated_silence(status, stake)
