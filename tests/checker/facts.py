@@ -178,7 +178,7 @@ class Facts:
     @remembered
     def maybe(self, setting: str, node: str, action: str = "on") -> Times:
         """Return when the setting may have been on for this node: from each command until a later one surely undid it."""
-        commands = self.trace.entries(Seen.COMMAND, subject=setting)
+        commands = [each for each in self.trace.entries(Seen.COMMAND, subject=setting) if self._may_have_acted(each)]
         undoing = [each for each in commands if each.action != action and each.exit_code == SUCCESS]
         periods = []
         if action == "off":
@@ -187,6 +187,11 @@ class Facts:
             later = [each for each in undoing if self.arrival_s(command, each.node) <= each.begin_s]
             periods.append((command.begin_s, min((self.arrival_s(each, node) for each in later), default=inf)))
         return Times(periods)
+
+    def _may_have_acted(self, command: Entry) -> bool:
+        """Return False only if no manager was there to hear the command. One that failed in another way may still take effect."""
+        no_manager = self.times(Fault.DEAD, node=command.node, subject="manager")
+        return command.exit_code == SUCCESS or bool(times_of([command]) - no_manager)
 
     def surely(self, setting: str, node: str) -> Times:
         return (ALWAYS - self.maybe(setting, node, "off")).after(DELIVERY_S + self.configuration.lag_s)
