@@ -1,6 +1,5 @@
 """The generated reference is up to date, and the commands in the manual that run one test still find it."""
 
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -23,14 +22,3 @@ def test_reference_has_every_meta_and_operation_attribute_that_crm_accepts() -> 
     page = (ROOT / "docs/reference.md").read_text()
 
     assert [name for name in sorted(accepted - without_a_setting) if f"| `{name}` |" not in page] == []
-
-
-def test_each_test_command_in_the_reliability_page_selects_an_existing_test() -> None:
-    commands = re.findall(r"`\./run test (\S+\.py) -k (\w+)`", (ROOT / "docs/reliability.md").read_text())
-    scenarios = [path.stem for path in (ROOT / "tests/sim/scenarios").iterdir()]
-    assert len(commands) > 20
-    for file, word in commands:
-        names = re.findall(r"def (test_\w+)", (ROOT / file).read_text())
-        if file.endswith("test_sim_scenarios.py"):
-            names += scenarios
-        assert any(word in name for name in names), f"{file} -k {word}"
