@@ -11,6 +11,8 @@ Pacemaker: lib/pacemaker/pcmk_sched_actions.c, pcmk__update_ordered_actions and 
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import warning
 from standfast.scheduler.actions.action_table import (
@@ -37,6 +39,9 @@ from standfast.scheduler.flags_and_policies import (
 from standfast.scheduler.placement.colocation_scores import colocations_as_primary
 from standfast.scheduler.placement.instance_placement import find_instance_on_same_node
 from standfast.scheduler.transition_graph import must_wait_for_input
+
+EXHAUSTIVELY_ORDERED_MEMBERS_MAX = 128
+"""The size of a group above which plans that are only executed omit redundant orderings of probes (`_implied_restarts`)."""
 
 
 def apply_orderings(cluster: Cluster) -> None:
@@ -134,12 +139,13 @@ def _add_probe_orderings(cluster: Cluster) -> None:
     """
     restarts = any(op.task in ("stop", "demote") and not op.flags & PSEUDO for op in cluster.actions)
     for rsc in cluster.resources:
+        implied = _implied_restarts(cluster, rsc) if restarts else {}
         for leaf in primitives(rsc):
             for probe in reversed(find_actions(leaf, "monitor")):
                 for after in list(reversed(probe.after)):
                     _order_instance_starts_after_probe(probe, after)
                     if restarts:  # Skip this search if no stop or demotion is planned, because then nothing restarts.
-                        _order_restarts_after_probe(cluster, probe, after.op)
+                        _order_restarts_after_probe(cluster, probe, after.op, implied)
     for order in cluster.orderings:
         _copy_stop_ordering_to_probes(order)
 
@@ -161,7 +167,27 @@ def _order_instance_starts_after_probe(probe: Op, edge_from_probe: OrderingEdge)
             order_actions(probe, then.op, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
 
 
-def _order_restarts_after_probe(cluster: Cluster, probe: Op, after: Op) -> None:
+def _implied_restarts(cluster: Cluster, group: Resource) -> dict[Op, Op]:
+    """Map the start of a member of a very large group to the start of a later member that always stops before it.
+
+    Pacemaker orders each member's probe before the stop of every later member: half a million orderings for 1,000 addresses.
+    Running members stop in reverse order, so the last one can stand for all that nothing outside the group depends on.
+    """
+    if cluster.tells or group.variant != Variant.GROUP or len(group.children) <= EXHAUSTIVELY_ORDERED_MEMBERS_MAX:
+        return {}
+    implied: dict[Op, Op] = {}
+    for later, member in pairwise(reversed(group.children)):
+        start, later_start = (find_newest_action(each, "start", None) for each in (member, later))
+        is_alike = member.active_nodes == later.active_nodes and later.managed and later.uses_builtin_ipaddr2
+        if start is None or later_start is None or not is_alike:
+            continue
+        required = [op for op in _actions_required_by(cluster, member, start) if op.rsc not in (member, group)]
+        if required == [later_start]:
+            implied[start] = implied.get(later_start, later_start)
+    return implied
+
+
+def _order_restarts_after_probe(cluster: Cluster, probe: Op, after: Op, implied: dict[Op, Op]) -> None:
     """Order the stops of dependent resources after `probe`, because the probe's result may force them to restart."""
     if probe.rsc is None or probe.task != "monitor":
         return
@@ -169,6 +195,7 @@ def _order_restarts_after_probe(cluster: Cluster, probe: Op, after: Op) -> None:
     waiting = [after]
     while waiting:
         op = waiting.pop()
+        op = implied.get(op, op)
         if op.id in seen:
             continue
         seen.add(op.id)
@@ -388,9 +415,9 @@ def apply_ordering_to_group_action(
     """
     changed = update_ordered_actions(cluster, first, then, node, flags, flag_mask, kind)
     assert then.rsc is not None
-    for member, member_op in newest_action_per_group_member(then.rsc, then.task, node):
-        if member_op is not None:
-            changed |= member.variant_methods().update_ordered(cluster, first, member_op, node, flags, flag_mask, kind)
+    for member_op in newest_action_per_group_member(then.rsc, then.task, node)[0]:
+        assert member_op.rsc is not None
+        changed |= member_op.rsc.variant_methods().update_ordered(cluster, first, member_op, node, flags, flag_mask, kind)
     return changed
 
 
@@ -402,19 +429,25 @@ def group_action_flags(op: Op, node: Node | None) -> int:
     assert op.rsc is not None
     flags = OPTIONAL | RUNNABLE | PSEUDO
     task = _TASK_BY_COMPLETION_ACTION.get(op.task, op.task)
-    for member, member_op in newest_action_per_group_member(op.rsc, task, node):
-        if member_op is not None:
-            plain = member.variant == Variant.PRIMITIVE
-            member_flags = member_op.flags if plain else member.variant_methods().action_flags(member_op, node)
-            if flags & OPTIONAL and not member_flags & OPTIONAL:
-                flags &= ~OPTIONAL
-                op.flags &= ~OPTIONAL
-            if task != op.task and flags & RUNNABLE and not member_flags & RUNNABLE:
-                flags &= ~RUNNABLE
-                op.flags &= ~RUNNABLE
-        elif task not in ("stop", "demote"):
-            flags &= ~RUNNABLE
+    member_ops, leading_count = newest_action_per_group_member(op.rsc, task, node)
+    if any(not each & OPTIONAL for each in _distinct_flags(member_ops, node)):
+        flags &= ~OPTIONAL
+        op.flags &= ~OPTIONAL
+    if leading_count < len(op.rsc.children) and task not in ("stop", "demote"):
+        flags &= ~RUNNABLE
+        member_ops = member_ops[:leading_count]
+    if task != op.task and any(not each & RUNNABLE for each in _distinct_flags(member_ops, node)):
+        flags &= ~RUNNABLE
+        op.flags &= ~RUNNABLE
     return flags
+
+
+def _distinct_flags(member_ops: list[Op], node: Node | None) -> set[int]:
+    """Return the flags of the actions of a group's members. This is the scheduler's innermost loop for a large group."""
+    found = {op.flags for op in member_ops}
+    if not any(flags & PSEUDO for flags in found):  # Only a pseudo-action may derive its flags from other actions.
+        return found
+    return {op.rsc.variant_methods().action_flags(op, node) if op.rsc and op.rsc.children else op.flags for op in member_ops}
 
 
 def _action_flags_for_ordering(op: Op, node: Node | None) -> int:

@@ -224,7 +224,7 @@ class Resource:
     actions_by_key: dict[str, list[Op]] = field(default_factory=dict)
     # Two caches of the children's newest actions for a task, such as "start": one for groups, and one for clones and bundles.
     # They are cleared when a child gets a new action, or when a child's action gets a node.
-    newest: dict[str, list[tuple[Resource, Op | None]]] = field(default_factory=dict)
+    newest: dict[tuple[str, Node | None], tuple[list[Op], int]] = field(default_factory=dict)
     newest_of_instances: dict[tuple[str, Node | None], list[tuple[Resource, Op]]] = field(default_factory=dict)
     notifications: dict[str, CloneNotification] = field(default_factory=dict)
 

@@ -107,16 +107,15 @@ def find_newest_action(rsc: Resource, task: str, node: Node | None) -> Op | None
     return None
 
 
-def newest_action_per_group_member(group: Resource, task: str, node: Node | None) -> list[tuple[Resource, Op | None]]:
-    """Return each group member with its most recently created action for `task`.
+def newest_action_per_group_member(group: Resource, task: str, node: Node | None) -> tuple[list[Op], int]:
+    """Return the newest action for `task` of each member that has one, and how many members precede the first that has none.
 
-    The list is cached, because the scheduler needs it once for every member of the group.
+    The result is cached, because the scheduler needs it once for every member of the group.
     """
-    if node is not None:
-        return [(member, find_newest_action(member, task, node)) for member in group.children]
-    if task not in group.newest:
-        group.newest[task] = [(member, find_newest_action(member, task, None)) for member in group.children]
-    return group.newest[task]
+    if (task, node) not in group.newest:
+        ops = [find_newest_action(member, task, node) for member in group.children]
+        group.newest[task, node] = [op for op in ops if op is not None], [*ops, None].index(None)
+    return group.newest[task, node]
 
 
 def order_actions(first: Op, then: Op, flags: int) -> bool:

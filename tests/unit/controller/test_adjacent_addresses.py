@@ -1,0 +1,106 @@
+"""The failover IPs that are adjacent in a group start and stop as one step."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from standfast.agents.ip.ip_effects import RunIpOperation
+from standfast.scheduler import apply_orderings
+from standfast.scheduler.adjacent_addresses import graph_with_address_steps
+from standfast.scheduler.immediate_address_starts import immediate_address_starts
+from standfast.scheduler.plan import compute_plan, schedule, unpack
+from standfast.scheduler.transition_graph import reachable_from
+from tests.unit.controller.node_rig import Host
+from tests.unit.controller.slow_agent_rig import SlowAgents, service
+
+pytestmark = pytest.mark.slow
+
+
+class GroupedAddresses(SlowAgents):
+    """`calls` also has "NODE +" for each added address, "NODE -" for each removed one, and "NODE expects" for each handover."""
+
+    def __init__(self, members: str, more: str = "") -> None:
+        self.added_us: list[int] = []
+        primitives = "".join(
+            f"primitive {name} IPaddr2 params ip=172.16.0.10{name[2]} op monitor interval=10s\n"
+            if "ip" in name
+            else service(name)
+            for name in members.split()
+        )
+        super().__init__(f"{primitives}group g {members}\nlocation l g 10: n1\nlocation m g 5: n2\n{more}")
+        self.added_us.clear()
+
+    def look(self) -> None:
+        held = [address for host in self.hosts.values() for address in host.addresses]
+        assert len(held) == len(set(held))
+
+    def keep(self, host: Host, event: Any) -> None:
+        if isinstance(event, RunIpOperation) and event.action == "expect-handover":
+            self.calls.append(f"{host.name} expects")
+        super().keep(host, event)
+
+    def touch_network(self, host: Host, effect: Any) -> None:
+        before = len(host.addresses)
+        super().touch_network(host, effect)
+        added = len(host.addresses) - before
+        self.calls += [f"{host.name} {'+' if added > 0 else '-'}"] * abs(added)
+        self.added_us += [self.now_us] * added
+
+
+def test_adjacent_addresses_fail_over_together_between_their_neighbours() -> None:
+    rig = GroupedAddresses("disk ip1 ip2 ip3 web")
+    rig.kill(1)
+    assert rig.calls == ["n2 disk start", *["n2 +"] * 3, "n2 web start"]
+    assert rig.added_us[-1] - rig.added_us[0] < 5_000
+
+
+def test_adjacent_addresses_are_all_handed_over_directly() -> None:
+    rig = GroupedAddresses("ip1 ip2 ip3 web")
+    rig.type("crm node standby n1")
+    assert (rig.calls[0], rig.calls[-1]) == ("n1 web stop", "n2 web start")
+    assert sorted(rig.calls[1:-1]) == sorted(["n1 -", "n2 +", "n2 expects"] * 3)
+
+
+def test_addresses_behind_a_service_are_not_handed_over_past_it() -> None:
+    rig = GroupedAddresses("disk ip1 ip2")
+    rig.type("crm node standby n1")
+    assert rig.calls == ["n1 -", "n1 -", "n1 disk stop", "n2 disk start", "n2 +", "n2 +"]
+
+
+def test_next_member_does_not_start_if_the_first_address_fails() -> None:
+    rig = GroupedAddresses("ip1 ip2 web")
+    rig.type("crm resource stop g")
+    rig.segment.stranger = "172.16.0.101"
+    rig.type("crm resource start g")
+    rig.run(20)
+    assert not [call for call in rig.calls if call.endswith("web start")]
+    assert rig.holders() == []
+
+
+def test_constraint_that_puts_a_service_between_two_addresses_is_kept() -> None:
+    rig = GroupedAddresses("ip1 ip2", service("web") + "order o Mandatory: ip1 web ip2\ncolocation c inf: web g")
+    rig.kill(1)
+    assert rig.calls == ["n2 +", "n2 web start", "n2 +"]
+
+
+def test_takeover_is_prepared_for_all_leading_addresses_although_the_plan_keeps_pacemakers_order() -> None:
+    root = GroupedAddresses("ip1 ip2 web ip3").host("n2").node.controller.cib.root
+    root.find("status/node_state[@uname='n1']").attrib.update({"in_ccm": "false", "crmd": "offline"})
+    root.set("dc-uuid", "2")
+    plan = schedule(root, 1_900_000_000)
+    assert [start.resource for start in immediate_address_starts(plan.graph)] == ["ip1"]
+    assert [start.resource for start in immediate_address_starts(graph_with_address_steps(plan))] == ["ip1", "ip2"]
+
+
+def test_large_group_that_moves_to_an_unprobed_node_keeps_its_order_with_fewer_inputs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(apply_orderings, "EXHAUSTIVELY_ORDERED_MEMBERS_MAX", 2)
+    rig = GroupedAddresses("ip1 ip2 ip3 ip4 ip5 ip6 web", service("mail") + "order o Mandatory: ip3 mail")
+    root = rig.host("n2").node.controller.cib.root
+    root.find("status/node_state[@uname='n2']/lrm/lrm_resources").clear()
+    root.find(".//rsc_location[@id='m']").set("score", "INFINITY")
+    plans = (compute_plan(unpack(root, rig.now.wall_s, tells=tells)) for tells in (True, False))
+    full, reduced = ({action.id: action.inputs for action in plan.graph.actions} for plan in plans)
+    assert sum(map(len, reduced.values())) < sum(map(len, full.values()))
+    assert {each: reachable_from([each], reduced) for each in reduced} == {each: reachable_from([each], full) for each in full}
