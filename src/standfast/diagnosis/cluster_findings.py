@@ -662,7 +662,7 @@ def _started_outside_cluster_finding(resource_id: str, agent: str, node: str) ->
         advice = Advice(f"take its service out of the boot sequence of {node} (systemctl disable)", (refresh,))
     cause = f"something else starts {resource_id} when {node} boots"
     why = "it was already running when the cluster started there, and had to be stopped"
-    return Finding.from_cause_and_effect(cause, "every reboot can interrupt it", why, advice, resource_id, node)
+    return Finding.from_cause_and_effect(cause, f"every reboot can interrupt {resource_id}", why, advice, resource_id, node)
 
 
 def _failure_reason(failure: OperationStatus) -> str:
