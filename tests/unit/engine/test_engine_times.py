@@ -90,7 +90,9 @@ def test_timeout_table_in_the_protocol_documentation_matches_the_code() -> None:
     short, long = (config(f"token: {token_ms}\ntoken_coefficient: 0") for token_ms in (3000, 30000))
     files = (config(), short, long, config("token: 30000", "silence_floor_ms: 375"))
     names = ("bound_us_min", "frozen_us_max", "step_down_us", "takeover_us", "frozen_takeover_us", "fencing_us", "lease_us")
-    derived = [[getattr(timeouts_from_config(file), name) // US_PER_MS for file in files] for name in (*names, "grace_us")]
+    fast, *configured = map(timeouts_from_config, files)
+    columns = (fast, fast.with_patience(), *configured)
+    derived = [[getattr(times, name) // US_PER_MS for times in columns] for name in (*names, "grace_us")]
     assert [[int(cell) for cell in row.split("|")[2:-1]] for row in rows] == derived
 
 

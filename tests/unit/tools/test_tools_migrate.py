@@ -65,8 +65,11 @@ def test_migration_check_gives_no_warnings_for_a_healthy_fully_configured_cluste
     assert "after 10 s, not 22 s" in command.format_findings(findings)
 
 
-def test_migration_warns_of_faster_failure_detection_if_totem_token_is_unset() -> None:
-    assert codes(facts(running_cib(), totem=""), Severity.WARNING) == ["migrate.times"]
+def test_migration_warns_of_faster_failure_detection_only_if_the_cluster_will_be_fast() -> None:
+    assert codes(facts(running_cib(), totem=""), Severity.WARNING) == []
+    assert codes(facts(running_cib(), totem="", more="standfast {\nsilence_floor_ms: 375\n}\n"), Severity.WARNING) == [
+        "migrate.times"
+    ]
 
 
 @pytest.mark.parametrize(

@@ -78,7 +78,7 @@ The delay need not last until the peer has reset. A node fences nobody once a fe
 it (runtime/sbd_disk_tasks.py).
 """
 DEFAULT_DISK_TIMEOUTS = {"watchdog": 4, "allocate": 2, "loop": 1, "msgwait": 8}
-"""The timeouts for a new SBD disk, in seconds. They are below the defaults of `sbd create`, so that failover takes under 15 s."""
+"""The timeouts for a new SBD disk, in seconds. They are below the defaults of `sbd create`, so that failover takes about 15 s."""
 WATCHDOG_ACTIVATION_TIMEOUT_S = 15.0
 """How long to wait for every host to report that its watchdog is active."""
 SOFTDOG_DEVICES = ("/dev/watchdog", "/dev/watchdog0")
