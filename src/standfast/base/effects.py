@@ -5,27 +5,44 @@ The effect `LogReport` is in report.py instead, because the command-line tools i
 
 from __future__ import annotations
 
-from enum import StrEnum
+from enum import Enum, auto
 
 from standfast.base.dataclass import dataclass
 
 
-class Timer(StrEnum):
+class Timer(Enum):
     """The name of a timer. The manager has many, and processes/manager.py delivers each to the part that owns it."""
 
-    ONLY = ""  # The timer of a state machine that has no other.
+    ONLY = auto()  # The timer of a state machine that has no other.
 
-    ADDRESS_RECHECK = "awaited-starts"
-    CLOUD = "cloud"
-    CONNECTION_SCAN = "connection-scan"
-    CONNECTION_UPDATE = "connection-update"
-    DAMPENING = "dampening"
-    ENGINE_GRACE = "engine-grace"
-    EXECUTOR = "executor"
-    FENCING = "fencing"
-    REMOTE = "remote"
-    SECRETS = "secrets"
-    SHUTDOWN_ESCALATION = "shutdown-escalation"
+    ADDRESS_RECHECK = auto()
+    CLOUD = auto()
+    CONNECTION_SCAN = auto()
+    CONNECTION_UPDATE = auto()
+    ENGINE_GRACE = auto()
+    EXECUTOR = auto()
+    FENCING = auto()
+    REMOTE = auto()
+    SECRETS = auto()
+
+
+class ControllerTimer(Enum):
+    """The name of a timer that belongs to the manager's controller."""
+
+    BROADCAST = auto()
+    DAMPENING = auto()
+    DEADTIME = auto()
+    DEFERRED_REQUESTS = auto()
+    ELECTION = auto()
+    FENCING_REQUESTS = auto()
+    LATE_MEMBER = auto()
+    PLANNING = auto()
+    PREPARE_PLANS = auto()
+    REPLY_DEADLINE = auto()
+    SHUTDOWN_ESCALATION = auto()
+
+
+TimerName = Timer | ControllerTimer
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +50,7 @@ class SetTimer:
     """Set the timer `name` to fire at `at_us`, replacing any earlier setting. A process with only one timer may omit the name."""
 
     at_us: int
-    name: str = ""
+    name: TimerName = Timer.ONLY
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +60,7 @@ class TimerFired:
     A timer may fire early without harm. If it fires late, the receiver assumes that the process was paused.
     """
 
-    name: str = ""
+    name: TimerName = Timer.ONLY
 
 
 @dataclass(frozen=True, slots=True)

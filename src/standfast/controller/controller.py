@@ -19,7 +19,7 @@ from __future__ import annotations
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import Timer, TimerFired
+from standfast.base.effects import ControllerTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TEMPORARY_FAILURE
 from standfast.base.ids import NodeId
 from standfast.base.operations import StartMayBeRetried
@@ -191,22 +191,22 @@ class Controller:
                 self._role.fencing.on_local_job_finished(ran)
             case ReportBlockedPorts() | ReportAddressOwners() | AddressesInUseElsewhere():
                 self._role.holds.cloud.on_cloud_report(event)
-            case TimerFired(timer):
+            case TimerFired(ControllerTimer() as timer):
                 self._on_timer(timer)
             case node_effects.DiskFailed() | node_effects.DiskRecovered():
                 self._on_disk_failed_or_recovered(event)
             case _:
                 self._node.on_local_event(event)
 
-    def _on_timer(self, timer: str) -> None:
+    def _on_timer(self, timer: ControllerTimer) -> None:
         match timer:
-            case outgoing_messages.BROADCAST_TIMER_NAME:
+            case ControllerTimer.BROADCAST:
                 self._out.flush()
-            case outgoing_messages.REPLY_DEADLINE_TIMER_NAME:
+            case ControllerTimer.REPLY_DEADLINE:
                 self._out.reply_to_overdue_requests()
-            case Timer.DAMPENING:
+            case ControllerTimer.DAMPENING:
                 self._dampener.update()
-            case Timer.SHUTDOWN_ESCALATION:
+            case ControllerTimer.SHUTDOWN_ESCALATION:
                 self._node.on_shutdown_overdue()
             case _:
                 self._role.on_timer(timer)

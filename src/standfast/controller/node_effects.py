@@ -37,6 +37,22 @@ class Now(Struct, frozen=True):
     utc_offset_s: int = 0
 
 
+class RemoteTool(Struct, frozen=True):
+    """Identifies a tool on a remote node. The reply to its request returns as a ManagerRepliedToTool event."""
+
+    number: int
+
+
+ClientId = int | RemoteTool
+"""The number of a connection to the local API, or a tool on a remote node."""
+
+
+class ToolPlanId(Struct, frozen=True):
+    """Identifies a plan that a tool has asked for, and that is therefore never carried out."""
+
+    number: int
+
+
 # ---- Events ----
 
 
@@ -59,7 +75,7 @@ class ClientRequested(Struct, frozen=True):
     are the caller's names on this host, which the cluster's ACLs refer to.
     """
 
-    connection: int
+    connection: ClientId
     uid: int
     gid: int
     request: Json
@@ -70,7 +86,7 @@ class ClientRequested(Struct, frozen=True):
 class ClientDisconnected(Struct, frozen=True):
     """A client of the local API has disconnected."""
 
-    connection: int
+    connection: ClientId
 
 
 class KeeperConnected(Struct, frozen=True):
@@ -107,7 +123,7 @@ class PlanMade(Struct, frozen=True):
     which the manager forwards unchanged.
     """
 
-    number: int
+    number: int | ToolPlanId
     plan: Plan | None
     fault: Report | None = None
     lost: bool = False
@@ -197,7 +213,7 @@ class ReplyToClient(Struct, frozen=True, repr_omit_defaults=True):
     requests. `confirms` means that the reply reports a change as saved, which is untrue if the pending write fails.
     """
 
-    connection: int
+    connection: ClientId
     message: Json
     at_once: bool = False
     confirms: bool = False
@@ -239,7 +255,7 @@ class AskPlan(Struct, frozen=True):
     - `cut_off_nodes` accompanies `came_with`. It names the nodes that no client could reach during the split.
     """
 
-    number: int
+    number: int | ToolPlanId
     wall_s: int
     xml: bytes | None = None
     keep: bool = False

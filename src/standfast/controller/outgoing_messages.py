@@ -9,7 +9,7 @@ import msgspec
 
 from standfast.agents.ip.ip_effects import KeeperRequest
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused, Report, error
@@ -41,9 +41,6 @@ from standfast.sharing.sharing_effects import (
 CIB_MESSAGE_PREFIX = b"C"
 """The first byte of a broadcast that replicates the CIB. All other broadcasts start with MANAGER_MESSAGE_PREFIX."""
 
-BROADCAST_TIMER_NAME = "send"
-"""The name of the timer that broadcasts the queued CIB changes, commands and events."""
-REPLY_DEADLINE_TIMER_NAME = "answers"
 
 BATCH_DELAY_US = 50 * US_PER_MS
 """How long a non-urgent CIB change or event is delayed, so that it can share a broadcast with later ones."""
@@ -151,7 +148,7 @@ class OutgoingMessages:
             leaves_us += BATCH_DELAY_US
         if self._flush_at_us is None or leaves_us < self._flush_at_us:
             self._flush_at_us = leaves_us
-            self._effects.append(SetTimer(leaves_us, BROADCAST_TIMER_NAME))
+            self._effects.append(SetTimer(leaves_us, ControllerTimer.BROADCAST))
         self._proposals.append(_QueuedBroadcast(changes, Attachment(order, event, action), expected))
 
     def flush(self) -> None:
@@ -332,7 +329,7 @@ class OutgoingMessages:
         """
         at_us = self.answers.next_timeout_us()
         if at_us is not None and at_us >= self.now.us:
-            self.add(SetTimer(at_us, REPLY_DEADLINE_TIMER_NAME))
+            self.add(SetTimer(at_us, ControllerTimer.REPLY_DEADLINE))
 
     def publish_event(self, kind: str, **fields: Any) -> None:
         """Send an event to all clients that have subscribed to events."""

@@ -9,14 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from standfast.base.effects import SetTimer
+from standfast.base.effects import SetTimer, Timer
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import ClientEvent, ClientRequest, DetachManager, StepDownTerms, ViewInstalled
 from standfast.engine.engine_effects import ToClient
 from standfast.engine.layer_outage import SingleNodeView
 from standfast.engine.view_numbers import encode_view_number_file
-
-ENGINE_OUTAGE_GRACE_TIMER = "engine-grace"
 
 MANAGER_STALL_THRESHOLD_US = 200 * US_PER_MS
 """How late a timer must fire to show that the manager process itself was frozen.
@@ -85,7 +83,7 @@ class EngineOutageHandler:
             self._was_extended = False
         if terms.due_us:
             self._deadline_us = min(self._deadline_us, max(now_us, terms.due_us))
-        return (SetTimer(max(now_us, self._deadline_us), ENGINE_OUTAGE_GRACE_TIMER),)
+        return (SetTimer(max(now_us, self._deadline_us), Timer.ENGINE_GRACE),)
 
     def on_engine_event(self, now_us: int, event: ClientEvent) -> tuple[SetTimer, ...]:
         """Record that an engine is connected. If the event installs a view, the engine's outage is over."""
@@ -95,7 +93,7 @@ class EngineOutageHandler:
             self._terms = event
             if event.hung_us and self._deadline_us is None:
                 self._was_extended = False
-                return (SetTimer(self._hang_deadline_us, ENGINE_OUTAGE_GRACE_TIMER),)
+                return (SetTimer(self._hang_deadline_us, Timer.ENGINE_GRACE),)
         elif isinstance(event, ViewInstalled):
             self._may_run_services = True
             self._last_view_seq = event.view.id.seq
@@ -112,10 +110,10 @@ class EngineOutageHandler:
 
     def _detach_from_hung_engine(self, now_us: int) -> tuple[SetTimer | DetachManager, ...]:
         if now_us < self._hang_deadline_us:
-            return (SetTimer(self._hang_deadline_us, ENGINE_OUTAGE_GRACE_TIMER),)
+            return (SetTimer(self._hang_deadline_us, Timer.ENGINE_GRACE),)
         if now_us > self._hang_deadline_us + MANAGER_STALL_THRESHOLD_US and not self._was_extended:
             self._was_extended = True
-            return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, ENGINE_OUTAGE_GRACE_TIMER),)
+            return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, Timer.ENGINE_GRACE),)
         self._deadline_us = now_us
         self._is_deadline_binding = self._is_hung = True
         return (DetachManager(),)
@@ -130,7 +128,7 @@ class EngineOutageHandler:
             return ()
         if now_us > self._deadline_us + MANAGER_STALL_THRESHOLD_US and not self._was_extended:
             self._was_extended = True
-            return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, ENGINE_OUTAGE_GRACE_TIMER),)
+            return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, Timer.ENGINE_GRACE),)
 
         # The single-node view takes the next view number without saving it to disk.
         # That is safe, because the engine has already reserved that number on disk and will not reuse it.

@@ -18,7 +18,7 @@ from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetNo
 from standfast.agents.ip.ip_effects import KeeperRequest
 from standfast.base.agent_names import HEALTH_CHECK_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import Timer, TimerFired
+from standfast.base.effects import ControllerTimer, Timer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.operations import (
     AgentExited,
@@ -90,7 +90,7 @@ class Part(Enum):
     CONNECTIONS = auto()
 
 
-_PART_BY_TIMER: dict[str, Part] = {
+_PART_BY_TIMER = {
     Timer.EXECUTOR: Part.EXECUTOR,
     Timer.FENCING: Part.FENCING,
     Timer.REMOTE: Part.REMOTE,
@@ -314,7 +314,7 @@ class ManagerEventRouter:
         """Return the part that handles `event`. The controller gets every event that no other part has asked for."""
         match event:
             case TimerFired(name):
-                return _PART_BY_TIMER.get(name, Part.CONTROLLER)
+                return Part.CONTROLLER if isinstance(name, ControllerTimer) else _PART_BY_TIMER[name]
             case AgentExited(run):
                 return _PART_BY_RUN_OWNER[run.owner]
             case RunNativeOperation(_, request):

@@ -28,6 +28,7 @@ from standfast.base.exit_codes import (
 from standfast.base.ids import US_PER_MS
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Refused, error
+from standfast.base.status_reply import StatusReply
 from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.cib_document import Cib, parse_xml
@@ -67,7 +68,7 @@ DaemonExchangePart = Generator[CallClusterDaemon | WaitBeforeNextMessage, Elemen
 """A helper generator within a `DaemonExchange`. It exchanges messages with the daemons, but returns no reply for the command."""
 
 
-def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> DaemonExchange:
+def serve_api_request(request: Json, status_of: Callable[[Element], StatusReply]) -> DaemonExchange:
     """Serve one local API request, or raise Refused. `status_of` computes the cluster's status from a CIB."""
     match request["verb"]:
         case "node.local":

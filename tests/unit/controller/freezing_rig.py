@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from standfast.base.effects import TimerFired
+from standfast.base.effects import ControllerTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.controller import node_effects as fx
 from standfast.controller.manager_messages import CancelRecurringOperation, ExecuteOperation, RunFencing, decode
-from standfast.controller.outgoing_messages import BROADCAST_TIMER_NAME
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, MembershipConfirmed
 from standfast.processes.keeper import KeeperInput
 from standfast.sim.cluster.simulated_host import NetworkChange
@@ -82,8 +81,8 @@ class FreezingRig(Rig):
                 self.step(host, event)
             else:
                 self.keep(host, event)
-            if slowly and host.timers.pop(BROADCAST_TIMER_NAME, None) is not None:
-                self.step(host, TimerFired(BROADCAST_TIMER_NAME))
+            if slowly and host.timers.pop(ControllerTimer.BROADCAST, None) is not None:
+                self.step(host, TimerFired(ControllerTimer.BROADCAST))
 
 
 class FreezingRemoteRig(FreezingRig, RemoteRig):

@@ -44,8 +44,8 @@ class RemoteRig(Rig):
     def touch(self, host: Host, effect: Any) -> None:
         """Perform an effect of the manager, including connections to the remote host and answers to commands run there."""
         match effect:
-            case fx.ReplyToClient(connection, message) if connection < 0:
-                reply = ManagerRepliedToTool(-connection, message)
+            case fx.ReplyToClient(fx.RemoteTool(number), message):
+                reply = ManagerRepliedToTool(number, message)
                 self.at(10, lambda: self.step(host, reply))
             case ForwardToolRequestToManager():
                 question = remote_tool_request_to_api_request(effect, 990)

@@ -5,14 +5,14 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import ControllerTimer, SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.change_format import Operation, OpKind
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import ClusterSettled, ManagerPresent
 from standfast.controller.node_effects import ToEngine
-from standfast.controller.outgoing_messages import BATCH_DELAY_US, BROADCAST_TIMER_NAME
+from standfast.controller.outgoing_messages import BATCH_DELAY_US
 from standfast.engine.engine_contract import Broadcast
 from tests.unit.controller.node_rig import DUMMY, Rig, options
 
@@ -49,11 +49,11 @@ def test_operation_results_are_delayed_for_batching_only_while_the_node_is_busy(
     out = host.node.controller._out
     now_us = out.now.us
     out.propose(event=ClusterSettled(NodeId(1), 1), may_wait=True)
-    assert out.take_effects()[-1] == SetTimer(now_us + BATCH_DELAY_US, BROADCAST_TIMER_NAME)
+    assert out.take_effects()[-1] == SetTimer(now_us + BATCH_DELAY_US, ControllerTimer.BROADCAST)
     out.propose(event=ClusterSettled(NodeId(1), 2), may_wait=True)
     assert out.take_effects() == (), "it goes with the first one"
     out.propose(event=ClusterSettled(NodeId(1), 3))
-    assert out.take_effects() == (SetTimer(now_us, BROADCAST_TIMER_NAME),), "and both with what may not wait"
+    assert out.take_effects() == (SetTimer(now_us, ControllerTimer.BROADCAST),), "and both with what may not wait"
     out.flush()
     (sent,) = out.take_effects()
     assert isinstance(sent, ToEngine)
@@ -88,7 +88,7 @@ def test_refused_change_in_a_batch_does_not_block_the_other_changes() -> None:
     bad = Operation(OpKind.MODIFY, "status", xml='<node_state id="99" expected="down"/>')  # There is no node 99.
     for change in (good, bad):
         host.node.controller._out.propose((change,), expected=True)
-    rig.step(host, TimerFired(BROADCAST_TIMER_NAME))
+    rig.step(host, TimerFired(ControllerTimer.BROADCAST))
     rig.settle()
     for name in ("n1", "n2"):
         states = rig.host(name).node.controller.cib.root.findall("status/node_state")

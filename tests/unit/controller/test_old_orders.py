@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.base.effects import TimerFired
+from standfast.base.effects import ControllerTimer, TimerFired
 from standfast.cib import element_lookup
 from standfast.controller.manager_messages import RunFencing
-from standfast.controller.outgoing_messages import BROADCAST_TIMER_NAME
 from tests.unit.controller.fencing_rig import device
 from tests.unit.controller.freezing_rig import FreezingFencedRig, FreezingRemoteRig, FreezingRig
 from tests.unit.controller.node_rig import DUMMY, VIP, Rig, options
@@ -329,7 +328,7 @@ def test_delayed_manual_fencing_request_is_refused_after_the_node_has_rejoined(v
     rig.run(3)
     rig.ask("n2", verb, wait=False, node="n3")
     request = rig.requests
-    rig.step(rig.host("n2"), TimerFired(BROADCAST_TIMER_NAME))
+    rig.step(rig.host("n2"), TimerFired(ControllerTimer.BROADCAST))
     rig.frozen = "n2"
     rig.install(1, 4)
     rig.install(1, 3, 4)

@@ -6,7 +6,7 @@ first waits briefly for the managers of the other members.
 
 from __future__ import annotations
 
-from standfast.base.effects import SetTimer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import manager_messages, status_records
@@ -42,7 +42,7 @@ class CoordinatorElection:
         self.claim_role()
         # Set a timer for the end of the wait for other members' managers, so that the claim is tried again then.
         if self._is_waiting_for_managers:
-            self._out.add(SetTimer(self._managers.since_us + MANAGER_JOIN_GRACE_US, "node"))
+            self._out.add(SetTimer(self._managers.since_us + MANAGER_JOIN_GRACE_US, ControllerTimer.ELECTION))
 
     @property
     def _is_waiting_for_managers(self) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
-from standfast.base.effects import SetTimer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, UNSUPPORTED_RELEASES
 from standfast.base.report import LogReport, Refused, error, warning
@@ -24,7 +24,7 @@ from standfast.controller.coordinator.planning_loop import Coordinator, Coordina
 from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
 from standfast.controller.coordinator.scheduler_client import SchedulerProcessClient
 from standfast.controller.node import fail_counts, keeper_policy
-from standfast.controller.node_effects import PlanMade
+from standfast.controller.node_effects import PlanMade, ToolPlanId
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_operations import PendingOperations
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
@@ -168,16 +168,15 @@ class CoordinatorRole:
     def on_plan_made(self, event: PlanMade) -> None:
         """Handle a plan that the scheduler process has computed.
 
-        Normally the plan goes to the planning loop for execution. A negative request number means that a command-line tool
-        asked for the plan, so it is sent to that tool instead.
+        The plan goes to the planning loop for execution, unless a tool has asked for it.
         """
-        if event.address_starts is not None:
+        if event.address_starts is not None and isinstance(event.number, int):
             self.takeover.on_planned_ip_starts(event.number, event.address_starts)
             return
         made = self.scheduler.on_reply(event)
         if made is None:
             return
-        if made.number < 0:
+        if isinstance(made.number, ToolPlanId):
             answers = self._out.answers.on_plan_made(made.number, made.situation or made.plan, made.fault)
             # Send status replies without waiting for pending disk writes, because users need them most when the disk is slow.
             self._out.answer(answers, at_once=made.only_situation)
@@ -281,24 +280,24 @@ class CoordinatorRole:
                 self._perform_effects(effects)
             self.holds.publish(self._coordinator.held_actions)
 
-    def on_timer(self, timer: str) -> None:
+    def on_timer(self, timer: ControllerTimer) -> None:
         """Handle the expiry of the timer named `timer`.
 
         Some timers have no case here. They only wake the controller, which checks the deadlines of deferred requests
         after every event.
         """
         match timer:
-            case "coordinator":
+            case ControllerTimer.PLANNING:
                 self._perform_effects(self._coordinator.on_timer(self._out.now.us))
-            case "fence-requests":
+            case ControllerTimer.FENCING_REQUESTS:
                 self._feed_back_to_planning_loop(self.fencing.on_timer())
-            case "fence-deadtime" if self._managers.is_coordinator:
+            case ControllerTimer.DEADTIME if self._managers.is_coordinator:
                 self._feed_back_to_planning_loop([planning_loop.PlanAgain("nodes that were never seen may now be fenced")])
-            case "fence-late" if self._managers.is_coordinator and self._managers.unannounced_members:
+            case ControllerTimer.LATE_MEMBER if self._managers.is_coordinator and self._managers.unannounced_members:
                 self._feed_back_to_planning_loop([planning_loop.PlanAgain("a member has not reported in time")])
-            case "prepare-plans" if self._coordinator.is_cluster_idle:
+            case ControllerTimer.PREPARE_PLANS if self._coordinator.is_cluster_idle:
                 self.takeover.on_plans_precomputed(self.scheduler.precompute_failover_plans())
-            case "node":
+            case ControllerTimer.ELECTION:
                 self.election.claim_role_if_due()
 
     # ---- Waiting for the cluster to become idle ----
@@ -346,7 +345,7 @@ class CoordinatorRole:
                     event = manager_messages.TransitionProgress(number, state, count, reason)
                     self._out.propose(due, event=event, expected=bool(due))
                 case SetTimer(at_us):
-                    self._out.add(SetTimer(at_us, "coordinator"))
+                    self._out.add(SetTimer(at_us, ControllerTimer.PLANNING))
 
         if self._coordinator.state is not CoordinatorState.IDLE and self._coordinator.is_cluster_idle:
             self._finish_merge()

@@ -16,7 +16,7 @@ from standfast.base.agent_names import FENCE_WATCHDOG, effective_fence_agent, tr
 from standfast.base.cib_values import parse_score
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import interval_ms
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import ControllerTimer, SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.ids import US_PER_MS, NodeId
@@ -214,11 +214,11 @@ class FencingActions:
         deadtime_ms = interval_ms(option_value(self._replica.cib.root, "dc-deadtime", self._out.now))
         deadtime_ends_us = (self._first_plan_us or 0) + deadtime_ms * US_PER_MS
         if is_unseen and self._out.now.us < deadtime_ends_us:
-            self._out.add(SetTimer(deadtime_ends_us, "fence-deadtime"))
+            self._out.add(SetTimer(deadtime_ends_us, ControllerTimer.DEADTIME))
             reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {deadtime_ms / 1000:g} s"
             return (FencingFailed(action.id, reason, again=False),)
         if action.node_id in map(str, self._members_awaiting_manager_start()):
-            self._out.add(SetTimer(self._managers.join_announcement_deadline_us, "fence-late"))
+            self._out.add(SetTimer(self._managers.join_announcement_deadline_us, ControllerTimer.LATE_MEMBER))
             timeout_s = MEMBER_ANNOUNCE_TIMEOUT_US // 10**6
             reason = f"{action.node} is slow to report, perhaps because of its disk: it has {timeout_s} s for that"
             return (FencingFailed(action.id, reason, again=False),)
@@ -422,7 +422,7 @@ class FencingActions:
                 case fencing_effects.FencingOperationEnded():
                     self._on_fencing_ended(effect)
                 case SetTimer(at_us):
-                    self._out.add(SetTimer(at_us, "fence-requests"))
+                    self._out.add(SetTimer(at_us, ControllerTimer.FENCING_REQUESTS))
                 case LogReport(report):
                     self._out.log(report)
 

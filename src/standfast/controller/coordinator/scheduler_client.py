@@ -7,7 +7,7 @@ from dataclasses import replace
 import msgspec
 from lxml.etree import _Element as Element
 
-from standfast.base.effects import SetTimer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, error
 from standfast.cib.apply_change import ChangeOutcome
@@ -15,7 +15,7 @@ from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import status_records
-from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
+from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans, ToolPlanId
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import Quorum
@@ -47,7 +47,7 @@ class SchedulerProcessClient:
         self._sent_version: Version | None = None
         self._is_retrying = False
 
-    def request_plan(self, request_number: int, *, keep: bool, only_situation: bool = False) -> None:
+    def request_plan(self, request_number: int | ToolPlanId, *, keep: bool, only_situation: bool = False) -> None:
         """Ask the scheduler process to compute a plan for the current CIB.
 
         Set `keep` if the plan will be executed, so that it is saved to disk. Set `only_situation` to get only the cluster
@@ -85,7 +85,7 @@ class SchedulerProcessClient:
                 answer.number, None, error("scheduler.no-document", what, why, "report it with the output of cibadmin -Q")
             )
         self._is_retrying = True
-        self.request_plan(answer.number, keep=answer.number >= 0, only_situation=answer.only_situation)
+        self.request_plan(answer.number, keep=not isinstance(answer.number, ToolPlanId), only_situation=answer.only_situation)
         return None
 
     def on_change_applied(self, outcome: ChangeOutcome, change: bytes) -> None:
@@ -133,7 +133,7 @@ class SchedulerProcessClient:
         return changes
 
     def _reset_precompute_timer(self) -> None:
-        self._out.add(SetTimer(self._out.now.us + PLAN_PRECOMPUTE_DELAY_US, "prepare-plans"))
+        self._out.add(SetTimer(self._out.now.us + PLAN_PRECOMPUTE_DELAY_US, ControllerTimer.PREPARE_PLANS))
 
     def _send_cib_if_outdated(self) -> None:
         cib = self._replica.cib

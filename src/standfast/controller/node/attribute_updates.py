@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from standfast.base.cib_values import parse_int_or_default
-from standfast.base.effects import SetTimer, Timer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -87,7 +87,7 @@ class Dampener:
                 self._due_us[name] = now_us + RETRY_US
                 self._write(name, values)
         if self._due_us:
-            self._out.add(SetTimer(min(self._due_us.values()), Timer.DAMPENING))
+            self._out.add(SetTimer(min(self._due_us.values()), ControllerTimer.DAMPENING))
 
     def _read_waiting_values(self) -> dict[str, list[_WaitingValue]]:
         root = self._replica.cib.root

@@ -19,7 +19,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.agents.ip.ipaddr2_parameters import parse_ip_only
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import (
@@ -55,6 +55,7 @@ class KeeperRequestTracker:
         self._was_connected = False
         self._policy = KeeperClusterSettings(is_allowed=False)
         self._waiting: dict[int, RunIpOperation] = {}
+        self._rechecks: set[int] = set()  # The open requests that come from `_starts`, not from the executor.
         self._starts = FailedIpStartRechecker()
         self._unwatched = UnwatchedAddresses()
         self._configuration: Configuration | None = None
@@ -155,7 +156,8 @@ class KeeperRequestTracker:
         operation = self._waiting.pop(result.run, None)
         if operation is None:
             return
-        if operation.run < 0:
+        if operation.run in self._rechecks:
+            self._rechecks.remove(operation.run)
             if (obstacle := self._starts.on_check_result(operation, result)) is not None:
                 yield StartMayBeRetried(operation.resource, obstacle.cleared_text)
             return
@@ -209,6 +211,7 @@ class KeeperRequestTracker:
             elif self._starts.is_address_in_use_elsewhere(resource) and self._controller.is_running_on_another_node(resource):
                 yield StartMayBeRetried(resource, "the cluster now manages its address")
         for question in self._starts.take_due_checks(now_us):
+            self._rechecks.add(question.run)
             yield from self.messages_for_keeper(question)
         yield from self._starts.next_check_timer(now_us)
 
@@ -267,7 +270,7 @@ class FailedIpStartRechecker:
     def next_check_timer(self, now_us: int) -> tuple[SetTimer, ...]:
         if self.next_check_us is None:
             return ()
-        return (SetTimer(max(now_us, self.next_check_us), "awaited-starts"),)
+        return (SetTimer(max(now_us, self.next_check_us), Timer.ADDRESS_RECHECK),)
 
     @property
     def resources(self) -> tuple[str, ...]:

@@ -16,7 +16,7 @@ from standfast import __version__
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import AddressesRevoked, LeaveAddressesUp, RunIpOperation
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
-from standfast.base.effects import SetTimer, Timer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
@@ -527,7 +527,7 @@ class LocalNode:
             self._out.log(notice("controller.stopping", "stopping: resources leave this node first"))
             self._asked_to_stop_s = self._out.now.wall_s
             if limit_ms := self.managers.settings.duration_ms("shutdown-escalation"):
-                self._out.add(SetTimer(self._out.now.us + limit_ms * US_PER_MS, Timer.SHUTDOWN_ESCALATION))
+                self._out.add(SetTimer(self._out.now.us + limit_ms * US_PER_MS, ControllerTimer.SHUTDOWN_ESCALATION))
         if self._replica.is_synced:
             self._request_shutdown()
 

@@ -21,7 +21,7 @@ from standfast.controller.manager_messages import (
     RemoteOperationEnded,
 )
 from standfast.controller.node.own_status import RemoteAttributeBackup
-from standfast.controller.node_effects import ClientRequested
+from standfast.controller.node_effects import ClientRequested, RemoteTool
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.rejoin.merge import merges_partitions
@@ -295,9 +295,7 @@ NOBODY_UID = 65534
 def remote_tool_request_to_api_request(tool_request: ForwardToolRequestToManager, admin_gid: int | None) -> ClientRequested:
     """Convert a request from a command-line tool on a remote node into a request to this node's API.
 
-    A caller other than root is treated as a member of haclient, because the remote node's daemon admits nobody else. The
-    request gets a negative connection id, so that it cannot collide with local clients. The reply returns to the tool
-    through a ManagerRepliedToTool event.
+    A caller other than root is treated as a member of haclient, because the remote node's daemon admits nobody else.
     """
     groups: tuple[str, ...]
     if tool_request.user == "root":
@@ -307,7 +305,7 @@ def remote_tool_request_to_api_request(tool_request: ForwardToolRequestToManager
         uid = NOBODY_UID
         groups = ("haclient",)
     request = {"id": tool_request.number, **tool_request.request}
-    return ClientRequested(-tool_request.number, uid, admin_gid or 0, request, tool_request.user, groups)
+    return ClientRequested(RemoteTool(tool_request.number), uid, admin_gid or 0, request, tool_request.user, groups)
 
 
 class RemoteNodeRelay:

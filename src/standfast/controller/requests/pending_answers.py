@@ -21,7 +21,7 @@ from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import NO_RECORD, JournalRecordId, ReplicatedCib
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import ManagerMessage
-from standfast.controller.node_effects import DiskFailed, ReplyToClient, ToEngine
+from standfast.controller.node_effects import ClientId, DiskFailed, ReplyToClient, ToEngine, ToolPlanId
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import Broadcast, CongestionChanged
 
@@ -32,7 +32,7 @@ SAVE_CONFIRMATION_TIMEOUT_US = 5 * US_PER_S
 """How long a client waits for enough members to save its CIB change to disk. After that it gets a reply with a warning."""
 
 Json = dict[str, Any]
-ClientReply = tuple[int, Json]
+ClientReply = tuple[ClientId, Json]
 """A reply to a client: (connection id, JSON message)."""
 
 
@@ -40,7 +40,7 @@ ClientReply = tuple[int, Json]
 class Requester:
     """Identifies a client request that awaits a reply, by its connection and its request id."""
 
-    connection: int
+    connection: ClientId
     id: Any
 
     def success_reply(self, **fields: Any) -> ClientReply:
@@ -91,10 +91,10 @@ class PendingAnswers:
     """
 
     _changes: dict[int, _ChangeAwaitingReply] = field(default_factory=dict)
-    _plans: dict[int, tuple[Requester, Callable[[Any], Mapping[str, Any]]]] = field(default_factory=dict)
+    _plans: dict[ToolPlanId, tuple[Requester, Callable[[Any], Mapping[str, Any]]]] = field(default_factory=dict)
     _settled: dict[int, tuple[Requester, int]] = field(default_factory=dict)
     _fences: dict[int, Requester] = field(default_factory=dict)
-    _subscribers: dict[int, Requester] = field(default_factory=dict)
+    _subscribers: dict[ClientId, Requester] = field(default_factory=dict)
     _token: int = 0
 
     def register_change_waiter(self, message_number: int, requester: Requester, answer: Json) -> None:
@@ -208,16 +208,13 @@ class PendingAnswers:
         """Return True if any reply is waiting for members to confirm that they have saved a change."""
         return any(change.since_us is not None for change in self._changes.values())
 
-    def register_plan_waiter(self, requester: Requester, render: Callable[[Any], Mapping[str, Any]]) -> int:
-        """Register a client that waits for the result of a scheduler run. Return the id to give to that run.
-
-        The id is negative, which tells the run apart from those that the coordinator (the DC) starts to manage the cluster.
-        """
+    def register_plan_waiter(self, requester: Requester, render: Callable[[Any], Mapping[str, Any]]) -> ToolPlanId:
+        """Register a client that waits for the result of a scheduler run. Return the id to give to that run."""
         self._allocate_request_id()
-        self._plans[-self._token] = (requester, render)
-        return -self._token
+        self._plans[ToolPlanId(self._token)] = (requester, render)
+        return ToolPlanId(self._token)
 
-    def on_plan_made(self, request_number: int, plan: object | None, fault: Report | None) -> list[ClientReply]:
+    def on_plan_made(self, request_number: ToolPlanId, plan: object | None, fault: Report | None) -> list[ClientReply]:
         asker, render = self._plans.pop(request_number, (None, None))
         if asker is None or render is None:
             return []
@@ -284,7 +281,7 @@ class PendingAnswers:
         event = {"kind": kind, **fields}
         return [a.success_reply(event=event, end=False) for a in self._subscribers.values()]
 
-    def on_disconnect(self, connection: int) -> None:
+    def on_disconnect(self, connection: ClientId) -> None:
         self._changes = {number: each for number, each in self._changes.items() if each.asker.connection != connection}
         self._plans = {token: each for token, each in self._plans.items() if each[0].connection != connection}
         self._settled = {token: each for token, each in self._settled.items() if each[0].connection != connection}

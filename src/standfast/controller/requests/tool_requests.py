@@ -18,7 +18,7 @@ import msgspec
 
 from standfast.api import permissions
 from standfast.api.request_fields import first_invalid_field_error
-from standfast.base.effects import SetTimer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_INSUFFICIENT_PRIVILEGES, EXIT_OLD_VERSION, EXIT_USAGE
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, error
@@ -33,7 +33,7 @@ from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.manager_messages import ForgetResourceHistory, RelayRemoteNodeCommand
 from standfast.controller.node.local_node import LocalNode
-from standfast.controller.node_effects import AskPlan, ClientRequested, FailureProofUpdated
+from standfast.controller.node_effects import AskPlan, ClientId, ClientRequested, FailureProofUpdated
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.requests.pending_answers import Json, Requester, rejected_change_report
 from standfast.controller.status_records import NodeKey
@@ -94,13 +94,13 @@ class ToolRequestDispatcher:
         self.proof = event.proof
         self.out.publish_event("proof", text=event.proof["text"], harms=len(event.proof["harms"]), is_news=event.is_news)
 
-    def on_disconnect(self, connection: int) -> None:
+    def on_disconnect(self, connection: ClientId) -> None:
         self.out.answers.on_disconnect(connection)
         self._deferred = [(until_us, event) for until_us, event in self._deferred if event.connection != connection]
 
     def _set_deferred_request_timer(self) -> None:
         if self._deferred:
-            self.out.add(SetTimer(max(self._deferred[0][0], self.out.now.us), "early-requests"))
+            self.out.add(SetTimer(max(self._deferred[0][0], self.out.now.us), ControllerTimer.DEFERRED_REQUESTS))
 
 
 class ApiRequest:

@@ -27,7 +27,7 @@ from standfast.agents.check.health_checks import ProbeTcpService, SetNodeAttribu
 from standfast.agents.ip.ip_effects import LateLeaseRenewalCount
 from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.durations import DurationHistogram
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, TimerFired, TimerName
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.base.operations import KillAgent, RunAgent
@@ -134,7 +134,7 @@ class ManagerProcessRunner:
         self._cib_copy = cib_copy
         self._keeper = keeper
         self._membership = MembershipSummaryTracker() if passes_on_membership else None
-        self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._timers: dict[TimerName, asyncio.TimerHandle] = {}
         self._api = JsonLineServer(
             run_dir / "manager.sock",
             0o660,
@@ -298,11 +298,12 @@ class ManagerProcessRunner:
             self._cloud.perform(request)
 
     def _send_api_reply(self, answer: fx.ReplyToClient) -> None:
-        send: Callable[[], object] = partial(self._api.send, answer.connection, answer.message)
-        if answer.connection < 0:  # A negative connection number marks a reply to a tool on a Pacemaker Remote host.
-            send = partial(
-                self._loop.call_soon, self._handle_manager_event, ManagerRepliedToTool(-answer.connection, answer.message)
-            )
+        send: Callable[[], object]
+        if isinstance(answer.connection, fx.RemoteTool):
+            reply = ManagerRepliedToTool(answer.connection.number, answer.message)
+            send = partial(self._loop.call_soon, self._handle_manager_event, reply)
+        else:
+            send = partial(self._api.send, answer.connection, answer.message)
         if answer.at_once:
             send()
         else:

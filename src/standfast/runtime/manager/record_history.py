@@ -28,7 +28,15 @@ from standfast.base.secret_values import masked_text
 from standfast.cib import access_control_lists
 from standfast.cib.access_control_lists import is_restricted_by_acls
 from standfast.client.daemon_connection import Connection
-from standfast.controller.node_effects import ClientRequested, EngineEvent, ExitManager, NodeEffect, NodeInput, ReplyToClient
+from standfast.controller.node_effects import (
+    ClientId,
+    ClientRequested,
+    EngineEvent,
+    ExitManager,
+    NodeEffect,
+    NodeInput,
+    ReplyToClient,
+)
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ViewInstalled
 from standfast.executor.agent_metadata import printable_line
 from standfast.history import entry_exchange
@@ -105,7 +113,7 @@ class HistoryRecorder:
         self._thread = DedicatedThread("history")
         self._waiting: list[tuple[int, PendingHistoryEntry]] = []
         self._runs: dict[RunId, tuple[str, str]] = {}
-        self._asked_for: dict[tuple[int, Any], tuple[str, Json, str]] = {}
+        self._asked_for: dict[tuple[ClientId, Any], tuple[str, Json, str]] = {}
         self._last_number = 0
         self._is_failing = False
         self._is_stopping = False
@@ -200,7 +208,7 @@ class HistoryRecorder:
             self._facts = (cib.root, cib.version), ResourceFactsIndex(cib.root)
         return self._facts[1].facts_of(resource)
 
-    def _record_api_reply_or_event(self, now_us: int, connection: int, message: Json) -> None:
+    def _record_api_reply_or_event(self, now_us: int, connection: ClientId, message: Json) -> None:
         if connection != RECORDER_API_CONNECTION_ID:
             if self._asked_for and (asked := self._asked_for.pop((connection, message.get("id")), None)) and message.get("ok"):
                 kind, facts, epoch = asked
@@ -221,7 +229,7 @@ class HistoryRecorder:
         for draft in self._observer.on_event(now_us, event, service):
             self._queue_entry(draft)
 
-    def _on_request(self, connection: int, uid: int, request: Json) -> None:
+    def _on_request(self, connection: ClientId, uid: int, request: Json) -> None:
         """Remember an administrator's request, so that it is recorded in the history if it succeeds."""
         verb = request.get("verb")
         who = (uid == 0 and request.get("user")) or _user_name(uid)

@@ -15,7 +15,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from standfast.agents.check.health_checks import CheckResult, ProbeTcpService
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, TimerFired, TimerName
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
 from standfast.base.operations import AgentExited, KillAgent, NativeOperationDone, NativeResourceStateChanged, RunAgent
@@ -94,7 +94,7 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
         self.is_running = self.is_paused = self._is_waiting = False
         self.began_us, self.slept_us = 0, DISTANT_PAST_TIMESTAMP_US
         self.processor = SimulatedCpuBacklog()
-        self.timers: dict[str, SetTimer] = {}
+        self.timers: dict[TimerName, SetTimer] = {}
         self._queue: deque[Event | TimerFired] = deque()
         self._effects: deque[Effect] = deque()
 
@@ -329,7 +329,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.thawed_us = DISTANT_PAST_TIMESTAMP_US
         self._storing = self._connections = 0
         self._held: deque[fx.ToEngine | fx.ReplyToClient] = deque()
-        self._reply_callbacks: dict[int, Callable[[Json], None]] = {}
+        self._reply_callbacks: dict[fx.ClientId, Callable[[Json], None]] = {}
 
     @property
     def now(self) -> fx.Now:
