@@ -78,7 +78,7 @@ PLAIN = (
     "attrd_updater -n pingd -N n2 -Q",
     "attrd_updater -n fail-count-x#monitor_0 -v 3",
     "attrd_updater -n fail-count-x#monitor_0 -Q",
-    "attrd_updater -D -n pingd -d 5s",
+    "attrd_updater -D -n pingd -d 1h",
     "attrd_updater -n '#health-cpu' -U green -d 0",
     "attrd_updater -n quoted -Q",
     "cibadmin -Q",
