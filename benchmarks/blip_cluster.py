@@ -174,7 +174,7 @@ class BlipCluster:
     # ---- faults ----
 
     @property
-    def _holder(self) -> Host:
+    def holder(self) -> Host:
         """The first host, to which the service returns after each fault."""
         return next(iter(self._lab.hosts.values()))
 
@@ -182,14 +182,14 @@ class BlipCluster:
         self._switch(*self._outage(list(self._lab.hosts), seconds, "nomaster", "master br0"))
 
     def silence_holder(self, seconds: float) -> None:
-        self._switch(*self._outage([self._holder.name], seconds, "nomaster", "master br0"))
+        self._switch(*self._outage([self.holder.name], seconds, "nomaster", "master br0"))
 
     def pause_holder(self, seconds: float) -> None:
         """Stop the holder's processes and silence its kernel, as a hypervisor does for a snapshot."""
-        self._switch(*self._outage([self._holder.name], seconds, "nomaster", "master br0"), paused=self._holder.processes())
+        self._switch(*self._outage([self.holder.name], seconds, "nomaster", "master br0"), paused=self.holder.processes())
 
     def drop_carrier(self, seconds: float) -> None:
-        self._switch(*self._outage([self._holder.name], seconds, "down", "up"))
+        self._switch(*self._outage([self.holder.name], seconds, "down", "up"))
 
     def reboot_switch(self, seconds: float) -> None:
         """Take all ports down. The holder's port returns one second after the others."""
@@ -197,7 +197,7 @@ class BlipCluster:
         self._switch("0", _ports([holder], "down"), *self._outage(others, seconds, "down", "up"), "1", _ports([holder], "up"))
 
     def cut_power(self) -> None:
-        self._power_off(self._holder, "power-cut")
+        self._power_off(self.holder, "power-cut")
 
     @staticmethod
     def _outage(names: Sequence[str], seconds: float, begin: str, end: str) -> tuple[str, ...]:
@@ -242,8 +242,8 @@ class BlipCluster:
             self._lab.heal(host.name)
             self._stack.boot_host(host)
         wait_until("all nodes online", self._stack.is_settled, SETTLE_S_MAX, 2)
-        self._holder.type("crm_resource --cleanup")
-        wait_until("the service is back home", self._holder.holds, SETTLE_S_MAX, 1)
+        self.holder.type("crm_resource --cleanup")
+        wait_until("the service is back home", self.holder.holds, SETTLE_S_MAX, 1)
         self.measure(time.time())
 
     def _events(self) -> list[Event]:

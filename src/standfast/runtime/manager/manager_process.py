@@ -39,7 +39,7 @@ from standfast.client.local_files import is_disk_full
 from standfast.controller import node_effects as fx
 from standfast.controller.node import node_commands
 from standfast.diagnosis.failover_drill import is_drill_or_cleanup_due
-from standfast.engine.engine_contract import ClientEvent, EngineReportLogged, LeaveCluster
+from standfast.engine.engine_contract import ClientEvent, EngineReportLogged, LeaveCluster, MembershipConfirmed
 from standfast.engine.engine_effects import MembershipSummaryTracker
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
@@ -396,6 +396,8 @@ class ManagerProcessRunner:
             # Send the new membership to the address keeper process first, because the manager's own handling is slower.
             self._keeper.send(self._membership.current)
         self._resource_logs.on_engine_event(event)
+        if isinstance(event, MembershipConfirmed):
+            self._remote.set_patience(event.patience_us // 1000)
         self._handle_manager_event(fx.EngineEvent(event))
 
     def _on_engine_lost(self, reason: str) -> None:
