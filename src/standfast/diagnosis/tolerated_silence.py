@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.ids import US_PER_S
 from standfast.base.releases import PATIENCE_PROTOCOL_LEVEL
-from standfast.scheduler.stakes import Stake
+from standfast.scheduler.stakes import find_stake
+
+if TYPE_CHECKING:
+    from lxml.etree import _Element as Element
 
 _NOTHING_AT_STAKE_TEXT = "only failover IPs would move"
 
 
-def describe_tolerated_silence(engine_status: Mapping[str, Any], stake: Stake | None) -> str:
+def describe_tolerated_silence(engine_status: Mapping[str, Any], root: Element) -> str:
     """Return a sentence about the running engine's timeout, or "" if the engine does not report one."""
     timeout_ms = engine_status.get("timeout_ms", 0)
     if not timeout_ms:
         return ""
+    stake = find_stake(root)
     if engine_status["is_timeout_configured"]:
         why = "corosync.conf says so (token or silence_floor_ms)"
     elif stake is None:
@@ -37,8 +41,11 @@ def does_timeout_follow_stake(engine_status: Mapping[str, Any]) -> bool:
     return not any(0 < peer["level"] < PATIENCE_PROTOCOL_LEVEL for peer in engine_status["peers"])
 
 
-def describe_new_stake(stake: Stake | None) -> str:
-    """Return the message for a commit that makes the cluster patient, or, if `stake` is None, fast again."""
+def describe_changed_patience(before: Element, after: Element) -> str:
+    """Return the message for a commit that makes the cluster patient or fast again, or "" if the commit does neither."""
+    stake = find_stake(after)
+    if (stake is None) == (find_stake(before) is None):
+        return ""
     if stake is None:
         return f"the cluster fails over within a second again, because {_NOTHING_AT_STAKE_TEXT}"
     return f"the cluster now rides out {BLIP_US_MAX // US_PER_S} s of silence, because {stake.text}"

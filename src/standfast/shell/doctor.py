@@ -24,7 +24,6 @@ from standfast.diagnosis.stray_services import StrayService, stray_services
 from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
-from standfast.scheduler.stakes import find_stake
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.all_nodes import (
     AUTHKEY_PERMISSION_REPORT_CODES,
@@ -101,7 +100,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     # ACLs may hide the constraint that ties a service to the address.
     strays = [] if session.cluster.is_cib_partial else list(stray_services(configuration, situation))
     engine = engine_status()
-    silence = describe_tolerated_silence(engine, find_stake(session.cluster.cib())) if engine else ""
+    silence = describe_tolerated_silence(engine, session.cluster.cib()) if engine else ""
     return Diagnosis(code, summary, found, stopped, notes, strays, silence)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
+from standfast.diagnosis.tolerated_silence import describe_changed_patience, describe_tolerated_silence
 from standfast.scheduler.stakes import Stake, StakeKind, find_stake
 from standfast.tools.rehearse import _parse_crm_text
 
@@ -12,6 +12,10 @@ BASE = "node 1: one; node 2: two; primitive vip IPaddr2 params ip=192.0.2.1"
 CLONE = "primitive web Dummy; clone webs web"
 DEVICE = "primitive power stonith:fence_ipmilan"
 RESTART, PROMOTION, FENCING = StakeKind.RESTART, StakeKind.PROMOTION, StakeKind.FENCING
+
+
+def configuration_with(more: str):
+    return _parse_crm_text(f"{BASE}; {more}".replace("; ", "\n").encode(), "test.crm")
 
 
 @pytest.mark.parametrize(
@@ -35,20 +39,27 @@ RESTART, PROMOTION, FENCING = StakeKind.RESTART, StakeKind.PROMOTION, StakeKind.
     ],
 )
 def test_cluster_is_fast_only_if_a_needless_failover_is_cheap(more: str, stake: Stake | None) -> None:
-    assert find_stake(_parse_crm_text(f"{BASE}; {more}".replace("; ", "\n").encode(), "test.crm")) == stake
+    assert find_stake(configuration_with(more)) == stake
 
 
 @pytest.mark.parametrize(
-    ("timeout_ms", "is_configured", "level", "stake", "text"),
+    ("timeout_ms", "is_configured", "level", "more", "text"),
     [
-        (375, False, 5, None, "375 ms, because only failover IPs would move"),
-        (5375, False, 5, Stake(RESTART, "db"), "5.4 s, because a needless failover would restart db"),
-        (3000, True, 5, Stake(FENCING), "3.0 s, because corosync.conf says so"),
-        (375, False, 4, Stake(FENCING), "375 ms, because a node still runs an older release"),
+        (375, False, 5, "", "375 ms, because only failover IPs would move"),
+        (5375, False, 5, "primitive db Dummy", "5.4 s, because a needless failover would restart db"),
+        (3000, True, 5, DEVICE, "3.0 s, because corosync.conf says so"),
+        (375, False, 4, DEVICE, "375 ms, because a node still runs an older release"),
     ],
 )
-def test_user_learns_the_timeout_and_its_reason(
-    timeout_ms: int, is_configured: bool, level: int, stake: Stake, text: str
-) -> None:
+def test_user_learns_the_timeout_and_its_reason(timeout_ms: int, is_configured: bool, level: int, more: str, text: str) -> None:
     status = {"timeout_ms": timeout_ms, "is_timeout_configured": is_configured, "peers": [{"level": level}]}
-    assert text in describe_tolerated_silence(status, stake)
+    assert text in describe_tolerated_silence(status, configuration_with(more))
+
+
+def test_commit_speaks_only_if_it_changes_the_timeout() -> None:
+    fast, patient, fenced = map(configuration_with, ("", "primitive db Dummy", DEVICE))
+    assert "now rides out 5 s of silence, because a needless failover would restart db" in describe_changed_patience(
+        fast, patient
+    )
+    assert "within a second again" in describe_changed_patience(patient, fast)
+    assert describe_changed_patience(patient, fenced) == describe_changed_patience(fast, fast) == ""

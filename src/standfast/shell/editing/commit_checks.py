@@ -109,14 +109,11 @@ def warn_of_running_orphans(session: CommandContext, removed: Mapping[str, Confi
 
 def report_changed_patience(session: CommandContext, before: Configuration, after: Configuration) -> None:
     """Tell the user if a commit has changed how much silence the cluster tolerates."""
-    from standfast.diagnosis.tolerated_silence import describe_new_stake, does_timeout_follow_stake
-    from standfast.scheduler.stakes import find_stake
+    from standfast.diagnosis.tolerated_silence import describe_changed_patience, does_timeout_follow_stake
 
-    stake = find_stake(after.configuration)
-    if (stake is None) == (find_stake(before.configuration) is None) or selected_cib_file():
-        return
-    if does_timeout_follow_stake(engine_status()):
-        session.output.info(describe_new_stake(stake))
+    message = describe_changed_patience(before.configuration, after.configuration)
+    if message and not selected_cib_file() and does_timeout_follow_stake(engine_status()):
+        session.output.info(message)
 
 
 def confirm_if_rule_stops_resource(session: CommandContext, edit: EditState) -> bool:
