@@ -266,6 +266,7 @@ class PlacementReconstructor:
         self._merged_us = -SIMULTANEOUS_EVENTS_GAP_US_MAX
         self._removed: dict[str, None] = {}  # Resources that were deleted from the configuration and have not started since.
         self._lost: dict[str, ReplayedResourceState] = {}  # Resources that have been down since their node was lost.
+        self._members: dict[str, tuple[str, ...]] = {}  # The members of each node's last view.
         self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
         self.resources: dict[str, ReplayedResourceState] = {}
         self.primaries: dict[str, ReplayedResourceState] = {}  # The same for the promoted role of each clone.
@@ -336,7 +337,12 @@ class PlacementReconstructor:
         source = facts.get("from")
         state.is_clone |= facts.get("cause") == "started" and not facts.get("address") and not state.on.keys() <= {entry.node}
         is_loss = facts.get("cause") == LOST and source not in (entry.node, state.fenced)
-        lost = str(source) if is_loss and self._kept_running_while_partitioned(str(source), entry) else ""
+        had_stopped = state.ended is not None and state.ended.node == source and not state.on
+        lost = str(source) if is_loss and not had_stopped and self._kept_running_while_partitioned(str(source), entry) else ""
+        if facts.get("address") and facts.get("cause") == "started":
+            # No member had the address. Its last holder may have lost power without a witness.
+            for member in self._members.get(entry.node, ()):
+                state.on.pop(member, None)
         others = [node for node in state.on if node not in (entry.node, source) and facts.get("address")]
         if other := lost or next(iter(others), ""):
             state.is_double = True
@@ -397,6 +403,7 @@ class PlacementReconstructor:
 
     def _on_membership_change(self, view: Entry) -> None:
         left, members = _node_names_in_membership_entry(view, "left"), _node_names_in_membership_entry(view, "members")
+        self._members[view.node] = members
         for node in left:
             self._loss_views.setdefault(node, view)
         for node in members:

@@ -262,3 +262,18 @@ def test_database_is_down_while_it_has_no_primary(end: tuple[str, str, dict[str,
     db = {"resource": "db"}
     entries = record((1.0, "a", "promoted", db), (10.0, *end), (14.0, "b", "promoted", db))
     assert [(f.cause, f.source, f.unserved_ms) for f in failovers(entries)] == ([(cause, "a", 4000.0)] if cause else [])
+
+
+def test_address_that_was_released_long_before_the_takeover_was_not_served_all_along() -> None:
+    """A patient cluster takes over more than five seconds after the cable was pulled."""
+    no_carrier = {"resource": "vip", "operation": "monitor", "rc": 1, "reason": "interface eth0 has no carrier"}
+    taken = (10.5, "b", "taken", {**VIP, **LOST, "from": "a", "unserved_ms": 6000.0})
+    entries = record(*BEGINNING, (4.5, "a", "failed", no_carrier), *CUT[:2], taken)
+    assert [(f.cause, f.unserved_ms) for f in failovers(entries)] == [("node-lost", 6000.0)]
+
+
+def test_start_after_a_power_cut_of_all_hosts_is_no_split_brain() -> None:
+    together = {**view("a", "b"), "joined": ("a", "b")}
+    boots = ((100.0, "a", "begun", {}), (101.0, "b", "begun", {}), (102.0, "b", "view", together))
+    entries = record(*BEGINNING, *boots, (103.0, "b", "taken", {**VIP, "cause": "started"}))
+    assert (failovers(entries), list(PlacementReconstructor(entries).resources["vip"].on)) == ((), ["b"])
