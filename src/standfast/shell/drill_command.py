@@ -128,7 +128,7 @@ def _reasons_to_refuse_drill(session: CommandContext, snapshot: ClusterSnapshot)
     """Return the reasons why a drill must not start at the moment. An empty list means that it may start."""
     from standfast.shell.hosts.all_nodes import run_health_checks
 
-    wrong, reports = run_health_checks(session, includes_doubts=False)  # A drill is the way to settle a doubt.
+    wrong, reports = run_health_checks(session, is_for_drill=True)
     found = [f"{each.what} ({each.remedy})" for each in wrong if each.code != DRILL_FAILED_REPORT_CODE]
     found += [report.as_one_line() for report in reports if report.severity is Severity.ERROR]
     found += [f"{node.name} has only just come back" for node in snapshot.situation.nodes if node.calm_from_s]

@@ -60,15 +60,16 @@ def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:
 
 
 def problems_and_risks(
-    session: CommandContext, status: StatusReply, engine: Mapping[str, Any], *, includes_doubts: bool
+    session: CommandContext, status: StatusReply, engine: Mapping[str, Any], *, is_for_drill: bool
 ) -> list[Finding]:
     """Return the cluster's problems, and whatever would make the loss of a host harmful.
 
+    A drill settles doubts and loses no host, so neither counts for it.
     The evidence is read from the CIB, because it reaches the manager's status reply only a few seconds later.
     """
     scheduler_input = _scheduler_input(session, status)
     evidence = TakeoverEvidence(scheduler_input)
-    obstacles = [each for each in takeover_obstacles_to_json(evidence) if includes_doubts or each["is_certain"]]
+    obstacles = [each for each in takeover_obstacles_to_json(evidence) if not is_for_drill or each["is_certain"]]
     situation = cluster_state_from_json(status["situation"])
     voters = evidence.nodes_that_only_vote()
     found = [
@@ -77,11 +78,10 @@ def problems_and_risks(
         if not (each.code == "standby" and each.node in voters)
     ]
     # While a node is away or a service has failed, that is the cause to remove, and a forecast would only repeat it.
-    if {each.code for each in found} <= {each["code"] for each in obstacles}:
+    if not is_for_drill and {each.code for each in found} <= {each["code"] for each in obstacles}:
         found += [
             Finding.from_advice(each["what"], each["why"], Advice(each["remedy"]), node=each["node"])._replace(code=each["code"])
             for each in _host_findings(scheduler_input, status)
-            if includes_doubts or each["is_certain"]
         ]
     return found
 

@@ -36,7 +36,8 @@ from standfast.scheduler.plan import compute_plan
 from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state
 from standfast.shell import drill_command
-from tests.unit.shell.shell_rig import NOW_S, Shell
+from standfast.shell.readiness_command import problems_and_risks
+from tests.unit.shell.shell_rig import NOW_S, FakeManager, Shell
 
 ONE, TWO = "test-node-1", "test-node-2"
 BASE = f"""primitive ip IPaddr2 params ip=192.0.2.10
@@ -358,3 +359,11 @@ def test_invalid_drill_arguments_are_refused_and_change_nothing(words: tuple[str
     shell = Shell()
     assert shell.run("drill", *words)[0] is False
     assert all(request["verb"] != "cib.apply" for request in shell.manager.requests)
+
+
+def test_service_that_depends_on_one_host_is_a_finding_but_refuses_no_drill() -> None:
+    shell = Shell(FakeManager(etree.tostring(World(MANY).root)))
+    status = shell.session.cluster.status()
+    found = problems_and_risks(shell.session, status, {}, is_for_drill=False)
+    assert [each.state for each in found] == [f"if {ONE} fails, pinned stays down"]
+    assert problems_and_risks(shell.session, status, {}, is_for_drill=True) == []

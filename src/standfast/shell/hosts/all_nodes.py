@@ -219,7 +219,7 @@ def show_cluster_health(session: CommandContext) -> bool:
     return True
 
 
-def run_health_checks(session: CommandContext, *, includes_doubts: bool = True) -> tuple[list[Finding], tuple[Report, ...]]:
+def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) -> tuple[list[Finding], tuple[Report, ...]]:
     """Run the checks of `crm cluster health`.
 
     Return the problems of the running cluster, and separately the errors and warnings about this host and the configuration.
@@ -234,7 +234,7 @@ def run_health_checks(session: CommandContext, *, includes_doubts: bool = True) 
 
     status = session.cluster.status()
     engine = engine_status_with_peer_traffic(session)
-    wrong = problems_and_risks(session, status, engine, includes_doubts=includes_doubts)
+    wrong = problems_and_risks(session, status, engine, is_for_drill=is_for_drill)
     device = engine.get("device")
     if device and device["fault"]:
         wrong.append(Finding(qdevice_summary_line(device), "start it there, before a node is lost: then its vote decides"))
