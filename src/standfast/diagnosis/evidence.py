@@ -288,11 +288,13 @@ class TakeoverEvidence:
 
         An edit where it runs counts too, because the file may move with the resource, or the same edit may be due on `node`.
         """
-        remedy = "" if rsc.outermost_parent().clone is None else f"crm resource restart {quoted(rsc.outermost_parent().xml_id)}"
+        top = rsc.outermost_parent()
         for place in (node, *(place for each in self._instances[rsc.xml_id] for place in each.active_nodes)):
             if (result := self._readiness_result(rsc, place)) and result.edited:
                 text = f"{result.edited} has changed on {place.name} since {rsc.xml_id} last started there"
-                yield ObstacleSeverity.UNPROVEN, EDITED_CODE, text, remedy
+                # A drill does not restart a plain clone. Name one node, because a broken edit would stop every instance.
+                restart = f"crm_resource --restart -r {quoted(top.xml_id)} -N {quoted(place.name)}"
+                yield ObstacleSeverity.UNPROVEN, EDITED_CODE, text, "" if top.clone is None or top.promotable else restart
                 return
 
     def _failed_health_check_faults(self, rsc: Resource, node: Node) -> Iterator[ReadinessFault]:

@@ -252,7 +252,9 @@ def test_harmful_loss_of_a_host_is_a_finding_unless_it_is_accepted() -> None:
 
 def test_edit_of_the_holders_clone_instance_leaves_the_other_instance_unproven() -> None:
     question = with_reports(cluster(IP + CLONE + UNFENCED), alpha={"web": {"edited": "/etc/web"}})
-    assert proved(question).sentence().startswith("Unproven: /etc/web has changed on alpha since web last started there")
+    said = proved(question).sentence()
+    assert said.startswith("Unproven: /etc/web has changed on alpha since web last started there (crm_resource --restart -r ")
+    assert " -N alpha)" in said, "a restart of all instances would end the service if the edit is broken"
 
 
 @pytest.mark.parametrize(("agent", "verdict"), [("iface-vlan", "Any one node"), ("Dummy", "Unproven"), ("symlink", "If alpha")])

@@ -380,12 +380,14 @@ def test_file_that_has_worked_on_the_standby_is_proven_however_it_differs(hosts:
     assert hosts.verdict(lambda: hosts.site.write_text("beta's own")) == PROVEN
 
 
-@pytest.mark.parametrize("change", ["edit", "add", "remove"])
+@pytest.mark.parametrize("change", ["edit", "add", "remove", "renew"])
 def test_change_after_the_last_start_is_unproven_but_no_finding(hosts: Hosts, change: str) -> None:
     hosts.run_on_standby()
     assert hosts.verdict() == PROVEN
     if change == "remove":
         hosts.certificate.unlink()
+    elif change == "renew":
+        hosts.certificate.write_text(certificate(days=80))
     else:
         hosts.write("etc/sites/shop" if change == "edit" else "etc/sites/new", "valid")
     assert hosts.verdict().endswith("has changed on beta since web last started there (crm drill web)")
@@ -451,3 +453,43 @@ def test_file_that_the_services_own_stop_removes_is_not_missing(hosts: Hosts) ->
     hosts.run_on_standby()
     assert "stays down" in hosts.verdict(hosts.certificate.unlink)
     assert sentence(hosts.tested(hosts.question, "beta", stopped_s={"web": time.time() + 1})) == PROVEN
+
+
+@pytest.mark.parametrize(
+    ("include", "edited"),
+    [("IncludeOptional more/*.conf", "etc/sites/more/a.conf"), ("include snippets/tls.conf;", "etc/snippets/tls.conf")],
+)
+def test_edit_of_a_file_that_is_included_by_a_relative_path_is_unproven(hosts: Hosts, include: str, edited: str) -> None:
+    path = hosts.write(edited, "valid")
+    hosts.site.write_text(include)
+    hosts.run_on_standby()
+    assert hosts.verdict() == PROVEN
+    path.write_text("other")
+    assert hosts.verdict().startswith(f"Unproven: {path} has changed on beta")
+
+
+def test_edit_of_an_init_scripts_defaults_is_unproven(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = hosts.write("default/shop", "OPTIONS=-a")
+    monkeypatch.setattr(server_commands, "INIT_DEFAULTS_FOLDER", str(path.parent))
+    hosts.write("shop", "#!/bin/sh\n", 0o755)
+    hosts.web = "primitive web lsb:shop"
+    hosts.run_on_standby()
+    assert hosts.verdict() == PROVEN
+    path.write_text("OPTIONS=-b")
+    assert hosts.verdict().startswith(f"Unproven: {path} has changed on beta")
+
+
+@pytest.mark.parametrize("standard", ["lsb", "service"])
+@pytest.mark.parametrize(("has_systemd", "used"), [(False, "/script.conf"), (True, "/unit.conf")])
+def test_server_with_an_init_script_and_a_unit_is_tested_as_it_is_started(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch, standard: str, has_systemd: bool, used: str
+) -> None:
+    """With another file, `nginx -t` gives the running server's directories to another user."""
+    log = hosts.write("calls", "")
+    server = hosts.write("sbin/nginx", f'#!/bin/sh\necho "$@" >> {log}\n', 0o755)
+    hosts.write("nginx", f'#!/bin/sh\nDAEMON={server}\nDAEMON_OPTS="-c /script.conf"\n', 0o755)
+    hosts.write("units/nginx.service", f"ExecStart={server} -c /unit.conf\n")
+    monkeypatch.setattr(server_commands, "INIT_DEFAULTS_FOLDER", str(hosts.folder / "default"))
+    monkeypatch.setattr(resource_tests, "SYSTEMD_RUNTIME_FOLDER", str(hosts.folder / ("units" if has_systemd else "none")))
+    hosts.tested(cluster(f"primitive web {standard}:nginx\n{UNFENCED}{AT_HOME}"), "alpha")
+    assert log.read_text() == f"-t -q -c {used}\n"

@@ -67,6 +67,8 @@ The server creates such a file itself, but the file's directory must already exi
 _CONTENT_DIRECTORY_DIRECTIVES = ("root", "alias", "documentroot", "chroot", "workingdirectory", "rootdirectory")
 _INCLUDED_DIRECTORY_PATTERN = re.compile(r"(?<!\S)(?:crt|conf-dir|!?include_?dir)[\s='\"]+(/[\w.@+/-]+)")
 """Matches the settings that make a server read every file in a directory, such as HAProxy's certificates."""
+_RELATIVE_INCLUDE_PATTERN = re.compile(r"\s*include(?:optional)?\s+['\"]?(\w[\w.*@+/-]*)['\"]?\s*", re.IGNORECASE)
+"""Matches a statement that includes files by a relative path, as Debian's apache2.conf does with its sites."""
 _DATA_DIRECTORY_DIRECTIVES = ("dir", "datadir", "data_directory")
 _DIRECTORY_CREATION_PATTERN = re.compile(r"mkdir|install .*-d|(?:Runtime|Logs|State)Directory=")
 _CONFIG_FILE_PARAMETER_PATTERN = re.compile(r"conf|cfg|cnf|cert|crt|pem|key", re.IGNORECASE)
@@ -104,7 +106,7 @@ class SeenFile(NamedTuple):
     """What stays on this node of a path's test.
 
     `changed_s` is the time of the last change. For a missing path, it is that of the nearest directory above. `is_edited_by_hand`
-    marks a configuration file, as opposed to a certificate, a program or a file that an agent writes.
+    marks a configuration file or a certificate, as opposed to a program or a file that an agent writes.
     """
 
     fingerprint: Fingerprint
@@ -233,12 +235,11 @@ class ResourceFileAndPortTester:
             # Without a cluster key, report only that a private file exists.
             # Others could use an unkeyed checksum of that file to guess a short secret in it.
             checksum = FILE_PRESENT
-        is_text = b"-----BEGIN " not in data
-        is_edited_by_hand = is_text and not (referring_file and self._is_written_by_agent(path))
+        is_edited_by_hand = not (referring_file and self._is_written_by_agent(path))
         self.seen[path] = SeenFile(Fingerprint(hashlib.sha256(data).hexdigest(), access), _changed_s(path), is_edited_by_hand)
         expires_s = self._certificate_expiry_s_if_imminent(data)
         self._add_file_result(FileResult(path, checksum, referring_file, expires_s, access, matched_s=matched_s))
-        if is_text:
+        if b"-----BEGIN " not in data:
             self._collect_ports_and_paths(path, data.decode(errors="replace"), depth)
 
     def _is_written_by_agent(self, path: str) -> bool:
@@ -319,6 +320,8 @@ class ResourceFileAndPortTester:
                     self._test_directory(os.path.dirname(named) if use is _DirectoryUse.OUTPUT else named, path, use)
             if directive is None or _OUTPUT_FILE_PARAMETER_PATTERN.search(directive[1]):
                 continue
+            if included := _RELATIVE_INCLUDE_PATTERN.fullmatch(statement):
+                self._follow(_resolve_include(included[1], path), path, depth + 1)
             for pattern in _PATH_PATTERN.findall(statement):
                 if not self._is_in_temporary_data_folder(pattern) and pattern.count("/") > 1:
                     is_included = pattern in _INCLUDED_DIRECTORY_PATTERN.findall(statement) and os.path.isdir(pattern)
@@ -356,6 +359,14 @@ def _classify_directory_use(statement: str, directive: str) -> _DirectoryUse | N
     if directive in _DATA_DIRECTORY_DIRECTIVES:
         return _DirectoryUse.DATA
     return _DirectoryUse.OUTPUT if _OUTPUT_FILE_DIRECTIVE_PATTERN.match(statement) else None
+
+
+def _resolve_include(pattern: str, referring_file: str) -> str:
+    """Make a relative include absolute. Servers start from their root, which is the file's directory or the one above it."""
+    own = os.path.dirname(referring_file)
+    first = pattern.partition("/")[0]
+    is_above = not glob.glob(first, root_dir=own) and os.path.exists(os.path.join(os.path.dirname(own), first))
+    return os.path.join(os.path.dirname(own) if is_above else own, pattern)
 
 
 def _is_full_or_read_only(file_system: os.statvfs_result) -> bool:

@@ -51,6 +51,8 @@ SYSTEMD_UNIT_FOLDERS = (
     "/run/systemd/generator",
     "/run/systemd/generator.late",
 )
+SYSTEMD_RUNTIME_FOLDER = "/run/systemd/system"
+"""This folder exists if the host was booted with systemd (sd_booted(3))."""
 _USER_PARAMETERS = ("user", "pgdba", "tomcat_user", "named_user", "daemon_user")
 _DEFAULT_USER_BY_AGENT = {"mysql": "mysql", "mariadb": "mysql", "galera": "mysql", "pgsql": "postgres", "redis": "redis"}
 
@@ -91,7 +93,7 @@ class ResourceReadinessTests:
     def _run_tests(
         self, resource: ResourceUnderTest, parameters: Mapping[str, str], saved_state: SavedResourceState, *, has_run: bool
     ) -> ResourceResult:
-        unit_files = _unit_files(resource)
+        unit_files = _unit_files(resource) if self._is_started_by_systemd(resource) else []
         if problem := self._installation_problem(resource, unit_files):
             return ResourceResult(resource.tested, has_run, (problem,))
         if resource.agent[0] == "stonith":
@@ -105,6 +107,15 @@ class ResourceReadinessTests:
                 resource, parameters, self._node, lambda argv, more: self._run_command(argv, more).text
             )
         return replace(result, has_run=has_run, problems=tuple(problems))
+
+    def _is_started_by_systemd(self, resource: ResourceUnderTest) -> bool:
+        """The class `service` prefers an init script. On a host with systemd, an init script hands over to the unit."""
+        standard = resource.agent[0]
+        if standard not in ("lsb", "service"):
+            return standard == "systemd"
+        if os.path.exists(self._agent_or_init_script_path(resource)):
+            return os.path.isdir(SYSTEMD_RUNTIME_FOLDER)
+        return standard == "service"
 
     def _is_asked_for(self, step: RequestedStep, resource: ResourceUnderTest) -> bool:
         return any(request.asks_for(step, resource.id) for request in self._settings.requests)
@@ -125,12 +136,14 @@ class ResourceReadinessTests:
     ) -> ResourceResult:
         script = self._agent_or_init_script_path(resource)
         server = None
+        start_files = unit_files
         if unit_files:
             server = server_commands.command_of_unit(unit_files)
         elif resource.agent[0] != "ocf":
             server = server_commands.command_of_init_script(script)
+            start_files = list(filter(os.path.isfile, [f"{server_commands.INIT_DEFAULTS_FOLDER}/{os.path.basename(script)}"]))
         named = ResourceFileAndPortTester(resource, unit_files or [script], self._key, self._now_s)
-        if not _finishes_in_time(lambda: named.read(unit_files, () if server is None else server.config_files)):
+        if not _finishes_in_time(lambda: named.read(start_files, () if server is None else server.config_files)):
             text = f"{self._node} could not read {named.current_path} within {COMMAND_TIMEOUT_S:g} s"
             return ResourceResult(resource.tested, problems=(unfinished(text),))
         result = self._with_network_results(self._compare_with_last_start(resource, named, saved_state), resource, named)
@@ -277,7 +290,7 @@ def _digest(*values: object) -> str:
 def _unit_files(resource: ResourceUnderTest) -> list[str]:
     """Return the resource's unit file followed by its drop-ins, or nothing if it has no unit on this host."""
     name = resource.agent[2]
-    if resource.agent[0] not in ("systemd", "service") or "/" in name:
+    if "/" in name:
         return []
     if not name.endswith(agent_environment.UNIT_SUFFIXES):
         name += ".service"
