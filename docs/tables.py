@@ -93,14 +93,6 @@ def without_effect(use: KeySupportLevel) -> dict[str, list[str]]:
     return found
 
 
-def idle_table() -> Iterator[str]:
-    """Yield the table of Corosync 3 keys that have no effect."""
-    yield "| key | |"
-    yield "|---|---|"
-    for note, names in without_effect(KeySupportLevel.IDLE).items():
-        yield f"| {', '.join(f'`{name}`' for name in names)} | {_cell(note.removeprefix('has no effect').removeprefix(':'))} |"
-
-
 def options_table() -> Iterator[str]:
     """Yield the table of the original tools' options that Standfast ignores or refuses."""
     yield "| tool | options | |"
@@ -140,7 +132,6 @@ def alerts_table() -> Iterator[str]:
 TABLES: dict[str, Callable[[], Iterator[str]]] = {
     "alerts": alerts_table,
     "keys-own": own_table,
-    "keys-idle": idle_table,
     "limits": limits.limits_table,
     "options-idle": options_table,
 }

@@ -46,7 +46,15 @@ MENU = {
         "docs/engines.md",
         "packaging/README.md",
     ],
-    "Operations": ["docs/operations.md", "docs/monitoring.md", MESSAGES, "CHANGELOG.md"],
+    "Operations": [
+        "docs/operations.md",
+        "docs/nodes.md",
+        "docs/backup.md",
+        "docs/secrets.md",
+        "docs/monitoring.md",
+        MESSAGES,
+        "CHANGELOG.md",
+    ],
     "Troubleshooting": ["docs/troubleshooting.md", "docs/deciding.md", "docs/rehearse.md"],
     "Development": ["CONTRIBUTING.md", "docs/architecture.md", "docs/adr/README.md", "docs/local-api.md"],
 }

@@ -151,7 +151,6 @@ def is_there(name: str, page: Path) -> bool:
 EXPECTED_ABSENT = {
     # Paths that a page names although they are not in the repository: planned, removed, or created on a running host.
     "docs/adr/0001-rooms.md": {"attributes/"},
-    "docs/operations.md": {"/var/lib/standfast/dropped/", "/var/lib/standfast/engine/"},
     "CONTRIBUTING.md": {"../shared/scheduler-suite"},  # created by ./run cases
     "README.md": {"dist/", "dist/standfast_*.deb"},  # created by ./run package
     "packaging/README.md": {"dist/", "build/hosts/bookworm-base", "build/repository/"},

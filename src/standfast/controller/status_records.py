@@ -361,7 +361,7 @@ def set_cluster_properties(options: Iterable[tuple[str, str]], ids: Mapping[str,
 HOLD_DOWN_S, HOLD_DOWN_S_MAX = 60, 1800
 """The shortest and longest time for which services are kept from moving back to a node that has rejoined (local_node.py)."""
 CLOCK_SKEW_TOLERANCE_S = 60
-"""A timestamp is corrected only if it is more than this many seconds in the future (docs/operations.md)."""
+"""A timestamp is corrected only if it is more than this many seconds in the future."""
 LAST_FAILURE_PREFIX = "last-failure-"
 
 

@@ -100,7 +100,7 @@ class ManagedEngineInvariants(EngineInvariants):
     def _has_minority_quorum_by_old_rules(self) -> bool:
         """Return True if a view is quorate without a majority, in a cluster that still has a node of release 0.3.0.
 
-        Such a node keeps no quorum history, so Corosync's flaw remains until it is upgraded (docs/protocol.md, "Limits").
+        Such a node keeps no quorum history, so Corosync's flaw remains until it is upgraded (docs/limits.md).
         """
         world = self._world
         if not world.settings.quorum_option or min(map(world.newest_level, world.hosts)) >= FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL:
@@ -345,7 +345,7 @@ class ClusterInvariants:
     def on_cib_dropped(self, machine: CheckedHost, xml: bytes) -> None:
         """Record that a node has saved its CIB to a file, because another one replaces it.
 
-        That counts as a report only if the node has never shared a configuration, and so cannot merge (docs/operations.md).
+        That counts as a report only if the node has never shared a configuration, and so cannot merge (docs/backup.md).
         """
         if machine.id not in self._nodes_that_met_peers:
             self._world.people.on_configuration_set_aside(parse_xml(xml, "dropped CIB"))
