@@ -36,6 +36,7 @@ class TimelineRange(NamedTuple):
 
 
 TIMELINE_RANGES = {
+    "2m": TimelineRange(120, "2 minutes", "1 minute"),
     "10m": TimelineRange(600, "10 minutes", "5 minutes"),
     "2h": TimelineRange(7200, "2 hours", "1 hour"),
     "24h": TimelineRange(86_400, "24 hours", "12 hours"),

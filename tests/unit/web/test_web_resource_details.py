@@ -91,7 +91,7 @@ def record_failovers(page: PageRig, *days_ago: float) -> None:
 def test_timeline_counts_the_failovers_within_the_selected_time_range(page: PageRig, query: str, heading: str) -> None:
     record_failovers(page, 40, *range(20, 10, -1), 3, 0.5)
     text = section_text(page, f"/{query}", "timeline")
-    assert text.startswith(f"{heading} 10 minutes 2 hours 24 hours 7 days 30 days")
+    assert text.startswith(f"{heading} 2 minutes 10 minutes 2 hours 24 hours 7 days 30 days")
     assert "only the newest events" not in text
 
 
