@@ -3,9 +3,6 @@
 Each cluster of guides/ is built on the real Pacemaker, meets every fault, is moved with `standfast migrate`, and meets every
 fault again. Corosync, Pacemaker, sbd, IPaddr2 and the guides' timings are real. Applications, cloud agents, fence devices and
 systemd are stand-ins. The installation and the autoremove really delete the packages' files from the hosts, but without dpkg.
-
-Three guides set no token. For them, the test follows the advice of `standfast migrate --check` and sets Corosync's default.
-Without it, Standfast treats their pause as a failure.
 """
 
 from __future__ import annotations

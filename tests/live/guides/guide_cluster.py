@@ -47,7 +47,6 @@ _BOOT = (
     "mkdir -p /run/stand-ins /run/lock /run/resource-agents /run/standfast /run/crm /var/log/cluster; chmod 1777 /dev/shm; "
     "chown hacluster:haclient /run/crm"
 )
-_TOKEN_ADVICE = re.compile(r"if your hosts pause, set `(token: \d+)`")
 _FENCE_DELAY = re.compile(r"Delaying '\w+' action targeting \S+ using \S+ for (\d+)s|waits (\d+) ms, as pcmk_delay")
 
 
@@ -97,7 +96,7 @@ class GuideCluster:
         assert host.start([UNITS, verb], self.lab.folder / f"{host.name}.log").wait(SETTLE_S_MAX) == 0
 
     def migrate(self) -> str:
-        """Run the check, follow its advice about the key and the token, and migrate all nodes at once. Return the output."""
+        """Run the check, follow its advice about the key, and migrate all nodes at once. Return the output."""
         for host in self.hosts:
             host.write(CONF_PATH, self._corosync_conf(host).encode())
         if not self.guide.has_key:
@@ -108,9 +107,6 @@ class GuideCluster:
                 host.write(KEY_PATH, key, 0o400)
         check = self.hosts[0].run([*MIGRATE, "--check"], check=False)
         assert check.returncode in (0, 2), check.stdout + check.stderr
-        if token := _TOKEN_ADVICE.search(check.stdout):
-            for host in self.hosts:
-                host.type(f"sed -i '/^totem {{/a {token[1]}' {CONF_PATH}")
 
         installer = self.lab.folder / "install"
         installer.write_text(_installer_text())
