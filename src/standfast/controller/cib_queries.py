@@ -5,7 +5,7 @@ In all functions, `root` is a validated `cib` element.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from lxml.etree import _Element as Element
 
@@ -193,33 +193,3 @@ def highest_call_id(root: Element, node: NodeId | str) -> int:
     entries = state.iterfind("lrm/lrm_resources/lrm_resource/lrm_rsc_op")
     numbers = [entry.get("call-id", "0") for entry in entries]
     return max((int(number) for number in numbers if number.isdecimal()), default=0)
-
-
-def resources_with_no_ordering_to(root: Element, busy_resources: Iterable[str]) -> frozenset[str]:
-    """Return the resources that are independent of all `busy_resources`: no chain of order constraints links them.
-
-    A group, clone or bundle is treated as one unit. If `busy_resources` is empty, the result is empty too.
-    """
-    tied = {name.partition(":")[0] for name in busy_resources}
-    if not tied:
-        return frozenset()
-    parts = ("primitive", "group", "clone", "master", "bundle")
-    wholes = [{part.get("id", "") for part in top.iter(*parts)} for top in root.iterfind("configuration/resources/*")]
-    ties = [*wholes, *(_resources_in_constraint(order, root) for order in root.iterfind("configuration/constraints/rsc_order"))]
-    while more := [tie for tie in ties if tie & tied and not tie <= tied]:
-        tied = tied.union(*more)
-    return frozenset[str]().union(*wholes) - tied
-
-
-def _resources_in_constraint(constraint: Element, root: Element) -> set[str]:
-    """Return the ids of the resources that an order constraint refers to, directly or through a tag or template."""
-    names = {
-        constraint.get("first", ""),
-        constraint.get("then", ""),
-        *(ref.get("id", "") for ref in constraint.iter("resource_ref")),
-    } - {""}
-    tags = [tag for tag in root.iterfind("configuration/tags/tag") if tag.get("id") in names]
-    for tag in tags:
-        names.update(ref.get("id", "") for ref in tag)
-    made = root.iterfind("configuration/resources//primitive[@template]")
-    return names | {primitive.get("id", "") for primitive in made if primitive.get("template") in names}

@@ -31,7 +31,6 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.coordinator.openstack_start_gate import DesiredCloudStateTracker
-from standfast.controller.current_stake import CurrentStake
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.node.attribute_updates import Dampener
 from standfast.controller.node.keeper_policy import KeeperPolicy
@@ -88,7 +87,6 @@ class Controller:
         managers = PresentManagers(identity.id, names={identity.id: identity.name})
         self.managers = managers
         self._replica = replica
-        self._stake = CurrentStake(replica)
         self._reported_patience: bool | None = None
         out = OutgoingMessages(identity.name, managers, replica)
         self._out = out
@@ -256,14 +254,14 @@ class Controller:
                     self._out.answer(self._out.answers.on_congestion(event))
 
     def _answer_engine(self) -> None:
-        self._reported_patience = self._stake.needs_patience
-        self._out.add(
-            node_effects.ToEngine(Alive(self.managers.settings.starts_resources_without_quorum, self._reported_patience))
-        )
+        settings = self.managers.settings
+        # A CIB that is not synchronized may lack a service that the other nodes run, so it never proves that nothing is at stake.
+        self._reported_patience = settings.needs_patience if settings.needs_patience or self.is_cib_synced else None
+        self._out.add(node_effects.ToEngine(Alive(settings.starts_resources_without_quorum, self._reported_patience)))
 
     def _report_changed_patience(self) -> None:
         """Tell the engine at once, so that it is patient before this node reports the probe that precedes a first start."""
-        if bool(self._stake.needs_patience) != bool(self._reported_patience):
+        if self.managers.settings.needs_patience != bool(self._reported_patience):
             self._answer_engine()
 
     # ---- Membership changes ----

@@ -23,6 +23,7 @@ from standfast.scheduler.cluster_model import Cluster, Resource, Variant, walk_r
 from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOURCES, Role
 from standfast.scheduler.constraints.unpack_constraints import CONSTRAINT_UNPACKERS
 from standfast.scheduler.skip_unchanged_resources import index_elements_by_id
+from standfast.scheduler.stakes import find_stake
 from standfast.scheduler.unpack.unpack_cluster_options import unpack_options_and_defaults
 from standfast.scheduler.unpack.unpack_nodes import unpack_tags
 from standfast.scheduler.unpack.unpack_resources import unpack_resources
@@ -64,6 +65,11 @@ class Settings:
     @property
     def starts_resources_without_quorum(self) -> bool:
         return self.option("no-quorum-policy") == "ignore"
+
+    @cached_property
+    def needs_patience(self) -> bool:
+        """True if a needless failover would be costly."""
+        return find_stake(self._root) is not None
 
     @cached_property
     def depends_on_time(self) -> bool:

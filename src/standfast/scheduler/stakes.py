@@ -64,11 +64,16 @@ def _stakes(configuration: Element) -> Iterator[Stake]:
         if agent == HEALTH_CHECK_AGENT or agent[0] == "stonith":
             continue
         if uses_builtin_ipaddr2(primitive):
-            addresses.update(_ids_in_constraints(primitive))
+            addresses.update(_own_ids(primitive))
         elif kind := _stake_of_service(primitive, node_count):
             yield Stake(kind, primitive.get("id", ""))
         else:
-            plain_clones.update(_ids_in_constraints(primitive))
+            plain_clones.update(_own_ids(primitive))
+
+    for tag in configuration.iterfind("tags/tag"):
+        for ids in (addresses, plain_clones):
+            if any(reference.get("id") in ids for reference in tag):
+                ids.add(tag.get("id", ""))
 
     # A clone that depends on an address stops when the address moves.
     for needed, dependent in _mandatory_dependencies(configuration) if plain_clones else ():
@@ -97,9 +102,10 @@ def _stake_of_service(primitive: Element, node_count: int) -> StakeKind | None:
     return None
 
 
-def _ids_in_constraints(primitive: Element) -> list[str]:
-    """Return the ids by which a constraint can name the primitive: its own, and those of its group and clone."""
-    return [each.get("id", "") for each in (primitive, *primitive.iterancestors("group", "clone"))]
+def _own_ids(primitive: Element) -> list[str]:
+    """Return the ids by which a constraint can name the primitive: its own, and those of its group, clone and template."""
+    ids = [each.get("id") for each in (primitive, *primitive.iterancestors("group", "clone"))]
+    return [each for each in (*ids, primitive.get("template")) if each]
 
 
 def _mandatory_dependencies(configuration: Element) -> Iterator[tuple[str, str]]:

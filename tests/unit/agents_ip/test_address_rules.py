@@ -26,9 +26,10 @@ from standfast.agents.ip.ip_effects import (
     RunIpOperation,
     UnmanagedResourcesChanged,
 )
-from standfast.controller.node.keeper_policy import address_keeper_settings
+from standfast.base.configuration_reader import LocalTime
 from standfast.runtime.keeper import arp_ndp, netlink_messages, packet_sockets
 from standfast.runtime.keeper.client_requests import REQUESTS_BETWEEN_PAUSES, ClientRequestListener
+from standfast.scheduler.settings import Settings
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, OWN, PEER, SEED, STATICS, VIP, VIP6, Rig, S
 
 CLIENT_IP = "172.16.0.200"
@@ -383,4 +384,4 @@ BOTH_WITH = '<rsc_colocation rsc="a" with-rsc="{0}" score="{1}"/><rsc_colocation
 )
 def test_addresses_in_a_group_or_mandatory_colocation_are_treated_as_moving_together(resources, constraints, is_tied):
     xml = f"<cib><configuration><resources>{resources}</resources><constraints>{constraints}</constraints></configuration></cib>"
-    assert address_keeper_settings(etree.fromstring(xml)).groups == ((("a", "b"),) if is_tied else ())
+    assert Settings(etree.fromstring(xml), LocalTime(0)).colocated_addresses == ((("a", "b"),) if is_tied else ())

@@ -36,6 +36,8 @@ def configuration_with(more: str):
         (f"{CLONE} meta globally-unique=true", Stake(RESTART, "web")),
         (f"{CLONE}; order o Mandatory: vip webs", Stake(RESTART, "webs")),
         (f"{CLONE}; colocation c inf: webs vip", Stake(RESTART, "webs")),
+        (f"{CLONE}; tag front vip; order o Mandatory: front webs", Stake(RESTART, "webs")),
+        (f"{CLONE}; rsc_template ips IPaddr2; primitive b @ips params ip=192.0.2.2; order o ips webs", Stake(RESTART, "webs")),
     ],
 )
 def test_cluster_is_fast_only_if_a_needless_failover_is_cheap(more: str, stake: Stake | None) -> None:

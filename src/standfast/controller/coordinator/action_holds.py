@@ -19,7 +19,6 @@ from standfast.controller.coordinator.lost_host_start_delay import (
     is_service_start_or_promote,
 )
 from standfast.controller.coordinator.openstack_start_gate import CloudStartGate
-from standfast.controller.current_stake import CurrentStake
 from standfast.controller.manager_messages import ActionsHeld
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
@@ -42,7 +41,6 @@ class ActionHolds:
         self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages, is_being_fenced: Callable[[str], bool]
     ) -> None:
         self._is_being_fenced = is_being_fenced
-        self._stake = CurrentStake(replica)
         self._is_quorate = False
         self._clones_run_until_us = 0
         self._managers = managers
@@ -96,9 +94,11 @@ class ActionHolds:
 
         The clones of such a cluster run on every node anyway, so no other node waits for the stop.
         """
-        if self._out.now.us >= self._clones_run_until_us or action.operation not in ("stop", "notify"):
+        if self._out.now.us >= self._clones_run_until_us or self._managers.settings.needs_patience:
             return None
-        if action.uses_builtin_ipaddr2 or "CRM_meta_clone" not in dict(action.attributes) or self._stake.needs_patience:
+        if action.operation not in ("stop", "notify") or action.uses_builtin_ipaddr2:
+            return None
+        if "CRM_meta_clone" not in dict(action.attributes):
             return None
         return Hold(HoldReason.QUORUM_MAY_RETURN, f"{CLONE_STOP_DELAY_US // US_PER_S} s", self._clones_run_until_us)
 

@@ -15,7 +15,6 @@ from lxml.etree import _Element as Element
 from standfast.base.agent_names import FENCE_WATCHDOG, effective_fence_agent, translate_glue_plugin_parameters
 from standfast.base.cib_values import parse_score
 from standfast.base.dataclass import dataclass
-from standfast.base.durations import interval_ms
 from standfast.base.effects import ControllerTimer, SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
@@ -45,7 +44,6 @@ from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing
 from standfast.fencing.fencing_effects import FencingPhase
 from standfast.fencing.fencing_requests import MANUAL_CONFIRMATION_DELEGATE, Requests, operation_id_of_job
-from standfast.scheduler.cluster_options import option_value
 from standfast.scheduler.plan_result import Action, Plan
 from standfast.scheduler.settings import Settings
 
@@ -211,7 +209,7 @@ class FencingActions:
         is_unseen = action.node_id.isdecimal() and not cib_queries.expected_node_state(
             self._replica.cib.root, NodeId(int(action.node_id))
         )
-        deadtime_ms = interval_ms(option_value(self._replica.cib.root, "dc-deadtime", self._out.now))
+        deadtime_ms = self._managers.settings.duration_ms("dc-deadtime")
         deadtime_ends_us = (self._first_plan_us or 0) + deadtime_ms * US_PER_MS
         if is_unseen and self._out.now.us < deadtime_ends_us:
             self._out.add(SetTimer(deadtime_ends_us, ControllerTimer.DEADTIME))

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from lxml.etree import _Element as Element
-
 from standfast.agents.ip.ip_effects import KeeperClusterSettings
 from standfast.agents.ip.ipaddr2_parameters import parse_ip_only
 from standfast.base.configuration_reader import LocalTime
@@ -106,14 +104,6 @@ class KeeperPolicy:
         if state is not None and state.get(IN_MAINTENANCE_FLAG) == "1":
             return set(settings.addresses)
         return set(settings.addresses).intersection(self._sent.unmanaged or ()).union(settings.unmanaged_addresses)
-
-
-def address_keeper_settings(root: Element) -> KeeperClusterSettings:
-    """Return the part of the keeper's policy that is the same on all nodes."""
-    settings = Settings(root, LocalTime(0))
-    return KeeperClusterSettings(
-        settings.keeps_resources_without_quorum, settings.unmanaged_addresses, settings.colocated_addresses
-    )
 
 
 def is_stop_part_of_ip_restart(stop: Action, plan: Plan | None) -> bool:
