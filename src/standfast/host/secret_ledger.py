@@ -9,8 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import shutil
-import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -128,6 +126,9 @@ class SecretLedger:
 
     def set_all_aside(self) -> Report | None:
         """Take all secrets out of use, because this host has left their cluster. Report where they are, if there were any."""
+        import shutil  # Imported late, because the manager loads this module and never needs these two.
+        import tempfile
+
         shutil.rmtree(self._ledger, ignore_errors=True)
         entries = list(self._folder.glob("*"))
         if not entries:
