@@ -17,7 +17,10 @@ SOURCE = Path(__file__).parents[2] / "src" / "standfast"
 SAFETY_CORE = ("agents/ip", "api", "cib", "controller", "engine", "executor", "fencing", "processes", "sbd", "sharing")
 """The packages whose decisions can double a service, lose a change, fence a host or grant access. New files count at once."""
 
-OUTPOSTS = ("runtime/journal*.py", "scheduler/**/*fenc*.py")
+OUTPOSTS = (
+    *("runtime/journal*.py", "scheduler/**/*fenc*.py", "scheduler/*address*.py"),
+    *("scheduler/duplicates_after_split_brain.py", "scheduler/resource_ties.py", "scheduler/stakes.py"),
+)
 """Safety rules in other packages. The rest of the scheduler is compared with Pacemaker's instead."""
 
 
