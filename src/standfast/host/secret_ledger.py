@@ -126,7 +126,7 @@ class SecretLedger:
 
     def set_all_aside(self) -> Report | None:
         """Take all secrets out of use, because this host has left their cluster. Report where they are, if there were any."""
-        import shutil  # Imported late, because the manager loads this module and never needs these two.
+        import shutil  # Imported late, because they would cost every manager memory.
         import tempfile
 
         shutil.rmtree(self._ledger, ignore_errors=True)
