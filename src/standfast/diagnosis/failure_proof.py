@@ -359,6 +359,8 @@ def _host_findings(losses: Iterable[FaultPrediction], findings: Sequence[Json], 
     accept = f"add {ACCEPTED_HOST_LOSS} to its meta attribute {READINESS_IGNORE_SETTING}"
     for loss in (each for each in losses if each.kind == HOST):
         subject = {"code": HOST_LOSS_CODE, "resource": "", "node": loss.subject, "is_certain": bool(loss.effect)}
+        if any(each["is_certain"] and loss.why.endswith(f"{loss.subject} cannot be fenced: {each['why']}") for each in findings):
+            continue
         if any(name not in explained and not evidence.accepts_host_loss(name) for name in loss.resources):
             remedy = f"remove the cause; if a service is meant to depend on one host, {accept}"
             yield {**subject, "what": loss.fault_and_effect_text(), "why": loss.why, "remedy": remedy}

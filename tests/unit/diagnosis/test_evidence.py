@@ -262,3 +262,10 @@ def test_missing_interface_is_certain_only_if_no_earlier_resource_could_provide_
     question = cluster(f"primitive first {agent}\n{IP}group shop first ip\n{UNFENCED}")
     missing = {"ip": {"problems": (Problem(ProblemCode.INTERFACE, "it is missing", "create it"),)}}
     assert proved(with_reports(question, beta=missing)).sentence().startswith(verdict)
+
+
+def test_fence_device_that_lacks_a_target_is_one_finding() -> None:
+    unknown = Problem("readiness.fence-device", "the device does not list alpha", "correct its map", "alpha")
+    proof = proved(with_reports(cluster(WEB + device("switch", "fence_apc")), beta={"switch": {"problems": (unknown,)}}))
+    assert proof.sentence().startswith("If alpha fails, web stays down: alpha cannot be fenced")
+    assert [each["why"] for each in (*proof.findings, *proof.host_findings)] == [unknown.text]
