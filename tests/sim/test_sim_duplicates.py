@@ -108,9 +108,10 @@ def test_node_that_was_cut_off_loses_a_service_that_is_not_colocated_with_the_ad
 
 def test_older_copy_keeps_running_if_its_node_suspended_the_address_only_because_the_peer_has_it() -> None:
     pair = Pair(SERVICE, has_address=True, lan="apart")
-    pair.do("isolate {holder}", 4)
+    pair.do("cut {holder} {other}", 4)
     assert len(pair.active_nodes()) == 2
-    pair.do("rejoin {holder}", 3)
+    assert pair.world.invariants.counts.holders == [pair.other]
+    pair.do("mend", 3)
     assert pair.active_nodes() == [pair.holder]
 
 

@@ -22,6 +22,7 @@ _IN_USE_INFIX = " is in use by "
 _ADDRESS_ALSO_CLAIMED_TEXT = "also claimed by "
 _STRAY_ADDRESS_TEXT = " is on this node, which does not run it"
 _NO_HOST_ANSWERS_TEXT = "this node is cut off on "
+_WAS_CUT_OFF_TEXT = "this node was cut off on "
 _NO_CARRIER_TEXT = " has no carrier: its cable or switch port is down"
 _INTERFACE_DOWN_TEXT = " is down (ip link set "
 _INTERFACE_GONE_TEXT = " is gone"
@@ -106,7 +107,7 @@ def _codes_of_address_failure(text: str) -> tuple[ReasonCode, ...]:
     """Return the codes of a sentence that says why a failover IP is not up."""
     if _split_after_leading_address(text)[1].startswith(_IN_USE_INFIX):
         return (ReasonCode.IN_USE,)
-    if text.startswith(_NO_HOST_ANSWERS_TEXT):
+    if text.startswith((_NO_HOST_ANSWERS_TEXT, _WAS_CUT_OFF_TEXT)):
         return (ReasonCode.CUT_OFF,)
     if text.startswith("interface "):
         _, space, state = text.removeprefix("interface ").partition(" ")
@@ -137,6 +138,11 @@ def no_host_answers_reason(interface: str, witnesses: str) -> ExitReason:
     """Return the exit reason for a failover IP on an interface on which neither `witnesses` nor other nodes answer."""
     text = f"{_NO_HOST_ANSWERS_TEXT}{interface}: neither {witnesses} nor any other node answers there"
     return ExitReason(text, (ReasonCode.CUT_OFF,))
+
+
+def was_cut_off_reason(interface: str, consequence: str) -> ExitReason:
+    """Return the exit reason for a failover IP that this node gives up because no host had answered on `interface`."""
+    return ExitReason(f"{_WAS_CUT_OFF_TEXT}{interface}: {consequence}", (ReasonCode.CUT_OFF,))
 
 
 def lease_expiry_reason(since_renewal_s: float, *, was_paused: bool) -> str:

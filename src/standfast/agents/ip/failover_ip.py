@@ -1125,7 +1125,10 @@ class FailoverIp:
             return True
         if not was_isolated and dispute.announcer != claim.mac:
             return False
-        self._yield_address_to_peer(context, claim.mac, ExitReason(f"{peer} holds {self.placement.ip} too and takes precedence"))
+        reason = ExitReason(f"{peer} holds {self.placement.ip} too and takes precedence")
+        if was_isolated:  # Without witnesses, nothing else tells the merge which node was cut off.
+            reason = exit_reasons.was_cut_off_reason(link.name, reason.text)
+        self._yield_address_to_peer(context, claim.mac, reason)
         return True
 
     def _defend_address(self, context: AddressStepContext, claim: ArpOrNdpFrameReceived) -> None:
