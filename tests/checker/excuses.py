@@ -83,7 +83,11 @@ def split_brain(facts: Facts, claim: Claim) -> Times:
 @excuses(*DOUBLED)
 def frozen_host(facts: Facts, claim: Claim) -> Times:
     frozen = _unfenced(facts, claim, _on_nodes(facts, claim, Fault.FROZEN) & facts.outlasting(_away(facts, claim)))
-    return frozen.extended(2.65 + facts.configuration.timeout_s, NEVER if facts.is_address(claim.role) else facts.at_work())
+    if facts.is_address(claim.role):
+        return frozen.extended(2.65 + facts.configuration.timeout_s)
+    resumed = {node: facts.times(Fault.FROZEN, node=node).touching(frozen).extended(REJOIN_S) for node in claim.nodes}
+    stale_starts = union(facts.starts(claim.role, node) & times for node, times in resumed.items())
+    return frozen.extended(2.65 + facts.configuration.timeout_s, facts.at_work()) - claim.seen.touching(stale_starts)
 
 
 @excuses(Harm.TWO_HOLDERS)

@@ -179,7 +179,7 @@ class Facts:
     def maybe(self, setting: str, node: str, action: str = "on") -> Times:
         """Return when the setting may have been on for this node: from each command until a later one surely undid it."""
         commands = [each for each in self.trace.entries(Seen.COMMAND, subject=setting) if self._may_have_acted(each)]
-        undoing = [each for each in commands if each.action != action and each.exit_code == SUCCESS]
+        undoing = [each for each in commands if each.action != action and self._is_final(each)]
         periods = []
         if action == "off":
             periods.append((-inf, min((self.arrival_s(each, node) for each in undoing), default=inf)))
@@ -187,6 +187,11 @@ class Facts:
             later = [each for each in undoing if self.arrival_s(command, each.node) <= each.begin_s]
             periods.append((command.begin_s, min((self.arrival_s(each, node) for each in later), default=inf)))
         return Times(periods)
+
+    def _is_final(self, command: Entry) -> bool:
+        """Return True if a command was confirmed, and no merge may undo it as a conflict (docs/operations.md)."""
+        is_exclusion = command.action == "on" and command.subject.startswith(("standby ", "ban "))
+        return command.exit_code == SUCCESS and (not is_exclusion or command.begin_s in self.in_quorum(command.node))
 
     def _may_have_acted(self, command: Entry) -> bool:
         """Return False only if no manager was there to hear the command. One that failed in another way may still take effect."""

@@ -20,7 +20,7 @@ class LateAgreement:
     """Three nodes. n1 froze in a view with n2 just before they agreed on the CIB. n2 and n3 have since confirmed mark-1."""
 
     def __init__(self) -> None:
-        plan = read("> cluster seed=1 nodes=3 resources=vip+svc delay_us=5000 jitter_us=0\n")
+        plan = read("> cluster seed=1 nodes=3 resources=vip+svc has_silence_floor=yes delay_us=5000 jitter_us=0\n")
         self.world = world = CheckedCluster(plan.seed, plan.settings, plan.conditions)
         self.log_of_n1: list[str] = []
         self.answers: dict[str, dict] = {}

@@ -155,6 +155,9 @@ def test_resumed_host_may_fence_a_member_whose_manager_hangs() -> None:
     world.at(US_PER_S, world.people.configure)
     world.run(4 * US_PER_S)
     do("pause 2 manager")
+    world.run(32 * US_PER_S)  # A manager that hangs for the first time is replaced.
+    assert not world.switch.fenced
+    do("pause 2 manager")
     for _ in range(70):
         do("stall 1 20")
         do("stall 3 20")

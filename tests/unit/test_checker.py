@@ -88,6 +88,13 @@ RIGHT = {
     "a timely recovery": [CRASH, *restart(60)],
     "a restart after a long silence": [*silence("n1", 50, 57), *restart(56)],
     "a silent node is fenced": [*silence("n3", 50, 59), FENCING],
+    "a merge undoes a minority's ban": [
+        *silence("n1", 40, 44),
+        command(42, "ban vm n2"),
+        command(69, "ban vm n1"),
+        call(70, "n1", "vm", "stop"),
+        call(71, "n2", "vm", "start"),
+    ],
     "a change is kept": [CHANGE, Entry(Seen.READ, 60, 60, "n2", "mark")],
 }
 

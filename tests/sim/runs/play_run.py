@@ -117,7 +117,7 @@ class ClusterRun:
         self.situations = ReachedSituations()
         self.world.heard.append(self.situations.heard)
         self._is_over = False
-        self._absent_when_tidied: set[NodeId] = set()
+        self._outsiders_when_tidied: set[tuple[NodeId, str]] | None = None
 
     def play(self) -> Outcome:
         """Run the plan to its end, or to the first violated invariant, and judge its trace."""
@@ -256,7 +256,7 @@ class ClusterRun:
     def _undo_commands(self) -> None:
         """Undo every move, standby, maintenance and stop that the administrator has asked for."""
         people, by = self.world.people, self.plan.core[0]
-        self._absent_when_tidied = set(self.world.hosts) - set(self.plan.core) - self._present_nodes()
+        self._outsiders_when_tidied = self._present_outsiders()
         people.clear(by)
         for node in self.world.hosts:
             people.attribute(by, node, "standby", "off")
@@ -273,8 +273,14 @@ class ClusterRun:
         Fencing reboots a host that the plan leaves broken. The merge then applies the commands that were typed there while it
         was cut off. Failures are not cleaned up again, and no deadline is extended.
         """
-        if self._absent_when_tidied & self._present_nodes():
+        if self._outsiders_when_tidied is not None and self._present_outsiders() - self._outsiders_when_tidied:
             self._undo_commands()
+
+    def _present_outsiders(self) -> set[tuple[NodeId, str]]:
+        """Return the present nodes outside the core, each with the id of the manager process that has reported."""
+        first = self.world.machines[self.plan.core[0]].node
+        outsiders = self._present_nodes() - set(self.plan.core)
+        return set() if first is None else {(node, first.controller.managers.incarnations[node]) for node in outsiders}
 
     def _present_nodes(self) -> set[NodeId]:
         """Return the nodes whose managers have reported to the first node of the core."""

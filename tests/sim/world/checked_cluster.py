@@ -203,6 +203,10 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         super().resume_processes(node)
         self.recorder.observe()
 
+    def thaw(self, node: NodeId, *, clock_stood: bool) -> None:
+        with self.recorder.one_step():  # The kernel resumes first, which would look like hung daemons and excuse their faults.
+            super().thaw(node, clock_stood=clock_stood)
+
     @property
     def goes_on_alone(self) -> bool:
         """Whether both sides of a partition may act, because of the configuration or a later operator command."""

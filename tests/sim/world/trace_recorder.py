@@ -7,7 +7,7 @@ believes. Faults are read from their effects, so a test may inject them in any w
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 from xml.etree import ElementTree
 
@@ -73,7 +73,7 @@ class TraceRecorder:
         self.trace = Trace(promises_of(world.settings))
         self._states: dict[State, Entry] = {}
         self._calls: dict[int, Entry] = {}
-        self._was_answered = False
+        self._was_answered = self._is_in_step = False
         self._next_check_s = 0.0
 
     @property
@@ -95,8 +95,20 @@ class TraceRecorder:
     def event(self, kind: Fault | Seen, node: NodeId, subject: str = "") -> None:
         self.trace.event(kind, self.now_s, f"n{node}", subject)
 
+    @contextmanager
+    def one_step(self) -> Iterator[None]:
+        """Record only the outcome of several changes that take no time."""
+        self._is_in_step = True
+        try:
+            yield
+        finally:
+            self._is_in_step = False
+            self.observe()
+
     def observe(self) -> None:
         """Begin and end entries for whatever has changed in the surroundings."""
+        if self._is_in_step:
+            return
         states = dict.fromkeys(self._current_states())
         for state in self._states.keys() - states.keys():
             self._states.pop(state).end_s = self.now_s
