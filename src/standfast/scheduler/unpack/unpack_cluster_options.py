@@ -72,6 +72,8 @@ def _validated_option(cluster: Cluster, name: str, value: str) -> str:
     valid = PROPERTIES[name].canonical(value)
     if valid is not None:
         return valid
+    if name == "fencing-watchdog-timeout":  # crm_verify accepts any text here, because only Pacemaker's controller reads it.
+        return default
     what = f"Using default value for cluster option '{name}' because '{value}' is invalid"
     cluster.add_report(error("scheduler.option", what, f"it counts as '{default}'" if default else ""))
     return default
