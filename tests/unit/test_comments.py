@@ -16,8 +16,8 @@ OTHERS = {
     "DevTools", "JavaScript", "MessagePack",
     "EnvironmentFile", "EtherType", "InitVar", "IntFlag", "MutationObserver", "RestartKillSignal", "RestartSec",
     "RestrictAddressFamilies",
-    "SysRq", "TigerBeetle", "TimeoutStopSec", "ValidationError", "api/etcdserverpb", "neutron/api/api_common.py",
-    "nova/virt/netutils.py", "room/file.py", *dir(builtins),
+    "SysRq", "TigerBeetle", "TimeoutStopSec", "ValidationError", "WireGuard", "api/etcdserverpb",
+    "neutron/api/api_common.py", "nova/virt/netutils.py", "room/file.py", *dir(builtins),
 }  # fmt: skip
 """Names that comments may use although they are defined elsewhere, such as in Python, systemd, browsers, etcd or OpenStack."""
 
