@@ -144,3 +144,15 @@ def test_report_is_withdrawn_if_the_tests_never_end(monkeypatch: pytest.MonkeyPa
         manager.process.stop()
 
     asyncio.run(scenario())
+
+
+def test_report_is_withdrawn_while_a_run_is_overdue_and_returns_with_its_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(readiness_process, "RUN_OVERDUE_AFTER_S", 0.05)
+
+    async def scenario() -> None:
+        manager = Manager("sleep 0.5; echo late")
+        manager.request("first")
+        assert [await manager.next_value(), await manager.next_value()] == ["", "late"]
+        manager.process.stop()
+
+    asyncio.run(scenario())

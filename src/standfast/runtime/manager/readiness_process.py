@@ -51,6 +51,8 @@ LOGIN_INTERVAL_S = 3600.0
 """How often the coordinator requests log-ins to the fence devices that opt in."""
 REPORT_AGE_S_MAX = 1800.0
 """If no run has finished for this long, the report is withdrawn, because an old test has not passed."""
+RUN_OVERDUE_AFTER_S = 60.0
+"""If a run takes longer than this, and than its requests allow, something hangs. The last report is withdrawn until it ends."""
 REMEMBERED_OPERATIONS_MAX = 8192
 _OPERATIONS_THAT_LOAD_FILES = ("start", "migrate_from", "promote", "demote")
 """The operations after which a service runs with its present files. Many agents rewrite a file to change the role."""
@@ -98,6 +100,7 @@ class ReadinessTestJob:
         self._started_s: dict[str, float] = {}
         self._stopped_s: dict[str, float] = {}
         self._expiry: asyncio.TimerHandle | None = None
+        self._overdue: asyncio.TimerHandle | None = None
         self._logins = BackgroundJob(LOGIN_COMMAND, self._log_failure, signal.SIGTERM)
         self._logins_due_s = 0.0
 
@@ -115,7 +118,7 @@ class ReadinessTestJob:
                 self._set_test_timer(time.monotonic() + TEST_REQUEST_LOOKUP_DELAY_S)
 
     def stop(self) -> None:
-        for timer in filter(None, (self._timer, self._expiry)):
+        for timer in filter(None, (self._timer, self._expiry, self._overdue)):
             timer.cancel()
         self._job.cancel()
         self._logins.cancel()
@@ -186,6 +189,8 @@ class ReadinessTestJob:
         )
         if self._expiry is None:
             self._expiry = asyncio.get_running_loop().call_later(REPORT_AGE_S_MAX, self._withdraw_report)
+        limit_s = max([RUN_OVERDUE_AFTER_S, *(request.limit_s for request in settings.requests)])
+        self._overdue = asyncio.get_running_loop().call_later(limit_s, self._publish, SetNodeAttribute(READINESS_ATTRIBUTE, ""))
         self._job.start(msgspec.json.encode(settings))
 
     def _request_logins_if_due(self, now_s: float, root: etree._Element) -> None:
@@ -197,6 +202,8 @@ class ReadinessTestJob:
             self._logins.start(self._settings.run_dir.encode())
 
     def _on_tests_finished(self, result: JobResult) -> None:
+        if self._overdue is not None:
+            self._overdue.cancel()
         self._schedule.on_job_ended(time.monotonic(), result.used_s)
         self._log_failure(result)
         if not result.is_cancelled:
