@@ -294,7 +294,8 @@ class TakeoverEvidence:
                 text = f"{result.edited} has changed on {place.name} since {rsc.xml_id} last started there"
                 # A drill does not restart a plain clone. Name one node, because a broken edit would stop every instance.
                 restart = f"crm_resource --restart -r {quoted(top.xml_id)} -N {quoted(place.name)}"
-                yield ObstacleSeverity.UNPROVEN, EDITED_CODE, text, "" if top.clone is None or top.promotable else restart
+                remedy = "" if top.clone is None or top.promotable else restart
+                yield ObstacleSeverity.UNPROVEN, EDITED_CODE, text, "crm doctor" if result.is_newly_invalid else remedy
                 return
 
     def _failed_health_check_faults(self, rsc: Resource, node: Node) -> Iterator[ReadinessFault]:

@@ -62,6 +62,7 @@ _SELF_RECOVERING_AGENTS = ("galera", "rabbitmq-cluster")
 their clients until they have noticed the loss themselves.
 """
 _WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
+_NO_FENCE_DEVICE_TEXT = "no fencing device that the other hosts may use can fence"
 HOST_LOSS_CODE = "proof.host-loss"
 WHAT_IF_ALL_COMMAND = "crm what-if all"
 DETECTION_TIMEOUT_ROUNDING_MS = 25
@@ -363,6 +364,8 @@ def _host_findings(losses: Iterable[FaultPrediction], findings: Sequence[Json], 
             continue
         if any(name not in explained and not evidence.accepts_host_loss(name) for name in loss.resources):
             remedy = f"remove the cause; if a service is meant to depend on one host, {accept}"
+            if loss.why.startswith(_NO_FENCE_DEVICE_TEXT):
+                remedy = "check the node names in pcmk_host_list or pcmk_host_map, and the devices' bans (docs/fencing.md)"
             yield {**subject, "what": loss.fault_and_effect_text(), "why": loss.why, "remedy": remedy}
         elif loss.fencing_risk:
             what = f"if {loss.subject} loses power, fencing may fail, and then nothing fails over"
@@ -584,7 +587,7 @@ class _FaultSimulator:
                 # A fence device needs to work on only one node, so rate each device by its best node (min).
                 # A fencing level needs all of its devices, so rate the level by its worst device (max).
                 ways.append(max(map(min, devices)))
-        return min(ways, default=_FencingOutlook(f"no fencing device that the other hosts may use can fence {target}"))
+        return min(ways, default=_FencingOutlook(f"{_NO_FENCE_DEVICE_TEXT} {target}"))
 
     def _device_outlook(self, device: str, node: str, target: str) -> _FencingOutlook:
         if self._evidence is None:

@@ -269,3 +269,14 @@ def test_fence_device_that_lacks_a_target_is_one_finding() -> None:
     proof = proved(with_reports(cluster(WEB + device("switch", "fence_apc")), beta={"switch": {"problems": (unknown,)}}))
     assert proof.sentence().startswith("If alpha fails, web stays down: alpha cannot be fenced")
     assert [each["why"] for each in (*proof.findings, *proof.host_findings)] == [unknown.text]
+
+
+def test_host_that_no_device_can_fence_gets_advice_about_the_host_map() -> None:
+    question = cluster(WEB + 'primitive switch stonith:fence_apc params pcmk_host_map="alpha.example.org:1"\n')
+    assert "pcmk_host_map" in proved(with_reports(question)).host_findings[0]["remedy"]
+
+
+def test_edit_that_is_known_to_be_broken_gets_no_advice_to_drill() -> None:
+    broken = {"web": {"edited": "/etc/web", "is_newly_invalid": True}}
+    said = proved(with_reports(cluster(WEB + UNFENCED), alpha=broken)).sentence()
+    assert said.startswith("Unproven: /etc/web has changed on alpha since web last started there (crm doctor)")
