@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from standfast.lab import lab_network
-from standfast.lab.lab_network import Lab, wait_until
+from standfast.lab.lab_network import Lab, path_of_commands, wait_until
+from tests.live import earlier_release
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough]
 
@@ -61,6 +64,32 @@ def test_cib_secrets_are_copied_to_a_node_that_joins_or_rejoins(lab):
     assert "the secret passwd of db is missing on test-node-2" in shell(one, "crm doctor")
     shell(two, f"rm {SECRETS}")
     assert shell(one, "cibsecret sync; crm doctor").startswith("OK")
+
+
+@pytest.mark.timeout(300)
+def test_secrets_of_a_release_without_a_ledger_survive_the_upgrade(lab, tmp_path):
+    """One node has missed a change and a deletion. The last secret is as Pacemaker has left it."""
+    one, two = lab.hosts.values()
+    one.path = two.path = earlier_release.install(earlier_release.FIFTH, tmp_path)
+    two.type("crm cluster join", stdin=one.type("crm cluster init --vip 172.16.0.100/24 --yes").split()[-1])
+    wait_for_pair(one)
+    one.type("crm configure primitive db ocf:pacemaker:Dummy; crm configure primitive app ocf:pacemaker:Dummy")
+    one.type("cibsecret set db passwd first; cibsecret set db fake obsolete; cibsecret set app passwd inherited")
+    two.type("crm cluster stop")
+    one.type("cibsecret set db passwd second; cibsecret delete db fake")
+    one.type("crm cluster stop")
+    for host in (one, two):
+        host.type(f"rm -r {SECRETS}/.versions/app")
+        host.path = path_of_commands()
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda host: host.type("crm cluster start"), (two, one)))
+    wait_for_pair(one)
+
+    show = f"cibsecret get db passwd; cibsecret get app passwd; ls {SECRETS}/db"
+    for fault in ("true", f"rm -r {SECRETS}/*"):
+        assert shell(two, f"{fault}; crm doctor").startswith("OK")
+        assert [shell(host, show).split() for host in (one, two)] == [["second", "inherited", "passwd", "passwd.sign"]] * 2
+    assert "set-aside" not in shell(two, f"ls {SECRETS}/..")
 
 
 CONFIGURATION = """
