@@ -96,6 +96,8 @@ def test_old_primary_yields_even_if_the_new_one_has_lost_quorum_since(leave: str
 )
 def test_old_primary_yields_if_another_node_joins_before_its_demotion(leave: str, come_back: str) -> None:
     database = Database(ClusterSettings(nodes=3, policy="freeze", has_silence_floor=True))
+    if leave.endswith("manager"):
+        database.do(leave, wait_s=55)  # A manager that hangs for the first time is replaced.
     database.do(leave, wait_s=40)
     database.do("isolate 3", wait_s=3)
     database.do(come_back, wait_s=2)
