@@ -38,19 +38,25 @@ def holds_beside(plan: Plan, pending: Sequence[PendingOperation]) -> dict[int, H
     if not pending:
         return {}
     search = _WaitingActions(plan)
-    interrupted = {(action.resource, "start", action.node) for action in plan.graph.actions if _interrupts_start(action)}
+    interrupted = _interrupted_starts(plan.graph.actions)
     for operation in pending:
         if (operation.resource, operation.action, operation.node) not in interrupted:
             search.hold_for(operation, is_batch_full=0 < plan.graph.batch_limit <= len(pending))
     return search.holds
 
 
-def _interrupts_start(action: Action) -> bool:
-    """Return True for the stop of a built-in agent, which ends a start in progress. The plan then need not guess its result.
+def _interrupted_starts(actions: Sequence[Action]) -> set[tuple[str, str, str]]:
+    """Return (resource, "start", node) for each built-in agent that `actions` take away from a node.
 
-    Such a start keeps trying, and could take an address or a remote host away from the node that has it by now.
+    The start of such an agent keeps trying, and could take an address or a remote host from the node that has it by now. The
+    stop ends that start, so the plan need not guess its result. A restart in place is only such a guess, and must wait.
     """
-    return action.operation == "stop" and (action.uses_builtin_ipaddr2 or tuple(action.agent) == REMOTE_CONNECTION_AGENT)
+    stops = {(each.resource, "start", each.node) for each in actions if each.operation == "stop" and _is_built_in(each)}
+    return stops - {(each.resource, each.operation, each.node) for each in actions}
+
+
+def _is_built_in(action: Action) -> bool:
+    return action.uses_builtin_ipaddr2 or tuple(action.agent) == REMOTE_CONNECTION_AGENT
 
 
 class _WaitingActions:
