@@ -8,7 +8,7 @@ import pytest
 from benchmarks.generated_cibs import settled
 from lxml import etree
 
-from standfast.base.effects import SetTimer
+from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import NodeId
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
@@ -217,5 +217,5 @@ def test_cib_request_after_a_process_pause_sets_no_timer_in_the_past(monkeypatch
     rig.now_us += 60_000_000
     monkeypatch.setattr(rig, "touch", lambda _host, effect: effects.append(effect))
     rig.ask("n1", "cib.apply", wait=False, operations=[{"kind": "create", "scope": "resources", "xml": "<primitive/>"}])
-    timers = [each.at_us for each in effects if isinstance(each, SetTimer) and each.name.endswith("early-requests")]
+    timers = [each.at_us for each in effects if isinstance(each, SetTimer) and each.name is ControllerTimer.DEFERRED_REQUESTS]
     assert min(timers) >= rig.now.us

@@ -353,7 +353,8 @@ def test_doctor_diagnoses_each_incident_and_its_suggested_commands_fix_it(incide
 @pytest.mark.slow
 def test_doctor_says_which_services_a_suggested_fix_would_interrupt() -> None:
     site = Site()
-    assert site.crm("n2", "doctor") == (True, 0, "OK: all services are running, and 3 nodes are online\n")
+    is_good, code, text = site.crm("n2", "doctor")
+    assert (is_good, code, text.partition("\nHint:")[0]) == (True, 0, "OK: all services are running, and 3 nodes are online\n")
     site.type("crm resource stop mail")
     is_good, code, text = site.crm("n2", "doctor")
     assert (is_good, code, "Stopped by an administrator:\n   mail: crm resource start mail" in text) == (True, 0, True)
