@@ -208,7 +208,8 @@ def _validate_value(parameter: ScriptParameter, value: str, prefix: str, faults:
                 return allowed
     expected = _expected_type_if_invalid(parameter, value)
     if expected:
-        faults.append(error("script.value", f"{prefix}{parameter.name}={value}", f"{expected} is expected", parameter.shortdesc))
+        remedy = parameter.shortdesc and f"correct {parameter.name}: {parameter.shortdesc}"
+        faults.append(error("script.value", f"{prefix}{parameter.name}={value}", f"{expected} is expected", remedy))
     return value
 
 

@@ -2,21 +2,20 @@ version: 2.2
 category: Server
 shortdesc: MariaDB, MySQL or PostgreSQL on a shared disk, behind a failover IP
 longdesc: >
-  The disk with the data, the address and the server move together. Disable the host's own service on all hosts: systemctl disable
-  --now mariadb (or mysql, postgresql). Debian's unit "postgresql" is none of a server: it is active whatever happens to that. There the
-  cluster runs unit=postgresql@15-main directory=/var/lib/postgresql.
-  Two hosts that mount the disk at once destroy it, so the cluster needs fencing.
+  The disk, the address and the server move together. The cluster needs fencing, because two hosts that mount the disk at once destroy it.
+  Disable the server's unit on all hosts, as in: systemctl disable --now mariadb. Debian's unit "postgresql" is active even if no server
+  runs, so use unit=postgresql@15-main directory=/var/lib/postgresql there.
 parameters:
   - name: id
     required: true
     shortdesc: the name of the resource
   - name: unit
     value: mariadb
-    shortdesc: the server's unit of systemd
+    shortdesc: the server's systemd unit
     example: postgresql@15-main
   - name: directory
     value: /var/lib/mysql
-    shortdesc: where its data are, and the disk is mounted
+    shortdesc: the data directory, where the disk is mounted
 include:
   - script: filesystem
     parameters:

@@ -2,10 +2,9 @@ version: 2.2
 category: Storage
 shortdesc: a file system on a disk that all hosts reach
 longdesc: >
-  It is mounted on one host at a time. Two hosts that mount it at once destroy it, so the cluster needs fencing. Take it out of
-  /etc/fstab on all hosts.
-  The monitor writes a file to it (.Filesystem_status): a disk that refuses writes stays mounted. One that is mounted read-only, and a
-  directory of a server, which need not let root write, are only looked for.
+  The file system is mounted on one host at a time. The cluster needs fencing, because two hosts that mount it at once destroy it.
+  Remove it from /etc/fstab on all hosts. The monitor writes a file to it (.Filesystem_status), because a disk that refuses writes stays
+  mounted. For a read-only or network file system, the monitor only checks that it is mounted.
 # After a crash a mount replays the journal, and before an orderly end all that is in memory is written: a stop that takes too long has
 # the host fenced.
 include:
@@ -25,7 +24,7 @@ include:
         shortdesc: the kind of file system
         example: xfs
       - name: options
-        shortdesc: options of mount
+        shortdesc: mount options
         example: noatime
     ops: |
       op start timeout=300s interval=0s

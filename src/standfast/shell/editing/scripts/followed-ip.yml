@@ -28,7 +28,7 @@ parameters:
     value: 1500ms
     shortdesc: how long an answer may take
   - name: elsewhere
-    shortdesc: HTTP statuses that are no failure, and say that another host has it
+    shortdesc: HTTP statuses that mean that another host is the primary, and are no failure
     example: "503"
   - name: strict
     type: boolean

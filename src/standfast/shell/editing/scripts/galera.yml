@@ -2,7 +2,7 @@ version: 2.2
 category: Database
 shortdesc: A Galera cluster of MariaDB servers, behind a failover IP
 longdesc: >
-  Each server takes writes; the address is at one that takes part. What to prepare on the hosts: docs/databases.md.
+  Every server accepts writes, and the address stays with a healthy one. First prepare the hosts as docs/databases.md says.
 parameters:
   - name: id
     required: true
@@ -13,17 +13,17 @@ parameters:
     example: node1 node2 node3
   - name: count
     value: "{{nodes:count}}"
-    shortdesc: how many of them run a server
+    shortdesc: how many of them run a server, if not all do
   - name: data
     value: /var/lib/mysql
-    shortdesc: where the data are
+    shortdesc: the data directory
 include:
   - script: virtual-ip
     parameters:
       - name: id
         value: "{{id}}-ip"
-# A start includes the recovery after a crash, which begins anew when it is cut off. A promotion includes the copy of all data where the
-# server has old ones; until it has ended nothing else of the cluster is recovered, so that it has no more time than the agent advises.
+# A start includes the recovery after a crash, which begins anew when it is cut off. A promotion includes a full copy if the
+# server's data is old.
 actions:
   - include: virtual-ip
   - cib: |

@@ -2,24 +2,23 @@ version: 2.2
 category: Database
 shortdesc: MariaDB with a replica on each other host, behind a failover IP
 longdesc: >
-  The address is where the primary is. What to prepare on the hosts, and how nothing that was acknowledged is lost with one:
-  docs/databases.md.
+  The address follows the primary. First prepare the hosts as docs/databases.md says.
 parameters:
   - name: id
     required: true
     shortdesc: the name of the resource
   - name: nodes
-    shortdesc: the nodes that have a server, where others have none
+    shortdesc: the nodes that have a server, if not all do
     example: node1 node2
   - name: user
     value: repl
-    shortdesc: the user of the replicas, with all rights
+    shortdesc: the user for replication, who needs all privileges
   - name: password
     required: true
-    shortdesc: his password
+    shortdesc: that user's password
   - name: data
     value: /var/lib/mysql
-    shortdesc: where the data are
+    shortdesc: the data directory
 include:
   - script: virtual-ip
     parameters:

@@ -2,9 +2,8 @@ version: 2.2
 category: Server
 shortdesc: an NFS server that exports a shared disk, behind a failover IP
 longdesc: >
-  The disk, the server with what it knows of its clients, the export and the address move together. Disable the host's own service on
-  all hosts: systemctl disable --now nfs-server.
-  Two hosts that mount the disk at once destroy it, so the cluster needs fencing.
+  The disk, the server, its clients' state, the export and the address move together. The cluster needs fencing, because two hosts that
+  mount the disk at once destroy it. Disable the server's unit on all hosts: systemctl disable --now nfs-server.
 parameters:
   - name: id
     required: true

@@ -2,8 +2,7 @@ version: 2.2
 category: Database
 shortdesc: PostgreSQL with a streaming replica, behind a failover IP
 longdesc: >
-  The address is where the primary is, and the replica follows it there. What to prepare on the hosts, and how a host comes back after
-  it was lost: docs/databases.md.
+  The address follows the primary. First prepare the hosts as docs/databases.md says.
 parameters:
   - name: id
     required: true
@@ -19,13 +18,13 @@ parameters:
     type: enum
     values: [sync, async]
     value: sync
-    shortdesc: sync, so that no acknowledged row is lost with a host; async does not wait for the replica
+    shortdesc: with sync, a lost host loses no acknowledged row; async does not wait for the replica
   - name: bin
     value: /usr/lib/postgresql/{{version}}/bin
-    shortdesc: where pg_ctl is
+    shortdesc: the directory of pg_ctl
   - name: data
     value: /var/lib/postgresql/{{version}}/main
-    shortdesc: where the data are
+    shortdesc: the data directory
   - name: config
     value: /etc/postgresql/{{version}}/main/postgresql.conf
     shortdesc: the server's configuration

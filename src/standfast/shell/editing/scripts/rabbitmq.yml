@@ -2,17 +2,17 @@ version: 2.2
 category: Server
 shortdesc: A RabbitMQ cluster whose queues are mirrored, behind a failover IP
 longdesc: >
-  The address is at a server that takes part. What to prepare on the hosts: docs/databases.md.
+  The address stays with a healthy server. First prepare the hosts as docs/databases.md says.
 parameters:
   - name: id
     required: true
     shortdesc: the name of the resource
   - name: nodes
-    shortdesc: the nodes that have a server, where others have none
+    shortdesc: the nodes that have a server, if not all do
     example: node1 node2
   - name: policy
     value: 'ha-all ^ {"ha-mode":"all","ha-sync-mode":"automatic"}'
-    shortdesc: what the first server is given as rabbitmqctl set_policy
+    shortdesc: the arguments of rabbitmqctl set_policy for the first server
 include:
   - script: virtual-ip
     parameters:

@@ -2,15 +2,15 @@ version: 2.2
 category: Database
 shortdesc: Redis with a replica on each other host, behind a failover IP
 longdesc: >
-  The address is where the primary is. In redis.conf on all hosts: "appendonly yes", without which a server that was killed starts with
-  old data and is the primary again; "bind 0.0.0.0", "protected-mode no" and, if wanted, "requirepass" with "masterauth". Disable the
-  host's own service: systemctl disable --now redis-server.
+  The address follows the primary. In redis.conf on all hosts, set "appendonly yes", because a killed primary otherwise restarts with old
+  data. Also set "bind 0.0.0.0", and either "protected-mode no" or "requirepass" and "masterauth". Disable the server's unit on all hosts:
+  systemctl disable --now redis-server.
 parameters:
   - name: id
     required: true
     shortdesc: the name of the resource
   - name: nodes
-    shortdesc: the nodes that have a server, where others have none
+    shortdesc: the nodes that have a server, if not all do
     example: node1 node2
 include:
   - script: virtual-ip

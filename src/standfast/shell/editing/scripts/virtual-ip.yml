@@ -2,8 +2,7 @@ version: 2.2
 category: Basic
 shortdesc: a failover IP
 longdesc: >
-  An address that is always held by one host that is alive. Without a netmask and an interface, those of the network that the
-  address belongs to are taken.
+  One live host at a time holds the address. By default, it gets the netmask and the interface of the network that it belongs to.
 include:
   - agent: ocf:heartbeat:IPaddr2
     name: virtual-ip
