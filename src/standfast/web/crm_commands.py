@@ -25,6 +25,7 @@ from standfast.crm_language.statement_parser import canonical_keyword, parse_tex
 from standfast.shell.agent_lookup import cached_metadata, providers
 from standfast.shell.editing import run_script, service_steps
 from standfast.shell.editing.configure_session import EditState
+from standfast.shell.editing.resource_inspection import is_promotable
 from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.running_cluster import ManagerConnection, RunningCluster
 from standfast.shell.shell_output import Output
@@ -130,9 +131,25 @@ def preview_definitions(connection: ManagerConnection, text: str) -> tuple[Clust
 
     def work(copy: ManagerConnection) -> tuple[bool, str]:
         committed, said = configure(copy, text)
-        return committed is not None, said
+        notes = _notes_on_unforeseen_promotions(committed) if committed is not None else []
+        return committed is not None, "\n".join([said, *notes]).strip()
 
     return _run_on_cib_copy(connection, work)
+
+
+def _notes_on_unforeseen_promotions(committed: UndoableCommit) -> list[str]:
+    """Return a note for each new promotable clone.
+
+    Agents set their promotion scores only once they run. The forecast therefore shows no primary, and shows whatever depends
+    on one as staying down.
+    """
+    known = {each.get("id") for each in committed.before.configuration.iter("clone", "master")}
+    return [
+        f"NOTE: {clone.get('id')} chooses its primary only after it has started. The plan below ends before that, so whatever"
+        " needs the primary is shown as down."
+        for clone in committed.after.configuration.iter("clone", "master")
+        if clone.get("id") not in known and is_promotable(clone)
+    ]
 
 
 @cache

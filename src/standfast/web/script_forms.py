@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 
 from standfast.base.report import Refused
@@ -72,10 +73,19 @@ def _field(name: str, parameter: ScriptParameter, values: Mapping[str, str], *, 
         control = element("select", *(element("option", each, selected=each == value) for each in choices), **common)
     else:
         kind = "password" if parameter.name == "password" else "text"
-        control = element("input", type=kind, value=value, required=is_required, autocapitalize="none", **common)
+        hint = _derived_default_hint(parameter)
+        control = element(
+            "input", type=kind, value=value, placeholder=hint, required=is_required, autocapitalize="none", **common
+        )
     about = _capitalized(parameter.shortdesc) + (f". Example: {parameter.example}" if parameter.example else "")
     label = element("label", parameter.name + (" (required)" if is_required else ""), for_=common["id"])
     return element("div", label, control, element("p", about, id=common["aria_describedby"], class_="aside"))
+
+
+def _derived_default_hint(parameter: ScriptParameter) -> str | None:
+    """Return a default that depends on other fields, with their names in capitals. Return None for any other default."""
+    hint, count = re.subn(r"\{\{([\w-]+)\}\}", lambda match: match[1].upper(), parameter.value or "")
+    return hint if count else None
 
 
 def _capitalized(text: str) -> str:

@@ -167,3 +167,26 @@ def test_host_addresses_are_found_even_if_netlink_is_forbidden(monkeypatch: pyte
 def test_form_posted_from_another_site_changes_no_configuration(page: PageRig) -> None:
     assert page.ask("POST", "/configure", text=TYPED, step="commit")[0] == 403
     assert changes(page) == 0
+
+
+def submit_script(page: PageRig, name: str, **values: str) -> tuple[int, str]:
+    token = re.search(r'name="token" value="([^"]*)"', page.ask("GET", f"/configure/{name}")[2])
+    assert token
+    status, _, html = page.ask("POST", f"/configure/{name}", token=token[1], **values)
+    return status, html
+
+
+def test_script_form_shows_defaults_that_depend_on_other_fields(page: PageRig) -> None:
+    assert 'placeholder="/usr/lib/postgresql/VERSION/bin"' in page.ask("GET", "/configure/postgresql")[2]
+
+
+def test_filled_script_form_shows_the_plan_and_changes_nothing(page: PageRig) -> None:
+    status, html = submit_script(page, "virtual-ip", id="vip2", ip="172.16.0.101")
+    assert (status, changes(page)) == (200, 0), words(html)
+    assert "vip2 starts on node-1" in words(html)
+    assert "chooses its primary" not in words(html)
+
+
+def test_preview_of_a_new_database_explains_why_the_plan_has_no_primary(page: PageRig) -> None:
+    _, html = send(page, "primitive pg ocf:standfast:check check=true\nclone pg-clone pg meta promotable=true")
+    assert "pg-clone chooses its primary only after it has started" in words(html), words(html)
