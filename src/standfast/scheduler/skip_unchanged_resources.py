@@ -516,7 +516,9 @@ class UnchangedResourceTracker:
             numbers.pop(row, None)
             if number:
                 numbers[row] = number
-        if not _can_plan_resources_independently(cluster) or not links.simple:
+        # The action ids of skipped histories are replayed by node, which is right only if each node has one node_state.
+        has_one_state_per_node = len(self._rows) <= len(cluster.node_history)
+        if not (has_one_state_per_node and links.simple and _can_plan_resources_independently(cluster)):
             found = bool(self._skippable)
             self._skippable.clear()
             return not found
