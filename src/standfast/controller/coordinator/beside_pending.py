@@ -80,7 +80,7 @@ class _WaitingActions:
         self._migrations: list[int] = []
         for action in filter(_may_wait, plan.graph.actions):
             if action.operation == "monitor":
-                self._monitors[_primitive_id(action.resource)].append(action.id)
+                self._monitors[primitive_id(action.resource)].append(action.id)
             elif action.operation == "do_shutdown":
                 self._shutdowns[action.node] = [action.id]
             else:
@@ -94,7 +94,7 @@ class _WaitingActions:
         resource = self._top_level(operation.resource)
         waiting = [
             *self._changes.pop((resource, _EVERY_NODE), ()),
-            *self._monitors.pop(_primitive_id(operation.resource), ()),
+            *self._monitors.pop(primitive_id(operation.resource), ()),
             *self._take_tied_changes(resource, operation.node),
             *self._shutdowns.pop(operation.node, ()),
             *self._changes.pop((self._top_level(operation.node), _EVERY_NODE), ()),  # A connection has its remote node's name.
@@ -126,7 +126,7 @@ class _WaitingActions:
         ]
 
     def _top_level(self, resource: str) -> str:
-        primitive = _primitive_id(resource)
+        primitive = primitive_id(resource)
         return self._top_levels.get(primitive, primitive)
 
 
@@ -134,5 +134,6 @@ def _may_wait(action: Action) -> bool:
     return action.kind is not ActionKind.PSEUDO and action.operation != FENCING_OPERATION and not action.is_post_notification
 
 
-def _primitive_id(resource: str) -> str:
+def primitive_id(resource: str) -> str:
+    """Return the id of a resource without its instance number."""
     return resource.partition(":")[0]
