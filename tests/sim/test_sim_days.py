@@ -14,6 +14,8 @@ KINDS = {
     "two primaries after a join": """nodes=3 fencing=yes resources=vip+db+pair
         at 3s cast db; at 3s slow db demote 9000; at 3s stop C until 9s start C
         at 4s ban B db-clone A on; at 6s standby B A on; safety 16s""",
+    "two primaries after the restart of a manager": """nodes=3 fencing=yes resources=vip+db
+        at 3s cast db; at 3s slow db demote 6000; at 4s standby B A on; at 5s kill-manager A; safety 12s""",
     "a group starts during the promotion after a join": """nodes=3 fencing=yes resources=vip+app+db+pair
         at 3s cast db; at 3s slow db promote 9000; at 3s stop C until 7s start C; at 4s standby B A on; safety 16s""",
     "a join repeats a demotion": """nodes=3 fencing=yes resources=vip+db
@@ -33,6 +35,10 @@ KINDS = {
         at 6s cast app; at 6s carrier A off until 6500ms carrier A on; safety 12s""",
     "a short pause doubles a service": """nodes=2 qnetd=yes resources=vip+app
         at 6s cast app; at 6s freeze A until 10s thaw A; safety 14s""",
+    "a short silence of a bystander interrupts a move": """nodes=3 fencing=yes resources=vip
+        at 6s cast vip; at 6s port C blocks until 10s port C forwards; at 6500ms ban A vip A on; safety 12s""",
+    "a shutdown with a third vote interrupts the address": """nodes=2 qnetd=yes resources=vip
+        at 6s cast vip; at 6s stop A; safety 10s""",
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
         at 4s cut 2 -> 1; safety 40s""",
 }

@@ -78,8 +78,9 @@ def test_new_node_adds_the_ip_as_soon_as_the_old_node_releases_it():
 def test_new_node_removes_a_handed_over_ip_if_no_start_operation_follows():
     rig = waiting_successor()
     rig.give(HandoverSignalHeard(RELEASED))
-    rig.run(EARLY_ADDED_IP_WAIT_FOR_START_US + MS)
-    assert rig.puts
+    rig.run(rig.until - rig.now + EARLY_ADDED_IP_WAIT_FOR_START_US - MS)
+    assert rig.is_up, "a silent member may still be delaying the start"
+    rig.run(2 * MS)
     assert not rig.is_up
 
 

@@ -449,6 +449,8 @@ class FailoverIp:
         self._is_handover = start.early_probes is None
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
         further_us = max(0, context.address_count - 1) * WAIT_FOR_START_PER_FURTHER_IP_US
+        if self._is_handover:  # A member that is silent or leaving delays every start, for at most a membership lease.
+            further_us += min(context.member_until_us - context.now_us, MEMBERSHIP_WAIT_US_MAX)
         self._start_awaited_until_us = context.now_us + EARLY_ADDED_IP_WAIT_FOR_START_US + further_us
         self._add_address(context)
 
