@@ -9,7 +9,7 @@ from math import inf
 from typing import NamedTuple
 
 from tests.checker.configuration import Role
-from tests.checker.facts import REJOIN_S, SUCCESS, Facts, bans, remembered
+from tests.checker.facts import NOT_RUNNING, REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.times import ALWAYS, Times, between, instants, union
 from tests.checker.trace import Fault, Seen
 
@@ -79,9 +79,16 @@ def orders_hold(facts: Facts) -> Iterator[Claim]:
         news = facts.times(Fault.POWER_OFF, Fault.CRASH, Fault.BAD_AGENT, node=node)
         repeats = []
         for call, later in pairwise(call for call in calls if call.action not in ("monitor", "notify")):
-            if call.action == later.action and call.exit_code == SUCCESS and not news & Times([(call.begin_s, later.begin_s)]):
+            reasons = news | _found_stopped(facts, resource) if call.action == "migrate_to" else news
+            if call.action == later.action and call.exit_code == SUCCESS and not reasons & Times([(call.begin_s, later.begin_s)]):
                 repeats.append(later.begin_s)
         yield Claim(Harm.REPEATED, Role(resource), (node,), instants(repeats))
+
+
+def _found_stopped(facts: Facts, resource: str) -> Times:
+    """Return when a monitor found the resource stopped. On a migration's target, that asks for a new decision."""
+    calls = facts.trace.entries(Seen.CALL, subject=resource)
+    return instants(call.end_s for call in calls if call.action == "monitor" and call.exit_code == NOT_RUNNING)
 
 
 def service_returns(facts: Facts) -> Iterator[Claim]:

@@ -97,6 +97,10 @@ def test_service_does_not_fail_back_when_the_daemons_of_its_former_host_return(g
 
     for _ in range(2):
         (away,) = running()
+        if goes.endswith("manager"):  # A manager that hangs for the first time is replaced.
+            FaultCommands(world).do(goes.format(away))
+            world.run(away_s * US_PER_S)
+            assert running() == [away]
         FaultCommands(world).do(goes.format(away))
         world.run(away_s * US_PER_S)
         (heir,) = (node for node in running() if node != away)

@@ -20,6 +20,7 @@ from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.simulated_people import SERVICE
 
 TOKEN_MS = 5_000
+FAST = ClusterSettings(has_silence_floor=True).times
 LONG_TOKEN = EngineTimeouts(token_ms=TOKEN_MS, promised_ms=TOKEN_MS)
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
@@ -192,7 +193,7 @@ class Services:
     ("seed", "pattern_ms"), repeats([(1, (600, 300, 4000)), (2, (600, 300) * 6), (3, (450, 150) * 8), (4, (900, 400, 3000))], 1)
 )
 def test_service_never_runs_twice_while_its_host_can_send_only_intermittently(seed: int, pattern_ms: tuple[int, ...]) -> None:
-    cluster = Services(seed, EngineTimeouts())
+    cluster = Services(seed, FAST)
     cluster.flap_one_way(pattern_ms)
     cluster.do("mend")
     cluster.run(3_000)
@@ -204,7 +205,7 @@ def test_invariant_checker_detects_an_isolated_host_that_never_stops_its_service
 ) -> None:
     monkeypatch.setattr(StepDownTimer, StepDownTimer.on_view_installed.__name__, lambda *_: None)
     with pytest.raises(InvariantViolated, match="R1: svc runs twice"):
-        Services(1, EngineTimeouts()).flap_one_way((600, 300, 4000))
+        Services(1, FAST).flap_one_way((600, 300, 4000))
 
 
 def test_service_fails_over_if_its_host_is_isolated_after_a_long_one_way_outage() -> None:

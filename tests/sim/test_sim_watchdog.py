@@ -51,7 +51,8 @@ def test_host_that_resumes_before_its_watchdog_expires_is_not_fenced() -> None:
 
 def test_invariant_checker_detects_a_takeover_that_waits_too_briefly_for_the_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog_fencing, "watchdog_wait_ms", lambda _parameters: 50)
-    assert "R1: " in played(CLUSTER + FROZEN)[2]
+    fast = CLUSTER.replace("nodes=3", "nodes=3 has_silence_floor=yes")  # A patient cluster outwaits the watchdog anyway.
+    assert "R1: " in played(fast + FROZEN)[2]
 
 
 @pytest.mark.thorough
