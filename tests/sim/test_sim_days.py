@@ -36,7 +36,8 @@ KINDS = {
     "a short pause doubles a service": """nodes=2 qnetd=yes resources=vip+app
         at 6s cast app; at 6s freeze A until 10s thaw A; safety 14s""",
     "a short silence of a bystander interrupts a move": """nodes=3 fencing=yes resources=vip
-        at 6s cast vip; at 6s port C blocks until 10s port C forwards; at 6500ms ban A vip A on; safety 12s""",
+        at 3s ban 1 vip 1 on until 4s ban 1 vip 1 off; at 18s cast vip
+        at 18s port C blocks until 22s port C forwards; at 18500ms ban A vip A on; safety 24s""",
     "a shutdown with a third vote interrupts the address": """nodes=2 qnetd=yes resources=vip
         at 6s cast vip; at 6s stop A; safety 10s""",
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
