@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import pytest
 
-from standfast.lab.lab_network import Host, wait_until
+from standfast.lab.lab_network import CLIENT_IP, Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.repeats import repeats
 
@@ -84,8 +84,9 @@ def test_isolated_holder_releases_the_address_and_does_not_take_it_back(
 
 @pytest.mark.thorough
 def test_isolated_standby_never_takes_the_address(rig: Rig) -> None:
-    """The standby has never talked to the client, but has learned from the holder that the client should be reachable."""
+    """The standby has talked to the client, so the client's silence shows that the standby is cut off."""
     holder, other = up(rig)
+    other.run(["ping", "-c1", CLIENT_IP])
     rig.lab.silence(other.name)
     cut_s = time.monotonic()
     wait_until("the standby knows that it is cut off", lambda: "SUSPENDED" in other.type("crm status", check=False), 20)
@@ -96,6 +97,23 @@ def test_isolated_standby_never_takes_the_address(rig: Rig) -> None:
     assert rig.watch.two_holders_s(cut_s) == 0
     assert (served_by := rig.probe.served_by(healed_s)) == [holder.name], (served_by, rig.stack.log(other).read_text()[-2000:])
     assert rig.watch.holders() == [holder.name]
+
+
+@pytest.mark.thorough
+def test_isolated_standby_that_knows_no_other_host_yields_when_it_is_reconnected(rig: Rig) -> None:
+    """Such a standby must take the address, because it would hear the same silence if the holder had died with its guests."""
+    holder, other = up(rig)
+    rig.lab.silence(other.name)
+    cut_s = time.monotonic()
+    wait_until("the standby has the address", other.holds, 20)
+    time.sleep(3)
+    healed_s = time.monotonic()
+    rig.lab.hear(other.name)
+    wait_until("the views meet", rig.stack.is_settled, 60)
+    time.sleep(2)
+    assert rig.watch.two_holders_s(healed_s) < 1.5
+    assert rig.probe.served_by(cut_s) == rig.watch.holders() == [holder.name]
+    assert rig.watch.lost_s(holder.name, cut_s) is None
 
 
 @pytest.mark.thorough

@@ -6,6 +6,7 @@ import pytest
 
 from standfast.agents.ip.ip_effects import ResetTcpConnections
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.sim.cluster.network_segment import FailoverIpClient
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
@@ -104,6 +105,51 @@ def test_standby_leaves_the_address_to_a_holder_that_it_hears_until_that_holder_
     cluster.do(f"power {cluster.holder}")
     cluster.run(12)
     assert cluster.standby in cluster.holders()
+
+
+def test_isolated_standby_that_knows_only_its_own_neighbours_never_takes_the_address():
+    cluster = Cluster()
+    cluster.world.segment.clients[102] = FailoverIpClient(102)  # This host never asks for the address.
+    cluster.do(f"power {cluster.standby}")
+    cluster.do(f"start {cluster.standby}")
+    cluster.run(8)
+    cluster.world.machines[cluster.standby].kernel.contacts["172.16.0.202"] = cluster.world.now_us
+    cluster.do(f"isolate {cluster.standby}")
+    for _ in range(30):
+        cluster.run(0.1)
+        assert cluster.holders() == [cluster.holder]
+
+
+def cluster_with_holder(holder):
+    """Return a pair in which the node `holder` has the address. Node 1 has the lower MAC."""
+    cluster = Cluster()
+    location = f'<rsc_location id="home" rsc="vip" node="n{holder}" score="5000"/>'
+    cluster.world.people.apply(cluster.holder, [{"kind": "create", "scope": "constraints", "xml": location}], lambda _: None)
+    cluster.run(3)
+    assert cluster.holders() == [holder]
+    return cluster
+
+
+@pytest.mark.parametrize(("holder", "standby"), [(1, 2), (2, 1)])
+def test_holder_yields_for_good_to_a_node_that_reaches_the_clients_but_does_not_hear_it(holder, standby):
+    cluster = cluster_with_holder(holder)
+    cluster.do(f"cut {holder} -> {standby}")
+    cluster.run(6)
+    for _ in range(18):
+        cluster.run(1)
+        assert cluster.holders() == [standby]
+
+
+@pytest.mark.parametrize(("holder", "standby"), [(1, 2), (2, 1)])
+def test_holder_keeps_its_clients_if_a_standby_that_receives_nothing_announces_the_address(holder, standby):
+    cluster = cluster_with_holder(holder)
+    for client in cluster.world.segment.clients:
+        cluster.world.segment.cut(client, standby)
+    cluster.do(f"cut {holder} -> {standby}")
+    for _ in range(15):
+        cluster.run(1)
+        assert holder in cluster.holders()
+    assert {client.cached for client in cluster.world.segment.clients.values()} == {holder}
 
 
 def after_a_power_failure_of_switch_and_holder():

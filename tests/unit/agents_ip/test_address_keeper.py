@@ -59,7 +59,7 @@ class Host:
 def host() -> Host:
     """Return a host whose keeper holds the address and has a connected manager."""
     made = Host()
-    made.run(S)
+    made.run(2 * S)  # Only a node that has been a member for a second accepts a handover.
     made.give(ip.ManagerConnected(is_new=True))
     made.operate(1, "start")
     assert NativeOperationDone(1, 0, "") in made.said

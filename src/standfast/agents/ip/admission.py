@@ -93,7 +93,7 @@ def _judge_silence(context: AddressStepContext, interface: str, silence: Silence
         return Admission.NEEDS_PROBES
 
     if isolation.one_way_cut_since_us is not None:
-        if silence.announcer and not isolation.has_peer_answered(interface, silence.announcer):
+        if silence.announcer and isolation.is_deaf_peer(interface, silence.announcer):
             return Admission.HOLDER_IS_HEARD
         if not probes.claimant and now_us < _end_of_listening_us(isolation.one_way_cut_since_us, silence.since_us):
             return Admission.NEEDS_PROBES

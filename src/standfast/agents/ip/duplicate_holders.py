@@ -14,8 +14,11 @@ answers for the address after the delay, this node yields:
 The node that clients reached therefore keeps the address. If clients reached both nodes, the lower MAC keeps it. If clients
 reached neither, both nodes may yield, and one of them then takes the address again.
 
-There is one exception. A node yields at once to a peer that probed it for a long time and then announced the address. The peer
-found that this node's firewall drops pings, so the firewall probably drops the clients' packets too (conflict_detection.py).
+If the other node does not hear this one, only this node can end the conflict, so the MACs do not matter. It yields if some host
+answers the other node. Otherwise it defends the address, because the other node may receive nothing at all.
+
+A node also yields at once to a peer that probed it for a long time and then announced the address. The peer found that this
+node's firewall drops pings, so the firewall probably drops the clients' packets too (conflict_detection.py).
 
 Once the nodes share a view, the cluster stops one copy (scheduler/duplicates_after_split_brain.py). It may be waiting for a slow
 operation, so the nodes still yield by themselves, but later and in the order that the cluster would choose: first an isolated
@@ -62,6 +65,9 @@ holder can serve clients.
 PEER_PROBE_SERIES_GAP_US_MAX = 500 * US_PER_MS
 """If a peer's ARP probes for an address pause for longer than this, the next probe begins a new series."""
 
+PROBE_BEFORE_ANNOUNCEMENT_US_MAX = 100 * US_PER_MS
+"""A node that no host answers sends a probe 10 ms before each announcement. This limit allows for a late timer."""
+
 
 class HolderPrecedence(IntEnum):
     """This node's rank in a conflict over a failover IP, based on how it got the address.
@@ -102,6 +108,10 @@ class PeerArpProbeSeries:
         if now_us - self.last_us < PEER_PROBE_SERIES_GAP_US_MAX:
             return PeerArpProbeSeries(self.since_us, now_us)
         return PeerArpProbeSeries(now_us, now_us)
+
+    def is_peer_unsure_of_its_network(self, now_us: int) -> bool:
+        """Return True if an announcement that arrives now directly follows a probe, so that no host may be answering the peer."""
+        return now_us - self.last_us < PROBE_BEFORE_ANNOUNCEMENT_US_MAX
 
     def is_peer_probing_persistently(self, now_us: int) -> bool:
         """Return True if a peer has been sending ARP probes for this node's failover IP for a long time, and still is.

@@ -1103,6 +1103,11 @@ class FailoverIp:
             return False
 
         peer = f"another node of this cluster ({mac_text(claim.mac)})"
+        if isolation.is_deaf_peer(link.name, claim.mac):
+            must_yield = is_announcement and not self._peer_probes.is_peer_unsure_of_its_network(now_us)
+            if must_yield:
+                self._yield_address_to_peer(context, claim.mac, ExitReason(f"{peer} serves it, and does not hear this node"))
+            return must_yield
         if isolation.is_split_possible and is_announcement and self._peer_probes.is_peer_probing_persistently(now_us):
             self._yield_address_to_peer(
                 context, claim.mac, ExitReason(f"{peer} has taken it over, because this node answers neither heartbeats nor ping")

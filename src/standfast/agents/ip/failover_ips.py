@@ -70,6 +70,7 @@ from standfast.agents.ip.ip_effects import (
     RestoreRoute,
     RouteWithSourceAddress,
     RunIpOperation,
+    SurveyBegun,
     SurveyReachability,
     UnmanagedResourcesChanged,
 )
@@ -98,6 +99,10 @@ STRAY_ADDRESS_REPORT_INTERVAL_US = 5 * US_PER_S
 """The minimum time between two reports that another program has added a failover IP to this host. A network manager may add
 the address again as soon as it is removed.
 """
+
+_IsolationEvent = (
+    PeersChanged | MajorityChanged | SurveyBegun | ReachabilitySurveyDone | ClientOverheard | FramesMissed | OneWayCutChanged
+)
 
 
 class FailoverIps:
@@ -230,14 +235,7 @@ class FailoverIps:
                 self._deliver_to_address(event.ip, event)
             case PeerSuspected() | PeerDeclaredDown() | HandoverSignalHeard():
                 self._on_peer_or_handover_event(event)
-            case (
-                PeersChanged()
-                | MajorityChanged()
-                | ReachabilitySurveyDone()
-                | ClientOverheard()
-                | FramesMissed()
-                | OneWayCutChanged()
-            ):
+            case _ if isinstance(event, _IsolationEvent):
                 self._on_isolation_event(event)
             case KernelRequestRefused():
                 self._on_kernel_refusal(event)
@@ -281,9 +279,7 @@ class FailoverIps:
             case HandoverSignalHeard(signal):
                 self._on_handover_signal(signal)
 
-    def _on_isolation_event(
-        self, event: PeersChanged | MajorityChanged | ReachabilitySurveyDone | ClientOverheard | FramesMissed | OneWayCutChanged
-    ) -> None:
+    def _on_isolation_event(self, event: _IsolationEvent) -> None:
         self._resources_of_cut_off_groups = None
         match event:
             case PeersChanged(addresses):
@@ -291,6 +287,8 @@ class FailoverIps:
             case MajorityChanged(is_alone):
                 self._isolation.on_split_possibility_changed(self._now_us, is_alone=is_alone)
                 self._deliver_to_all(event)
+            case SurveyBegun():
+                self._isolation.on_survey_begun(event, self._configured)
             case ReachabilitySurveyDone():
                 if not event.answered and self._isolation.result(event.interface) is ReachabilityResult.CONNECTED:
                     self._blips.on_network_fell_silent(self._now_us - SURVEY_TIMEOUT_MS * US_PER_MS, event.interface)

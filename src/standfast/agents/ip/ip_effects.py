@@ -337,6 +337,14 @@ class ClientOverheard:
 
 
 @dataclass(frozen=True, slots=True)
+class SurveyBegun:
+    """Event: a survey has read the kernel's neighbour table (`known`), and is waiting for replies."""
+
+    interface: str
+    known: tuple[Neighbour, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class HandoverSignalHeard:
     """Event: another node has broadcast a signal that coordinates the planned move of a failover IP (see SendHandoverSignal)."""
 
@@ -627,6 +635,7 @@ IpInput = (
     | FramesMissed
     | OneWayCutChanged
     | ClientOverheard
+    | SurveyBegun
     | UnmanagedResourcesChanged
     | ColocatedAddressGroupsChanged
     | AddressesRevoked

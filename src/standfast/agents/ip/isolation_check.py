@@ -36,6 +36,7 @@ from standfast.agents.ip.ip_effects import (
     Neighbour,
     NetworkState,
     ReachabilitySurveyDone,
+    SurveyBegun,
     SurveyReachability,
 )
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
@@ -239,9 +240,10 @@ class IsolationCheck:
         """Return when this host last dropped ARP or neighbour discovery frames on `interface`, or -1 if it never has."""
         return self._frames_missed_us.get(interface, -1)
 
-    def has_peer_answered(self, interface: str, mac: bytes) -> bool:
-        """Return True if the node with this MAC has answered the latest survey of `interface`."""
-        return interface in self._surveys and self._peer_macs.get(mac) in self._surveys[interface].answered
+    def is_deaf_peer(self, interface: str, mac: bytes) -> bool:
+        """Return True during a one-way cut, unless the node with this MAC has answered the latest survey of `interface`."""
+        has_answered = interface in self._surveys and self._peer_macs.get(mac) in self._surveys[interface].answered
+        return self.one_way_cut_since_us is not None and not has_answered
 
     def is_arp_reply_missing_since(self, interface: str, since_us: int) -> bool:
         """Return True if a neighbouring host is expected to answer ARP requests on `interface`, but none has since `since_us`."""
@@ -491,6 +493,14 @@ class IsolationCheck:
         return tuple(ip for ip in self.peers if any(route.interface == interface for _, route in network.routes_to(ip)))
 
     # ---- Evaluating surveys ----
+
+    def on_survey_begun(self, event: SurveyBegun, failover_ips: Collection[str]) -> None:
+        """Expect an answer from this node's own neighbours at once, so that a takeover does not precede the first result."""
+        self._record_peer_macs(event.known)
+        survey = self._surveys.get(event.interface)
+        if survey is not None and not survey.witnesses and not self.is_behind_virtual_switch(event.interface):
+            hosts = (ip for ip in self._recent_non_cluster_hosts(event.known) if ip not in failover_ips)
+            survey.witnesses = _unique_ips_up_to_neighbour_limit(*hosts)
 
     def on_reachability_result(
         self, now_us: int, event: ReachabilitySurveyDone, failover_ips: Collection[str]

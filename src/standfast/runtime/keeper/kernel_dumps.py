@@ -8,8 +8,8 @@ from __future__ import annotations
 import os
 import socket
 import struct
-from collections.abc import Iterator
-from itertools import islice
+from collections.abc import Iterator, Sequence
+from itertools import islice, product
 
 from standfast.agents.ip.ip_effects import Neighbour
 from standfast.runtime.keeper import netlink_messages as rtnl
@@ -69,19 +69,17 @@ def read_ips() -> set[str]:
     return {address.ip for address in addresses if address is not None}
 
 
-def read_routes() -> Iterator[tuple[bool, list[bytes]]]:
-    """Yield the routes of the main table in parts, except those of routing daemons, which the kernel skips.
-
-    The routes that the kernel made for the host's addresses come first, marked True, because placing an address needs them.
-    """
+def read_routes(protocols: Sequence[int] = rtnl.HOST_ROUTE_PROTOCOLS) -> Iterator[list[bytes]]:
+    """Yield the main table's routes of these `protocols` in parts. The kernel skips all others, such as a routing daemon's."""
     with open_request_socket() as sock:
-        for protocol in rtnl.HOST_ROUTE_PROTOCOLS:
-            is_urgent = protocol == rtnl.HOST_ROUTE_PROTOCOLS[0]
-            if not is_urgent:
-                yield False, []  # Let the caller rest here, because skipping a large table takes one long system call.
-            for family in (rtnl.INET, rtnl.INET6):
-                for part in read_dump(sock, rtnl.build_dump_request(rtnl.GETROUTE, family, 1, protocol)):
-                    yield is_urgent, [message for _, _, message in part]
+        for protocol, family in product(protocols, (rtnl.INET, rtnl.INET6)):
+            for part in read_dump(sock, rtnl.build_dump_request(rtnl.GETROUTE, family, 1, protocol)):
+                yield [message for _, _, message in part]
+
+
+def read_routes_of_own_addresses() -> list[bytes]:
+    """Return the routes that the kernel has made for this host's addresses. Placing a failover IP needs them."""
+    return [message for part in read_routes((rtnl.BY_KERNEL,)) for message in part]
 
 
 def read_neighbours(interface_index: int) -> tuple[Neighbour, ...]:

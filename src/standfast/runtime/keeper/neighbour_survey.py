@@ -62,7 +62,9 @@ def read_gateway_ips() -> frozenset[str]:
 
 
 class NeighbourSurvey:
-    """A test of which hosts on an interface's network answer ARP or neighbour discovery. It lasts a second at most.
+    """A test of which hosts on an interface's network answer ARP or neighbour discovery.
+
+    It lasts a second at most, and is repeated if no host has answered while this host was dropping frames.
 
     The callback `known` reads the kernel's neighbour table. `on_end` gets the result once, unless the survey is closed first.
 
@@ -87,7 +89,7 @@ class NeighbourSurvey:
         """Open the sockets and send the first round of requests. Raises OSError (EPERM without CAP_NET_RAW)."""
         self._loop, self._survey, self._link, self._known, self._on_end = loop, survey, link, known, on_end
         self._own = own_addresses(own, link)
-        self._seen: tuple[Neighbour, ...] = ()
+        self.seen: tuple[Neighbour, ...] = ()
         self._asked: dict[str, float] = {}  # When each address was first queried.
         self._answered: dict[str, None] = {}
         self._mirrored: dict[str, None] = {}
@@ -113,14 +115,7 @@ class NeighbourSurvey:
         except OSError:
             self.close()
             raise
-
-        window_s = survey.window_ms / 1000
-        self._probe_all_neighbours(0)
-        self._timers += [
-            loop.call_later(window_s * at / survey.request_round_count, self._probe_all_neighbours, at)
-            for at in range(1, survey.request_round_count)
-        ]
-        self._timers.append(loop.call_later(window_s, self._finish_survey))
+        self._begin_window()
 
     def close(self) -> None:
         for timer in self._timers:
@@ -129,9 +124,24 @@ class NeighbourSurvey:
             packet_sockets.close_socket_later(self._loop, sock)
         self._sockets.clear()
 
+    def _begin_window(self) -> None:
+        window_s, round_count = self._survey.window_ms / 1000, self._survey.request_round_count
+        self._probe_all_neighbours(0)
+        self._timers = [
+            self._loop.call_later(window_s * at / round_count, self._probe_all_neighbours, at) for at in range(1, round_count)
+        ]
+        self._timers.append(self._loop.call_later(window_s, self._end_window))
+
+    def _end_window(self) -> None:
+        """Finish the survey, unless the missing replies may be among frames that the kernel has dropped."""
+        if not self._ips_answered_by_real_hosts() and sum(map(packet_sockets.take_drop_count, self._sockets.values())):
+            self._begin_window()
+        else:
+            self._finish_survey()
+
     def _finish_survey(self) -> None:
         self.close()
-        known, answered, mirrored = (*self._seen, *self._answerers), self._ips_answered_by_real_hosts(), tuple(self._mirrored)
+        known, answered, mirrored = (*self.seen, *self._answerers), self._ips_answered_by_real_hosts(), tuple(self._mirrored)
         self._on_end(ReachabilitySurveyDone(self._link.name, known, answered, self._was_silent, mirrored, self._survey.is_strict))
 
     def _ips_answered_by_real_hosts(self) -> tuple[str, ...]:
@@ -154,14 +164,14 @@ class NeighbourSurvey:
 
         A strict survey (`is_strict`) skips IPv6 addresses, and addresses for which a real host, not a switch, has replied.
         """
-        self._seen = self._known()
-        recent = sorted(self._seen, key=lambda seen: seen.age_s)
+        self.seen = self._known()
+        recent = sorted(self.seen, key=lambda seen: seen.age_s)
         for ip in (*self._survey.ips, *(seen.ip for seen in recent)):
             if len(self._asked) < PROBED_NEIGHBOURS_PER_INTERFACE_MAX and not (self._survey.is_strict and ":" in ip):
                 self._asked.setdefault(ip, self._loop.time())
         if self._unfiltered_frames_left <= 0:
             self._listen_only_to_asked_hosts()
-        macs = {} if self._survey.is_strict and round_number % 2 == 0 else {seen.ip: seen.mac for seen in self._seen}
+        macs = {} if self._survey.is_strict and round_number % 2 == 0 else {seen.ip: seen.mac for seen in self.seen}
         done = self._ips_answered_by_real_hosts() if self._survey.is_strict else ()
         for ip in [ip for ip in self._asked if ip not in done]:
             self._probe_neighbour(ip, macs.get(ip, b""))

@@ -47,6 +47,7 @@ from standfast.agents.ip.ip_effects import (
     SendHandoverSignal,
     SetAddressLabel,
     SetArpAndNdpListening,
+    SurveyBegun,
     SurveyReachability,
 )
 from standfast.base.byte_reader import Malformed
@@ -83,6 +84,7 @@ NetworkEvent = (
     | ReachabilitySurveyDone
     | KernelRequestRefused
     | ClientOverheard
+    | SurveyBegun
     | FramesMissed
     | HandoverSignalHeard
 )
@@ -376,7 +378,8 @@ class KernelNetworkIo:
         if not survey.is_strict:
             on_link = (ip for ip in sorted(read_gateway_ips()) if source_address_for(own, ip) is not None)
             survey = replace(survey, ips=(*survey.ips, *on_link))
-        self._surveys[survey.interface] = NeighbourSurvey(self._loop, survey, link, own, known, self._on_survey_done)
+        begun = self._surveys[survey.interface] = NeighbourSurvey(self._loop, survey, link, own, known, self._on_survey_done)
+        self._loop.call_soon(self._emit, SurveyBegun(link.name, begun.seen))
 
     def _send_address_probe(self, effect: SendAddressProbe) -> None:
         own_ip = None
@@ -475,23 +478,27 @@ class KernelNetworkIo:
         return changed
 
     def _reload_links_and_addresses(self) -> None:
-        """Replace the cached links and addresses. Changes during the dump arrive as notifications."""
+        """Replace the cached links and addresses, and add their routes. Changes during the dump arrive as notifications."""
         if self._groups is None:
             return
         try:
             self._picture.replace_links_and_addresses(kernel_dumps.read_links_and_addresses())
+            for message in kernel_dumps.read_routes_of_own_addresses():
+                self._picture.apply(rtnl.NEWROUTE, message)
         except (OSError, Malformed) as fault:
             self._report_dump_error(fault)
-            self._loop.call_later(kernel_dumps.KERNEL_REPLY_TIMEOUT_S, self._reload_links_and_addresses)
-        else:
-            self._schedule_network_change_event()
+            self._loop.call_later(kernel_dumps.KERNEL_REPLY_TIMEOUT_S, self._retry_reload)
+
+    def _retry_reload(self) -> None:
+        self._reload_links_and_addresses()
+        self._schedule_network_change_event()
 
     def _begin_reading_routes(self) -> None:
         self._is_reading_routes = True
         self._picture.begin_route_dump()
         self._read_slice_of_routes(kernel_dumps.read_routes())
 
-    def _read_slice_of_routes(self, routes: Iterator[tuple[bool, list[bytes]]]) -> None:
+    def _read_slice_of_routes(self, routes: Iterator[list[bytes]]) -> None:
         """Read routes for ROUTE_READING_SLICE_S, and schedule the rest."""
         if self._groups is None:
             return
@@ -499,11 +506,11 @@ class KernelNetworkIo:
         self._schedule_network_change_event()
         cpu_before_s = time.thread_time()
         try:
-            for is_urgent, messages in routes:
+            for messages in routes:
                 for message in messages:
                     self._picture.apply(rtnl.NEWROUTE, message)
                 work_s = time.thread_time() - cpu_before_s
-                if work_s >= ROUTE_READING_SLICE_S and not is_urgent:
+                if work_s >= ROUTE_READING_SLICE_S:
                     self._loop.call_later(REST_PER_WORK * work_s, self._read_slice_of_routes, routes)
                     return
         except (OSError, Malformed) as fault:

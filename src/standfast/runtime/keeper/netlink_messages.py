@@ -35,8 +35,8 @@ INET, INET6 = 2, 10
 TABLE_MAIN, _UNICAST, _SCOPE_LINK = 254, 1, 253
 # These RTPROT_* values say who created a route: the kernel, a boot script, an administrator, DHCP or an IPv6 router.
 # Routes with other values belong to routing daemons, which restore their own routes.
-_BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP, _BY_ROUTER = 2, 3, 4, 16, 9
-HOST_ROUTE_PROTOCOLS = (_BY_KERNEL, _BY_ROUTER, _BY_DHCP, _BY_ADMIN, _BY_BOOT)
+BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP, _BY_ROUTER = 2, 3, 4, 16, 9
+HOST_ROUTE_PROTOCOLS = (BY_KERNEL, _BY_ROUTER, _BY_DHCP, _BY_ADMIN, _BY_BOOT)
 _RTNH_F_ONLINK = 0x4  # This route flag is kept when a route is saved. The other flags only describe the route's current state.
 _OPER_UNKNOWN, _OPER_UP = 0, 6  # Operational states of an interface (RFC 2863, include/uapi/linux/if.h).
 _IFF_UP, _IFF_NOARP = 0x1, 0x80
@@ -182,7 +182,7 @@ def parse_connected_route(message: bytes) -> ConnectedRoute | None:
         return None
     if family not in (INET, INET6):
         return None
-    if length == 128 and protocol == _BY_KERNEL:  # This route leads to an address of the host, and not to a network.
+    if length == 128 and protocol == BY_KERNEL:  # This route leads to an address of the host, and not to a network.
         return None
     told = parse_attributes(message, 16 + _RTMSG.size)
     if RTA_GATEWAY in told or RTA_MULTIPATH in told or _RTA_DST not in told or _RTA_OIF not in told:
@@ -206,13 +206,13 @@ def parse_route_with_source_ip(message: bytes) -> tuple[RouteKey, RouteWithSourc
     - in a dump, for the default route and for routes from the kernel or DHCP.
     """
     family, length, _, tos, table, protocol, scope, kind, flags = _unpack_family_header(_RTMSG, message)
-    if family != INET or kind != _UNICAST or protocol not in (_BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP):
+    if family != INET or kind != _UNICAST or protocol not in (BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP):
         return None
     told = parse_attributes(message, 16 + _RTMSG.size)
     network = f"{_parse_ip_attribute(told.get(_RTA_DST, bytes(4)), INET)}/{length}"
     source = _parse_ip_attribute(told[RTA_PREFSRC], INET) if RTA_PREFSRC in told else ""
     how = _NLMSGHDR.unpack_from(message)[2]
-    is_hosts_own = (not length or protocol in (_BY_KERNEL, _BY_DHCP)) if how & _MULTI else how & REPLACE_FLAG
+    is_hosts_own = (not length or protocol in (BY_KERNEL, _BY_DHCP)) if how & _MULTI else how & REPLACE_FLAG
     kept = (_RTA_DST, _RTA_OIF, RTA_GATEWAY, _RTA_PRIORITY, _RTA_METRICS, RTA_MULTIPATH, _RTA_TABLE)
     details = _RTMSG.pack(INET, length, 0, tos, table, protocol, scope, kind, flags & _RTNH_F_ONLINK)
     details += pack_attributes([(key, told[key]) for key in kept if key in told])
@@ -284,7 +284,7 @@ def format_ipv6(packed: bytes) -> str:
 
 def is_kernel_route(message: bytes) -> bool:
     """Return True if the kernel made the route in this message for one of the host's addresses."""
-    return _unpack_family_header(_RTMSG, message)[5] == _BY_KERNEL
+    return _unpack_family_header(_RTMSG, message)[5] == BY_KERNEL
 
 
 @cache

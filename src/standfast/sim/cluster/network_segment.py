@@ -227,6 +227,7 @@ class NetworkSegment:
         When the check ends, `node` receives the result as an event.
         """
         one = self._surveys[node] = RunningNeighbourSurvey(effect)
+        self._at(0, lambda: self._deliver(node, ip.SurveyBegun(NIC, self.neighbours_of(node))))
         window_us = effect.window_ms * US_PER_MS
         for n in range(effect.request_round_count):
             delay_us = US_PER_MS if effect.is_strict else self._random_frame_delay_us()
