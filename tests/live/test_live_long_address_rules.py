@@ -105,7 +105,7 @@ def test_unmanaged_address_survives_a_pulled_cable_and_frozen_or_killed_daemons(
     assert ping(lab)
 
 
-def test_address_stays_up_and_is_leased_again_when_a_node_in_maintenance_restarts(lab):
+def test_address_stays_up_when_a_node_in_maintenance_restarts_and_is_leased_when_maintenance_ends(lab):
     stack, holder, standby = start(lab, ADDRESS)
     holder.type(f"crm node maintenance {holder.name}")
     wait_until("the standby knows", lambda: "maintenance" in status(standby), 30)
@@ -114,9 +114,11 @@ def test_address_stays_up_and_is_leased_again_when_a_node_in_maintenance_restart
     stop_nodes(holder)
     assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
     stack.boot_host(holder)
+    time.sleep(8)  # An attempt of the standby to start the address would be over by then.
+    assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
 
+    holder.type(f"crm node ready {holder.name}")
     wait_until("the lease is on", lambda: "dynamic" in holder.type(f"ip -o address show to {VIP}"), 30)
-    time.sleep(8)  # The standby's attempt to start the address is over by then.
     assert (watch.lost_s(holder.name, since_s), watch.two_holders_s(since_s)) == (None, 0)
 
 
