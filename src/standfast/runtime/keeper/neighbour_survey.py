@@ -134,7 +134,8 @@ class NeighbourSurvey:
 
     def _end_window(self) -> None:
         """Finish the survey, unless the missing replies may be among frames that the kernel has dropped."""
-        if not self._ips_answered_by_real_hosts() and sum(map(packet_sockets.take_drop_count, self._sockets.values())):
+        drop_count = sum(packet_sockets.take_drop_count(sock) for sock in self._sockets.values())
+        if drop_count and not self._ips_answered_by_real_hosts():
             self._begin_window()
         else:
             self._finish_survey()
