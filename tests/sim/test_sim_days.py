@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.checker.trace import Seen, Trace
 from tests.checker.verdict import findings
 from tests.sim.runs.__main__ import plan_of
 from tests.sim.runs.choose_day import choose_day
@@ -45,13 +46,27 @@ KINDS = {
 }
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("kind", KINDS)
-def test_day_that_went_wrong_breaks_no_rule(kind: str) -> None:
-    lines = f"cluster addresses=1 {KINDS[kind]}".replace(";", "\n").splitlines()
+def trace_without_findings(day: str) -> Trace:
+    lines = f"cluster addresses=1 {day}".replace(";", "\n").splitlines()
     run = ClusterRun(read("\n".join(f"> {line.strip()}" for line in lines)))
     run.safety()
     assert [str(finding) for finding in findings(run.world.recorder.trace, run.world.recorder.now_s)] == []
+    return run.world.recorder.trace
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", KINDS)
+def test_day_that_went_wrong_breaks_no_rule(kind: str) -> None:
+    trace_without_findings(KINDS[kind])
+
+
+@pytest.mark.slow
+def test_join_does_not_take_the_two_ends_of_a_migration_for_two_copies() -> None:
+    trace = trace_without_findings("""nodes=3 fencing=yes resources=vip+vm
+        at 3s cast vm; at 3s ban B vm C on; at 3s slow vm migrate_to 6000
+        at 3s stop C until 7s start C; at 4s standby B A on; safety 14s""")
+    actions = [call.action for call in trace.entries(Seen.CALL, subject="vm") if call.action != "monitor"]
+    assert actions == ["start", "migrate_to", "migrate_from", "stop"]
 
 
 def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:

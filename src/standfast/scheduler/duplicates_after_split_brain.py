@@ -262,11 +262,13 @@ def _parts_limited_to_one_node(rsc: Resource) -> Iterable[Resource]:
 def _nodes_running_resource(rsc: Resource) -> list[Node]:
     """Return the nodes on which the resource is active, or for a promotable clone those on which it is promoted.
 
-    Offline and unclean nodes are left out. A blocked resource counts as running nowhere.
+    Offline and unclean nodes are left out. A blocked resource counts as running nowhere. The two ends of an unfinished live
+    migration are one copy, which counts for the target.
     """
     if rsc.promotable and rsc.children:
         return [node for child in rsc.children if child.role is Role.PROMOTED for node in _nodes_running_resource(child)]
-    return [] if rsc.blocked else [node for node in rsc.active_nodes if node.online and not node.unclean]
+    nodes = [] if rsc.blocked else [node for node in rsc.active_nodes if node.online and not node.unclean]
+    return [node for node in nodes if node is not rsc.migration_source or rsc.migration_target not in nodes]
 
 
 def _is_active_on(rsc: Resource, node: Node) -> bool:
