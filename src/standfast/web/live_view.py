@@ -398,7 +398,8 @@ class OverviewUpdateStreamer:
             pause_s = POLL_S if not self._has_events else LINKS_S if is_settled else SETTLE_S
             has_changed = await self._wait_for_event(pause_s)
             links = engine_state_fingerprint(await self._reader.engine_status())
-            is_fresh = time.monotonic() - begun_s < FULL_REFRESH_INTERVAL_S
+            is_outage_growing = self._view is not None and bool(self._view.down_since_us)
+            is_fresh = not is_outage_growing and time.monotonic() - begun_s < FULL_REFRESH_INTERVAL_S
             if is_settled and is_fresh and self._has_events and not has_changed and links == self._links:
                 continue
             is_settled, self._links = not has_changed, links

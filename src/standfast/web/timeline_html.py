@@ -97,7 +97,7 @@ def render_timeline(view: ClusterView, range_name: str = "") -> Html:
         "section",
         element("div", heading, _render_range_links(range_name), class_="timeline-head"),
         element("div", *rows, element("div", *ticks, class_="axis"), class_="lanes"),
-        _render_legend({node: colour for node, colour in colours.items() if node in holders}),
+        _render_legend({node: colour for node, colour in colours.items() if node in holders}, has_shared_lane=bool(shared)),
         _render_missing_failovers_note(view, axis),
         id="timeline",
     )
@@ -159,11 +159,12 @@ def _render_failover_marker(when: str, failover: Failover, axis: TimeAxis) -> Ht
     return element("a", element("title", tooltip), line, sign, href=page_url("failover", failover.id), class_=kind, tabindex="-1")
 
 
-def _render_legend(colours: Mapping[str, str]) -> Html:
+def _render_legend(colours: Mapping[str, str], *, has_shared_lane: bool) -> Html:
     nodes = (element("span", name, class_=f"key {colour}") for name, colour in colours.items())
+    running = element("span", "running", class_="key up") if has_shared_lane else None
     gaps = element("span", "down", class_="key down"), element("span", "no record", class_="key")
     markers = element("span", element("span", "▼", class_="unplanned"), " unplanned"), element("span", "▽ planned")
-    return element("p", *nodes, *gaps, *markers, class_="legend")
+    return element("p", *nodes, running, *gaps, *markers, class_="legend")
 
 
 def _render_missing_failovers_note(view: ClusterView, axis: TimeAxis) -> Html | None:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 import time
+from itertools import islice
 from typing import Any
 from urllib.parse import parse_qsl
 
 import pytest
 
+from standfast.web import live_view
 from tests.unit.web.page_rig import PageRig, entry
+from tests.unit.web.test_web_page import events
 
 STOPPED = '<meta_attributes id="{0}-m"><nvpair id="{0}-r" name="target-role" value="Stopped"/></meta_attributes>'
 
@@ -184,6 +187,20 @@ def test_timeline_shows_the_outage_of_a_service_and_does_not_count_its_restart_a
     timeline = section_of(page.ask("GET", "/?range=10m")[2], "timeline")
     assert "Last 10 minutes: no failovers, 1 restart" in timeline
     assert re.search(r'width="5.00%"[^>]*class="down"><title>web: not served for 30', timeline)
+
+
+@pytest.mark.slow
+def test_outage_on_the_timeline_grows_without_cluster_events(page: PageRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live_view, "LINKS_S", 0.1)
+    now_us = int(time.time()) * 1_000_000
+    page.cluster.entries.append(entry("taken", now_us - 9_000_000, "node-1", resource="web"))
+    page.cluster.entries.append(entry("released", now_us - 1_000_000, "node-1", resource="web"))
+    page.call(page.cluster.change, "//constraints", '<rsc_location id="no-1" rsc="web" node="node-1" score="-INFINITY"/>')
+    page.call(page.cluster.change, "//constraints", '<rsc_location id="no-2" rsc="web" node="node-2" score="-INFINITY"/>')
+    timelines = (update["timeline"] for update in events(page) if "timeline" in update)
+    shown = list(islice(timelines, 4))  # Without an outage, the page would be idle after two refreshes.
+    assert all("web: not served for" in timeline for timeline in shown)
+    assert "running down no record" in words(shown[-1])
 
 
 def test_maintenance_mode_preview_warns_that_there_will_be_no_failover(page: PageRig) -> None:
