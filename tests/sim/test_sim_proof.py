@@ -214,3 +214,10 @@ def test_failure_prediction_that_runs_out_of_time_lists_the_faults_it_skipped() 
     proof = simulate_single_faults(cluster(IP + UNFENCED), (), (), lambda: next(turns, False))
     assert proof.sentence() == "The cluster is too large to rehearse the loss of every host"
     assert proof.lines()[-1] == "Not rehearsed for lack of time: beta, ip"
+
+
+@pytest.mark.slow
+def test_predicted_outage_includes_the_patience_of_a_cluster_with_a_service() -> None:
+    question = cluster(f"{IP}{WEB}group shop ip web\n{UNFENCED}")
+    said = proved(question, splits(conf(quorum="two_node: 1"), question)).sentence()
+    assert said.startswith("Any one node can fail: worst outage 5.4 s, or 7.5 s if it freezes")
