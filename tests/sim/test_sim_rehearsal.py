@@ -208,7 +208,8 @@ def test_documented_rehearsal_example_matches_the_actual_output(files: list[str]
     """SIM_ACCEPT=1 rewrites the example."""
     page = Path(__file__).parents[2] / "docs" / "rehearse.md"
     Path(files[1]).write_text(NODES + CRM)
-    command, _, shown = page.read_text().partition("```console\n")[2].partition("```")[0].partition("\n")
+    section = page.read_text().partition("## Simulate a configuration")[2]
+    command, _, shown = section.partition("```console\n")[2].partition("```")[0].partition("\n")
     assert main(["rehearse", *command.split()[3:-2], *files]) == 0
     played = capsys.readouterr().out.rstrip() + "\n"
     if os.environ.get("SIM_ACCEPT") == "1":

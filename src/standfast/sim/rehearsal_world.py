@@ -229,6 +229,8 @@ WARM_UP_US = 5 * US_PER_S
 
 By then it is able to fence a lost node, and has precomputed its failover plans.
 """
+PATIENT_FREEZE_DELAYS_US = (0, 700 * US_PER_MS)
+"""A patient node renews its long lease rarely, so the moment of a freeze matters. Try two, half a renewal interval apart."""
 _PLACEHOLDER_CIB = """<cib><configuration><crm_config><cluster_property_set id="options">
 <nvpair id="fencing" name="stonith-enabled" value="false"/><nvpair id="policy" name="no-quorum-policy" value="stop"/>
 </cluster_property_set></crm_config><nodes/><resources>
@@ -254,9 +256,10 @@ def simulate_partitions(
         # Taking over from a frozen node can take longer than from a powered-off one.
         # The difference is the same for every node, so it is measured only once.
         if frozen_ms is None and split.address_ms is not None:
-            frozen_ms = max(
-                0, _PartitionSimulation(config, quorum, state, name).measure_takeover_after_freeze(name) - split.address_ms
-            )
+            delays_us = PATIENT_FREEZE_DELAYS_US if state.needs_patience else (0,)
+            worlds = ((_PartitionSimulation(config, quorum, state, name), delay_us) for delay_us in delays_us)
+            longest_ms = max(each.measure_takeover_after_freeze(name, delay_us) for each, delay_us in worlds)
+            frozen_ms = max(0, longest_ms - split.address_ms)
         yield replace(split, frozen_ms=frozen_ms or 0)
     for link in range(world.links):
         if sum((name, link) not in state.pulled for name in state.members) > 1:  # Skip links that have already failed.
@@ -282,13 +285,14 @@ class _PartitionSimulation(RehearsalWorld):
             elif element.get("id") == "policy":
                 element.set("value", state.policy)
         cluster = build_rehearsed_cluster(config, root, quorum)
-        # The timeout is fixed here, because it must follow the user's resources and not the placeholders.
+        # The placeholder service makes the engines patient. If the user's cluster is not, fix their timeout.
         if state.needs_patience and not cluster.times.promised_ms:
             times = cluster.times.with_patience()
         else:
             times = replace(cluster.times, floor_ms=max(cluster.times.floor_ms, state.bound_ms))
             times = replace(times, promised_ms=times.bound_us_min // US_PER_MS)
-        super().__init__(replace(cluster, times=times), agent_ms=1)
+            cluster = replace(cluster, times=times)
+        super().__init__(cluster, agent_ms=1)
         self._nodes = {name: node for node, name in cluster.names.items()}
         self._lost_us: dict[NodeId, int] = {}
         self._sent_us: dict[NodeId, int] = {}
@@ -346,11 +350,12 @@ class _PartitionSimulation(RehearsalWorld):
                 )
         return PartitionsAfterFault(HOST, name, self._partitions())
 
-    def measure_takeover_after_freeze(self, name: str) -> int:
+    def measure_takeover_after_freeze(self, name: str, delay_us: int) -> int:
         """Pause all processes of the node `name`, and return the milliseconds until another node takes over its failover IP.
 
-        The node's kernel keeps running.
+        The pause begins after `delay_us`. The node's kernel keeps running.
         """
+        self.run(delay_us)
         self._run_until_halfway_between_heartbeats(self._nodes[name])
         begun_us = self.now_us
         self.pause_processes(self._nodes[name])
