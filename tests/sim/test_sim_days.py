@@ -69,6 +69,14 @@ def test_join_does_not_take_the_two_ends_of_a_migration_for_two_copies() -> None
     assert actions == ["start", "migrate_to", "migrate_from", "stop"]
 
 
+@pytest.mark.slow
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: third vote after a blip")
+def test_switch_reboot_stops_nothing_on_the_node_that_returns_in_time_and_wins_the_third_vote() -> None:
+    trace_without_findings("""nodes=2 qnetd=yes resources=vip+db
+        at 6s cast db; at 6s port A blocks until 14s port A forwards; at 6s port B blocks until 10300ms port B forwards
+        safety 16s""")
+
+
 def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:
     plans = [plan_of(seed, is_basic=False) for seed in range(200)]
     enforced = [plan for plan in plans if not plan.settings.goes_on_alone and " votes " not in plan.text()]
