@@ -13,18 +13,22 @@ from pathlib import Path
 from standfast.web.timeline_html import TIMELINE_RANGES
 from tests.live import chromium
 from tests.live.player import Player
+from tests.live.verdict_cluster import NGINX
 
 PICTURE = Path(__file__).parents[2] / "docs" / "page.png"
 SHOWN_RANGE = TIMELINE_RANGES["2m"]
-POWER_CUT_AT_S, RETURN_AT_S, MOVE_AT_S = 40, 55, 85
+POWER_CUT_AT_S, RETURN_AT_S, MOVE_AT_S = 30, 45, 70
 """The seconds after the start of the service at which each event happens. They spread the events over the timeline."""
+VERDICT_S = 60.0
 
-NGINX_CONF = "pid /run/nginx.pid; events {} http { access_log off; server { listen 80; return 200; } }"
 ADD_SERVICE = """
-crm configure primitive nginx ocf:heartbeat:nginx params configfile=/etc/nginx/nginx.conf \
+crm configure <<END
+primitive nginx ocf:heartbeat:nginx params configfile=/etc/nginx/nginx.conf \
     op start timeout=40s op stop timeout=60s op monitor interval=10s timeout=30s
-crm configure group web ha-vip nginx
-crm wait 60
+group web ha-vip nginx
+commit
+END
+crm wait 40
 """
 
 
@@ -37,7 +41,7 @@ def type_on(player: Player, host: str, script: str) -> str:
 def play_story(player: Player) -> None:
     """Add the service and move it twice. Return when the history fills the whole timeline."""
     for host in ("1", "2"):
-        type_on(player, host, f"echo '{NGINX_CONF}' >/etc/nginx/nginx.conf")
+        type_on(player, host, f"echo {shlex.quote(NGINX.format(name='nginx', port=80, more=''))} >/etc/nginx/nginx.conf")
     type_on(player, "1", ADD_SERVICE)
     started_s = time.monotonic()
 
@@ -63,6 +67,7 @@ def take_picture(player: Player, profile: Path) -> None:
         tab.wait("All services are running", "Recent failovers")
         tab.go_to(SHOWN_RANGE.label)
         tab.wait(f"Last {SHOWN_RANGE.label}")
+        player.wait("the verdict is shown", lambda: "is being checked" not in tab.text(), VERDICT_S)
         tab.screenshot(PICTURE)
     finally:
         browser.close()
