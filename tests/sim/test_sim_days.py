@@ -77,6 +77,12 @@ def test_switch_reboot_stops_nothing_on_the_node_that_returns_in_time_and_wins_t
         safety 16s""")
 
 
+@pytest.mark.slow
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: slow restart of an engine")
+def test_engine_that_is_back_within_the_tolerated_silence_stops_no_service_of_a_pair() -> None:
+    trace_without_findings("nodes=2 two_node=yes resources=vip+app; at 6s cast app; at 6s restart-engine A 2000; safety 10s")
+
+
 def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:
     plans = [plan_of(seed, is_basic=False) for seed in range(200)]
     enforced = [plan for plan in plans if not plan.settings.goes_on_alone and " votes " not in plan.text()]
