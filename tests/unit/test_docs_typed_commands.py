@@ -24,6 +24,7 @@ TYPING_FILES = (
     "tests/live/test_live_long_documented_commands.py",
     "tests/packages/*.py",  # The hosts of these tests have systemd and apt.
     "tests/machines/test_machines_sbd.py",  # The hosts of this test have a shared disk and a watchdog.
+    "tests/openstack/test_openstack_tutorial.py",  # The hosts of this test are servers of a cloud.
     ".ci/run",
 )
 CHECKED_WITHOUT_TYPING = {
