@@ -10,7 +10,6 @@ import argparse
 import contextlib
 import json
 import math
-import os
 import signal
 import statistics
 import subprocess
@@ -110,14 +109,6 @@ class KeepalivedWithAddresses(KeepalivedAt375):
         """Start keepalived without its detailed log, which would slow each announcement down. The first host becomes master."""
         host.start([*REAL_TIME_LAUNCHER, "keepalived", "-n", "-l"], self.log(host))
         wait_until("keepalived has a master", self.lab.holders, PATIENCE_S, 0.2)
-
-    def move(self, source: str, target: str) -> None:  # noqa: ARG002 - A pair has only one other host.
-        """Stop the master, as for maintenance. A move by preemption has no gap to compare: both hosts hold the addresses."""
-        os.kill(self.lab.hosts[source].named("keepalived")[0], signal.SIGTERM)
-
-    def unmove(self) -> None:
-        """Start the stopped keepalived again. It stays backup."""
-        self.boot_host(self._first_host())
 
 
 def run_trial(case: Case, cut_fraction: float, routes: int, *, watches_idle: bool) -> Figures:
