@@ -103,7 +103,7 @@ def test_standby_leaves_the_address_to_a_holder_that_it_hears_until_that_holder_
         cluster.run(0.1)
         assert cluster.holders() == [cluster.holder]
     cluster.do(f"power {cluster.holder}")
-    cluster.run(12)
+    cluster.run(34)  # Only two missing announcements show that the holder has died, and has not just lost its ARP entry.
     assert cluster.standby in cluster.holders()
 
 

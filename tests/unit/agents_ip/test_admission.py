@@ -89,9 +89,9 @@ def test_standby_leaves_the_address_to_a_holder_for_as_long_as_it_hears_it(start
     for _ in range(3):
         rig.give(ArpOrNdpFrameReceived("eth0", VIP, PEER, "announcement"))
         rig.run(15 * S)
+        rig.give(OneWayCutChanged(is_cut=False))  # The holder's heartbeats end when its ARP entry for this node expires.
     assert rig.puts == []
-    rig.give(OneWayCutChanged(is_cut=False))
-    assert ms_until_up(rig) <= 200
+    assert 16_000 <= ms_until_up(rig, 20_000) <= 16_400
 
 
 def test_standby_takes_over_from_a_holder_that_hears_nobody_and_therefore_announces_nothing():

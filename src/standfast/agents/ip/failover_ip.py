@@ -1106,6 +1106,7 @@ class FailoverIp:
         if isolation.is_deaf_peer(link.name, claim.mac):
             must_yield = is_announcement and not self._peer_probes.is_peer_unsure_of_its_network(now_us)
             if must_yield:
+                self._emit(ResetTcpConnections(self.ip))  # The peer cannot learn of the newest connections to tickle them.
                 self._yield_address_to_peer(context, claim.mac, ExitReason(f"{peer} serves it, and does not hear this node"))
             return must_yield
         if isolation.is_split_possible and is_announcement and self._peer_probes.is_peer_probing_persistently(now_us):

@@ -160,6 +160,8 @@ class FailoverIps:
         # then asked to announce its addresses again.
         if isinstance(event, (RestartAddressAnnouncements, MajorityChanged)):
             self._split_recent_until_us = now_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
+        if isinstance(event, NodeJoined):
+            self._isolation.one_way_cut_since_us = None
         if expired := self._table.pop_expired(now_us, self._member_until_us):
             self._deliver(expired, CheckLeaseExpiry())
         self._handovers.drop_expired_incoming_handovers(now_us)
@@ -299,8 +301,8 @@ class FailoverIps:
                 self._isolation.on_client_overheard(event)
             case FramesMissed(interface):
                 self._isolation.on_frames_missed(self._now_us, interface)
-            case OneWayCutChanged(is_cut):
-                self._isolation.one_way_cut_since_us = self._now_us if is_cut else None
+            case OneWayCutChanged(is_cut=True) if self._isolation.one_way_cut_since_us is None:
+                self._isolation.one_way_cut_since_us = self._now_us
 
     def _listen_for_clients(self, ip: str, parameters: Parameters) -> None:
         place = self._find_address_placement(parameters)

@@ -165,7 +165,11 @@ class IsolationCheck:
         self._censuses: dict[str, _PeriodicPingCheck] = {}
         self._are_censuses_current = False
         self.one_way_cut_since_us: int | None = None
-        """Since when this node hears a node that does not hear it, or None if it hears no such node."""
+        """When this node first heard a node that does not hear it, or None if it has not in the current split.
+
+        That node's heartbeats soon end too, because its ARP requests for this node go unanswered. Only its broadcasts
+        continue. The cut therefore counts as lasting until a node joins or the split ends.
+        """
         self._overheard: dict[str, dict[str, None]] = {}
         """For each interface, the clients that have asked for a failover IP. The most recent one is last."""
         self._frames_missed_us: dict[str, int] = {}
@@ -314,6 +318,7 @@ class IsolationCheck:
             return
         self._silent_until_us |= {name: now_us for name in self._surveys if self.was_recently_isolated(now_us, name)}
         self.is_split_possible = is_alone
+        self.one_way_cut_since_us = None
         self._surveys.clear()
         for census in self._censuses.values():
             # Test again now whether the interface is behind a hypervisor's virtual switch.
