@@ -62,7 +62,6 @@ _SELF_RECOVERING_AGENTS = ("galera", "rabbitmq-cluster")
 their clients until they have noticed the loss themselves.
 """
 _WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
-_NO_FENCE_DEVICE_TEXT = "no fencing device that the other hosts may use can fence"
 HOST_LOSS_CODE = "proof.host-loss"
 WHAT_IF_ALL_COMMAND = "crm what-if all"
 DETECTION_TIMEOUT_ROUNDING_MS = 25
@@ -142,6 +141,7 @@ class FaultPrediction:
     - `frozen_cost_ms`: the outage if the host freezes instead of going down.
     - `unproven`: why some steps of the recovery are not known to work, although nothing shows that they would fail.
     - `fencing_risk`: why the host could not be fenced after a power cut.
+    - `failing_device`, `lacks_device`: the host cannot be fenced, because this device would fail, or because none may fence it.
     """
 
     kind: str
@@ -154,6 +154,8 @@ class FaultPrediction:
     frozen_cost_ms: int | None = None
     unproven: tuple[str, ...] = ()
     fencing_risk: str = ""
+    failing_device: str = ""
+    lacks_device: bool = False
 
     def fault_and_effect_text(self) -> str:
         """Describe the fault and its effect: `if node2 fails, db stays down`."""
@@ -360,11 +362,11 @@ def _host_findings(losses: Iterable[FaultPrediction], findings: Sequence[Json], 
     accept = f"add {ACCEPTED_HOST_LOSS} to its meta attribute {READINESS_IGNORE_SETTING}"
     for loss in (each for each in losses if each.kind == HOST):
         subject = {"code": HOST_LOSS_CODE, "resource": "", "node": loss.subject, "is_certain": bool(loss.effect)}
-        if any(each["is_certain"] and loss.why.endswith(f"{loss.subject} cannot be fenced: {each['why']}") for each in findings):
+        if loss.failing_device and loss.failing_device in explained:
             continue
         if any(name not in explained and not evidence.accepts_host_loss(name) for name in loss.resources):
             remedy = f"remove the cause; if a service is meant to depend on one host, {accept}"
-            if loss.why.startswith(_NO_FENCE_DEVICE_TEXT):
+            if loss.lacks_device:
                 remedy = "check the node names in pcmk_host_list or pcmk_host_map, and the devices' bans (docs/fencing.md)"
             yield {**subject, "what": loss.fault_and_effect_text(), "why": loss.why, "remedy": remedy}
         elif loss.fencing_risk:
@@ -430,6 +432,8 @@ class _FencingOutlook(NamedTuple):
     obstacle: str = ""
     power_risk: str = ""
     doubt: str = ""
+    failing_device: str = ""
+    lacks_device: bool = False
 
 
 class _PartitionOutcome(NamedTuple):
@@ -494,7 +498,8 @@ class _FaultSimulator:
         endings = [self._simulate_isolated_partition(side) for side in sides]
         loss = self._add_worst_effect_to_prediction(fault, endings, partitions.addresses)
         if loss.effect or partitions.kind != HOST:
-            return loss
+            worst = max(endings[0].fencings, default=_FencingOutlook())
+            return replace(loss, failing_device=worst.failing_device, lacks_device=worst.lacks_device)
         loss = self._apply_readiness_evidence(loss, endings[0])
         return loss if loss.effect else self._add_outage_time_to_prediction(loss, partitions, endings[0].plans)
 
@@ -571,8 +576,9 @@ class _FaultSimulator:
         if self.cluster.fencing_enabled and not is_anything_managed:
             return ending._replace(obstacle=f"no resource is managed, so the cluster does not fence {english_list(lost)}")
         fencings = tuple(self._fencing_outlook(plan, target, partition) for plan, target in _planned_fencings(root, ending.plans))
-        if obstacle := max((each.obstacle for each in fencings), default=""):
-            return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), obstacle)
+        worst = max(fencings, default=_FencingOutlook())
+        if worst.obstacle:
+            return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), worst.obstacle, (worst,))
         return ending._replace(fencings=fencings)
 
     def _fencing_outlook(self, plan: Plan, target: str, partition: Partition) -> _FencingOutlook:
@@ -587,7 +593,9 @@ class _FaultSimulator:
                 # A fence device needs to work on only one node, so rate each device by its best node (min).
                 # A fencing level needs all of its devices, so rate the level by its worst device (max).
                 ways.append(max(map(min, devices)))
-        return min(ways, default=_FencingOutlook(f"{_NO_FENCE_DEVICE_TEXT} {target}"))
+        return min(
+            ways, default=_FencingOutlook(f"no fencing device that the other hosts may use can fence {target}", lacks_device=True)
+        )
 
     def _device_outlook(self, device: str, node: str, target: str) -> _FencingOutlook:
         if self._evidence is None:
@@ -595,7 +603,7 @@ class _FaultSimulator:
         obstacles = self._evidence.obstacles_on_node(device, node) + self._evidence.obstacles_for_target(device, node, target)
         for obstacle in obstacles:
             if obstacle.weight == ObstacleSeverity.FAILS:
-                return _FencingOutlook(f"{target} cannot be fenced: {obstacle.text}")
+                return _FencingOutlook(f"{target} cannot be fenced: {obstacle.text}", failing_device=device)
         if self._evidence.has_failed(device, node):
             return _FencingOutlook(f"{target} cannot be fenced: the fence device {device} has failed on {node}")
         doubts = (f"{each.text} ({each.remedy})" for each in obstacles if each.doubt)
