@@ -129,6 +129,7 @@ def test_a_seed_gives_the_same_cluster_and_plan_under_any_hash_seed() -> None:
     assert len(seen) == 1
 
 
+@pytest.mark.slow
 def test_random_clusters_conform_to_pacemakers_schema() -> None:
     if not SCHEMA.exists():
         pytest.skip("Pacemaker's schemas are not installed (apt-get install pacemaker-common)")

@@ -102,6 +102,7 @@ def test_api_call_outside_the_documented_access_rules_is_rejected() -> None:
         assert asker.asks(asker.reads())[0] == status
 
 
+@pytest.mark.slow
 def test_address_conflict_with_another_port_is_detected_in_a_paginated_port_list() -> None:
     player = ClusterRun(read("> cluster seed=4 nodes=2 cloud=pairs resources=vip\n> core 1 2\n> safety 20s\n"))
     neutron = player.world.neutron

@@ -50,6 +50,7 @@ def served(nodes: int = 3, **settings: object) -> CheckedCluster:
     return world
 
 
+@pytest.mark.slow
 def test_random_two_node_fault_plans_cover_undelayed_fixed_delay_and_random_delay_fencing() -> None:
     pairs = [settings for seed in range(1, 400) if (settings := choose_plan(seed).settings).two_node]
     fenced = [settings for settings in pairs if settings.fencing]
@@ -76,6 +77,7 @@ def test_config_changes_made_on_an_upgraded_node_survive_in_a_mixed_version_clus
     assert not outcome.failure, f"{outcome.failure}\n{outcome.plan.text()}"
 
 
+@pytest.mark.slow
 def test_legacy_fault_command_names_are_still_accepted() -> None:
     world = served()
     released = "hiccup 1 3 100, weather loss=10, by-hand 2, unput 2, starve 3 100, fuse 3 900, terraform 1, rot 2"
@@ -117,6 +119,7 @@ def test_changes_made_while_the_active_node_of_two_is_down_are_kept(commands: tu
     world.invariants.all_is_there((NodeId(1), NodeId(2)), world.people)
 
 
+@pytest.mark.slow
 def test_changes_on_both_sides_of_a_partition_are_merged_or_reported_as_conflicts() -> None:
     world = served(nodes=2, two_node=True)
     for command in ("cut 1 2", "", "mark 1 2", "contest 1 2", "", "mend 1 2"):
@@ -161,6 +164,7 @@ def test_partitioned_two_node_cluster_with_fencing_never_has_two_address_holders
     assert len(world.invariants.counts.holders) == 1
 
 
+@pytest.mark.slow
 def test_failover_after_power_loss_uses_a_precomputed_plan() -> None:
     world = served()
     world.run(2 * US_PER_S)
@@ -201,6 +205,7 @@ def test_resources_do_not_fail_over_while_the_fence_device_is_failing(behaviour:
     assert world.invariants.counts.holders == [2]
 
 
+@pytest.mark.slow
 def test_checker_detects_two_address_holders_on_one_segment_immediately() -> None:
     world = served()
     world.machines[NodeId(2)].kernel.held.update(world.machines[NodeId(1)].kernel.held)
@@ -208,12 +213,14 @@ def test_checker_detects_two_address_holders_on_one_segment_immediately() -> Non
         world.run(0)
 
 
+@pytest.mark.slow
 def test_fault_plan_round_trips_through_its_text_format() -> None:
     for seed in range(300):
         plan = choose_plan(seed)
         assert read(plan.text()) == plan
 
 
+@pytest.mark.slow
 def test_generated_fault_plan_leaves_at_most_one_largest_majority_partition() -> None:
     """Seed 20135 once left two majorities of three: two nodes cut off from the rest shared a third node with the rest."""
     for plan in map(choose_plan, (20135, *range(300))):
@@ -274,6 +281,7 @@ def test_failing_fault_plan_is_shrunk_to_the_faults_that_cause_the_failure(monke
     assert "S1" in failure
 
 
+@pytest.mark.slow
 def test_timeline_page_shows_nodes_faults_and_the_address_holder() -> None:
     plan = replace(choose_plan(2), faults=(Fault(5_000, "pause 1", 9_000, "resume 1"),), safety_ms=12_000)
     player = ClusterRun(plan)
@@ -315,6 +323,7 @@ def test_simulator_command_reports_passed_seeds_and_situations_never_reached() -
     assert done.returncode == 1, "two seeds cannot reach everything"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["read-only", "full"])
 def test_node_keeps_running_and_recovers_when_its_disk_rejects_writes(fault: str) -> None:
     """Changes made during the disk fault survive a restart of either node, and reach the disk once it works again."""

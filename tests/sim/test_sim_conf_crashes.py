@@ -74,6 +74,7 @@ class CrashingHost(Listing):
             self.kill(node, power=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", [1, 2])
 @pytest.mark.parametrize("confirm_s", [0, CONFIRM_S])
 def test_nodes_agree_on_corosync_conf_after_a_crash_between_any_two_writes(tmp_path: Path, victim: int, confirm_s: int) -> None:

@@ -22,6 +22,7 @@ def running_pair(resources: str) -> CheckedCluster:
     return world
 
 
+@pytest.mark.slow
 def test_random_scenarios_from_200_seeds_cover_every_cluster_configuration_variant() -> None:
     plans = [choose_varied_plan(seed) for seed in range(200)]
     assert {plan.settings.resources for plan in plans} >= set(RESOURCES)

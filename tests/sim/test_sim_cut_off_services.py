@@ -41,6 +41,7 @@ def test_firewalled_host_that_answers_pings_stops_its_service_before_the_takeove
     assert min(started - stopped for stopped, started in times_ms) > 400, times_ms
 
 
+@pytest.mark.slow
 def test_newly_booted_coordinator_waits_for_the_isolated_host_to_stop_its_service() -> None:
     """The coordinator boots just as the service's host stops being able to send, and forms a quorum with the third node."""
     cluster = Cluster(1, QUIET)
@@ -54,6 +55,7 @@ def test_newly_booted_coordinator_waits_for_the_isolated_host_to_stop_its_servic
     assert cluster.running() not in ([], [host])
 
 
+@pytest.mark.slow
 def test_invariant_checker_detects_a_service_started_before_the_isolated_host_stopped_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StartDelayAfterHostLoss, StartDelayAfterHostLoss.find_hold.__name__, lambda *_: None)
     cluster = Cluster(1, QUIET)
@@ -61,6 +63,7 @@ def test_invariant_checker_detects_a_service_started_before_the_isolated_host_st
         cluster.cut_off_often()
 
 
+@pytest.mark.slow
 def test_failover_ip_moves_without_waiting_for_the_isolated_hosts_services() -> None:
     cluster = Cluster(1, QUIET)
     (holder,) = cluster.world.invariants.counts.holders
@@ -75,6 +78,7 @@ def cluster_as_in_the_exhaustive_search(**settings: int) -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cuts", [("cut 1 2", "cut 1 3"), ("cut 1 -> 2", "cut 1 -> 3")], ids=["both ways", "one way"])
 def test_start_waits_for_the_isolated_host_if_the_cib_of_a_rebooted_node_has_won(cuts: tuple[str, str]) -> None:
     """n2 returns before n1 and n3 have agreed on a CIB without it. The CIB of n2 has no status of n1."""
@@ -83,6 +87,7 @@ def test_start_waits_for_the_isolated_host_if_the_cib_of_a_rebooted_node_has_won
     assert cluster.running() in ([2], [3])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fencing", [False, True], ids=["without fencing", "with fencing"])
 def test_start_waits_for_the_isolated_host_if_all_other_nodes_have_rebooted(fencing: bool) -> None:
     cluster = cluster_as_in_the_exhaustive_search(token_ms=10_000, has_silence_floor=False, fencing=fencing)
@@ -90,6 +95,7 @@ def test_start_waits_for_the_isolated_host_if_all_other_nodes_have_rebooted(fenc
     assert cluster.running() in ([2], [3])
 
 
+@pytest.mark.slow
 def test_start_waits_for_a_host_that_left_cleanly_and_has_since_returned_to_another_partition() -> None:
     """n1 sees n2 leave, and is isolated while n2 returns and gets the service."""
     cluster = cluster_as_in_the_exhaustive_search()

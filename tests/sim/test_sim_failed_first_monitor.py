@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from standfast.base.ids import NodeId
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
@@ -12,6 +14,7 @@ def entry_ids(cluster: Cluster, condition: str) -> list[str]:
     return root.xpath(f"status/node_state[@id='1']//lrm_rsc_op[{condition}]/@id")
 
 
+@pytest.mark.slow
 def test_monitor_that_never_succeeded_is_not_pending_after_its_resource_has_stopped() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, resources="svc"))
     cluster.play("maintenance 1 svc true", 1000, "crash 1")

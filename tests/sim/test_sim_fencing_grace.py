@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 
@@ -15,18 +17,21 @@ def restart_and_stall_beside_a_frozen_node() -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 def test_stall_after_a_start_does_not_shorten_the_wait_before_fencing() -> None:
     cluster = restart_and_stall_beside_a_frozen_node()
     cluster.play("thaw 3", 5_000)
     assert not cluster.world.switch.fenced
 
 
+@pytest.mark.slow
 def test_node_that_stays_frozen_is_fenced_by_a_node_that_never_heard_it() -> None:
     cluster = restart_and_stall_beside_a_frozen_node()
     cluster.play(5_000)
     assert cluster.world.switch.fenced == {3: 1}
 
 
+@pytest.mark.slow
 def test_peer_that_restarts_while_the_third_vote_is_awaited_is_not_fenced() -> None:
     """The engine withholds its events until the vote, so the manager learns of the peer's leave only after its return."""
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=2, resources="svc", fencing=True, qnetd=True, has_silence_floor=True))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.sim.service_rig import QUIET, Cluster
 
 
@@ -15,6 +17,7 @@ def cluster_whose_manager_died_during_a_stop(behaviour: str) -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 def test_service_starts_again_as_soon_as_the_inherited_stop_has_ended() -> None:
     """A probe during the stop would find the service running, and only the next monitor would notice that it is gone."""
     cluster = cluster_whose_manager_died_during_a_stop("slow_ms=3000")
@@ -23,6 +26,7 @@ def test_service_starts_again_as_soon_as_the_inherited_stop_has_ended() -> None:
     assert cluster.world.invariants.counts.starts == 2
 
 
+@pytest.mark.slow
 def test_inherited_stop_that_hangs_is_ended_at_its_timeout() -> None:
     cluster = cluster_whose_manager_died_during_a_stop("hangs=stop")
     (host,) = cluster.running()

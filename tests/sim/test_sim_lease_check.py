@@ -23,10 +23,12 @@ def renew_twice_on_a_fast_clock(gain_us: int) -> None:
     world.checks.told(host, MembershipConfirmed(until_us + gain_us))
 
 
+@pytest.mark.slow
 def test_renewal_that_gains_one_microsecond_on_a_fast_clock_is_accepted() -> None:
     renew_twice_on_a_fast_clock(gain_us=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gain_us", [0, -1])
 def test_renewal_that_gains_nothing_is_reported(gain_us: int) -> None:
     with pytest.raises(InvariantViolated, match="goes back"):

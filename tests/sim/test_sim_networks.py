@@ -33,6 +33,7 @@ def play(world: CheckedCluster, *steps: str | int) -> None:
             world.run(step * US_PER_S)
 
 
+@pytest.mark.slow
 def test_restoring_a_deleted_address_also_restores_its_routes() -> None:
     world = served()
     play(world, "source-routes 1")
@@ -45,6 +46,7 @@ def test_restoring_a_deleted_address_also_restores_its_routes() -> None:
     assert kernel.routes == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("effects_before_pause", repeats(list(range(10)), quick=2))
 def test_host_that_stalls_while_restoring_the_address_gets_its_original_routes_back(effects_before_pause: int) -> None:
     world = served()
@@ -62,6 +64,7 @@ LOSSES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", repeats(list(LOSSES), quick=2))
 def test_host_gets_its_original_routes_back_after_losing_the_failover_ip(loss: str) -> None:
     world = served()
@@ -81,6 +84,7 @@ DELETIONS_AROUND_A_RESTART = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deletion", repeats(list(DELETIONS_AROUND_A_RESTART), quick=1))
 def test_restarted_keeper_restores_the_routes_of_an_address_that_was_deleted_in_maintenance(deletion: str) -> None:
     world = served()

@@ -300,6 +300,7 @@ def test_node_that_missed_a_nodelist_change_gets_the_new_corosync_conf_and_rejoi
     assert all(all(said) for said in world.quorate.values())
 
 
+@pytest.mark.slow
 def test_nodes_with_an_outdated_corosync_conf_get_the_new_one_when_they_rejoin() -> None:
     world = Listing(12, 1, 2, 3, 4, 5)
     for node in (4, 5):
@@ -439,6 +440,7 @@ def test_nodelist_change_is_atomic_when_a_node_crashes_at_any_moment(dies: int) 
     assert seen == {3, 4}
 
 
+@pytest.mark.slow
 def test_changing_the_address_of_a_node_causes_no_view_change() -> None:
     world = Listing(8, 1, 2, 3, conditions=NOISY)
     world.move(2, "10.9.0.2", leads_to=2)
@@ -469,6 +471,7 @@ def test_packets_from_a_host_that_was_replaced_in_the_nodelist_are_rejected() ->
     assert dict(engine.status(world.now_us).counters)["unknown-source"] > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_wrong", [True, False])
 def test_unconfirmed_address_change_is_rolled_back(is_wrong: bool) -> None:
     world = Listing(9, 1, 2, 3)

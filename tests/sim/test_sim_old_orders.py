@@ -61,6 +61,7 @@ def test_resumed_host_does_not_execute_a_stale_start_request(seed: int, after_ms
     assert freeze_where_it_moves(seed, after_ms, thaw) == 0
 
 
+@pytest.mark.slow
 def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_start_request(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_commands, "_is_harmful_if_stale", lambda _: False)
     with pytest.raises(InvariantViolated, match="R1: svc runs twice"):
@@ -129,6 +130,7 @@ def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_fencing_re
         freeze_where_it_fences(1, 2)
 
 
+@pytest.mark.slow
 def test_resumed_host_may_fence_a_node_that_is_still_frozen() -> None:
     """The frozen host's last view is quorate, which the simulator must not take for its return."""
     world = CheckedCluster(1, ClusterSettings(nodes=3, resources="svc", fencing=True, has_silence_floor=True))

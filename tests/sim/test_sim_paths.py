@@ -43,6 +43,7 @@ def test_third_node_with_a_smaller_mtu_does_not_prevent_failover(carries_bytes: 
     assert world.checks.unsettled((B, C)) == ""
 
 
+@pytest.mark.slow
 def test_cluster_recovers_after_a_cloned_vm_of_one_node_is_shut_down() -> None:
     world = running(2)
     world.start_twin(B)

@@ -116,6 +116,7 @@ def test_predicted_outage_matches_a_full_simulation_of_each_power_loss(nodes: in
             assert loss.unmeasured or loss.cost_ms > away_ms - 150
 
 
+@pytest.mark.slow
 def test_failure_prediction_warns_that_a_replica_with_a_negative_score_cannot_take_over(
     pair: tuple[PartitionsAfterFault, ...],
 ) -> None:
@@ -156,6 +157,7 @@ def test_failure_prediction_warns_that_a_single_online_host_has_no_failover() ->
     assert proved(cluster(IP + UNFENCED, nodes=1)).sentence() == said
 
 
+@pytest.mark.slow
 def test_failure_prediction_adds_fencing_time_to_the_outage_and_warns_if_no_device_can_fence(
     pair: tuple[PartitionsAfterFault, ...],
 ) -> None:

@@ -130,6 +130,7 @@ def test_early_takeover_setting_shortens_the_outage_of_a_pair_by_the_time_of_the
     assert early_us <= default_us - 80_000
 
 
+@pytest.mark.slow
 def test_rehearsal_takes_node_names_from_the_cib_if_corosync_conf_has_none(
     files: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:

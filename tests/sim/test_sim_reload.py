@@ -77,6 +77,7 @@ class Reloading(CheckedEngines):
         return "followed" if ended.is_applied else ended.reports[0].as_one_line()
 
 
+@pytest.mark.slow
 def test_reload_is_applied_on_all_nodes_without_a_view_change() -> None:
     world = Reloading(1, conditions=NetworkConditions(delay_us=300, jitter_us=5_000, loss=30))
     world.reload(2)

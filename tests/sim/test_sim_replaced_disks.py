@@ -20,6 +20,7 @@ PLAN = """> cluster seed=1 nodes=2
 """
 
 
+@pytest.mark.slow
 def test_invariant_checker_detects_an_acknowledged_change_lost_after_a_disk_restore() -> None:
     run = ClusterRun(read(PLAN))
     disk = run.world.machines[NodeId(2)].disk

@@ -94,6 +94,7 @@ def test_replay_shows_that_fencing_or_a_third_vote_prevents_the_recorded_split_b
     assert text.count("split brain") == 1
 
 
+@pytest.mark.slow
 def test_replay_counts_the_address_of_a_stalled_host_as_served_until_its_lifetime_ends() -> None:
     text, (was,) = played(history("node-lost", alone(ONE, 100.38), alone(TWO, 109), served_ms=1600), "")
     assert (was["after"], was["twice"], was["away_us"] < 500_000) == ((ONE,), (), True)
@@ -101,6 +102,7 @@ def test_replay_counts_the_address_of_a_stalled_host_as_served_until_its_lifetim
     assert "served while the kernel has it" in text
 
 
+@pytest.mark.slow
 def test_replay_counts_a_service_on_a_stalled_host_as_unavailable() -> None:
     entries = history("node-lost", alone(ONE, 100.38), alone(TWO, 109), served_ms=1600)
     root = _parse_cib(f"{CONFIGURATION}\nprimitive web Dummy\ngroup shop ha-vip web\n".encode(), "cib.crm")
@@ -109,11 +111,13 @@ def test_replay_counts_a_service_on_a_stalled_host_as_unavailable() -> None:
     assert web["away_us"] > 1_500_000
 
 
+@pytest.mark.slow
 def test_replay_warns_if_the_simulated_outage_differs_greatly_from_the_recorded_one() -> None:
     text, _ = played(history("node-lost", alone(ONE, 100.38), entry(TWO, 300, "begun"), served_ms=9000), "")
     assert "far from the recorded time" in text
 
 
+@pytest.mark.slow
 def test_replay_of_a_planned_move_has_an_outage_below_100_ms() -> None:
     _, (was,) = played(history("moved"), "")
     assert (was["before"], was["after"], was["away_us"] < 100_000) == ((TWO,), (ONE,), True)

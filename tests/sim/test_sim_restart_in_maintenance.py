@@ -18,6 +18,7 @@ def is_leased(cluster: Cluster, node: int) -> bool:
     return cluster.world.machines[NodeId(node)].kernel.held[ADDRESS].ends_us is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "steps",
     [
@@ -45,6 +46,7 @@ def test_one_of_two_holders_yields_in_maintenance_even_after_a_restart(steps: tu
     assert not is_leased(cluster, holder)
 
 
+@pytest.mark.slow
 def test_address_is_leased_again_only_when_node_maintenance_ends() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
     cluster.play("maintenance 1 n1 true", 1000, "stop 1", 3000, "start 1", 3000)
@@ -57,6 +59,7 @@ def test_address_is_leased_again_only_when_node_maintenance_ends() -> None:
     assert holders(cluster) in ([2], [3])
 
 
+@pytest.mark.slow
 def test_address_that_a_stopped_node_in_maintenance_kept_through_a_cut_has_one_holder_after_its_start() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
     cluster.play("maintenance 1 n1 true", 1000, "stop 1", 1000, "isolate 1", 3000, "rejoin 1", 8000)
@@ -67,6 +70,7 @@ def test_address_that_a_stopped_node_in_maintenance_kept_through_a_cut_has_one_h
     assert holders(cluster) == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [("isolate 1", "rejoin 1"), ("carrier 1 off", "carrier 1 on 0")], ids=["cut", "carrier"])
 def test_address_stays_on_a_node_in_maintenance_through_a_fault(fault: tuple[str, str]) -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
@@ -76,6 +80,7 @@ def test_address_stays_on_a_node_in_maintenance_through_a_fault(fault: tuple[str
     assert holders(cluster) == [1]
 
 
+@pytest.mark.slow
 def test_address_that_is_deleted_by_hand_on_a_node_in_maintenance_stays_deleted() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
 
@@ -84,6 +89,7 @@ def test_address_that_is_deleted_by_hand_on_a_node_in_maintenance_stays_deleted(
     assert holders(cluster) == []
 
 
+@pytest.mark.slow
 def test_address_that_a_node_kept_when_it_was_stopped_in_maintenance_starts_nowhere_else() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
 
@@ -92,6 +98,7 @@ def test_address_that_a_node_kept_when_it_was_stopped_in_maintenance_starts_nowh
     assert holders(cluster) == [1]
 
 
+@pytest.mark.slow
 def test_address_that_was_added_by_hand_beside_a_stopped_holder_has_one_holder_after_its_start() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
     cluster.play("maintenance 1 cluster true", 1000, "stop 1", 2000, "add-address 2", 500, "maintenance 2 cluster false", 8000)
@@ -103,6 +110,7 @@ def test_address_that_was_added_by_hand_beside_a_stopped_holder_has_one_holder_a
     assert holders(cluster) == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["cluster", "vip", "n1"])
 def test_address_stays_up_on_a_node_that_restarts_in_maintenance_without_quorum(target: str) -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
@@ -130,6 +138,7 @@ def cluster_with_address_deleted_in_maintenance(*steps: str | int) -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "before",
     [(), ("stop 1", 2000, "start 1", 3000), ("kill-manager 1", 5000)],
@@ -145,6 +154,7 @@ def test_address_whose_resource_is_deleted_in_maintenance_stays_up(before: tuple
     assert not is_leased(cluster, 1)
 
 
+@pytest.mark.slow
 def test_address_whose_resource_was_deleted_is_stopped_when_maintenance_ends() -> None:
     cluster = cluster_with_address_deleted_in_maintenance()
 
@@ -153,6 +163,7 @@ def test_address_whose_resource_was_deleted_is_stopped_when_maintenance_ends() -
     assert holders(cluster) == []
 
 
+@pytest.mark.slow
 def test_address_whose_resource_was_deleted_and_refreshed_outlives_the_cluster() -> None:
     cluster = cluster_with_address_deleted_in_maintenance()
     cluster.world.people.refresh(NodeId(1))
@@ -162,6 +173,7 @@ def test_address_whose_resource_was_deleted_and_refreshed_outlives_the_cluster()
     assert holders(cluster) == [1]
 
 
+@pytest.mark.slow
 def test_address_whose_resource_is_configured_again_is_leased_when_maintenance_ends() -> None:
     cluster = cluster_with_address_deleted_in_maintenance()
     cluster.world.people.is_configured = False

@@ -109,6 +109,7 @@ def test_service_fails_back_after_the_failback_delay_or_immediately_on_a_manual_
     assert play.world.invariants.counts.holders == [1]
 
 
+@pytest.mark.slow
 def test_rejoined_host_takes_over_despite_its_failback_delay_if_no_other_host_is_left() -> None:
     play = Play(2, fencing=False)
     play.lose("carrier", 2_000)
@@ -119,6 +120,7 @@ def test_rejoined_host_takes_over_despite_its_failback_delay_if_no_other_host_is
     assert play.world.invariants.counts.holders == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", [1, 2])
 def test_host_that_lost_carrier_is_fenced_by_the_healthy_host(lost: int) -> None:
     play = Play(2, fencing=True)

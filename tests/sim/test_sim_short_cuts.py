@@ -80,6 +80,7 @@ def test_only_one_host_holds_the_address_after_a_merge_during_a_slow_start(holde
     assert pair.serving() == ([holder], [holder])
 
 
+@pytest.mark.slow
 def test_former_holder_does_not_retake_the_address_when_the_new_holder_stalls_briefly() -> None:
     pair = Pair(1, "apart")
     for cut in ("cut 1 2", "lan-cut 1 2"):
@@ -99,6 +100,7 @@ def test_former_holder_does_not_retake_the_address_when_the_new_holder_stalls_br
     assert pair.serving()[0] == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_managed", [True, False])
 def test_standby_removes_a_manually_added_failover_ip_except_in_maintenance_mode(*, is_managed: bool) -> None:
     pair = Pair(2)
@@ -112,6 +114,7 @@ def test_standby_removes_a_manually_added_failover_ip_except_in_maintenance_mode
     assert pair.serving() == ([2] if is_managed else [1, 2], [2])
 
 
+@pytest.mark.slow
 def test_service_failure_during_isolation_does_not_ban_the_service_from_that_host() -> None:
     """Like IPsrcaddr, the service would fail on a host that is cut off, because the address is gone there."""
     pair = Pair(2)

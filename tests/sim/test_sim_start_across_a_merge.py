@@ -18,6 +18,7 @@ def cluster_with_waiting_start(nodes: int) -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_rejoined_node_does_not_take_an_address_that_its_stalled_holder_is_about_to_restore(nodes: int) -> None:
     cluster = cluster_with_waiting_start(nodes)
@@ -29,6 +30,7 @@ def test_rejoined_node_does_not_take_an_address_that_its_stalled_holder_is_about
     assert (counts.holders, counts.overlaps) == ([1], 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("steps", [("mend",), ("pause 2 manager", "mend", 1500, "resume 2")], ids=["quick", "slow"])
 def test_abandoned_start_leaves_no_failure_behind(nodes: int, steps: tuple[str | int, ...]) -> None:

@@ -21,6 +21,7 @@ def stop_without_manager(world):
     world.stop(NODE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stop", [stop_manager_first, stop_without_manager])
 def test_node_that_is_started_while_its_engine_leaves_rejoins(stop):
     world = Cluster(1, QUIET).world
@@ -32,6 +33,7 @@ def test_node_that_is_started_while_its_engine_leaves_rejoins(stop):
     assert world.machines[NODE].node.controller.managers.view.members == (1, 2, 3)
 
 
+@pytest.mark.slow
 def test_stop_cancels_a_start_that_waits_for_the_engine_to_leave():
     world = Cluster(1, QUIET).world
     stop_manager_first(world)

@@ -73,6 +73,7 @@ def test_exclusive_address_leaves_a_paused_coordinator_whatever_the_token(token_
     assert world.invariants.counts.holders == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["freeze", "ignore"])
 def test_host_without_quorum_takes_over_only_with_no_quorum_policy_ignore(policy: str) -> None:
     settled(2, policy=policy).holder_returns(STOOD_STILL[1], STOOD_MS[0])

@@ -44,6 +44,7 @@ class Pair:
         return self.world.invariants.counts.takeovers
 
 
+@pytest.mark.slow
 def test_holder_on_an_isolated_hypervisor_releases_the_address_before_the_takeover() -> None:
     pair = Pair()
     assert pair.holders_after(2, "isolate 1") == []
@@ -52,6 +53,7 @@ def test_holder_on_an_isolated_hypervisor_releases_the_address_before_the_takeov
     assert pair.takeovers == 2
 
 
+@pytest.mark.slow
 def test_standby_on_an_isolated_hypervisor_does_not_take_the_address() -> None:
     pair = Pair()
     assert pair.holders_after(10, "isolate 2") == [1]
@@ -71,6 +73,7 @@ def test_surviving_node_holds_the_address_after_its_peer_loses_power(dead: int, 
     assert pair.takeovers == (2 if dead == 1 else 1), "it never let go"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dead", [1, 2])
 def test_seemingly_isolated_survivor_takes_the_address_once_a_client_packet_arrives(dead: int) -> None:
     pair = Pair()
@@ -85,6 +88,7 @@ def test_seemingly_isolated_survivor_takes_the_address_once_a_client_packet_arri
     assert pair.holders_after(10) == [3 - dead]
 
 
+@pytest.mark.slow
 def test_both_partitioned_nodes_hold_the_address_if_no_neighbour_answers_pings() -> None:
     pair = Pair(answers_echo=False)
     assert pair.holders_after(10, "isolate 1") == [1, 2]

@@ -189,6 +189,7 @@ class Services:
             self.run(length_ms)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "pattern_ms"), repeats([(1, (600, 300, 4000)), (2, (600, 300) * 6), (3, (450, 150) * 8), (4, (900, 400, 3000))], 1)
 )
@@ -200,6 +201,7 @@ def test_service_never_runs_twice_while_its_host_can_send_only_intermittently(se
     assert len(cluster.running()) == 1
 
 
+@pytest.mark.slow
 def test_invariant_checker_detects_an_isolated_host_that_never_stops_its_service(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -208,6 +210,7 @@ def test_invariant_checker_detects_an_isolated_host_that_never_stops_its_service
         Services(1, FAST).flap_one_way((600, 300, 4000))
 
 
+@pytest.mark.slow
 def test_service_fails_over_if_its_host_is_isolated_after_a_long_one_way_outage() -> None:
     cluster = Services(1, LONG_TOKEN)
     cluster.flap_one_way((TOKEN_MS - 300,))

@@ -49,6 +49,7 @@ def test_host_that_resumes_before_its_watchdog_expires_is_not_fenced() -> None:
     assert not any("is fenced (" in line for line in said)
 
 
+@pytest.mark.slow
 def test_invariant_checker_detects_a_takeover_that_waits_too_briefly_for_the_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog_fencing, "watchdog_wait_ms", lambda _parameters: 50)
     fast = CLUSTER.replace("nodes=3", "nodes=3 has_silence_floor=yes")  # A patient cluster outwaits the watchdog anyway.

@@ -194,6 +194,7 @@ def test_architecture_check_detects_code_that_searches_an_error_message(code: st
     assert searches_a_reason(ast.parse(code, mode="eval").body)
 
 
+@pytest.mark.slow
 def test_only_the_runtime_package_catches_all_exceptions() -> None:
     broad = [
         f"{name(path)}:{node.lineno}"
@@ -207,6 +208,7 @@ def test_only_the_runtime_package_catches_all_exceptions() -> None:
     assert broad == []
 
 
+@pytest.mark.slow
 def test_no_module_uses_the_global_statement() -> None:
     assert [f"{name(p)}:{n.lineno}" for p in files() for n in nodes(p) if isinstance(n, ast.Global)] == []
 
@@ -243,11 +245,13 @@ def test_no_documented_constant_is_duplicated_across_files() -> None:
     assert {key[0]: places for key, places in found.items() if len(places) > 1} == {}
 
 
+@pytest.mark.slow
 def test_modules_have_no_import_cycles() -> None:
     graph = grimp.build_graph("standfast", cache_dir=None)  # includes imports that only type checking needs
     TopologicalSorter({module: graph.find_modules_directly_imported_by(module) for module in graph.modules}).prepare()
 
 
+@pytest.mark.slow
 def test_every_package_docstring_says_what_it_owns_and_does_not_own() -> None:
     silent = []
     for folder in sorted(p for p in SOURCE.rglob("*") if p.is_dir() and p.name != "__pycache__" and any(p.glob("*.py"))):

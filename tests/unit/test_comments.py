@@ -88,6 +88,7 @@ def test_files_and_classes_named_in_comments_exist() -> None:
     assert [f"{path}:{line}: {name}" for path, line, text in said for name in unknown(text)] == []
 
 
+@pytest.mark.slow
 def test_files_named_in_comments_of_settings_and_scripts_exist() -> None:
     files = [ROOT / "pyproject.toml", ROOT / "run", ROOT / ".ci" / "run", *(ROOT / "packaging").glob("*")]
     texts = {path.name: path.read_text() for path in files if path.is_file() and path.suffix in {"", ".toml"}}

@@ -169,6 +169,7 @@ def test_generated_tables_in_the_docs_match_the_code(page: Path) -> None:
     assert tables().filled(page.read_text()) == page.read_text(), "python docs/tables.py writes them anew"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", [page for page in PAGES if page.name != "configuration.md"], ids=page_id)
 def test_report_codes_named_in_the_docs_exist(page: Path) -> None:
     reports = script("docs/report_codes.py")
@@ -253,6 +254,7 @@ def test_every_package_is_listed_in_the_architecture_page() -> None:
 QUESTION = re.compile(r"^\| (?P<question>[^|]+\?) \| `(?P<file>[^`]+)` \| `(?P<name>\w+)` \|$", re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_functions_named_in_the_lookup_table_of_the_architecture_page_exist() -> None:
     page = (ROOT / "docs/architecture.md").read_text()
     table = page.partition("<!-- questions -->")[2].partition("<!-- /questions -->")[0].strip().splitlines()[2:]
@@ -309,6 +311,7 @@ def test_configuration_manual_page_lists_every_corosync_conf_key() -> None:
     assert missing == set()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("groff") is None, reason="groff is not installed")
 def test_messages_manual_page_lists_every_report_code() -> None:
     words = words_of_manual(script("packaging/manual_pages.py").messages_page())

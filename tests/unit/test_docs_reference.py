@@ -4,11 +4,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from standfast.crm_language import grammar_tables
 
 ROOT = Path(__file__).parents[2]
 
 
+@pytest.mark.slow
 def test_reference_page_matches_the_code() -> None:
     command = [sys.executable, "-c", "import reference; print(reference.page(), end='')"]
     generated = subprocess.check_output(command, cwd=ROOT / "docs", text=True)

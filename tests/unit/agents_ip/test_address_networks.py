@@ -151,6 +151,7 @@ print(host_interfaces._commands_to_open_port(5405, ["inbound"], is_v6=False)[:1]
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not is_possible() or not shutil.which("nft"), reason="loading rules needs network namespaces and nft")
 @pytest.mark.parametrize("programs", [("ip", "nft"), ("ip",)])
 def test_firewalld_rules_are_read_whether_or_not_nft_is_installed(programs: tuple[str, ...], tmp_path: Path) -> None:

@@ -462,6 +462,7 @@ def plugged_in(*, slow_port: bool = True) -> Rig:
     return rig
 
 
+@pytest.mark.slow
 def test_address_is_suspended_if_started_on_a_new_link_where_no_host_answers_yet() -> None:
     """The peer holds the address, but its ARP replies cannot get through for another 400 ms."""
     rig = plugged_in()

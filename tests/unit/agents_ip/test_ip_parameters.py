@@ -106,6 +106,7 @@ def test_invalid_parameters_are_rejected_with_a_remedy(text: str, sentence: str)
     assert refused.value.exit_code == 6
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.one_of(st.sampled_from(PARAMETER_NAMES), st.text(max_size=20)), st.text(max_size=300)), max_size=8))
 def test_ipaddr2_parser_either_accepts_or_cleanly_rejects_arbitrary_parameters(parameters: list[tuple[str, str]]) -> None:
     parse_ip_only(tuple(parameters))

@@ -90,6 +90,7 @@ def standby_whose_peer_is_declared_down(size):
     return node
 
 
+@pytest.mark.slow
 def test_restarted_keeper_adopts_the_largest_number_of_addresses_and_renews_them_in_one_effect():
     node = restarted_holder(FAILOVER_IPS_MAX)
     assert [len(effect.puts) for effect in node.confirm() if isinstance(effect, ip.RenewAddresses)] == [FAILOVER_IPS_MAX]

@@ -152,6 +152,7 @@ def needs_write(before: Cib, after: Cib) -> list[tuple[tuple, str]]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_accepted_random_edits_change_only_elements_that_the_user_may_write(seed: int) -> None:
     chance = random.Random(seed)
@@ -175,6 +176,7 @@ def test_accepted_random_edits_change_only_elements_that_the_user_may_write(seed
     assert min(accepted, denied) >= 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_edits_of_writable_elements_are_accepted_and_leave_hidden_elements_intact(seed: int) -> None:
     chance = random.Random(seed)

@@ -185,6 +185,7 @@ def shuffled(chance: random.Random, cib: Cib) -> Cib:
     return twin
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(150), deadline=None)
 @given(st.integers(0, 2**32), st.integers(0, 7))
 def test_applying_a_patchset_reproduces_its_target_document(seed: int, count: int) -> None:
@@ -195,6 +196,7 @@ def test_applying_a_patchset_reproduces_its_target_document(seed: int, count: in
     assert patched(before, patchset).to_compact_xml() == after.to_compact_xml()
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(150), deadline=None)
 @given(st.integers(0, 2**32), st.binary(max_size=3))
 def test_corrupted_patchset_changes_nothing_or_yields_a_valid_document(seed: int, junk: bytes) -> None:

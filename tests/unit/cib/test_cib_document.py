@@ -155,6 +155,7 @@ PIECES = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(300), deadline=None)
 @given(st.lists(PIECES | st.binary(max_size=4), max_size=14))
 def test_arbitrary_bytes_either_parse_or_are_refused(pieces: list[bytes]) -> None:

@@ -92,6 +92,7 @@ def test_journal_with_unknown_xml_elements_from_a_newer_release_is_accepted() ->
     assert b"wormholes" in found.cib.xml()
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200), deadline=None)
 @given(st.binary(max_size=60), st.integers(0, 400), st.integers(0, 400))
 def test_randomly_corrupted_journal_is_recovered_or_refused_without_a_crash(noise: bytes, start: int, end: int) -> None:

@@ -324,6 +324,7 @@ def test_conflict_message_does_not_reveal_secret_values() -> None:
     assert sentences(found.cib) == ["a password: one change is in force, another was set on n2"]
 
 
+@pytest.mark.slow
 def test_conflicts_beyond_the_limit_are_combined_into_one_record() -> None:
     names = [f"s{n}" for n in range(RECORDED_CONFLICTS_MAX + 5)]
     base, here, there = (services(**dict.fromkeys(names, value)) for value in "123")
@@ -391,12 +392,14 @@ def check_any(seed: int) -> None:
         )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(150), deadline=None)
 @given(st.integers(0, 2**32))
 def test_merge_of_random_changes_is_valid_and_reports_every_lost_change(seed: int) -> None:
     check_any(seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 5])
 def test_merge_with_an_unchanged_side_yields_the_other_side(count: int) -> None:
     for seed in range(count * 10):

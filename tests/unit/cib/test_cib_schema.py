@@ -62,6 +62,7 @@ def test_each_schema_version_loads_and_refers_only_to_elements_that_it_defines(v
     assert table.definition("nothing").is_complete
 
 
+@pytest.mark.slow
 def test_document_that_uses_every_element_is_valid() -> None:
     assert [version for version in VERSIONS if conforms_to_schema(everything(), version)] == ["3.8", "3.9", "3.10"]
     assert schema_violations(everything(), "3.9") == []
@@ -122,6 +123,7 @@ def test_cib_whose_schema_is_set_to_none_is_not_validated() -> None:
     Cib.parse(FILE.replace("pacemaker-3.9", "none").replace("<primitive", "<primus").replace("</primitive", "</primus").encode())
 
 
+@pytest.mark.slow
 def test_validation_reports_a_bounded_number_of_violations_and_never_crashes() -> None:
     chance = random.Random(7)
     for _ in range(60):

@@ -655,6 +655,7 @@ def history(seed: int, count: int, moves: int) -> None:
     assert_agreed(world)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None)
 @given(st.integers(0, 2**32), st.integers(1, 5))
 def test_replicas_agree_and_lose_no_acknowledged_change_after_random_faults(seed: int, count: int) -> None:

@@ -146,6 +146,7 @@ def test_alerting_rules_pass_promtool_check() -> None:
     subprocess.run(["promtool", "check", "rules", str(rules)], check=True, capture_output=True)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed (package prometheus)")
 def test_alerting_rules_pass_their_promtool_tests() -> None:
     rules = str(Path(__file__).with_name("rules_test.yml"))

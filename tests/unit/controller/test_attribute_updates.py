@@ -30,6 +30,7 @@ def connected() -> CrmCluster:
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["-B 0", "-D"])
 def test_value_that_returns_within_the_delay_never_takes_effect(update: Update, loss: str) -> None:
     cluster = connected()
@@ -42,6 +43,7 @@ def test_value_that_returns_within_the_delay_never_takes_effect(update: Update, 
     assert transient_attribute(cluster.root, "n2", "#waiting-pingd") is None
 
 
+@pytest.mark.slow
 def test_values_of_all_nodes_take_effect_together_after_the_last_change(update: Update) -> None:
     cluster = connected()
     for node in ("n2", "n3", "n3"):  # Repeating a value does not restart the delay.
@@ -51,6 +53,7 @@ def test_values_of_all_nodes_take_effect_together_after_the_last_change(update: 
     assert (cluster.nodes_of("web"), cluster.calls("start")) == ("", [])
 
 
+@pytest.mark.slow
 def test_attribute_keeps_its_delay_until_another_is_given(update: Update) -> None:
     cluster = connected()
     cluster.tool("attrd_updater -N n2 -n pingd -Y -d 5s")
@@ -62,6 +65,7 @@ def test_attribute_keeps_its_delay_until_another_is_given(update: Update) -> Non
         cluster.run(6)
 
 
+@pytest.mark.slow
 def test_waiting_value_outlives_the_coordinator() -> None:
     cluster = connected()
     call(cluster, "-N n2 -n pingd -D -d 10s")
@@ -69,6 +73,7 @@ def test_waiting_value_outlives_the_coordinator() -> None:
     assert cluster.nodes_of("web") == "n3"
 
 
+@pytest.mark.slow
 def test_private_attribute_is_seen_only_by_queries_and_survives_a_split(update: Update) -> None:
     cluster = CrmCluster(service("web"), "location never web rule -inf: defined note")
     update(cluster, "-N n3 -p -n note -U 1")

@@ -89,6 +89,7 @@ def test_unchanged_and_short_lived_tcp_connections_cause_no_updates_to_the_stand
     assert len(pair.payloads) == 1
 
 
+@pytest.mark.slow
 def test_tcp_connections_shared_with_the_standby_are_limited_in_number_and_send_rate():
     pair = Pair(IP6)
     pair.scan(range(CONNECTIONS_SENT_TO_PEERS_MAX + 500))

@@ -74,6 +74,7 @@ def test_restricted_user_is_denied_requests_outside_the_acls(rig: Rig, verb: str
     assert rig.ask("n1", "status")["local_state"] == "active"
 
 
+@pytest.mark.slow
 def test_user_has_access_through_a_group_acl_but_none_without_any_acl(rig: Rig) -> None:
     assert rig.ask("n1", "cib.apply", uid=GID, by=("otto", "admins", "haclient"), **change(SECRET.replace("hush", "new")))["ok"]
     assert rig.ask("n1", "cib.query", uid=GID, by=("eve", "haclient"))["exit_code"] == 4
@@ -84,6 +85,7 @@ def test_haclient_members_are_unrestricted_when_acls_are_disabled(rig: Rig) -> N
     assert "hush" in rig.ask("n1", "cib.query", uid=GID, by=("eve", "haclient"))["xml"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "xpath", ["//nvpair[@id='dummy-target-role']/self::nvpair", "//nvpair[translate(@value,'S','s')='stopped']"]
 )

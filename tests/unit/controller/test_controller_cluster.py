@@ -92,6 +92,7 @@ def test_ip_of_a_frozen_node_is_taken_over_only_after_its_address_lifetime_expir
     assert rig.holders() == ["n2"]
 
 
+@pytest.mark.slow
 def test_healed_partition_leaves_one_address_holder_and_no_stale_failures() -> None:
     rig = served()
     rig.host("n1").carrier = False
@@ -110,6 +111,7 @@ def test_healed_partition_leaves_one_address_holder_and_no_stale_failures() -> N
     assert rig.host("n1").node.controller.cib.digest() == rig.host("n2").node.controller.cib.digest()
 
 
+@pytest.mark.slow
 def test_resource_that_recovered_from_a_failure_is_not_reprobed_when_its_node_rejoins() -> None:
     """A probe makes the Redis agent record its promoted server as the primary, so no replica would follow the new primary."""
     rig = served()
@@ -144,6 +146,7 @@ def test_no_quorum_policy_decides_whether_the_address_stays_up_without_quorum(po
     assert rig.holders() == holders
 
 
+@pytest.mark.slow
 def test_isolated_node_gives_up_the_ip_and_does_not_take_it_back_after_reconnecting() -> None:
     """With no-quorum-policy=ignore and the carrier up, the old holder can detect its isolation only by silent neighbours."""
     rig = Rig(2)
@@ -172,6 +175,7 @@ def test_isolated_node_gives_up_the_ip_and_does_not_take_it_back_after_reconnect
     assert rig.ask("n1", "status")["situation"]["failures"] == []
 
 
+@pytest.mark.slow
 def test_quorate_partition_keeps_the_ip_even_if_its_neighbour_probes_would_go_unanswered() -> None:
     rig = Rig(3)
     rig.configure("n1", "crm_config", options(**{"stonith-enabled": "false"}))
@@ -193,6 +197,7 @@ def test_restarted_manager_adopts_the_address_without_moving_it() -> None:
     assert rig.where("n2") == {"vip": "n1"}
 
 
+@pytest.mark.slow
 def test_promotion_score_survives_a_manager_restart_but_not_a_node_restart() -> None:
     rig = served()
     query = ["crm_attribute", "-N", "n1", "-n", "master-db", "-l", "reboot", "-G", "-q"]
@@ -203,6 +208,7 @@ def test_promotion_score_survives_a_manager_restart_but_not_a_node_restart() -> 
     assert rig.ask("n2", "tool.call", words=query, node="", resource="").get("out", "") == ""
 
 
+@pytest.mark.slow
 def test_address_moves_to_another_node_when_the_manager_stays_down() -> None:
     rig = served()
     rig.host("n1").is_up = False
@@ -230,6 +236,7 @@ def test_single_node_cluster_releases_its_address_and_leaves_on_shutdown() -> No
     assert (rig.holders(), rig.host("n1").left) == ([], True)
 
 
+@pytest.mark.slow
 def test_failed_start_raises_the_fail_count_and_the_other_node_tries_the_start() -> None:
     rig = Rig()
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
@@ -283,6 +290,7 @@ def test_cleanup_by_clone_or_primitive_name_restarts_failed_clone_instances(name
     assert sorted(line for line in rig.ran if line.endswith("start")) == ["n1 Dummy start", "n2 Dummy start"]
 
 
+@pytest.mark.slow
 def test_a_failed_monitor_restarts_the_resource() -> None:
     rig = Rig()
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
@@ -334,6 +342,7 @@ def test_surviving_node_keeps_its_fail_counts_when_the_other_node_boots() -> Non
     assert "n1 Dummy monitor" not in rig.ran, "it is known to run there"
 
 
+@pytest.mark.slow
 def test_new_coordinator_does_not_repeat_a_start_that_is_in_progress() -> None:
     rig = Rig(3)
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
@@ -349,6 +358,7 @@ def test_new_coordinator_does_not_repeat_a_start_that_is_in_progress() -> None:
     assert 'op-status="-1"' in rig.ask("n1", "cib.query")["xml"], "and everybody sees that it is under way"
 
 
+@pytest.mark.slow
 def test_hanging_start_is_reported_as_a_timeout_failure() -> None:
     rig = Rig()
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
@@ -359,6 +369,7 @@ def test_hanging_start_is_reported_as_a_timeout_failure() -> None:
     assert {(f["node"], f["task"], f["status"]) for f in failures} == {("n1", "start", 2), ("n2", "start", 2)}
 
 
+@pytest.mark.slow
 def test_address_in_use_by_a_foreign_host_is_not_started() -> None:
     rig = Rig()
     rig.segment.stranger = "172.16.0.100"
@@ -532,6 +543,7 @@ def test_event_stream_reports_actions_from_all_nodes() -> None:
     assert told[:4] == [("n1", "stop", "started"), ("n1", "stop", "done"), ("n2", "start", "started"), ("n2", "start", "done")]
 
 
+@pytest.mark.slow
 def test_events_and_status_reply_have_the_documented_fields() -> None:
     rig = served(3)
     assert {*rig.ask("n1", "status")} - {"id", "ok"} == set(StatusReply.__annotations__) - {"remarks", "outages", "device"}
@@ -599,6 +611,7 @@ def test_second_change_based_on_the_same_configuration_version_is_refused() -> N
     assert "vip" not in rig.where("n2")
 
 
+@pytest.mark.slow
 def test_node_that_joins_after_the_coordinator_election_is_not_recorded_as_offline(monkeypatch: pytest.MonkeyPatch) -> None:
     """Agreeing on the CIB outlasts the grace period, so the first manager becomes coordinator while others are still joining.
 
@@ -625,6 +638,7 @@ def nodes_of(rig: Rig) -> list[tuple[str | None, str | None]]:
     return [(e.get("id"), e.get("uname")) for e in rig.host("n2").node.controller.cib.root.iterfind("configuration/nodes/node")]
 
 
+@pytest.mark.slow
 def test_cluster_nodes_are_added_to_the_cib_again_after_it_is_erased() -> None:
     rig = served()
     assert rig.ask("n1", "cib.apply", operations=[{"kind": "erase"}], force=True)["ok"]
@@ -647,6 +661,7 @@ def test_restoring_a_backup_with_other_node_ids_does_not_duplicate_nodes_in_the_
     assert {r["id"]: r["nodes"] for r in rig.ask("n1", "status")["situation"]["resources"]} == {"vip": ["n1"]}
 
 
+@pytest.mark.slow
 def test_member_that_announces_itself_late_is_not_treated_as_absent() -> None:
     """The agreement is delayed by n2's slow start. Then n1, which holds the address, announces itself just after n3.
 
@@ -677,6 +692,7 @@ def test_manager_tells_the_cluster_layer_whether_no_quorum_policy_is_ignore(poli
     assert [host.alive.ignores_quorum for host in rig.hosts.values()] == [policy == "ignore"] * 2
 
 
+@pytest.mark.slow
 def test_rejoining_node_ignores_a_shutdown_request_from_before_its_last_start() -> None:
     rig = served(3, policy="stop")
     rig.install(1, 2)

@@ -48,6 +48,7 @@ def cluster(count: int) -> Rig:
     return rig
 
 
+@pytest.mark.slow
 def test_change_is_acknowledged_at_once_without_warning_when_disks_are_fast() -> None:
     for count in (1, 2, 3, 5):
         rig = cluster(count)
@@ -139,6 +140,7 @@ def test_change_is_acknowledged_with_a_warning_if_a_peers_manager_dies_before_sa
     assert warned(answer(rig, "n1", asked)) == ["the change is applied, but n2 did not confirm saving it"]
 
 
+@pytest.mark.slow
 def test_change_must_be_saved_by_a_majority_of_all_nodes_not_just_of_the_partition() -> None:
     rig = cluster(5)
     rig.install(1, 2, 3)

@@ -43,6 +43,7 @@ def up(count: int = 3) -> Owning:
     return rig
 
 
+@pytest.mark.slow
 def test_failover_in_exclusive_mode_moves_port_ownership_before_the_address_starts() -> None:
     rig = up()
     rig.kill(1)
@@ -51,6 +52,7 @@ def test_failover_in_exclusive_mode_moves_port_ownership_before_the_address_star
     assert rig.owners() == ["n2"]
 
 
+@pytest.mark.slow
 def test_planned_move_in_exclusive_mode_waits_until_openstack_has_reassigned_the_ip() -> None:
     rig = up()
     rig.configure("n1", "constraints", '<rsc_location id="l" rsc="vip" node="n2" score="INFINITY"/>')
@@ -59,6 +61,7 @@ def test_planned_move_in_exclusive_mode_waits_until_openstack_has_reassigned_the
     assert rig.owners() == ["n2"]
 
 
+@pytest.mark.slow
 def test_failover_in_exclusive_mode_waits_until_the_openstack_api_is_back() -> None:
     rig = up()
     works = rig.cloud.call

@@ -44,6 +44,7 @@ def test_fabric_fenced_node_is_unfenced_only_after_it_restarts_and_rejoins() -> 
     assert acts(rig) == ["n2 off n1", "n1 on n1"]
 
 
+@pytest.mark.slow
 def test_rejoining_node_unfences_itself_with_a_scsi_device() -> None:
     rig = fabric(3, SCSI)
     rig.install(1, 2)
@@ -81,6 +82,7 @@ def test_fabric_fenced_node_exits_on_reconnecting_without_disturbing_any_resourc
         assert not rig.node(name, "n2")["unclean"]
 
 
+@pytest.mark.slow
 def test_both_storage_paths_are_fenced_and_unfenced_together() -> None:
     both = [unfencing(name, pcmk_host_map=f"n1:{name}1;n2:{name}2;n3:{name}3") for name in ("a", "b")]
     rig = fabric(3, BROCADE, *both)
@@ -96,6 +98,7 @@ def test_both_storage_paths_are_fenced_and_unfenced_together() -> None:
     assert acts(rig)[2:] == ["n3 on a3", "n3 on b3"]
 
 
+@pytest.mark.slow
 def test_fenced_storage_path_stays_fenced_if_the_coordinator_changes_mid_fencing() -> None:
     """The coordinator is lost between the two paths, and only the agents' metadata says that the devices unfence."""
     rig = fabric(3, BROCADE, *[device(name, pcmk_host_map=f"n1:{name}1").replace("fence_test", f"fence_{name}") for name in "ab"])

@@ -26,6 +26,7 @@ def up(count: int = 3, **more: str) -> Watched:
     return rig
 
 
+@pytest.mark.slow
 def test_lost_active_node_is_blocked_in_openstack_before_its_ip_starts_elsewhere() -> None:
     rig = up()
     rig.kill(1)
@@ -36,6 +37,7 @@ def test_lost_active_node_is_blocked_in_openstack_before_its_ip_starts_elsewhere
     assert rig.told("of n1 lets 172.16.0.100 through no more") == 1
 
 
+@pytest.mark.slow
 def test_two_node_cluster_with_no_quorum_policy_ignore_blocks_the_lost_node_in_openstack() -> None:
     rig = up(2, no_quorum_policy="ignore")
     rig.kill(1)
@@ -44,6 +46,7 @@ def test_two_node_cluster_with_no_quorum_policy_ignore_blocks_the_lost_node_in_o
     assert rig.pairs() == [(), (IP,)]
 
 
+@pytest.mark.slow
 def test_hanging_openstack_api_delays_only_the_address_and_not_other_resources() -> None:
     rig = up()
     rig.configure("n1", "resources", DUMMY)
@@ -69,6 +72,7 @@ def test_address_stays_down_and_the_reason_is_logged_while_the_openstack_api_is_
     assert rig.told("refused")
 
 
+@pytest.mark.slow
 def test_address_starts_once_the_openstack_api_is_reachable_again() -> None:
     rig = up()
     works = rig.cloud.call
@@ -79,6 +83,7 @@ def test_address_starts_once_the_openstack_api_is_reachable_again() -> None:
     rig.until(60, "n2")
 
 
+@pytest.mark.slow
 def test_address_starts_without_openstack_once_an_admin_confirms_the_node_is_down() -> None:
     rig = up()
     rig.is_hung = True
@@ -89,6 +94,7 @@ def test_address_starts_without_openstack_once_an_admin_confirms_the_node_is_dow
     rig.until(5, "n2")
 
 
+@pytest.mark.slow
 def test_clean_shutdown_moves_the_address_without_changing_openstack_ports() -> None:
     rig = up()
     before = len(rig.calls)
@@ -100,6 +106,7 @@ def test_clean_shutdown_moves_the_address_without_changing_openstack_ports() -> 
     assert rig.pairs() == [(IP,)] * 3
 
 
+@pytest.mark.slow
 def test_rejoined_node_gets_its_allowed_address_pair_back() -> None:
     rig = up()
     rig.kill(1)
@@ -117,6 +124,7 @@ def test_rejoined_node_gets_its_allowed_address_pair_back() -> None:
     assert len(rig.holders()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stop_ms", repeats(range(0, 1200, 60), quick=1))
 def test_failover_in_fenced_mode_completes_if_the_new_coordinator_dies_at_any_point(stop_ms: int) -> None:
     rig = up(5)
@@ -178,6 +186,7 @@ def test_held_start_never_runs_if_one_change_ends_both_its_hold_and_its_plan(opt
     assert rig.ask("n3", "status")["held"] == []
 
 
+@pytest.mark.slow
 def test_status_on_every_node_says_why_a_start_is_held() -> None:
     rig = up()
     rig.is_hung = True

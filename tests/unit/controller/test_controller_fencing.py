@@ -35,6 +35,7 @@ def test_a_lost_node_is_fenced_before_its_service_starts_elsewhere() -> None:
     assert not rig.host("n1").is_up
 
 
+@pytest.mark.slow
 def test_fencing_of_a_lost_node_does_not_wait_for_the_fence_device_to_finish_starting() -> None:
     """A fence agent may take up to 20 s to start on a busy host."""
     rig = FencedRig()
@@ -60,6 +61,7 @@ def test_fencing_of_a_lost_node_does_not_wait_for_the_fence_device_to_finish_sta
     assert rig.where("n2")["dummy"] == "n2"
 
 
+@pytest.mark.slow
 def test_failing_fence_device_blocks_recovery_and_is_reported_after_max_attempts() -> None:
     rig = fenced(stonith_max_attempts="3")
     rig.replies["reboot"] = (1, b"")
@@ -75,6 +77,7 @@ def test_failing_fence_device_blocks_recovery_and_is_reported_after_max_attempts
     assert any("crm node clearstate n1" in line for line in rig.host("n2").told)
 
 
+@pytest.mark.slow
 def test_fencing_is_retried_automatically_after_the_device_recovers() -> None:
     """A shared disk or a power switch can recover without any change in the cluster that would trigger a new plan."""
     rig = fenced(stonith_max_attempts="3")
@@ -90,6 +93,7 @@ def test_fencing_is_retried_automatically_after_the_device_recovers() -> None:
     assert len([line for line in rig.host("n2").told if "in 3 attempts" in line]) == 1
 
 
+@pytest.mark.slow
 def test_hanging_fence_agent_times_out_and_fencing_fails() -> None:
     rig = fenced(stonith_max_attempts="1")
     rig.replies["reboot"] = None
@@ -100,6 +104,7 @@ def test_hanging_fence_agent_times_out_and_fencing_fails() -> None:
     assert "did not complete within" in rig.status("n2")["fencing"][0]["reason"]
 
 
+@pytest.mark.slow
 def test_power_off_fails_if_the_device_still_reports_the_node_as_on() -> None:
     rig = fenced(stonith_action="off", stonith_max_attempts="1")
     rig.replies |= {"off": (0, b""), "status": (0, b"")}
@@ -146,6 +151,7 @@ LEVELS = (
 )
 
 
+@pytest.mark.slow
 def test_reboot_with_two_power_supplies_turns_both_off_before_either_on() -> None:
     rig = fenced(2, device("a", pcmk_host_map="n1:1"), device("b", pcmk_host_map="n1:2"), device("c", pcmk_host_map="n1:3"))
     rig.configure("n1", "configuration", LEVELS, "create")
@@ -158,6 +164,7 @@ def test_reboot_with_two_power_supplies_turns_both_off_before_either_on() -> Non
     rig.asked.clear()
 
 
+@pytest.mark.slow
 def test_fencing_falls_back_to_the_next_level_when_the_first_fails() -> None:
     rig = fenced(2, device("a", pcmk_host_map="n1:1"), device("b", pcmk_host_map="n1:2"), device("c", pcmk_host_map="n1:3"))
     rig.configure("n1", "configuration", LEVELS, "create")
@@ -169,6 +176,7 @@ def test_fencing_falls_back_to_the_next_level_when_the_first_fails() -> None:
     assert rig.where("n2")["dummy"] == "n2"
 
 
+@pytest.mark.slow
 def test_manual_confirmation_that_a_node_is_down_unblocks_recovery() -> None:
     rig = fenced(stonith_max_attempts="1")
     rig.replies["reboot"] = (1, b"")
@@ -183,6 +191,7 @@ def test_manual_confirmation_that_a_node_is_down_unblocks_recovery() -> None:
     assert rig.fencings("n2")[0] == ("n1", "off", "success", "a human")
 
 
+@pytest.mark.slow
 def test_manual_fencing_of_a_member_appears_in_the_history_of_all_nodes() -> None:
     rig = fenced(3)
     answer = rig.ask("n2", "fence", node="n3", action="reboot")
@@ -192,6 +201,7 @@ def test_manual_fencing_of_a_member_appears_in_the_history_of_all_nodes() -> Non
     assert rig.fencings("n1") == rig.fencings("n2") == [("n3", "reboot", "success", "n1")]
 
 
+@pytest.mark.slow
 def test_manual_request_to_fence_the_coordinator_gets_a_success_reply() -> None:
     rig = fenced(3)
     rig.ask("n3", "fence", node="n1", action="reboot")
@@ -228,6 +238,7 @@ def test_node_stops_when_it_receives_the_report_of_its_own_fencing() -> None:
     assert rig.host("n2").left
 
 
+@pytest.mark.slow
 def test_joining_node_receives_the_fencing_history() -> None:
     rig = fenced(3)
     rig.ask("n3", "fence", node="n1")
@@ -240,6 +251,7 @@ def test_joining_node_receives_the_fencing_history() -> None:
     assert rig.node("n1", "n1")["online"]
 
 
+@pytest.mark.slow
 def test_fencing_is_delayed_by_the_pcmk_delay_base_parameter_of_the_device() -> None:
     rig = fenced(2, device(pcmk_host_list="n1 n2", pcmk_delay_base="n1:5s"))
     cut(rig)
@@ -260,6 +272,7 @@ def away_and_back(name: str, back_after_s: float, delay_base: str) -> FencedRig:
     return rig
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "reason"), [("n3", "n3 came back before it was fenced"), ("n1", "another node has become coordinator")]
 )
@@ -273,6 +286,7 @@ def test_fencing_is_cancelled_when_the_node_rejoins_before_the_device_acts(name:
     assert [line for line in rig.ran if line.endswith("start")] == [], "nothing was recovered for a fencing that was not"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["n1", "n3"])
 @pytest.mark.parametrize("moment_ms", repeats(range(0, 1200, 75), quick=1))
 def test_node_rejoining_at_any_point_of_its_fencing_is_fenced_at_most_once(moment_ms: int, name: str) -> None:
@@ -289,6 +303,7 @@ def test_node_rejoining_at_any_point_of_its_fencing_is_fenced_at_most_once(momen
     assert not rig.node(name, "n2")["unclean"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["n1", "n3"])
 @pytest.mark.parametrize("agent_takes_us", [5_000, 800_000], ids=["between-attempts", "during-the-attempt"])
 def test_failed_fence_action_is_not_retried_after_the_node_has_rejoined(name: str, agent_takes_us: int) -> None:
@@ -306,6 +321,7 @@ def test_failed_fence_action_is_not_retried_after_the_node_has_rejoined(name: st
     assert rig.host(name).is_up
 
 
+@pytest.mark.slow
 def test_a_node_that_boots_and_is_lost_again_while_its_fencing_is_under_way_is_fenced_again() -> None:
     """A successful fencing counts only for the incarnation that it was requested for."""
     rig = fenced(3)
@@ -329,6 +345,7 @@ def test_a_node_that_boots_and_is_lost_again_while_its_fencing_is_under_way_is_f
     assert (lost["online"], lost["unclean"]) == (False, False)
 
 
+@pytest.mark.slow
 def test_manual_fencing_proceeds_even_if_the_node_rejoins() -> None:
     rig = fenced(3, device(pcmk_host_list="n1 n2 n3", pcmk_delay_base="9s"))
     rig.install(1, 2)
@@ -340,6 +357,7 @@ def test_manual_fencing_proceeds_even_if_the_node_rejoins() -> None:
     assert [a for a in rig.asked if "reboot n3" in a] in (["n1 reboot n3"], ["n2 reboot n3"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moment_ms", repeats(range(0, 700, 20), quick=2))
 def test_fencing_completes_if_the_coordinator_dies_at_any_point(moment_ms: int) -> None:
     """n1 is lost, and n2, which coordinates its fencing, is lost soon after. n3 fences both and starts n1's resources."""
@@ -387,6 +405,7 @@ def test_a_coordinator_whose_stop_failed_is_fenced_once(boots_after_s: float, an
     assert rig.fencings("n2") == [("n1", "reboot", "success", helper)]
 
 
+@pytest.mark.slow
 def test_node_that_restarts_during_its_fencing_stays_online_when_the_fencing_ends() -> None:
     """The node rejoins while the fence device is still working. Actions planned for the node wait for the fencing to end."""
     rig = fenced(3)
@@ -415,6 +434,7 @@ def test_node_that_shuts_down_cleanly_is_not_fenced() -> None:
     assert rig.where("n2")["dummy"] == "n2"
 
 
+@pytest.mark.slow
 def test_nothing_starts_on_a_node_that_returns_while_its_fence_device_acts() -> None:
     rig = fenced(3)
     rig.replies["reboot"] = None
@@ -490,6 +510,7 @@ def test_imported_dc_version_property_is_corrected_once_and_not_rewritten_endles
     assert coordinator.node.controller.cib.version.epoch == epoch
 
 
+@pytest.mark.slow
 def test_unfenced_lost_node_blocks_recovery_even_if_removed_from_the_configuration() -> None:
     """The lost node may still be running its services."""
     rig = fenced(3)
@@ -507,6 +528,7 @@ def test_unfenced_lost_node_blocks_recovery_even_if_removed_from_the_configurati
     assert "n1" not in rig.ask("n2", "cib.query", xpath="/cib/configuration/nodes")["xml"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("stalled_s", "is_fenced"), [(4, False), (12, True)])
 def test_member_with_a_stalled_disk_is_fenced_after_a_long_stall_but_not_a_short_one(stalled_s: int, *, is_fenced: bool) -> None:
     """A member announces itself only after its journal has the agreed CIB. Found by simulation seed 923038."""
@@ -541,6 +563,7 @@ def lose_quorum_during_the_fencing_delay(policy: str) -> FencedRig:
     return rig
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["stop", "freeze", "demote"])
 def test_node_that_has_lost_quorum_gives_up_a_delayed_fencing(policy: str) -> None:
     """n2 and n3 may have formed the quorate partition in the meantime."""
@@ -552,10 +575,12 @@ def test_node_that_has_lost_quorum_gives_up_a_delayed_fencing(policy: str) -> No
     assert rig.node("n3", "n1")["unclean"]
 
 
+@pytest.mark.slow
 def test_delayed_fencing_proceeds_without_quorum_if_the_policy_ignores_quorum() -> None:
     assert "n1 reboot n3" in lose_quorum_during_the_fencing_delay("ignore").asked
 
 
+@pytest.mark.slow
 def test_administrator_can_fence_without_quorum() -> None:
     rig = lose_quorum_during_the_fencing_delay("stop")
     rig.ask("n1", "fence", node="n3", wait=False)
@@ -563,6 +588,7 @@ def test_administrator_can_fence_without_quorum() -> None:
     assert [a for a in rig.asked if "reboot" in a] == ["n1 reboot n3"]
 
 
+@pytest.mark.slow
 def test_fencing_that_was_given_up_takes_place_when_quorum_returns() -> None:
     rig = lose_quorum_during_the_fencing_delay("stop")
     rig.hosts[NodeId(2)] = rig.boot(NodeId(2))

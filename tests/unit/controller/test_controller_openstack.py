@@ -40,6 +40,7 @@ def test_no_openstack_call_is_made_when_no_cloud_is_configured() -> None:
     assert rig.calls == []
 
 
+@pytest.mark.slow
 def test_failover_with_allowed_address_pairs_makes_no_openstack_call_and_is_not_slower(monkeypatch: pytest.MonkeyPatch) -> None:
     """OpenStack clusters use no direct handover, so the cluster without a cloud is compared without one too."""
     monkeypatch.setattr(coordinator_role, "DIRECT_HANDOVER_PROTOCOL_LEVEL", NEWEST_PROTOCOL_LEVEL + 1)
@@ -63,6 +64,7 @@ def test_failover_with_allowed_address_pairs_makes_no_openstack_call_and_is_not_
     assert times[0] == times[1]
 
 
+@pytest.mark.slow
 def test_hanging_openstack_api_does_not_delay_a_handover() -> None:
     rig = up()
     rig.is_hung = True
@@ -76,6 +78,7 @@ def test_hanging_openstack_api_does_not_delay_a_handover() -> None:
         assert rig.now_us < start_us + 2_000_000
 
 
+@pytest.mark.slow
 def test_an_api_error_neither_moves_nor_stops_the_address() -> None:
     rig = up()
     rig.run(12)
@@ -87,6 +90,7 @@ def test_an_api_error_neither_moves_nor_stops_the_address() -> None:
     assert sum("OpenStack gives no usable answer" in line for host in rig.hosts.values() for line in host.told) == 1
 
 
+@pytest.mark.slow
 def test_new_coordinator_continues_to_repair_openstack_ports() -> None:
     rig = up(3)
     rig.run(15)
@@ -98,6 +102,7 @@ def test_new_coordinator_continues_to_repair_openstack_ports() -> None:
     assert rig.calls[-1][1] == "n2"
 
 
+@pytest.mark.slow
 def test_deleting_the_resource_removes_its_address_from_the_openstack_ports() -> None:
     rig = up()
     rig.run(12)
@@ -107,6 +112,7 @@ def test_deleting_the_resource_removes_its_address_from_the_openstack_ports() ->
     assert len(rig.cloud.ports) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("setting", "has_distributed_router", "is_updated"),
     [("true", False, True), ("false", True, False), ("auto", True, True), ("auto", False, False)],

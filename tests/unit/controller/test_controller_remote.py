@@ -23,6 +23,7 @@ def history(rig: RemoteRig, name: str = "n1") -> list[str]:
     return [entry.get("id", "") for entry in root.iterfind("status/node_state[@id='far']/lrm/lrm_resources/lrm_resource/*")]
 
 
+@pytest.mark.slow
 def test_a_service_runs_on_the_remote_node_and_is_monitored_there() -> None:
     rig = with_far()
     assert state(rig)["in_ccm"] == "true"
@@ -32,6 +33,7 @@ def test_a_service_runs_on_the_remote_node_and_is_monitored_there() -> None:
     assert rig.ran == ["n1 Dummy monitor", "n2 Dummy monitor"], "the members were probed, and do nothing more"
 
 
+@pytest.mark.slow
 def test_failed_service_on_a_remote_node_is_restarted_on_that_node() -> None:
     rig = with_far()
     rig.far.running.clear()
@@ -43,6 +45,7 @@ def test_failed_service_on_a_remote_node_is_restarted_on_that_node() -> None:
     assert counted.get("value") == "1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("monitor", [True, False])
 def test_remote_services_keep_running_when_another_member_takes_over_the_connection(monitor: bool) -> None:
     rig = with_far(monitor=monitor)
@@ -55,6 +58,7 @@ def test_remote_services_keep_running_when_another_member_takes_over_the_connect
     assert "web monitor" in rig.far.ran, "it is monitored again"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("monitor", [True, False])
 def test_restarted_remote_daemon_is_reconnected_and_its_resources_are_probed(monitor: bool) -> None:
     rig = with_far(monitor=monitor)
@@ -65,6 +69,7 @@ def test_restarted_remote_daemon_is_reconnected_and_its_resources_are_probed(mon
     assert not [done for done in rig.far.ran if done in ("web start", "web stop")]
 
 
+@pytest.mark.slow
 def test_brief_loss_of_the_remote_connection_triggers_no_probe() -> None:
     rig = with_far()
     rig.hang_up("the connection broke")
@@ -73,6 +78,7 @@ def test_brief_loss_of_the_remote_connection_triggers_no_probe() -> None:
     assert rig.far.ran == ["web monitor"], "the monitor that begins anew"
 
 
+@pytest.mark.slow
 def test_services_leave_a_lost_remote_host_without_fencing_and_return_when_it_is_back() -> None:
     rig = with_far(start_s=8)
     rig.cut_far()
@@ -86,6 +92,7 @@ def test_services_leave_a_lost_remote_host_without_fencing_and_return_when_it_is
     assert rig.where()["far"] in ("n1", "n2")
 
 
+@pytest.mark.slow
 def test_operation_interrupted_by_a_broken_remote_connection_is_not_counted_as_a_failure() -> None:
     rig = with_far()
     rig.far.takes_us = 2_000_000
@@ -98,6 +105,7 @@ def test_operation_interrupted_by_a_broken_remote_connection_is_not_counted_as_a
     assert not [pair.get("name") for pair in attributes if (pair.get("name") or "").startswith("fail-count")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("connects_anew", [False, True])
 def test_remote_service_that_fails_while_the_engine_is_down_is_recovered_afterwards(connects_anew: bool) -> None:
     rig = with_far()
@@ -116,6 +124,7 @@ def test_remote_service_that_fails_while_the_engine_is_down_is_recovered_afterwa
     assert rig.far.running == {"web"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("next_round", ["a view", "a manager"])
 def test_remote_failure_reported_while_nodes_synchronise_the_cib_is_still_recovered(
     next_round: str, monkeypatch: pytest.MonkeyPatch
@@ -143,6 +152,7 @@ def test_remote_failure_reported_while_nodes_synchronise_the_cib_is_still_recove
     assert rig.far.running == {"web"}
 
 
+@pytest.mark.slow
 def test_remote_stop_queued_behind_a_hanging_monitor_gets_its_full_timeout() -> None:
     rig = with_far()
     rig.far.takes_us = 15_000_000
@@ -212,6 +222,7 @@ def test_two_partitions_do_not_reconnect_to_a_remote_host_in_a_tight_loop() -> N
     assert "web stop" not in rig.far.ran
 
 
+@pytest.mark.slow
 def test_remote_host_that_rejects_the_key_is_not_retried_until_cleanup() -> None:
     rig = RemoteRig()
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))
@@ -252,6 +263,7 @@ def test_remote_host_shutting_down_in_maintenance_mode_keeps_its_services_runnin
     assert "web stop" not in rig.far.ran
 
 
+@pytest.mark.slow
 def test_remote_connection_migrates_without_restarting_the_remote_service() -> None:
     rig = with_far()
     rig.configure("n1", "constraints", '<rsc_location id="m" rsc="far" node="n2" score="INFINITY"/>', "create")
@@ -288,6 +300,7 @@ def test_deleting_a_stopped_connection_resource_removes_the_remote_node() -> Non
     assert "far" not in element_lookup.nodes(rig.host("n1").node.controller.cib.root)
 
 
+@pytest.mark.slow
 def test_cleanup_clears_failures_on_a_remote_node() -> None:
     rig = with_far()
     rig.far.running.clear()
@@ -305,6 +318,7 @@ GUEST = (
 )
 
 
+@pytest.mark.slow
 def test_guest_node_and_its_service_recover_when_its_virtual_machine_restarts() -> None:
     rig = RemoteRig()
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))
@@ -351,6 +365,7 @@ def test_connected_remote_node_is_added_back_after_its_node_entry_is_deleted() -
     assert rig.where() == {"far": "n1", "web": "far"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_dead", [True, False])
 def test_deleted_remote_node_disappears_from_the_node_list_and_status(is_dead: bool) -> None:
     rig = with_far(start_s=8)
@@ -365,6 +380,7 @@ def test_deleted_remote_node_disappears_from_the_node_list_and_status(is_dead: b
     assert element_lookup.node_state(root, "far") is None
 
 
+@pytest.mark.slow
 def test_lost_remote_host_is_not_reconnected_before_reconnect_interval() -> None:
     rig = with_far(start_s=8)
     interval = '<nvpair id="far-r" name="reconnect_interval" value="60s"/>'
@@ -381,6 +397,7 @@ def test_lost_remote_host_is_not_reconnected_before_reconnect_interval() -> None
     assert rig.where() == {"far": rig.where()["far"], "web": "far"}
 
 
+@pytest.mark.slow
 def test_service_leaves_a_frozen_remote_host_and_returns_when_it_resumes() -> None:
     """The frozen host's kernel still accepts connections, which must not be mistaken for its return."""
     rig = with_far(start_s=8)
@@ -426,6 +443,7 @@ def start_web(rig: RemoteRig) -> None:
     rig.ask("n1", "cib.apply", wait=False, operations=[{"kind": "modify", "scope": "resources", "xml": role}])
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_run_a_stale_start_on_a_remote_node() -> None:
     rig = with_stopped_web()
     start_web(rig)
@@ -445,6 +463,7 @@ def test_resumed_frozen_host_does_not_run_a_stale_start_on_a_remote_node() -> No
     assert rig.where()["web"] == "n3"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_ms", [0.3, 0.4, 0.5, 0.7])
 def test_remote_start_dropped_by_a_membership_change_is_sent_again(after_ms: float) -> None:
     rig = with_stopped_web()

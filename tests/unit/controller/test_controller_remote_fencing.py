@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from tests.unit.controller.fencing_rig import FencedRig, device
 from tests.unit.controller.node_rig import options
 from tests.unit.controller.remote_rig import FAR, WEB, WEB_ON_FAR, RemoteRig
@@ -36,6 +38,7 @@ def with_fenced_far(start_s: int) -> FencedRemoteRig:
     return rig
 
 
+@pytest.mark.slow
 def test_lost_remote_host_is_fenced_only_once_even_if_it_boots_slowly() -> None:
     rig = with_fenced_far(start_s=60)
     rig.cut_far()
@@ -50,6 +53,7 @@ def test_lost_remote_host_is_fenced_only_once_even_if_it_boots_slowly() -> None:
     assert rig.where()["web"] == "far"
 
 
+@pytest.mark.slow
 def test_frozen_remote_host_is_fenced_and_its_service_moves() -> None:
     rig = with_fenced_far(start_s=20)
     rig.is_reachable = False

@@ -56,6 +56,7 @@ def together(rig: Rig) -> None:
     assert "fail-count" not in rig.ask("n1", "cib.query")["xml"]
 
 
+@pytest.mark.slow
 def test_brief_cable_loss_on_the_standby_does_not_stop_the_active_nodes_services() -> None:
     rig = grouped()
     cable(rig, "n2", is_in=False)
@@ -67,6 +68,7 @@ def test_brief_cable_loss_on_the_standby_does_not_stop_the_active_nodes_services
     assert stops(rig, "n1") == []
 
 
+@pytest.mark.slow
 def test_services_do_not_move_back_when_the_unplugged_node_is_reconnected() -> None:
     rig = grouped()
     cable(rig, "n1", is_in=False)
@@ -120,6 +122,7 @@ def test_majority_keeps_its_services_running_when_the_minority_rejoins(lost: int
     assert stops(rig, served[0]) == []
 
 
+@pytest.mark.slow
 def test_service_that_failed_and_recovered_earlier_is_not_stopped_when_a_partition_heals() -> None:
     rig = grouped()
     rig.agents["Dummy", "monitor"] = 7
@@ -162,6 +165,7 @@ def refused() -> Rig:
     return rig
 
 
+@pytest.mark.slow
 def test_address_starts_as_soon_as_the_foreign_host_releases_it() -> None:
     rig = refused()
     rig.run(60)
@@ -175,6 +179,7 @@ def test_address_starts_as_soon_as_the_foreign_host_releases_it() -> None:
     assert "fail-count" not in rig.ask("n1", "cib.query")["xml"]
 
 
+@pytest.mark.slow
 def test_address_starts_after_a_foreign_host_repeatedly_releases_and_retakes_it() -> None:
     rig = refused()
     for _ in range(3):
@@ -187,6 +192,7 @@ def test_address_starts_after_a_foreign_host_repeatedly_releases_and_retakes_it(
     assert len(rig.holders()) == 1
 
 
+@pytest.mark.slow
 def test_failures_from_an_ip_conflict_are_cleared_once_the_ip_runs_on_another_node() -> None:
     """Otherwise the node's ban would be lifted only after the holder's death, which would delay the failover by seconds."""
     rig = refused()
@@ -202,6 +208,7 @@ def test_failures_from_an_ip_conflict_are_cleared_once_the_ip_runs_on_another_no
     assert rig.host(other).addresses
 
 
+@pytest.mark.slow
 def test_resource_cleanup_ends_the_periodic_checks_for_an_address_conflict() -> None:
     rig = refused()
     rig.segment.stranger = ""
@@ -211,6 +218,7 @@ def test_resource_cleanup_ends_the_periodic_checks_for_an_address_conflict() -> 
     assert all("awaited-starts" not in host.timers for host in rig.hosts.values())
 
 
+@pytest.mark.slow
 def test_service_duplicated_by_hand_after_a_partition_healed_is_stopped_on_both_nodes() -> None:
     """Once the merge has settled, a second copy is not caused by the partition, and may have disturbed the first copy."""
     rig = grouped(vip=False)
@@ -251,6 +259,7 @@ def test_standby_that_returns_does_not_clear_a_failure_on_the_healthy_node(on_fa
     assert failures(rig) == ["dummy"]
 
 
+@pytest.mark.slow
 def test_node_that_was_cut_off_forgets_only_the_failures_of_that_time() -> None:
     rig = grouped()
     rig.running.remove(("n1", "dummy"))

@@ -36,6 +36,7 @@ def started(rig: Rig) -> int:
     return rig.host("n1").node.controller.cib.version.num_updates
 
 
+@pytest.mark.slow
 def test_simultaneous_operation_results_are_batched_into_one_cib_change() -> None:
     rig = Rig()
     changes = started(rig)

@@ -30,6 +30,7 @@ class AgreeingRig(Rig):
             super().happen(what)
 
 
+@pytest.mark.slow
 def test_failover_ip_that_becomes_free_during_cib_synchronization_is_still_started() -> None:
     rig = AgreeingRig(2)
     rig.segment.stranger = "172.16.0.100"

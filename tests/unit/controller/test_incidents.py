@@ -386,6 +386,7 @@ def test_doctor_predicts_where_a_resource_starts_after_crm_resource_clear(typed:
     assert site.where("n1")["mail"] == node
 
 
+@pytest.mark.slow
 def test_doctor_suggests_deleting_a_ban_that_resource_clear_cannot_remove() -> None:
     site = Site()
     site.define("location cli-ban-by-hand mail rule -inf: defined #uname")
@@ -405,6 +406,7 @@ def test_doctor_predicts_exactly_which_services_move_back_when_a_node_starts() -
     assert {*site.ended} - {"drbd"} == {*problem["interrupts"]} - {"drbd"} == {"report"}
 
 
+@pytest.mark.slow
 def test_doctor_suggests_working_fixes_for_a_hung_manager_that_no_device_can_fence() -> None:
     """No node takes over the address that the hung manager's host released, and that running host is not declared dead."""
     site = Site()
@@ -445,6 +447,7 @@ def test_pacemaker_tools_print_the_output_quoted_in_the_manual(name: str, why: s
     assert shown in said("crm_mon", "-1", "-r")
 
 
+@pytest.mark.slow
 def test_doctor_exits_with_unknown_when_the_cluster_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object, **__: object) -> None:
         raise Refused(error("client.timeout", "no answer to status within 60 s"))
@@ -455,6 +458,7 @@ def test_doctor_exits_with_unknown_when_the_cluster_does_not_answer(monkeypatch:
     assert (code, "no answer to status" in text) == (3, True)
 
 
+@pytest.mark.slow
 def test_doctor_suggests_creating_an_interface_that_one_node_lacks() -> None:
     site = Site()
     site.type("crm resource param db-ip set nic eth0")

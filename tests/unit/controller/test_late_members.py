@@ -76,6 +76,7 @@ def test_service_of_a_lost_node_starts_as_soon_as_the_late_member_has_announced_
     assert starts_and_stops(rig) == ["n1 Dummy start"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", ["2s", "5s"])
 def test_delayed_fencing_is_cancelled_if_its_target_rejoins_but_announces_itself_late(delay: str) -> None:
     """The shorter delay ends before a coordinator is chosen, and the longer one afterwards."""
@@ -90,6 +91,7 @@ def test_delayed_fencing_is_cancelled_if_its_target_rejoins_but_announces_itself
     assert [line for line in rig.asked if "reboot" in line] == []
 
 
+@pytest.mark.slow
 def test_rejoined_member_is_fenced_if_it_never_announces_itself() -> None:
     rig = fenced(3, device(pcmk_host_list="n1 n2 n3", pcmk_delay_base="2s"))
     rig.install(1, 2)

@@ -46,6 +46,7 @@ def send_odd_requests(user: str, seed: int, count: int) -> None:
     assert rig.ask("n1", "cib.query")["ok"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("user", USERS)
 def test_manager_survives_requests_with_unusual_field_values(user: str) -> None:
     send_odd_requests(user, seed=0, count=2)

@@ -29,6 +29,7 @@ def tell(rig: Rig, name: str, value: str) -> None:
     rig.ask("n1", "cib.apply", wait=False, operations=[{"kind": "modify", "scope": "resources", "xml": xml}])
 
 
+@pytest.mark.slow
 def test_resumed_manager_does_not_start_a_service_that_has_moved_to_another_host() -> None:
     """The host's cluster layer kept running, so the view does not change."""
     rig = FreezingRig(3)
@@ -75,6 +76,7 @@ def start_many_on_n2() -> FreezingRig:
     return rig
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_run_its_stale_queued_starts() -> None:
     rig = start_many_on_n2()
     begun = set(rig.running)
@@ -95,6 +97,7 @@ def test_resumed_frozen_host_does_not_run_its_stale_queued_starts() -> None:
     assert sorted(name for _, name in rig.running) == SERVICES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_ms", [1, 4, 9])
 def test_queued_starts_still_run_when_an_unrelated_host_dies(after_ms: int) -> None:
     rig = start_many_on_n2()
@@ -122,6 +125,7 @@ def with_far(value: str) -> FreezingRemoteRig:
     return rig
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_steal_a_remote_nodes_connection() -> None:
     rig = with_far("Stopped")
     tell(rig, "far", "Started")
@@ -135,6 +139,7 @@ def test_resumed_frozen_host_does_not_steal_a_remote_nodes_connection() -> None:
     assert not [line for line in rig.host("n1").told if "is lost" in line]
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_run_a_stale_stop_on_a_remote_node() -> None:
     rig = with_far("Started")
     assert rig.where() == {"far": "n2", "web": "far"}
@@ -168,6 +173,7 @@ def with_service_on_n3() -> FreezingFencedRig:
     return rig
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_fence_a_node_that_has_rejoined() -> None:
     rig = with_service_on_n3()
     rig.freezes_at = RunFencing
@@ -225,6 +231,7 @@ def test_stale_remote_operation_result_from_a_resumed_host_is_ignored() -> None:
     assert rig.ran == []
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_run_a_stale_stop_of_a_remote_connection() -> None:
     rig = with_far("Started")
     tell(rig, "web", "Stopped")
@@ -246,6 +253,7 @@ def test_resumed_frozen_host_does_not_run_a_stale_stop_of_a_remote_connection() 
     assert state.find("transient_attributes") is not None
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_run_a_stale_failover_ip_handover() -> None:
     """A handover skips the probe for duplicate addresses, so a stale one would be especially dangerous."""
     rig = FreezingRig(3)
@@ -269,6 +277,7 @@ def test_resumed_frozen_host_does_not_run_a_stale_failover_ip_handover() -> None
     assert rig.holders() == ["n1"]
 
 
+@pytest.mark.slow
 def test_resumed_former_coordinator_starts_and_stops_no_resources() -> None:
     """The host resumes slowly, so it sends decisions based on old messages before it has read the newer ones."""
     rig = FreezingRig(3)
@@ -300,6 +309,7 @@ def test_resumed_former_coordinator_starts_and_stops_no_resources() -> None:
     assert rig.ran == []
 
 
+@pytest.mark.slow
 def test_resumed_frozen_host_does_not_keep_retrying_a_stale_remote_connection() -> None:
     """The remote node was down when the connection was to start, and another host has connected to it since."""
     rig = with_far("Stopped")
@@ -346,6 +356,7 @@ def test_delayed_manual_fencing_request_is_refused_after_the_node_has_rejoined(v
     assert not answer["ok"]
 
 
+@pytest.mark.slow
 def test_manual_confirmation_that_a_node_is_down_is_ignored_if_it_rejoins_just_then() -> None:
     """The node rejoins at the moment when the administrator confirms that it is down."""
     rig = with_service_on_n3()
@@ -359,6 +370,7 @@ def test_manual_confirmation_that_a_node_is_down_is_ignored_if_it_rejoins_just_t
     assert rig.node("n3", "n1")["online"]
 
 
+@pytest.mark.slow
 def test_start_failure_caused_by_a_host_freeze_does_not_ban_the_service() -> None:
     rig = FreezingRig(3)
     rig.configure_all(

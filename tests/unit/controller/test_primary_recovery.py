@@ -57,6 +57,7 @@ def test_failed_primary_is_promoted_again_once_the_replica_has_started(starting:
     assert rig.states == PROMOTED | {("n2", "db"): "started"}
 
 
+@pytest.mark.slow
 def test_promotion_after_a_full_shutdown_waits_until_both_instances_have_started(starting: NotingRig) -> None:
     """The instance that starts more slowly may have the newer data."""
     rig = starting

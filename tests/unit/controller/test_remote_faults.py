@@ -89,6 +89,7 @@ def test_remote_service_ends_up_running_exactly_once_after_random_faults(seed: i
     assert not rig.host("n1").node.controller.cib.root.findall(".//lrm_rsc_op[@op-status='-1']"), events
 
 
+@pytest.mark.slow
 def test_remote_monitor_that_never_succeeded_is_not_pending_after_its_resource_has_stopped() -> None:
     rig = with_far()
     threshold = '<meta_attributes id="once"><nvpair id="once-1" name="migration-threshold" value="1"/></meta_attributes>'

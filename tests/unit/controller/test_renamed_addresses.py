@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.unit.controller.node_rig import DUMMY, VIP, Rig, options, served
 
 PLAIN = {"stonith_enabled": "false", "no_quorum_policy": "ignore"}
@@ -30,6 +32,7 @@ def renamed(rig: Rig) -> str:
     return rig.where()["new"]
 
 
+@pytest.mark.slow
 def test_address_stays_up_when_its_resource_is_renamed_in_maintenance_mode() -> None:
     rig = served()
     maintenance(rig, is_on=True)
@@ -39,6 +42,7 @@ def test_address_stays_up_when_its_resource_is_renamed_in_maintenance_mode() -> 
     assert renamed(rig) == "n1"
 
 
+@pytest.mark.slow
 def test_renaming_an_address_in_a_group_restarts_no_group_member() -> None:
     rig = Rig()
     maintenance(rig, is_on=False)
@@ -53,6 +57,7 @@ def test_renaming_an_address_in_a_group_restarts_no_group_member() -> None:
     assert rig.holders() == [host for host, _ in rig.running], "both are where they were"
 
 
+@pytest.mark.slow
 def test_address_stays_up_when_its_managed_resource_is_renamed() -> None:
     rig = served()
     rename(rig)
@@ -60,6 +65,7 @@ def test_address_stays_up_when_its_managed_resource_is_renamed() -> None:
     assert renamed(rig) == "n1"
 
 
+@pytest.mark.slow
 def test_address_stays_up_when_its_resource_is_renamed_back_and_forth() -> None:
     rig = served()
     rename(rig)
@@ -69,6 +75,7 @@ def test_address_stays_up_when_its_resource_is_renamed_back_and_forth() -> None:
     assert renamed(rig) == "n1"
 
 
+@pytest.mark.slow
 def test_ip_stays_up_when_its_renamed_resource_is_refreshed_in_maintenance_mode() -> None:
     rig = served()
     maintenance(rig, is_on=True)
@@ -81,6 +88,7 @@ def test_ip_stays_up_when_its_renamed_resource_is_refreshed_in_maintenance_mode(
     assert renamed(rig) == "n1"
 
 
+@pytest.mark.slow
 def test_address_renamed_and_moved_in_one_change_stops_before_it_starts_elsewhere() -> None:
     """The renamed resource is banned from its old node, so the address must stop there before it starts elsewhere."""
     rig = served()

@@ -54,6 +54,7 @@ def test_side_message_of_a_joining_node_is_not_mistaken_for_reapplied_changes() 
     assert [line for line in rig.host("n2").told if "reapplied" in line] == []
 
 
+@pytest.mark.slow
 def test_conflicting_changes_from_two_partitions_are_reported_after_the_merge() -> None:
     rig = upgraded_apart()
     change(rig, "n1", "color", "red")
@@ -149,6 +150,7 @@ def test_config_changes_discarded_in_two_successive_partition_merges_are_reappli
     assert {"one", "two3", "later"} <= set(values(rig, "n2"))
 
 
+@pytest.mark.slow
 def test_option_set_in_a_partition_and_deleted_after_the_merge_stays_deleted_after_a_restart() -> None:
     rig = changed_apart()
     rig.install(1, 2)
@@ -162,6 +164,7 @@ def test_option_set_in_a_partition_and_deleted_after_the_merge_stays_deleted_aft
     assert "one" not in values(rig, "n1")
 
 
+@pytest.mark.slow
 def test_config_changes_from_two_partitions_are_both_kept_without_a_warning() -> None:
     rig = served()
     rig.install(1)
@@ -190,6 +193,7 @@ def upgrade(rig: Rig, node: NodeId) -> None:
     rig.begin(rig.hosts[node])
 
 
+@pytest.mark.slow
 def test_configuration_discarded_in_a_partition_merge_is_logged_once_with_node_names() -> None:
     rig = Rig(3)
     rig.configure("n1", "resources", VIP, "create")
@@ -207,6 +211,7 @@ def test_configuration_discarded_in_a_partition_merge_is_logged_once_with_node_n
     assert "dropped/cib-" in line
 
 
+@pytest.mark.slow
 def test_separately_upgraded_hosts_with_equal_configurations_can_merge_later_changes() -> None:
     """Each host knew the shared configuration under a different id, so neither saw it as their common ancestor (seed 924574)."""
     rig = served()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from unittest import mock
 
+import pytest
+
 from tests.unit.controller.node_rig import DUMMY, VIP, Rig, options
 from tests.unit.controller.test_repeated_changes import change, values
 
@@ -21,6 +23,7 @@ def majority_and_lone_host() -> Rig:
     return rig
 
 
+@pytest.mark.slow
 def test_first_resources_are_kept_when_their_host_meets_a_majority_that_has_no_resources() -> None:
     rig = majority_and_lone_host()
     rig.install(1, 2, 3)
@@ -30,6 +33,7 @@ def test_first_resources_are_kept_when_their_host_meets_a_majority_that_has_no_r
     assert values(rig, "n1")["of-majority"] == "yes"
 
 
+@pytest.mark.slow
 def test_resources_of_a_separately_founded_host_are_not_added_to_a_cluster_that_has_resources() -> None:
     rig = majority_and_lone_host()
     rig.configure("n1", "resources", DUMMY, "create")

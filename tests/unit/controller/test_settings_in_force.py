@@ -31,6 +31,7 @@ def test_address_has_a_lease_exactly_if_the_scheduler_manages_it(lines: str, is_
     assert is_leased(cluster) == is_managed
 
 
+@pytest.mark.slow
 def test_lease_is_off_only_well_inside_a_maintenance_window() -> None:
     cluster = CrmCluster(ADDRESS)
     cluster.define(f"property window: rule date gt {cluster.date_in(10)} and date lt {cluster.date_in(30)} maintenance-mode=true")
@@ -47,6 +48,7 @@ def test_address_stays_without_quorum_if_a_rule_sets_the_policy() -> None:
     assert cluster.holders() == ["n1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leaves", [CrmCluster.lose, CrmCluster.shut_down])
 @pytest.mark.parametrize("release", ["node ready n1", "node clearstate n1"])
 def test_service_of_an_absent_node_in_maintenance_starts_elsewhere_only_when_released(leaves, release: str) -> None:
@@ -59,6 +61,7 @@ def test_service_of_an_absent_node_in_maintenance_starts_elsewhere_only_when_rel
     assert [call.node for call in cluster.calls("start")] == ["n1", "n2"]
 
 
+@pytest.mark.slow
 def test_service_of_a_node_in_maintenance_starts_elsewhere_after_fencing() -> None:
     cluster = CrmCluster(FENCING, service("db", on="n1"), "location away switch 100: n2")
     cluster.crm("node maintenance n1")
@@ -66,6 +69,7 @@ def test_service_of_a_node_in_maintenance_starts_elsewhere_after_fencing() -> No
     assert cluster.nodes_of("db") in ("n2", "n3")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", ["node ready n1", "node maintenance n1"])
 def test_maintenance_of_a_node_that_was_taken_over_leaves_its_former_service_managed(before: str) -> None:
     cluster = CrmCluster(service("db", on="n1"))
@@ -90,6 +94,7 @@ def test_parameters_that_no_agent_could_get_are_refused_and_the_service_keeps_ru
     assert cluster.calls("stop") == []
 
 
+@pytest.mark.slow
 def test_parameter_of_the_largest_size_reaches_the_agent() -> None:
     cluster = CrmCluster(service("db"), nodes=1)
     cluster.crm(f"resource param db set text {'a' * 65536}")

@@ -17,6 +17,7 @@ def locking(node: str, *more: str) -> CrmCluster:
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fencing", ["", FENCING], ids=["unfenced", "fenced"])
 @pytest.mark.parametrize("node", ["n1", "n2"])
 def test_locked_group_waits_for_its_node_and_is_free_after_its_start(node: str, fencing: str) -> None:
@@ -33,6 +34,7 @@ def test_locked_group_waits_for_its_node_and_is_free_after_its_start(node: str, 
     assert cluster.nodes_of("db") == "n3"
 
 
+@pytest.mark.slow
 def test_lock_survives_the_loss_of_the_coordinator_between_two_stops() -> None:
     cluster = locking("n2")
     cluster.takes_s["fs stop"] = 5
@@ -42,6 +44,7 @@ def test_lock_survives_the_loss_of_the_coordinator_between_two_stops() -> None:
     assert (cluster.nodes_of("fs"), cluster.calls("start")) == ("", [])
 
 
+@pytest.mark.slow
 def test_lock_ends_after_its_limit() -> None:
     cluster = locking("n2", "property shutdown-lock-limit=30s")
     cluster.shut_down("n2")
@@ -50,6 +53,7 @@ def test_lock_ends_after_its_limit() -> None:
     assert cluster.nodes_of("db") == "n3"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fencing", ["", FENCING], ids=["unfenced", "fenced"])
 def test_refresh_on_the_stopped_node_lifts_the_lock(fencing: str) -> None:
     cluster = locking("n2", fencing)
@@ -58,6 +62,7 @@ def test_refresh_on_the_stopped_node_lifts_the_lock(fencing: str) -> None:
     assert cluster.nodes_of("db") == "n3"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fencing", ["", FENCING], ids=["unfenced", "fenced"])
 def test_resources_of_a_lost_node_are_not_locked(fencing: str) -> None:
     cluster = locking("n2", fencing)

@@ -35,6 +35,7 @@ def recovered_after_s(rig: Rig, resource: str) -> float:
     return (rig.now_us - began_us) / SECOND
 
 
+@pytest.mark.slow
 def test_failed_service_is_recovered_without_waiting_for_a_reconnect_to_a_dead_remote_node() -> None:
     rig = with_far(start_s=20)
     rig.configure("n1", "resources", DUMMY, "create")
@@ -68,6 +69,7 @@ def test_resource_ordered_after_a_slow_start_waits_for_that_start(with_slow: Rig
     assert not [ran for ran in with_slow.ran if "After start" in ran]
 
 
+@pytest.mark.slow
 def test_wait_request_is_answered_only_after_a_slow_start_has_ended(with_slow: Rig) -> None:
     rig = with_slow
     recovered_after_s(rig, "dummy")
@@ -79,6 +81,7 @@ def test_wait_request_is_answered_only_after_a_slow_start_has_ended(with_slow: R
     assert [ran for ran in rig.ran if "Slow" in ran], "it was started elsewhere after its time was over"
 
 
+@pytest.mark.slow
 def test_stop_of_a_slowly_starting_resource_waits_for_the_start_to_end(with_slow: Rig) -> None:
     rig = with_slow
     rig.ran.clear()
@@ -107,6 +110,7 @@ def plans(draw: st.DrawFn) -> Graph:
     return Graph(tuple(actions))
 
 
+@pytest.mark.slow
 @given(plans(), st.sampled_from("abcde"))
 def test_resources_wait_as_a_whole_and_fencing_never_waits(graph: Graph, busy: str) -> None:
     holds = holds_beside(plan(*graph.actions), [PendingOperation("key", busy, "start", "n1", 0)])

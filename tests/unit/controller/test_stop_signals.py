@@ -69,6 +69,7 @@ def test_service_does_not_start_elsewhere_while_its_stop_is_still_running(times:
     assert rig.host(holder).stopped is None
 
 
+@pytest.mark.slow
 def test_stop_signal_during_cib_synchronisation_still_hands_services_over_cleanly() -> None:
     """The members briefly agree on a CIB after every view change."""
     rig, holder = serving_dummy()

@@ -58,6 +58,7 @@ def configure_with_script(rig: CheckedHosts) -> None:
     rig.type(f"script run followed-ip id=vip ip={ADDRESS} check=is-healthy strict=true\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("configure", [configure_like_cluster_init, configure_with_script])
 @pytest.mark.parametrize(
     ("checks", "address_changes"),
@@ -75,6 +76,7 @@ def test_strict_address_waits_for_the_first_result_of_its_check(
     assert rig.ran == address_changes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rc", "holders"), [(0, ["n1"]), (1, [])], ids=["up", "down"])
 def test_restart_of_the_check_neither_starts_nor_stops_the_strict_address(rc: int, holders: list[str]) -> None:
     """The check's attribute is absent from its stop until the result of its next start."""
@@ -87,6 +89,7 @@ def test_restart_of_the_check_neither_starts_nor_stops_the_strict_address(rc: in
     assert rig.ran == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strict", ["true", "false"])
 @pytest.mark.parametrize(("rc", "address_changes"), [(0, []), (1, [f"n1 - {ADDRESS}", f"n2 + {ADDRESS}"])], ids=["good", "bad"])
 def test_new_check_moves_a_running_address_only_if_it_fails_there(strict: str, rc: int, address_changes: list[str]) -> None:

@@ -47,6 +47,7 @@ def merge_and_lose_node_before_first_plan(rig: Rig, lost: int) -> None:
     rig.run(3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("holder", "other", "lost"), [(1, 2, 3), (2, 3, 1)], ids=["bystander", "coordinator"])
 def test_only_one_copy_stops_if_a_node_leaves_between_the_merge_and_its_first_plan(holder: int, other: int, lost: int) -> None:
     rig = cluster_with_service_on(f"n{holder}", 3)
@@ -56,6 +57,7 @@ def test_only_one_copy_stops_if_a_node_leaves_between_the_merge_and_its_first_pl
     assert starts_and_stops(rig) == [f"n{other} Dummy stop"]
 
 
+@pytest.mark.slow
 def test_copy_of_the_larger_partition_is_kept_if_a_node_leaves_before_the_first_plan() -> None:
     rig = cluster_with_service_on("n1", 3)
     apart(rig, (1,), (2, 3), for_s=2)
@@ -64,6 +66,7 @@ def test_copy_of_the_larger_partition_is_kept_if_a_node_leaves_before_the_first_
     assert starts_and_stops(rig) == ["n1 Dummy stop"]
 
 
+@pytest.mark.slow
 def test_copy_of_the_cut_off_node_stops_if_a_node_leaves_before_the_first_plan() -> None:
     rig = cluster_with_service_on("n1", 3)
     rig.configure("n1", "resources", VIP, "create")
@@ -80,6 +83,7 @@ def test_copy_of_the_cut_off_node_stops_if_a_node_leaves_before_the_first_plan()
     assert starts_and_stops(rig) == ["n1 Dummy stop"]
 
 
+@pytest.mark.slow
 def test_only_one_copy_stops_if_a_merging_node_announces_itself_after_the_first_plan() -> None:
     rig = cluster_with_service_on("n1", 2)
     apart(rig, (1,), (2,), for_s=2)
@@ -91,6 +95,7 @@ def test_only_one_copy_stops_if_a_merging_node_announces_itself_after_the_first_
     assert starts_and_stops(rig) == ["n2 Dummy stop"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", [1, 3], ids=["coordinator", "bystander"])
 def test_failover_after_a_finished_merge_does_not_search_for_duplicates(lost: int) -> None:
     """The search would delay the failover."""

@@ -261,6 +261,7 @@ def test_groups_and_clones_can_swap_members_in_one_edit() -> None:
         assert show(after).count("primitive p") == 4
 
 
+@pytest.mark.slow
 def test_loading_truncated_text_never_alters_unrelated_objects() -> None:
     """Cut the text after each character. Every prefix must be either loaded completely or refused."""
     text = "primitive x IPaddr2 params ip=1.2.3.4 op monitor interval=10s\ncolocation k inf: x d\n"

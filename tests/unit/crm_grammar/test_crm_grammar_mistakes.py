@@ -91,6 +91,7 @@ def test_random_keywords_never_crash_the_parser(text: str) -> None:
     only_refusals(text)
 
 
+@pytest.mark.slow
 @given(st.text(max_size=120))
 def test_random_text_never_crashes_the_parser(text: str) -> None:
     only_refusals(text)
@@ -146,6 +147,7 @@ def mutations(draw: st.DrawFn) -> str:
     return "\n".join(lines)
 
 
+@pytest.mark.slow
 @given(mutations())
 def test_mutated_golden_texts_never_crash_the_parser(text: str) -> None:
     only_refusals(text)

@@ -99,6 +99,7 @@ def test_random_configuration_survives_a_show_and_load_round_trip(before: Config
         assert is_same_configuration(item.element, other.element), text
 
 
+@pytest.mark.slow
 @given(st.lists(VALUES | PRINTABLE, min_size=1, max_size=5))
 def test_values_with_arbitrary_characters_are_accepted_by_the_lexer(values: list[str]) -> None:
     root = etree.fromstring(EMPTY)

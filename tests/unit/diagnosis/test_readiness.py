@@ -123,6 +123,7 @@ def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Hosts:
     return Hosts(tmp_path)
 
 
+@pytest.mark.slow
 def test_standby_that_passes_all_checks_is_unverified_until_it_has_run_the_service(hosts: Hosts) -> None:
     assert hosts.verdict((hosts.folder / "etc/web.log").unlink) == NEVER_RAN
     assert takeover_obstacles_to_json(TakeoverEvidence(hosts.question)) == ()
@@ -213,6 +214,7 @@ def test_outage_is_predicted_if_a_secret_exists_on_only_one_node(hosts: Hosts) -
     assert said == "If alpha fails, web stays down: a secret of web is missing or damaged on beta"
 
 
+@pytest.mark.slow
 def test_users_can_add_a_file_and_a_command_or_turn_the_tests_off(hosts: Hosts) -> None:
     licence = hosts.write("licence", "x")
     assert hosts.verdict(licence.unlink, f"{hosts.web} meta readiness-files={licence}\n").endswith("licence is missing on beta")

@@ -36,6 +36,7 @@ def diagnose(cib: Path, capsys: pytest.CaptureFixture[str]) -> dict:
     return json.loads(capsys.readouterr().out)
 
 
+@pytest.mark.slow
 def test_hint_leaves_the_exit_code_alone_and_its_command_ends_it(cib: Path, capsys: pytest.CaptureFixture[str]) -> None:
     configure(cib, APART)
     before = diagnose(cib, capsys)

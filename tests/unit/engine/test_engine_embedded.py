@@ -259,6 +259,7 @@ def test_oversized_message_is_refused_and_logged() -> None:
     assert [e.report.code for _, _, e in ears.heard if isinstance(e, LogReport)] == ["engine.too-large"]
 
 
+@pytest.mark.slow
 def test_flow_control_signals_congestion_and_clears_it_when_the_queue_drains() -> None:
     world, ears = settled(conditions=NetworkConditions(delay_us=5_000))
     for n in range(3_000):

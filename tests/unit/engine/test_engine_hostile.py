@@ -275,6 +275,7 @@ def test_flood_of_authenticated_packets_is_rate_limited_logged_and_harmless() ->
     scene.unharmed()
 
 
+@pytest.mark.slow
 def test_flood_of_fragments_uses_at_most_four_megabytes() -> None:
     scene = Scene()
     engine = scene.world.hosts[B].engine

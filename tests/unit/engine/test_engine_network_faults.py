@@ -51,6 +51,7 @@ def test_healthy_cluster_logs_no_network_faults() -> None:
     assert [world.codes(node) for node in world.hosts] == [[], [], []]
 
 
+@pytest.mark.slow
 def test_link_failure_and_recovery_are_each_logged_once() -> None:
     world = World(2, links=2)
     for one, other in ((A, B), (B, A)):
@@ -62,6 +63,7 @@ def test_link_failure_and_recovery_are_each_logged_once() -> None:
     assert (world.codes(A), world.faults(A)) == (["links.link-down", "links.link-up"], [])
 
 
+@pytest.mark.slow
 def test_flapping_link_is_logged_at_most_once_a_minute() -> None:
     world = World(2, links=2)
     for _ in range(10):
@@ -72,6 +74,7 @@ def test_flapping_link_is_logged_at_most_once_a_minute() -> None:
     assert world.codes(A).count("links.link-down") <= 3
 
 
+@pytest.mark.slow
 def test_firewall_on_one_node_is_reported_on_both_sides() -> None:
     """B drops incoming cluster traffic.
 
@@ -131,6 +134,7 @@ def test_lack_of_quorum_is_an_alarm_only_if_the_policy_stops_services(is_ignored
     )
 
 
+@pytest.mark.slow
 def test_path_mtu_is_reported_as_narrow_at_1200_bytes_and_as_unusable_at_200() -> None:
     world = World(3)
     world.network.limit_mtu(C, (A,), 0, 1200)
@@ -140,6 +144,7 @@ def test_path_mtu_is_reported_as_narrow_at_1200_bytes_and_as_unusable_at_200() -
     assert ("links.path-unusable", C, 0) in world.faults(B)
 
 
+@pytest.mark.slow
 def test_address_conflict_is_reported_until_the_other_host_stops_claiming_it() -> None:
     world = World(2)
     for _ in range(5):
@@ -150,6 +155,7 @@ def test_address_conflict_is_reported_until_the_other_host_stops_claiming_it() -
     assert world.faults(A) == []
 
 
+@pytest.mark.slow
 def test_second_host_running_with_a_peers_identity_is_reported() -> None:
     world = World(2)
     world.start_twin(B)
@@ -200,6 +206,7 @@ def test_wrong_authkey_is_reported_as_such_and_not_as_a_firewall() -> None:
     assert world.faults(A) == []
 
 
+@pytest.mark.slow
 def test_killed_node_is_diagnosed_as_a_closed_port_even_after_an_earlier_clean_stop() -> None:
     world = World(3)
     world.leave(B)

@@ -242,6 +242,7 @@ def test_datagrams_replayed_from_another_address_are_rejected() -> None:
     assert is_settled(world)
 
 
+@pytest.mark.slow
 def test_delayed_datagram_is_accepted_once_and_only_within_the_replay_window() -> None:
     """A datagram that has never arrived before is merely late, so it is accepted while it is within the window."""
     world = Tapped()

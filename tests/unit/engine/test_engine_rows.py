@@ -126,6 +126,7 @@ def test_optimized_gossip_merge_matches_the_reference_implementation(history: li
         assert rows._latest_view_by_node(chosen) == {node: latest[life] for node, life in chosen.items() if life in latest}
 
 
+@pytest.mark.slow
 @given(st.data())
 @settings(max_examples=examples(60), deadline=None)
 def test_every_node_learns_each_reachability_report_despite_lost_gossip(data: st.DataObject) -> None:

@@ -40,6 +40,7 @@ def ms_until_alone(world, node):
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), [(A, B), (B, A)])
 @pytest.mark.parametrize(
     ("first_stalls_ms", "second_stalls_ms"),
@@ -58,6 +59,7 @@ def test_pair_stays_together_through_overlapping_stalls(first, second, first_sta
         assert ms_until_alone(world, first) is None, phase_ms
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stall_ms", [60, 110, 300])
 def test_pair_stays_together_if_one_engine_stalls_while_its_host_answers_pings(stall_ms):
     for phase_ms in HEARTBEAT_PHASES_MS:
@@ -69,6 +71,7 @@ def test_pair_stays_together_if_one_engine_stalls_while_its_host_answers_pings(s
         assert view_of(world, A) == view_of(world, B) == view, phase_ms
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_powered", "timeout_ms"), [(False, 36), (True, 375)])
 def test_silent_peer_is_declared_down_within_its_timeout(is_powered, timeout_ms):
     for phase_ms in HEARTBEAT_PHASES_MS:

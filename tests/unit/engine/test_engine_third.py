@@ -122,6 +122,7 @@ class Pair:
         return self.quorate[node][-1][1] and self.confirmation_us[node] > self.world.now_us
 
 
+@pytest.mark.slow
 def test_connected_pair_keeps_quorum_while_neutron_is_unreachable() -> None:
     pair = Pair()
     pair.is_away = dict.fromkeys((A, B), True)

@@ -91,6 +91,7 @@ def test_serving_node_keeps_quorum_without_a_gap_after_a_partition(serving: Node
     assert 1_700 < first([each[keeps + 2] for each in seen]) < 2_300
 
 
+@pytest.mark.slow
 def test_survivor_takes_over_about_two_seconds_after_its_peer_loses_power() -> None:
     for seed in range(20):
         pair = Pair(seed)
@@ -177,6 +178,7 @@ def test_nodes_that_reach_qnetd_in_turns_are_never_both_quorate() -> None:
     assert all(each[0] for each in pair.watch(15 * US_PER_S))
 
 
+@pytest.mark.slow
 def test_pair_keeps_quorum_during_a_qnetd_outage_until_it_is_partitioned() -> None:
     pair = Pair()
     pair.device.stop()
@@ -205,6 +207,7 @@ def test_sole_surviving_node_keeps_quorum_only_if_a_qnetd_outage_is_under_ten_se
     assert all(each[0] for each in seen) == (away_s < 10)
 
 
+@pytest.mark.slow
 def test_restarted_qnetd_leaves_the_vote_with_the_active_node() -> None:
     pair = Pair(serving=B)
     pair.part()

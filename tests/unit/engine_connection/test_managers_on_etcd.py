@@ -16,6 +16,7 @@ from tests.sim.world.simulated_etcd import QUOTA_BYTES, USED_BYTES
 from tests.unit.engine_connection.etcd_cluster import TTL_S, EtcdCluster, play
 
 
+@pytest.mark.slow
 def test_a_host_that_loses_etcd_stops_its_services_before_another_starts_them(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -38,6 +39,7 @@ def test_a_host_that_loses_etcd_stops_its_services_before_another_starts_them(tm
     play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay_ms", [1, 40])
 def test_no_service_stops_if_an_old_etcd_release_revokes_all_leases_at_a_leader_change(tmp_path: Path, delay_ms: int) -> None:
     async def story() -> None:
@@ -57,6 +59,7 @@ def test_no_service_stops_if_an_old_etcd_release_revokes_all_leases_at_a_leader_
     play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("revoked", [slice(0, 1), slice(1, 2), slice(1, 3)], ids=str)
 def test_no_service_stops_if_an_old_etcd_release_revokes_some_leases_at_a_leader_change(tmp_path: Path, revoked: slice) -> None:
     async def story() -> None:
@@ -73,6 +76,7 @@ def test_no_service_stops_if_an_old_etcd_release_revokes_some_leases_at_a_leader
     play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "elections", "waits_s"), [("3.4.23", 0, 0), ("3.4.23", 1, 1), ("3.4.31", 1, 0)])
 def test_dropping_a_dead_host_is_delayed_only_after_a_leader_change_on_an_old_etcd(
     tmp_path: Path, version: str, elections: int, waits_s: int
@@ -90,6 +94,7 @@ def test_dropping_a_dead_host_is_delayed_only_after_a_leader_change_on_an_old_et
     play(story)
 
 
+@pytest.mark.slow
 def test_no_service_runs_twice_if_a_host_loses_etcd_during_a_leader_change(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -103,6 +108,7 @@ def test_no_service_runs_twice_if_a_host_loses_etcd_during_a_leader_change(tmp_p
     play(story)
 
 
+@pytest.mark.slow
 def test_etcd_outage_shorter_than_a_lease_stops_no_service(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -120,6 +126,7 @@ def test_etcd_outage_shorter_than_a_lease_stops_no_service(tmp_path: Path) -> No
     play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("busy", [0, 40])
 def test_cluster_continues_after_etcd_is_restored_from_a_backup(tmp_path: Path, busy: int) -> None:
     """Other clients make `busy` writes right after the restore, which can bring the revision back to its old level."""
@@ -147,6 +154,7 @@ def test_cluster_continues_after_etcd_is_restored_from_a_backup(tmp_path: Path, 
     play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [14, 20, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(21, 60))])
 def test_starting_node_joins_despite_concurrent_etcd_writes(tmp_path: Path, seed: int) -> None:
     async def story() -> None:
@@ -161,6 +169,7 @@ def test_starting_node_joins_despite_concurrent_etcd_writes(tmp_path: Path, seed
     play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_nodes_switch_to_the_last_reachable_etcd_server_in_time(tmp_path: Path, seed: int) -> None:
     """Of three servers, one has stopped and another is unreachable."""
@@ -180,6 +189,7 @@ def test_nodes_switch_to_the_last_reachable_etcd_server_in_time(tmp_path: Path, 
     play(story)
 
 
+@pytest.mark.slow
 def test_late_failure_of_an_abandoned_etcd_server_does_not_make_a_node_leave_the_healthy_one(tmp_path: Path) -> None:
     """The watch fails first, and the node switches servers. Then a lease renewal on the old server times out."""
 
@@ -198,6 +208,7 @@ def test_late_failure_of_an_abandoned_etcd_server_does_not_make_a_node_leave_the
     play(story)
 
 
+@pytest.mark.slow
 def test_etcd_watch_that_goes_silent_is_detected(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -236,6 +247,7 @@ def test_change_on_a_full_etcd_is_said_to_be_pending_only_if_it_was_queued(tmp_p
     play(story)
 
 
+@pytest.mark.slow
 def test_full_etcd_is_reported_and_stops_no_service(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -266,6 +278,7 @@ def test_full_etcd_is_reported_and_stops_no_service(tmp_path: Path) -> None:
     play(story)
 
 
+@pytest.mark.slow
 def test_full_dedicated_etcd_is_compacted_so_that_failover_works(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -290,6 +303,7 @@ def test_cluster_starts_even_if_etcd_is_full_of_old_revisions(tmp_path: Path) ->
     play(story)
 
 
+@pytest.mark.slow
 def test_etcd_shared_with_other_applications_is_reported_when_nearly_full(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)

@@ -130,6 +130,7 @@ def test_peer_with_an_unsupported_release_is_refused(levels: ProtocolLevels) -> 
     assert (C, "links.old-release") in cluster.said
 
 
+@pytest.mark.slow
 @UNSUPPORTED
 def test_node_does_not_form_its_own_cluster_while_a_peer_runs_an_unsupported_release(levels: ProtocolLevels) -> None:
     """In a rolling upgrade of two nodes, the peer with the old release is still running the resources."""
@@ -198,6 +199,7 @@ def test_node_with_a_corrupt_protocol_level_file_rejoins_at_the_level_of_its_pee
     assert cluster.spoken == [NEWEST_PROTOCOL_LEVEL] * 3
 
 
+@pytest.mark.slow
 def test_feature_of_a_newer_protocol_level_is_refused_until_all_nodes_are_upgraded() -> None:
     cluster = Cluster()
     cluster.install(A, newest=NEXT)
@@ -213,6 +215,7 @@ def test_feature_of_a_newer_protocol_level_is_refused_until_all_nodes_are_upgrad
     engine.level.require_level(NEXT, "a change of the nodelist")
 
 
+@pytest.mark.slow
 def test_membership_stays_stable_if_nodes_have_different_engine_restart_timeouts() -> None:
     cluster = Cluster()
     cluster.times = replace(cluster.times, restart_ms=1)
@@ -237,6 +240,7 @@ def test_view_number_file_includes_the_protocol_level() -> None:
     ] * 3
 
 
+@pytest.mark.slow
 def test_upgraded_node_uses_the_old_timeouts_until_all_peers_are_upgraded() -> None:
     cluster = Cluster()
     cluster.install(A, NEWEST_PROTOCOL_LEVEL)

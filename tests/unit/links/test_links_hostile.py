@@ -166,6 +166,7 @@ def test_truncated_or_extended_datagram_is_ignored() -> None:
     assert all(lab.deliver(flight).reports == () for flight in genuine)
 
 
+@pytest.mark.slow
 def test_random_datagrams_are_counted_and_ignored() -> None:
     lab = busy()
     chance = random.Random(7)
@@ -180,6 +181,7 @@ def test_random_datagrams_are_counted_and_ignored() -> None:
     assert sum(count for _, count in lab.nodes[B].rejection_counters) >= 20_000
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=1500), st.integers(0, 9), st.text(max_size=40), st.integers(0, 65_535))
 @settings(max_examples=examples(300), deadline=None)
 def test_receive_never_raises_for_arbitrary_input(data: bytes, link: int, host: str, port: int) -> None:
@@ -190,6 +192,7 @@ def test_receive_never_raises_for_arbitrary_input(data: bytes, link: int, host: 
         assert inbound.replies == ()
 
 
+@pytest.mark.slow
 @given(kind=st.sampled_from(LinkDatagramKind), content=st.binary(max_size=120))
 @settings(max_examples=examples(300), deadline=None)
 def test_correctly_encrypted_datagram_with_invalid_content_leaves_the_session_working(

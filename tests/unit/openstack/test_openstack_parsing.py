@@ -65,6 +65,7 @@ def test_addresses_are_converted_to_canonical_form(written: str, canonical: str)
     assert neutron_api.canonical_address(written) == canonical
 
 
+@pytest.mark.slow
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.dictionaries(st.sampled_from(FIELDS), JUNK, max_size=6))
 def test_random_port_json_parses_or_raises_malformed(junk: dict[str, Any]) -> None:
@@ -75,6 +76,7 @@ def test_random_port_json_parses_or_raises_malformed(junk: dict[str, Any]) -> No
             continue
 
 
+@pytest.mark.slow
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.dictionaries(st.sampled_from(("ports", "subnets", "servers", "port")), JUNK, max_size=3))
 def test_random_list_json_parses_or_raises_malformed(junk: dict[str, Any]) -> None:
@@ -204,6 +206,7 @@ def test_delete_response_without_a_body_counts_as_done() -> None:
     assert classify_response(DELETE, HttpReply(204)) is ResponseVerdict.DONE
 
 
+@pytest.mark.slow
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.integers(0, 999), st.dictionaries(st.text(max_size=10), JUNK, max_size=3))
 def test_any_http_response_gets_a_result_category_and_a_bounded_detail_text(status: int, body: dict[str, Any]) -> None:

@@ -404,6 +404,7 @@ def test_deleted_node_port_does_not_block_the_other_node() -> None:
     assert "openstack.no-port" in rig.codes
 
 
+@pytest.mark.slow
 def test_deleted_failover_ip_is_cleaned_up_even_if_neutron_returns_stale_data() -> None:
     """While the removal of 172.16.0.101 is pending, Neutron returns stale port lists that lack the VIP ports."""
     for lagged_s in (5, 20, 45, 90, 240):

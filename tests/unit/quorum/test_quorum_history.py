@@ -102,6 +102,7 @@ def quorate_views(cluster: Cluster, views: dict[NodeId, tuple[int, tuple[NodeId,
     return {seq for node, (seq, _) in whole if cluster.at(node).quorate}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("nodes", "settings", "restarts"),
     repeats(

@@ -58,6 +58,7 @@ def test_tie_breaker_never_leaves_both_halves_quorate(data: st.DataObject, half:
     assert len(cluster.quorate_partitions()) == 1, cluster.shown()
 
 
+@pytest.mark.slow
 @given(st.data(), _VOTES)
 @settings(max_examples=examples(300), deadline=None)
 def test_adding_members_never_loses_quorum(data: st.DataObject, votes: list[int]) -> None:
@@ -73,6 +74,7 @@ def test_adding_members_never_loses_quorum(data: st.DataObject, votes: list[int]
     assert before.votes_needed * 2 > before.votes
 
 
+@pytest.mark.slow
 @given(st.data(), _VOTES, st.booleans(), st.booleans())
 @settings(max_examples=examples(150), deadline=None)
 def test_all_nodes_of_a_partition_become_quorate_if_one_of_them_is(

@@ -116,6 +116,7 @@ def test_webhook_receives_the_alert_text_and_fields_as_json(
     assert "did not accept the event: HTTP Error 500" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_alert_email_describes_the_event_in_its_subject(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -100,6 +100,7 @@ def test_tls_handshake_succeeds_with_certificates_from_the_same_ca(issued: dict[
         assert pair.server.receive() == b"xml"
 
 
+@pytest.mark.slow
 def test_tls_handshake_with_mismatched_credentials_explains_the_mismatch(issued: dict[str, CertificatePaths]) -> None:
     said = {}
     for name, servers, clients in (

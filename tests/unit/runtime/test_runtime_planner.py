@@ -71,6 +71,7 @@ def lost(node: int) -> str:
     return f'<node_state id="{node}" in_ccm="false" crmd="offline"/>'
 
 
+@pytest.mark.slow
 def test_plan_from_the_incrementally_updated_cib_equals_a_plan_from_scratch(talk: Talk, tmp_path: Path) -> None:
     assert talk.ask().lost, "it has no document yet"
     talk.tell(Document(talk.cib.to_compact_xml()))
@@ -86,6 +87,7 @@ def test_plan_from_the_incrementally_updated_cib_equals_a_plan_from_scratch(talk
     assert kept in (["pe-input-0.bz2"], ["pe-warn-0.bz2"], ["pe-error-0.bz2"])
 
 
+@pytest.mark.slow
 def test_planning_a_supplied_cib_does_not_change_the_cib_that_the_scheduler_holds(talk: Talk) -> None:
     talk.tell(Document(talk.cib.to_compact_xml()))
     other = talk.ask(etree.tostring(settled(2, 9)))
@@ -94,6 +96,7 @@ def test_planning_a_supplied_cib_does_not_change_the_cib_that_the_scheduler_hold
     assert talk.ask().plan == talk.scratch()
 
 
+@pytest.mark.slow
 def test_scheduler_reports_an_invalid_cib_and_still_answers_the_next_request(talk: Talk) -> None:
     answer = talk.ask(b"<cib")
     assert answer.fault is not None

@@ -84,6 +84,7 @@ def test_second_node_process_on_the_same_host_is_refused(tmp_path: Path) -> None
     assert elsewhere(f"is_node_running({here})") == "False\n"
 
 
+@pytest.mark.slow
 def test_second_daemon_is_told_whether_a_cluster_node_or_a_remote_node_already_runs(tmp_path: Path) -> None:
     def starts(daemon: str) -> str:
         code = f"import pathlib; from standfast.host import node_lock; node_lock.{daemon}"

@@ -42,6 +42,7 @@ def disk(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_dump_shows_the_header_that_create_wrote(disk: Path) -> None:
     code, out, err = sbd(f"-d {disk} -1 15 -4 30 create")
     assert (code, err) == (0, "")
@@ -66,12 +67,14 @@ Timeout (msgwait)  : 30
     )
 
 
+@pytest.mark.slow
 def test_sbd_create_warns_if_msgwait_is_too_short_for_the_watchdog_timeout(disk: Path) -> None:
     code, _, err = sbd(f"-d {disk} -1 30 create")
     assert code == 0
     assert "-1 30 -4 60" in err
 
 
+@pytest.mark.slow
 def test_sbd_list_shows_a_newly_allocated_slot(disk: Path) -> None:
     code, out, _ = sbd(f"-d {disk} allocate n1")
     assert code == 0
@@ -146,6 +149,7 @@ def test_invalid_sbd_command_exits_with_an_error_message(line: str, code: int, s
     assert said in done[2]
 
 
+@pytest.mark.slow
 def test_booting_host_waits_for_an_sbd_disk_that_appears_late(
     disk: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -229,6 +233,7 @@ def test_fence_sbd_reboot_needs_a_majority_of_the_disks_but_monitor_needs_all(di
     assert "n3 has no slot there" in said
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/usr/sbin/fence_sbd").exists(), reason="the package fence-agents is not installed")
 def test_fence_sbd_accepts_the_parameters_and_actions_of_the_upstream_agent() -> None:
     theirs = subprocess.run(["/usr/sbin/fence_sbd", "-o", "metadata"], check=True, capture_output=True, text=True).stdout

@@ -193,6 +193,7 @@ def foresee(cluster: Cluster, operation: Operation, now_s: int = NOW_S) -> Preco
     return prepared
 
 
+@pytest.mark.slow
 def test_precomputed_plan_is_used_when_the_expected_node_loss_happens(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(settled(3, 41))
     for node in (2, 3):
@@ -214,6 +215,7 @@ CALM = (
 )
 
 
+@pytest.mark.slow
 def test_configuration_change_invalidates_plans_cached_during_a_failback_delay() -> None:
     cluster = Cluster(settled(3, 41))
     prefers = '<rsc_location id="here" rsc="g0" node="{}" score="5000"/>'
@@ -237,6 +239,7 @@ def test_configuration_change_invalidates_plans_cached_during_a_failback_delay()
     assert cluster.is_right()
 
 
+@pytest.mark.slow
 def test_new_cib_epoch_invalidates_plans_that_were_cached_during_a_failback_delay() -> None:
     cluster = Cluster(settled(3, 41))
     cluster.change(write("status", CALM.format(NOW_S + 60, cluster.cib.version.epoch)))
@@ -292,6 +295,7 @@ def test_cache_of_precomputed_plans_is_limited_in_count_and_size() -> None:
     follower.check()
 
 
+@pytest.mark.slow
 def test_plan_is_recomputed_when_remote_node_support_changes() -> None:
     """During an upgrade, the same document is first planned without remote nodes."""
     cluster = Cluster(settled(3, 41))

@@ -158,6 +158,7 @@ def isolated_member_with_remote_nodes(count: int) -> etree._Element:
     return root
 
 
+@pytest.mark.slow
 def test_scheduler_work_for_a_clone_after_a_loss_of_quorum_is_at_most_quadratic_in_remote_nodes() -> None:
     small, large = calls(isolated_member_with_remote_nodes(32)), calls(isolated_member_with_remote_nodes(64))
     assert large < 4.6 * small, f"{small} calls for 32 remote nodes, {large} for 64"

@@ -389,6 +389,7 @@ def test_graph_xml_has_one_synapse_per_action_with_its_inputs() -> None:
     assert xml.xpath("count(//synapse/inputs/trigger)") == 3
 
 
+@pytest.mark.slow
 def test_plan_does_not_depend_on_the_python_hash_seed() -> None:
     code = (
         "import sys,hashlib;from lxml import etree;from standfast.compat.simulation_text import simulate_and_format as report;"
@@ -493,6 +494,7 @@ def test_randomly_mutated_cib_gives_a_valid_plan_without_crashing(steps: list[tu
     assert len(starts) == len(set(starts))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.sets(st.sampled_from(["standby n1", "standby n2", "down n1", "ban", "prefer", "target", "fail", "no quorum"])))
 def test_planning_again_after_executing_a_plan_gives_no_actions(events: set[str]) -> None:

@@ -70,6 +70,7 @@ def option(name: str, value: str) -> Operation:
     return write("crm_config", f'<cluster_property_set id="options">{pair}</cluster_property_set>')
 
 
+@pytest.mark.slow
 def test_change_that_affects_no_placement_replans_almost_no_resources() -> None:
     cluster = at_rest()
     refreshed = "/cib/status/node_state[@id='1']//lrm_rsc_op[@id='g0-1_monitor_10000']"
@@ -123,6 +124,7 @@ def test_cluster_wide_change_replans_every_resource(change: Operation) -> None:
     assert planned(at_rest(), change) == TOPS
 
 
+@pytest.mark.slow
 def test_change_of_a_node_attribute_used_by_a_rule_replans_every_resource() -> None:
     cluster = at_rest()
     rule = '<rule id="r" score="-INFINITY"><expression id="e" attribute="site" operation="eq" value="far"/></rule>'
@@ -132,6 +134,7 @@ def test_change_of_a_node_attribute_used_by_a_rule_replans_every_resource() -> N
     assert planned(cluster, attribute(2, "other", "far")) <= 2, "who moves is not settled yet"
 
 
+@pytest.mark.slow
 def test_resource_with_a_date_rule_is_replanned_even_if_it_is_unchanged() -> None:
     cluster = at_rest()
     date = '<rule id="r" score="0"><date_expression id="d" operation="gt" start="2030-01-01"/></rule>'
@@ -140,6 +143,7 @@ def test_resource_with_a_date_rule_is_replanned_even_if_it_is_unchanged() -> Non
     assert cluster.is_right(1_900_000_000)
 
 
+@pytest.mark.slow
 def test_incremental_plan_is_correct_when_placement_depends_on_resource_counts() -> None:
     """Without stickiness or preferences, a resource goes to the least loaded node, so one move can cause others."""
     root = settled(3, 4 * 5 + 5)
@@ -154,6 +158,7 @@ def test_incremental_plan_is_correct_when_placement_depends_on_resource_counts()
         assert cluster.is_right(), number
 
 
+@pytest.mark.slow
 def test_removing_a_resource_does_not_replan_the_unchanged_resources() -> None:
     cluster = at_rest()
     cluster.change(remove("//group[@id='g2']"))

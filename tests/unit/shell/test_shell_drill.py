@@ -144,6 +144,7 @@ class World:
         return done
 
 
+@pytest.mark.slow
 def test_drill_moves_each_service_once_starting_with_the_least_disruptive() -> None:
     world = World(MANY)
     assert [(trip.service, trip.interrupted) for trip in world.trips] == [("mail", ("mail",)), ("ip", ("ip", "web", "app"))]
@@ -180,6 +181,7 @@ node 2886729748: {TWO} attributes master-db=10
     assert done.reason.startswith(f"{ONE} lacks data of dbs after ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "failing",
     [["start_0@{}=1"], ["start_0@{}=6"], ["start_0@{}=5", "stop_0@{}=5"]],
@@ -216,6 +218,7 @@ def test_drill_report_notes_the_unmeasured_outage_if_probes_ran_on_the_target_no
     assert f"no client was measured: {TWO} was the target" in describe_drill_result({**report, "unmeasured": ["ip"]})
 
 
+@pytest.mark.slow
 def test_ctrl_c_moves_the_current_service_back_and_ends_the_drill() -> None:
     world = World("primitive a Dummy\nprimitive b Dummy\ngroup ab a b\n")
     world.until_away()
@@ -361,6 +364,7 @@ def test_invalid_drill_arguments_are_refused_and_change_nothing(words: tuple[str
     assert all(request["verb"] != "cib.apply" for request in shell.manager.requests)
 
 
+@pytest.mark.slow
 def test_service_that_depends_on_one_host_is_a_finding_but_refuses_no_drill() -> None:
     shell = Shell(FakeManager(etree.tostring(World(MANY).root)))
     status = shell.session.cluster.status()

@@ -353,6 +353,7 @@ def test_crm_process_exits_with_102_if_the_cluster_is_not_running(tmp_path: Path
     assert crm(tmp_path, "help").returncode == 0
 
 
+@pytest.mark.slow
 def test_status_suggests_cluster_init_only_if_corosync_conf_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     conf = tmp_path / "corosync.conf"
     monkeypatch.setenv("STANDFAST_CONFIG", str(conf))
@@ -363,6 +364,7 @@ def test_status_suggests_cluster_init_only_if_corosync_conf_is_missing(tmp_path:
     assert "systemctl start standfast" in told
 
 
+@pytest.mark.slow
 def test_crm_status_imports_no_heavy_modules(tmp_path: Path) -> None:
     """Imports dominate the run time of `crm status`, so it must not load modules that only other commands need."""
     with serve(FakeManager(), tmp_path):

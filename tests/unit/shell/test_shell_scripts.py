@@ -81,6 +81,7 @@ SCRIPTS = sorted({path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")}
 """The script `service` is tested in test_first_service.py."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(set(SCRIPTS) - {"virtual-ip", "filesystem"}))
 @pytest.mark.parametrize("address", [[], ["ip=172.16.0.100"], ["virtual-ip:id=ha-vip"]], ids=["only", "ip", "id"])
 def test_each_built_in_script_adopts_an_existing_address_unchanged(name: str, address: list[str]) -> None:

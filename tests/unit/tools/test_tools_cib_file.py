@@ -47,6 +47,7 @@ def found(cib: Path, expression: str) -> list[str]:
     return [str(value) for value in values]
 
 
+@pytest.mark.slow
 def test_crm_attribute_reads_and_writes_a_cib_file(cib: Path) -> None:
     assert run(cib, "crm_attribute", "-n", "stonith-enabled", "-G", "-q")[:2] == (0, "false\n")
     assert run(cib, "crm_attribute", "-n", "maintenance-mode", "-v", "true")[0] == 0
@@ -55,6 +56,7 @@ def test_crm_attribute_reads_and_writes_a_cib_file(cib: Path) -> None:
     assert cib.stat().st_mode & 0o777 == 0o600, "the file's mode stays"
 
 
+@pytest.mark.slow
 def test_cibadmin_and_crm_resource_work_on_a_cib_file(cib: Path) -> None:
     code, out, _ = run(cib, "cibadmin", "-Q", "-o", "resources")
     assert code == 0
@@ -65,6 +67,7 @@ def test_cibadmin_and_crm_resource_work_on_a_cib_file(cib: Path) -> None:
     assert found(cib, "//rsc_location/@id") == ["not-on-node1", "rather-node3"]
 
 
+@pytest.mark.slow
 def test_cibadmin_modify_finds_the_object_below_the_xpath_match(cib: Path) -> None:
     change = ("cibadmin", "-M", "-A", "//resources", "-X")
     assert run(cib, *change, '<primitive id="web" description="pages"/>')[0] == 0
@@ -73,6 +76,7 @@ def test_cibadmin_modify_finds_the_object_below_the_xpath_match(cib: Path) -> No
     assert found(cib, "//@description") == ["pages"]
 
 
+@pytest.mark.slow
 def test_cibadmin_upgrade_is_silent_for_an_up_to_date_file(cib: Path) -> None:
     assert run(cib, "cibadmin", "--upgrade", "--force") == (0, "", "")
     before = cib.read_bytes()
@@ -102,6 +106,7 @@ def test_cibadmin_accepts_an_edited_cib_copy_unless_the_configuration_has_change
     assert run(cib, "cibadmin", command, "-x", str(edited))[0] == 103, "the configuration has changed since"
 
 
+@pytest.mark.slow
 def test_crm_resource_accepts_legacy_property_and_xml_file_options(cib: Path, tmp_path: Path) -> None:
     assert run(cib, "crm_resource", "-r", "ha-vip", "-G", "provider")[:2] == (0, "heartbeat\n")
     assert run(cib, "crm_resource", "-r", "ha-vip", "-t", "primitive", "-S", "description", "-v", "for clients")[0] == 0
@@ -112,6 +117,7 @@ def test_crm_resource_accepts_legacy_property_and_xml_file_options(cib: Path, tm
     assert run(cib, "crm_resource", "--xml-file", str(other), "--ban", "-r", "other-vip", "-N", "node2")[0] == 64
 
 
+@pytest.mark.slow
 def test_crm_resource_lists_advanced_options_only_with_the_all_flag(cib: Path) -> None:
     code, out, _ = run(cib, "crm_resource", "--list-options=primitive")
     assert code == 0
@@ -127,12 +133,14 @@ def test_xml_list_of_options_includes_the_names_that_pcs_needs(cib: Path) -> Non
     assert 'name="remote-node"' in run(cib, "crm_resource", "--list-options=primitive", "--output-as=xml")[1]
 
 
+@pytest.mark.slow
 def test_crm_standby_queries_by_default_and_updates_with_a_value(cib: Path) -> None:
     assert run(cib, "crm_standby", "-N", "node2") == (0, "scope=status  name=standby value=off\n", "")
     assert run(cib, "crm_standby", "-N", "node2", "--attr-value", "on")[0] == 0
     assert run(cib, "crm_standby", "-N", "node2")[1] == "scope=nodes  name=standby value=on\n"
 
 
+@pytest.mark.slow
 def test_crm_failcount_with_value_0_clears_the_failures(cib: Path) -> None:
     asked = ("crm_failcount", "-G", "-Q", "-r", "web", "-N", "node2")
     assert run(cib, "crm_attribute", "-t", "status", "-N", "node2", "-n", "fail-count-web#monitor_10000", "-v", "3")[0] == 0
@@ -145,12 +153,14 @@ def test_crm_failcount_with_value_0_clears_the_failures(cib: Path) -> None:
     assert run(cib, *asked)[1] == "0\n"
 
 
+@pytest.mark.slow
 def test_crm_mon_reports_a_missing_dc_even_if_the_summary_is_excluded(cib: Path) -> None:
     cib.write_text(re.sub(r' dc-uuid="\d+"', "", cib.read_text()))
     assert "Current DC: NONE" in run(cib, "crm_mon", "-1", "--exclude=all", "--include=nodes")[1]
     assert '<current_dc present="false"/>' in run(cib, "crm_mon", "--output-as=xml", "--exclude=all", "--include=nodes")[1]
 
 
+@pytest.mark.slow
 def test_crm_mon_html_uses_the_given_title_and_stylesheet(cib: Path) -> None:
     code, out, _ = run(cib, "crm_mon", "--output-as=html", "--html-title=a < b", "--html-stylesheet=own.css")
     assert code == 0
@@ -158,12 +168,14 @@ def test_crm_mon_html_uses_the_given_title_and_stylesheet(cib: Path) -> None:
     assert '<link rel="stylesheet" href="own.css">' in out
 
 
+@pytest.mark.slow
 def test_crm_mon_xml_omits_ticket_attributes_that_the_schema_does_not_allow(cib: Path) -> None:
     assert run(cib, "crm_ticket", "-t", "east", "-r", "--force")[0] == 0
     out = run(cib, "crm_mon", "--output-as=xml")[1]
     assert '<ticket id="east" status="revoked" standby="false"/>' in out
 
 
+@pytest.mark.slow
 def test_crm_ticket_can_grant_a_ticket_and_set_its_attributes_in_one_call(cib: Path) -> None:
     said = ("-S", "owner", "--attr-value=1", "-S", "expires", "--attr-value=1797912729", "-S", "term", "--attr-value=-1")
     assert run(cib, "crm_ticket", "-t", "tA", "-g", "--force", *said)[0] == 0
@@ -237,6 +249,7 @@ def test_cib_file_change_is_visible_through_an_already_open_handle(cib: Path) ->
         assert 'name="maintenance-mode" value="true"' in held.read()
 
 
+@pytest.mark.slow
 def test_tools_change_only_the_shadow_cib_until_it_is_committed(
     cib: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -274,6 +287,7 @@ def test_shadow_commit_keeps_concurrent_changes_and_refuses_conflicts(
     assert found(cib, "//primitive[@id='mine']/@description") == ["b"]
 
 
+@pytest.mark.slow
 def test_shadow_cib_reset_needs_force_only_if_another_shadow_cib_is_active(
     cib: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -285,6 +299,7 @@ def test_shadow_cib_reset_needs_force_only_if_another_shadow_cib_is_active(
     assert run(cib, "crm_shadow", "--batch", "--reset", "draft")[0] == 64
 
 
+@pytest.mark.slow
 def test_missing_shadow_cib_does_not_fall_back_to_the_cluster(cib: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
     monkeypatch.setenv("CIB_shadow", "misspelt")
@@ -310,6 +325,7 @@ def test_cibadmin_replace_on_a_file_also_replaces_the_status(cib: Path, tmp_path
     assert found(cib, "/cib/@have-quorum") == ["0"]
 
 
+@pytest.mark.slow
 def test_crm_resource_lists_operations_in_call_id_order(tmp_path: Path) -> None:
     """In the CIB file, a failure is listed after later operations, so file order would be wrong."""
     path = tmp_path / "cib.xml"
@@ -320,10 +336,12 @@ def test_crm_resource_lists_operations_in_call_id_order(tmp_path: Path) -> None:
     assert re.findall(r"call=(\d+)", out) == ["6", "7"]
 
 
+@pytest.mark.slow
 def test_cibadmin_scope_all_queries_the_whole_cib(cib: Path) -> None:
     assert run(cib, "cibadmin", "-Q", "-o", "all") == run(cib, "cibadmin", "-Q")
 
 
+@pytest.mark.slow
 def test_cibadmin_tolerates_the_same_malformed_arguments_as_pacemaker(cib: Path) -> None:
     whole = run(cib, "cibadmin", "--query")[1]
     assert run(cib, "cibadmin", "--query", "-o", "resource")[:2] == (0, whole)
@@ -334,6 +352,7 @@ def test_cibadmin_tolerates_the_same_malformed_arguments_as_pacemaker(cib: Path)
     assert run(cib, "cibadmin", "--replace", "-o", "resources", "-X", "<resources>")[0] == 65
 
 
+@pytest.mark.slow
 def test_crm_attribute_query_by_pattern_may_match_nothing_only_if_a_node_is_given(cib: Path) -> None:
     assert run(cib, "crm_attribute", "-N", "node1", "-P", "nosuch", "-G") == (0, "", "")
     assert run(cib, "crm_attribute", "-P", "nosuch", "-G")[0] == 105

@@ -39,6 +39,7 @@ def test_report_masks_the_values_of_secrets(text: str, left: str) -> None:
     assert ReportSecretMasker(PATTERN, ()).mask(text) == left
 
 
+@pytest.mark.slow
 def test_crm_report_creates_an_archive_without_a_cluster_but_never_overwrites_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

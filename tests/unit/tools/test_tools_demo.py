@@ -68,6 +68,7 @@ def test_demo_summary_shows_a_failure_reason_even_on_a_small_terminal() -> None:
     assert "got no answers within 60 s" in shown.get()
 
 
+@pytest.mark.slow
 def test_simulated_demo_plays_the_same_story_as_the_live_one() -> None:
     live = _AnyMethod()
     live._is_bare = True

@@ -32,6 +32,7 @@ def heard(lines: list[str]) -> tuple[list[str], int]:
     return [line for line in lines if line and not line.startswith(("! ", "!", "= ", "#"))], code
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "better"), [("0.1.0", BETTER_THAN_FIRST), ("0.2.0", {"cibadmin -Q -o bogus": "the same"})])
 def test_tool_commands_recorded_with_earlier_releases_still_give_the_same_output(
     version: str, better: dict[str, str], cluster: Any, capsys: pytest.CaptureFixture[str]

@@ -66,6 +66,7 @@ def test_imported_commands_get_the_arguments_that_keepalived_passes(value: str, 
     assert arguments_of(shell_commands(value), tmp_path) == [SEEN_WITH_KEEPALIVED[value]] * 2
 
 
+@pytest.mark.slow
 def test_imported_keepalived_command_passes_special_characters_in_arguments_unchanged(tmp_path: Path) -> None:
     def escaped(word: str) -> str:
         return '"' + word.replace("\\", "\\\\").replace('"', '\\"') + '"'

@@ -24,6 +24,7 @@ from tests.unit.tools.tool_rig import run, utc  # noqa: F401
 TRANSCRIPT = Path(__file__).parent / "tools_session.txt"
 
 
+@pytest.mark.slow
 def test_pacemaker_tool_output_matches_the_stored_transcript(cluster: Any, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.reply("resource.cleanup", cleaned=[["vip", "node1"]])
     cluster.reply("wait", stable=True)
@@ -171,6 +172,7 @@ def test_crm_node_takes_the_node_name_from_an_agents_environment(
     assert run(["crm_node", "-n"], capsys) == "node7\n"
 
 
+@pytest.mark.slow
 def test_crm_simulate_imports_only_the_packages_that_it_needs() -> None:
     """Imports take three quarters of crm_simulate's run time, so it must not load networking, logging or daemon code."""
     whole = "<configuration><crm_config/><nodes/><resources/><constraints/></configuration><status/>"

@@ -273,6 +273,7 @@ def test_crm_simulate_examples_in_the_documentation_run(settled: Path, tmp_path:
     assert {"after.xml", "graph.xml", "graph.dot"} <= {path.name for path in tmp_path.iterdir()}
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.lists(st.sampled_from(WORDS), max_size=8))
 def test_crm_simulate_never_crashes_on_random_arguments(words: list[str]) -> None:

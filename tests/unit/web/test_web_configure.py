@@ -64,6 +64,7 @@ def test_undo_reverts_only_the_last_commit(page: PageRig) -> None:
     assert undo(page, second)[0] == 200
 
 
+@pytest.mark.slow
 def test_undo_removes_added_objects_but_refuses_conflicting_changes(page: PageRig) -> None:
     """Undo removes an added resource even if it was stopped since. It refuses to revert an existing object that changed again."""
     token = re.search(r'name="token" value="([^"]*)"', page.ask("GET", "/")[2])
