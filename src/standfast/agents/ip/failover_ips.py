@@ -301,8 +301,8 @@ class FailoverIps:
                 self._isolation.on_client_overheard(event)
             case FramesMissed(interface):
                 self._isolation.on_frames_missed(self._now_us, interface)
-            case OneWayCutChanged(is_cut=True) if self._isolation.one_way_cut_since_us is None:
-                self._isolation.one_way_cut_since_us = self._now_us
+            case OneWayCutChanged(is_cut):
+                self._isolation.on_one_way_cut_changed(self._now_us, is_cut=is_cut)
 
     def _listen_for_clients(self, ip: str, parameters: Parameters) -> None:
         place = self._find_address_placement(parameters)

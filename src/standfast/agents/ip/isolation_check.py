@@ -97,6 +97,12 @@ If no witness answers, this node concludes that it is cut off from the network. 
 left the network. It then stays wrong until a new host asks for the failover IP.
 """
 
+LASTING_ONE_WAY_CUT_US_MIN = 3 * US_PER_S
+"""The time that Linux needs at least to give up an ARP entry (arp(7): `ucast_solicit` requests, a second apart).
+
+A one-way cut that ends sooner has really ended.
+"""
+
 OVERHEARD_CLIENTS_MAX = PROBED_NEIGHBOURS_PER_INTERFACE_MAX // 2
 """How many overheard clients are remembered for each interface. The limit leaves room in a survey for the node's neighbours."""
 
@@ -371,6 +377,16 @@ class IsolationCheck:
         self._settling_since_us.pop(interface, None)
         if not self.is_split_possible:
             self._surveys.pop(interface, None)
+
+    def on_one_way_cut_changed(self, now_us: int, *, is_cut: bool) -> None:
+        """Record whether this node gets heartbeats from a node that does not hear it.
+
+        A lasting cut is remembered after those heartbeats end, because they also end when that node's ARP entry expires.
+        """
+        if self.one_way_cut_since_us is None:
+            self.one_way_cut_since_us = now_us if is_cut else None
+        elif not is_cut and now_us - self.one_way_cut_since_us < LASTING_ONE_WAY_CUT_US_MIN:
+            self.one_way_cut_since_us = None
 
     def on_frames_missed(self, now_us: int, interface: str) -> None:
         self._frames_missed_us[interface] = now_us

@@ -358,7 +358,9 @@ class FailureDetector:
         """Return True if some peer's packets still arrive, although it has stopped acknowledging this node's."""
         for p in self.peers.values():
             is_heard = p.boot and now_us - p.heard_us < DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR * p.timeout_us
-            if is_heard and p.heard_us - p.acknowledged_us >= self._times.bound_us_min:
+            # A peer that returns from a silence has had no chance to acknowledge anything yet.
+            unanswered_since_us = max(p.acknowledged_us, p.hold_down.returned_us or 0, p.admitted_us)
+            if is_heard and p.heard_us - unanswered_since_us >= self._times.bound_us_min:
                 return True
         return False
 
