@@ -225,12 +225,14 @@ def simulate(folder: Path, parameters: tuple[tuple[str, str], ...], entries: str
     pairs = "".join(f'<nvpair id="z{i}" name="{n}" value={quoteattr(v)}/>' for i, (n, v) in enumerate(parameters))
     resource = f'<lrm_resource id="d" class="ocf" provider="heartbeat" type="Dummy">{entries}</lrm_resource>' if entries else ""
     (folder / "in.xml").write_text(CIB.format(pairs=pairs, history=resource))
-    command = ["crm_simulate", "-x", str(folder / "in.xml"), "-S", "-O", str(folder / "out.xml"), *arguments]
+    command = [CRM_SIMULATE, "-x", str(folder / "in.xml"), "-S", "-O", str(folder / "out.xml"), *arguments]
     said = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     return (folder / "out.xml").read_text(), said.stdout
 
 
-needs_pacemaker = pytest.mark.skipif(shutil.which("crm_simulate") is None, reason="crm_simulate is not installed")
+CRM_SIMULATE = "/usr/sbin/crm_simulate"
+"""Pacemaker's own tool. In an active virtualenv, the first one on the PATH is Standfast's."""
+needs_pacemaker = pytest.mark.skipif(shutil.which(CRM_SIMULATE) is None, reason="crm_simulate is not installed")
 
 
 @needs_pacemaker
