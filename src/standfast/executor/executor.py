@@ -247,6 +247,10 @@ class Executor:
             queue = OperationQueue(request.resource)
             self._queues[request.resource] = queue
         if request.interval_ms:
+            if earlier := next((each for each in queue.jobs() if each.will_answer(request)), None):
+                self._report_cancelled(earlier)
+                queue.hand_over(earlier, job)
+                return
             self._cancel_recurring_job(queue, request.action, request.interval_ms)
         elif request.action not in READ_ONLY_ACTIONS:
             self._cancel_superseded_jobs(queue, _ACTIONS_CANCELLED_BY_STOP if request.action == "stop" else frozenset())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator
-from dataclasses import field
+from dataclasses import field, replace
 from enum import Enum, auto
 
 from standfast.base.dataclass import dataclass
@@ -65,6 +65,15 @@ class QueuedOperation:
     def sort_key(self) -> tuple[int, int]:
         """Return the sort key that orders jobs by due time, then by arrival."""
         return self.due_us, self.order
+
+    def will_answer(self, request: OperationRequest) -> bool:
+        """Return True if this job has no result yet, and `request` asks for the same operation.
+
+        Each plan requests a recurring operation again until it has a result. If each request began it anew, a slow monitor
+        would never end. Pacemaker's executor merges such requests too (merge_recurring_duplicate).
+        """
+        same = replace(request, transition_key=self.request.transition_key, meta=self.request.meta)
+        return self.last_reported is None and same == self.request
 
 
 @dataclass(slots=True, eq=False)
@@ -127,6 +136,15 @@ class OperationQueue:
         if self.active is not None and self.active.job is not None:
             yield self.active.job
         yield from self.waiting
+
+    def hand_over(self, earlier: QueuedOperation, job: QueuedOperation) -> None:
+        """Replace the job `earlier` with `job`, which inherits its due time, and its process if it is running."""
+        job.due_us = earlier.due_us
+        job.unanswered_us = earlier.unanswered_us
+        if self.active is not None and self.active.job is earlier:
+            self.active.job = job
+        else:
+            self.waiting[self.waiting.index(earlier)] = job
 
     def is_ready(self, now_us: int) -> bool:
         return self.active is None and any(job.due_us <= now_us for job in self.waiting)

@@ -159,6 +159,8 @@ class Coordinator:
         self._deadlines = ResultDeadlines()
         self._recheck_at_us: int | None = None
         self._stopped: set[str] = set()
+        self._requested_monitors: set[tuple[str, int]] = set()
+        """The resource and the interval of each recurring operation that the latest transition has requested."""
         self._was_aborted_by_status = False
         """True if a change in the CIB's status section aborted a transition, and only `notify` operations have ended since.
 
@@ -273,6 +275,7 @@ class Coordinator:
     def _begin_transition(self, now_us: int, plan: Plan, at_a_time: Mapping[str, int]) -> tuple[Effect, ...]:
         self._number += 1
         self._stopped.clear()
+        self._requested_monitors.clear()
         self._has_blocked_changes = any(change.blocked for change in plan.changes)
         graph = graph_with_probes_before_promotions(graph_with_address_steps(plan))
         holds = holds_beside(plan, self._pending)
@@ -289,6 +292,10 @@ class Coordinator:
         self._deadlines.on_result(now_us, ended.transition_key)
         reason = f"{ended.resource} {ended.action} on its node ended outside the plan (rc {ended.rc})"
         found = self._find_action_in_progress(ended.transition_key)
+        is_awaited = found is not None and found[0] is self._run
+        if not is_awaited and self._is_replaced_monitor(ended):
+            self._forget_ended_transitions()
+            return ()
         if found is None:
             return self.on_cluster_changed(now_us, reason)
 
@@ -298,7 +305,7 @@ class Coordinator:
         if is_failure:
             reason = f"{ended.resource} {ended.action} ended with rc {ended.rc} instead of {key.target_rc}"
             run.on_unexpected_result(key.action, reason)
-        if run is not self._run:
+        if not is_awaited:
             notifications = self._notify_for_abandoned(now_us, run, run.on_action_succeeded(key.action))
             return (*notifications, *self.on_cluster_changed(now_us, reason))
 
@@ -312,6 +319,13 @@ class Coordinator:
         if is_good and ended.action == "stop" and not ended.reason:
             self._stopped.add(ended.resource)
         return self.on_action_done(now_us, key.action)
+
+    def _is_replaced_monitor(self, ended: OperationEnded) -> bool:
+        """Return True if `ended` cancels an earlier request for a recurring operation that the latest plan has repeated.
+
+        That is no news. Another plan would repeat the request once more, and so on for ever.
+        """
+        return ended.action == "cancel" and (ended.resource, ended.interval_ms) in self._requested_monitors
 
     def ignores_failure(self, ended: OperationEnded) -> bool:
         """Return True if the transition continues even though this operation failed."""
@@ -535,6 +549,8 @@ class Coordinator:
 
     def _execute(self, now_us: int, run: RunningTransition, action: Action) -> ExecuteAction:
         key = run.key(action)
+        if action.interval_ms and action.operation != "cancel":
+            self._requested_monitors.add((action.resource, action.interval_ms))
         # Fencing needs no deadline here, because it has its own timeouts (fencing/fencing_requests.py).
         if action.operation != FENCING_OPERATION:
             operation = PendingOperation(str(key), action.resource, action.operation, action.node, action.timeout_ms)
