@@ -11,15 +11,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import limits
-import report_codes
 
 from standfast.config.known_keys import LOG_TARGET, OLD_SECTIONS, OLD_TOP_KEYS, SECTIONS, KeyDefinition, KeySupportLevel
 
 DOCS = Path(__file__).resolve().parent
 PLACE = re.compile(r"(<!-- table: (\S+) -->\n).*?(<!-- /table -->)", re.S)
-
-OWN_SECTIONS = ("quorum.device.openstack", "standfast", "standfast.etcd")
-"""The sections of corosync.conf that only Standfast has."""
 
 OPTIONS_LEFT_OUT: tuple[tuple[str, tuple[str, ...], str], ...] = (
     (
@@ -70,16 +66,6 @@ def keys_of(section: str) -> Iterator[tuple[list[str], KeyDefinition]]:
         yield names, key
 
 
-def own_table() -> Iterator[str]:
-    """Yield the table of keys that Corosync does not have."""
-    yield "| key | values | default | |"
-    yield "|---|---|---|---|"
-    for section in OWN_SECTIONS:
-        for names, key in keys_of(section):
-            named = ", ".join(f"`{section}.{name}`" for name in names)
-            yield f"| {named} | {_cell(values_of(key))} | {_cell(key.default)} | {_cell(key.note)} |"
-
-
 def without_effect(use: KeySupportLevel) -> dict[str, list[str]]:
     """Return the names of the keys and sections with the support level `use`, grouped by their note."""
     found: dict[str, list[str]] = {}
@@ -101,37 +87,7 @@ def options_table() -> Iterator[str]:
         yield f"| `{tool}` | {', '.join(f'`{name}`' for name in options)} | {_cell(why)} |"
 
 
-ALERTS = {
-    "ip.lost": "The address was removed unexpectedly. The rest of the line says why.",
-    "ip.conflict": "Another host is using a failover IP.",
-    "ip.stuck": "A failover IP is still on this host after an attempt to remove it.",
-    "manager.disk-full": "This node will soon be unable to save configuration changes.",
-    "controller.disk-failed": "This node keeps running, but cannot save configuration changes.",
-    "cib.journal-damaged": "Part of the saved configuration file is corrupt. Check the disk.",
-    "engine.stalled": "This host was frozen, paused or starved of CPU time.",
-    "engine.peer-stalled": "Another node's heartbeats were late.",
-    "links.other-key": "Another node has a different authkey.",
-    "links.link-down": "One redundant link has failed. The wording is Corosync's.",
-    "links.deaf-peer": "A firewall is probably dropping traffic in one direction.",
-    "links.port-silent": "The cluster port is blocked, or Standfast is hung on that node.",
-    "links.address-taken": "Another host, such as a cloned VM, has this node's own IP address.",
-    "quorum.none": "This node cannot start services. The line names the missing nodes and the commands to run.",
-    "supervisor.restart": "A Standfast process crashed, and is being restarted.",
-}
-
-
-def alerts_table() -> Iterator[str]:
-    """Yield the table of log messages that are worth an alert."""
-    yield "| message | meaning | code |"
-    yield "|---|---|---|"
-    for code, meaning in ALERTS.items():
-        said = " / ".join(dict.fromkeys(_cell(line.what) for line in report_codes.codes()[code]))
-        yield f"| `{said}` | {meaning} | `{code}` |"
-
-
 TABLES: dict[str, Callable[[], Iterator[str]]] = {
-    "alerts": alerts_table,
-    "keys-own": own_table,
     "limits": limits.limits_table,
     "options-idle": options_table,
 }

@@ -48,6 +48,7 @@ MENU = {
     ],
     "Operations": [
         "docs/operations.md",
+        "docs/upgrading.md",
         "docs/nodes.md",
         "docs/backup.md",
         "docs/secrets.md",

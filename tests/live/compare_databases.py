@@ -2,7 +2,7 @@
 
     .venv/bin/python -m tests.live.compare_databases [redis|postgresql|mariadb...] [--runs N]
 
-This is not a test: it produces the figures in docs/databases.md. It needs root, and Debian's pacemaker, corosync,
+This is not a test: it prints the outages of both stacks. It needs root, and Debian's pacemaker, corosync,
 crmsh and database servers.
 """
 

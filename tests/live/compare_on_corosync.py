@@ -2,7 +2,7 @@
 
     .venv/bin/python -m tests.live.compare_on_corosync standfast|pacemaker [FAULT...]
 
-This is not a test: it produces the figures in docs/engines.md. The address and the service run on one host, and every fault
+This is not a test: it prints the outages of both stacks. The address and the service run on one host, and every fault
 except the last hits that host. It needs root, and Debian's corosync, pacemaker, crmsh and resource-agents.
 """
 

@@ -226,7 +226,7 @@ class EngineHosts:
             assert all(runner in where for where in self.service.changes(self.since_s)), self.service.changes(self.since_s)
 
     def figures(self, what: str) -> None:
-        """Print the figures for the table in docs/engines.md. `pytest -rP` shows them."""
+        """Print the measured figures. `pytest -rP` shows them."""
         address = f"address: longest gap {self.gap_s():.2f} s, on two hosts {self.watch.two_holders_s(self.since_s):.2f} s"
         nowhere_s, twice_s = self.service.nowhere_s(self.since_s), self.service.twice_s(self.since_s)
         print(f"{self.engine}, {what}: {address}; service: nowhere {nowhere_s:.2f} s, on two {twice_s:.2f} s")

@@ -1,4 +1,4 @@
-"""Run the commands of docs/operations.md that no other live test covers, in the order in which an operator would need them."""
+"""Run the maintenance commands that no other live test covers, in the order in which an operator would need them."""
 
 from __future__ import annotations
 

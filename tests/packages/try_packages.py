@@ -106,7 +106,7 @@ class Life:
 
     def upgrade_released(self) -> str:
         """apt-get install of what was built, over the first release, with the cluster stopped: the configuration is the same"""
-        for host in self.hosts:  # The two releases cannot share a cluster (docs/operations.md, Rolling upgrades).
+        for host in self.hosts:  # The two releases cannot share a cluster (docs/upgrading.md).
             host.type("systemctl stop standfast standfast-engine")
         install_on_all(self.hosts, self.packages["dist"])
         for host in self.hosts:

@@ -1,7 +1,7 @@
 """Defines every known corosync.conf key with its type, range, default and effect. Also lists keys as corosync-cmapctl does.
 
 Sources: corosync.conf(5) of 2.4 and 3.1, votequorum(5), corosync-qdevice(8), and exec/coroparse.c, exec/totemconfig.c and
-exec/logconfig.c of 3.1.7. Standfast's corosync.conf(5) and docs/configuration.md are generated from these definitions.
+exec/logconfig.c of 3.1.7. Standfast's corosync.conf(5) is generated from these definitions.
 """
 
 from __future__ import annotations

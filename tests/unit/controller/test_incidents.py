@@ -10,9 +10,7 @@ tests/live/test_live_long_incidents.py.
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -420,31 +418,6 @@ def test_doctor_suggests_working_fixes_for_a_hung_manager_that_no_device_can_fen
         site.run(5)
         assert site.ended == found["problems"][0]["interrupts"]
     assert (site.doctor("n1")["state"], site.holders()) == ("ok", ["n3"])
-
-
-def compared() -> list[list[str]]:
-    """Return the rows of the table "Compared with Pacemaker" in docs/troubleshooting.md."""
-    text = (Path(__file__).parents[3] / "docs/troubleshooting.md").read_text().partition("## Compared with Pacemaker")[2]
-    return [line[2:].split(" | ")[:3] for line in text.splitlines() if line.startswith("| ")][1:]
-
-
-@pytest.mark.thorough
-@pytest.mark.skipif(not Path("/usr/sbin/pacemakerd").exists(), reason="that takes Pacemaker's tools (package pacemaker)")
-@pytest.mark.parametrize(("name", "why", "shown"), compared())
-def test_pacemaker_tools_print_the_output_quoted_in_the_manual(name: str, why: str, shown: str, tmp_path: Path) -> None:
-    site = Site()
-    for step in next(incident for incident in INCIDENTS if incident.name == name).steps:
-        take(site, step)
-    cib = tmp_path / "cib.xml"
-    cib.write_text(site.ask(site.members[0], "cib.query")["xml"])
-
-    def said(tool: str, *words: str) -> str:
-        return subprocess.run(
-            [f"/usr/sbin/{tool}", *words], env={"CIB_file": str(cib)}, capture_output=True, text=True, check=True
-        ).stdout
-
-    assert said("crm_resource", "--why", "-r", why.split()[1]).strip() == why
-    assert shown in said("crm_mon", "-1", "-r")
 
 
 @pytest.mark.slow
