@@ -101,7 +101,7 @@ def test_database_accepts_writes_as_soon_as_patroni_has_elected_a_leader() -> No
 
 @pytest.mark.skipif(not patroni.VIP_MANAGER, reason="vip-manager not found: apt-get install vip-manager")
 def test_vip_manager_baseline_yields_an_outage_time_for_each_patroni_fault() -> None:
-    """This test also measures the outages."""
+    """The outages under vip-manager are for comparison with those under Standfast."""
     with patroni.VipManagerPair() as pair:
         story = Story(pair)
         live_through(story)
