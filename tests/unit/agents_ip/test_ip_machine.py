@@ -297,6 +297,18 @@ def test_start_waits_for_the_peers_ip_to_expire_if_arp_replies_may_come_from_a_s
     assert rig.done[run].rc == rc
 
 
+def test_missing_echo_proves_nothing_on_an_interface_from_which_no_ping_can_be_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.unit.agents_ip.ip_rig.STATICS", ())
+    rig = Rig()
+    rig.known = (Neighbour(PEERS[0], PEER, 0),)
+    rig.run(10 * MS)
+    rig.switch_until, rig.switch_says, rig.switch_answers_all = 1000 * S, PEER, True
+    run = rig.operate("start")
+    rig.run(7 * S)
+    assert "still answers for it" in rig.done[run].reason
+    assert not rig.puts
+
+
 def test_proxy_arp_gateway_does_not_count_as_a_holder() -> None:
     """A real holder is still detected next to a gateway that does proxy ARP."""
     gateway = bytes.fromhex("0200000000fe")

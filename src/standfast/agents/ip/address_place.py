@@ -129,6 +129,12 @@ def can_probes_reach_peers(placement: AddressPlacement, peers: Sequence[str], ne
     return all(network.routes_to(peer) for peer in peers)
 
 
+def can_send_ping(interface: str, network: NetworkState) -> bool:
+    """Return True if the host has an IPv4 address of its own on the interface, to which an echo could return."""
+    addresses = chain.from_iterable(network.unleased_by_subnet.values())
+    return any(each.interface == interface and ":" not in each.ip and is_unleased_host_address(each) for each in addresses)
+
+
 def find_interface(name: str, network: NetworkState) -> Interface | None:
     return network.interfaces_by_name.get(name)
 

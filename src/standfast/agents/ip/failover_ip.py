@@ -753,7 +753,8 @@ class FailoverIp:
         if now_us < probes.due_us:
             return
         is_exempt = self._has_yielded and now_us < self._echo_exempt_until_us
-        must_echo = context.isolation.is_peer_mac(probes.examined) and not is_exempt
+        is_peer = context.isolation.is_peer_mac(probes.examined)
+        must_echo = is_peer and not is_exempt and places.can_send_ping(place.interface, context.network)
         self._probes = probes.with_probe_sent(now_us, must_echo=must_echo, address_count=context.address_count)
         self._emit(SendAddressProbe(place.interface, place.ip, self._probes.examined))
 

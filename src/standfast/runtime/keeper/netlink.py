@@ -382,10 +382,14 @@ class KernelNetworkIo:
         self._loop.call_soon(self._emit, SurveyBegun(link.name, begun.seen))
 
     def _send_address_probe(self, effect: SendAddressProbe) -> None:
-        own_ip = None
         if effect.to and ":" not in effect.ip and (link := self._interface_by_name(effect.interface)) is not None:
-            own_ip = source_address_for(self._own_addresses_on(link), effect.ip)
-        self._neighbours.send_probe(effect.interface, effect.ip, effect.to, own_ip)
+            own = self._own_addresses_on(link)
+            in_subnet = source_address_for(own, effect.ip)
+            # A failover IP may have a subnet of its own. The other nodes can still answer this host's address on the link.
+            own_ip = in_subnet or next((address.ip for address in own if ":" not in address.ip), None)
+            if own_ip is not None:
+                self._neighbours.examine(effect.interface, effect.ip, effect.to, own_ip, is_same_subnet=in_subnet is not None)
+        self._neighbours.send_probe(effect.interface, effect.ip, effect.to)
 
     def _own_addresses_on(self, link: Interface) -> tuple[InterfaceAddress, ...]:
         if link.name not in self._own_addresses:

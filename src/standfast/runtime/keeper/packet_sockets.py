@@ -160,18 +160,12 @@ class ArpNdpSockets:
             else:
                 self._close(self._watched.pop(interface))
 
-    def send_probe(self, interface: str, ip: str, target_mac: bytes = b"", own_ip: str | None = None) -> None:
-        """Send an ARP or neighbour discovery probe that asks who uses `ip`: to all hosts, or only to the MAC `target_mac`.
-
-        `own_ip` is this host's address in the same network. If both `own_ip` and `target_mac` are given, an IPv4 probe also
-        tests whether the target is an ARP proxy.
-        """
+    def send_probe(self, interface: str, ip: str, target_mac: bytes = b"") -> None:
+        """Send an ARP or neighbour discovery probe that asks who uses `ip`: to all hosts, or only to the MAC `target_mac`."""
         mac, watched = self._require_interface(interface).mac, self._get_or_create_watched_interface(interface)
         if ":" in ip:
             self._send(watched, ETH_IPV6, arp_ndp.as_unicast(arp_ndp.nd_duplicate_address_probe(mac, ip), target_mac))
             return
-        if target_mac and own_ip is not None:
-            self._test_for_proxy_arp(watched, mac, ip, target_mac, own_ip)
         self._send(watched, ETH_ARP, arp_ndp.as_unicast(arp_ndp.arp_probe(mac, ip), target_mac))
 
     def announce(self, interface: str, ip: str, mac: bytes, *, is_router: bool = False) -> None:
@@ -183,21 +177,24 @@ class ArpNdpSockets:
         for frame in arp_ndp.arp_announcements(mac, ip):
             self._send(watched, ETH_ARP, frame)
 
-    def _test_for_proxy_arp(self, watched: _WatchedInterface, mac: bytes, ip: str, target_mac: bytes, own_ip: str) -> None:
+    def examine(self, interface: str, ip: str, target_mac: bytes, own_ip: str, *, is_same_subnet: bool) -> None:
         """Test whether the host with the MAC `target_mac` really uses `ip` or is only an ARP proxy.
 
         There are two tests:
         - A proxy also answers an ARP probe for `own_ip`. That probe is sent first, so that its reply arrives first.
+          It is left out unless both addresses are in the same subnet, because a router may be a proxy for one subnet only.
         - A real user of `ip` answers a ping. The ping is sent as a raw frame, because this host may have `ip` configured too.
         """
+        mac, watched = self._require_interface(interface).mac, self._get_or_create_watched_interface(interface)
         if watched.examination is not None:
             watched.examination.cancel()
         watched.examination = self._loop.call_later(PROXY_ARP_TEST_REPLY_TIMEOUT_S, self._end_proxy_arp_test, watched)
-        watched.examined.setdefault(target_mac, set()).add(ip)
-        if own_ip not in watched.decoy_ips:
-            watched.decoy_ips.add(own_ip)
-            self._update_filters(watched)
-        self._send(watched, ETH_ARP, arp_ndp.as_unicast(arp_ndp.arp_probe(mac, own_ip), target_mac))
+        if is_same_subnet:
+            watched.examined.setdefault(target_mac, set()).add(ip)
+            if own_ip not in watched.decoy_ips:
+                watched.decoy_ips.add(own_ip)
+                self._update_filters(watched)
+            self._send(watched, ETH_ARP, arp_ndp.as_unicast(arp_ndp.arp_probe(mac, own_ip), target_mac))
         self._send(watched, ETH_IPV4, arp_ndp.echo_request(mac, target_mac, own_ip, ip))
 
     def _end_proxy_arp_test(self, watched: _WatchedInterface) -> None:
