@@ -7,8 +7,11 @@ from lxml.etree import _Element as Element
 from standfast.base.input_limits import (
     ENVIRONMENT_BYTES_MAX,
     FAILOVER_IPS_MAX,
+    IPV6_FAILOVER_IPS_MAX,
+    LONG_LEASE_S_MIN,
     PARAMETER_VALUE_BYTES_MAX,
     PARAMETERS_MAX,
+    SHORT_LEASE_IPV6_FAILOVER_IPS_MAX,
     format_size,
 )
 from standfast.base.primitive_settings import parameters_of, uses_builtin_ipaddr2
@@ -25,19 +28,42 @@ _OWN_VARIABLES_BYTES_MAX = 32 * 1024
 _LARGE_RESOURCES_XPATH = "configuration/resources//*[instance_attributes/nvpair[position() = 200 or string-length(@value) > 200]]"
 """Preselects the few resources that are large enough to be measured."""
 
+_IPV6_PARAMETER_COUNT_XPATH = "count(configuration/resources//nvpair[@name = 'ip' and contains(@value, ':')])"
+
 
 def check_configuration_limits(root: Element, change: Change) -> None:
     """Raise Refused if the configuration under `root`, to which `change` has led, exceeds a limit."""
     primitives = root.findall("configuration/resources//primitive")
-    if len(primitives) > FAILOVER_IPS_MAX and (count := sum(map(uses_builtin_ipaddr2, primitives))) > FAILOVER_IPS_MAX:
-        why = f"there would be {count:,}, and the limit is {FAILOVER_IPS_MAX:,}"
-        raise refused("too-many-addresses", CibExitCode.CONFIG, "too many failover IPs", why, "route a subnet to one failover IP")
+    if len(primitives) > FAILOVER_IPS_MAX:
+        _check_address_count("failover IPs", sum(map(uses_builtin_ipaddr2, primitives)), FAILOVER_IPS_MAX)
+    if root.xpath(_IPV6_PARAMETER_COUNT_XPATH) > SHORT_LEASE_IPV6_FAILOVER_IPS_MAX:
+        _check_ipv6_addresses(primitives)
     for owner in root.xpath(_LARGE_RESOURCES_XPATH):
         # An earlier release may have accepted such parameters. They must not block changes of other resources.
         ids = (pair.get("id", "") for pair in owner.iterfind("instance_attributes/nvpair"))
         if (why := _exceeded_parameter_limit(owner)) and any(each in step.xml for each in ids for step in change.operations):
             what = f"the parameters of {owner.get('id')} are too large for an agent"
             raise refused("parameters-too-large", CibExitCode.CONFIG, what, why, "put the data into a file, and pass its path")
+
+
+def _check_address_count(subject: str, count: int, count_max: int) -> None:
+    if count > count_max:
+        why = f"there would be {count:,}, and the limit is {count_max:,}"
+        raise refused("too-many-addresses", CibExitCode.CONFIG, f"too many {subject}", why, "route a subnet to one failover IP")
+
+
+def _check_ipv6_addresses(primitives: list[Element]) -> None:
+    """Raise Refused if one node could not renew all IPv6 failover IPs among `primitives` with ease."""
+    addresses = {primitive.get("id"): parameters_of(primitive) for primitive in primitives if uses_builtin_ipaddr2(primitive)}
+    leases = {name: given.get("lease", "").strip() for name, given in addresses.items() if ":" in given.get("ip", "")}
+    _check_address_count("IPv6 failover IPs", len(leases), IPV6_FAILOVER_IPS_MAX)
+    short_leases = {"", *map(str, range(1, LONG_LEASE_S_MIN))}
+    too_short = [name for name, lease in leases.items() if lease in short_leases]
+    if too_short and len(leases) > SHORT_LEASE_IPV6_FAILOVER_IPS_MAX:
+        what = f"the lease of {too_short[0]} is too short for {len(leases):,} IPv6 failover IPs"
+        why = f"Linux is too slow to renew more than {SHORT_LEASE_IPV6_FAILOVER_IPS_MAX} that often"
+        remedy = f"set lease={LONG_LEASE_S_MIN} on each; a frozen node then keeps them for {LONG_LEASE_S_MIN} s"
+        raise refused("too-many-addresses", CibExitCode.CONFIG, what, why, remedy)
 
 
 def _exceeded_parameter_limit(owner: Element) -> str:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from itertools import count
+from collections import Counter
+from itertools import chain, count
 
 import pytest
 
@@ -94,6 +95,26 @@ def standby_whose_peer_is_declared_down(size):
 def test_restarted_keeper_adopts_the_largest_number_of_addresses_and_renews_them_in_one_effect():
     node = restarted_holder(FAILOVER_IPS_MAX)
     assert [len(effect.puts) for effect in node.confirm() if isinstance(effect, ip.RenewAddresses)] == [FAILOVER_IPS_MAX]
+
+
+def test_first_renewal_after_a_takeover_is_one_batch():
+    node = standby_whose_peer_is_declared_down(20)
+    node.run(400 * MS)
+    assert [len(effect.puts) for effect in node.confirm() if isinstance(effect, ip.RenewAddresses)] == [20]
+
+
+def test_addresses_with_a_long_lease_take_turns_and_keep_more_than_half_of_it():
+    node = Node(map(address, range(40)))
+    for number in range(40):
+        node.give(ip.AdoptAddress(f"ip{number}", (*parameters(number), ("lease", "10"))))
+    node.join().report_network()
+    rounds = []
+    for _ in range(30):
+        node.run(400 * MS)
+        rounds.append([put.ip for effect in node.confirm() if isinstance(effect, ip.RenewAddresses) for put in effect.puts])
+    assert Counter(chain(*rounds)) == dict.fromkeys(node.added_us, 3)
+    assert max(map(len, rounds)) <= 10
+    assert (len(node.ips.held()), node.ips.late_renewals) == (40, 0)
 
 
 def test_events_about_one_address_and_renewals_reach_no_other_state_machine(monkeypatch):

@@ -130,13 +130,11 @@ class AddressTable:
         return expired
 
     def renew_routine_leases(self, now_us: int, member_until_us: int) -> tuple[list[RenewAddresses], int]:
-        """Renew the leases that need no decision. Return the effects, and how many of these renewals are late."""
-        renewals = renew_together(self.leases.values(), now_us, member_until_us)
-        renewed = [Lease(old.lease_s, now_us) for old, _ in renewals]
-        others = [lease for lease in self.leases.values() if lease.put is None]
-        self._leases_end_us = min((lease.valid_until_us(NEVER_US) for lease in (*renewed, *others)), default=NEVER_US)
-        late_count = sum(len(effect.puts) for old, effect in renewals if old.is_past_half_lifetime(now_us))
-        return [effect for _, effect in renewals], late_count
+        """Renew the due leases that need no decision. Return the effects, and how many of these renewals are late."""
+        renewals, late_count = renew_together(self.leases.values(), now_us, member_until_us)
+        lifetimes = {(lease.lease_s, lease.renewed_us) for lease in self.leases.values()}
+        self._leases_end_us = min((Lease(*lifetime).valid_until_us(NEVER_US) for lifetime in lifetimes), default=NEVER_US)
+        return renewals, late_count
 
     def check(self) -> None:
         machines = self.by_resource.values()

@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from enum import Flag, auto
 from typing import Any
+from zlib import crc32
 
 from standfast.agents.ip import address_place as places
 from standfast.agents.ip.address_inputs import (
@@ -38,7 +39,7 @@ from standfast.agents.ip.address_inputs import (
     ValidateAllOperation,
     WatchUnmanagedAddress,
 )
-from standfast.agents.ip.address_lease import Lease
+from standfast.agents.ip.address_lease import Lease, renewal_period_us
 from standfast.agents.ip.address_place import AddressPlacement, effect_to_remove_address
 from standfast.agents.ip.admission import Admission, Release, Silence, may_add, old_lease_end_us
 from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US, AnnouncementSchedule
@@ -805,11 +806,24 @@ class FailoverIp:
         assert context.is_member, f"{self._resource}: renewal without a confirmed membership"
         before_us = context.member_until_us if self._lease is None else self._lease.valid_until_us(context.member_until_us)
         assert context.now_us < before_us, f"{self._resource}: renewal after the lease has expired"
-        lifetime_s = self._parameters.lease_s + context.grace_s if self._parameters.lease_s else 0
+        lifetime_s = self._lifetime_s(context)
         removals, put = places.effects_to_add_address(self.placement, self._parameters, context.network, lifetime_s, before_us)
         is_routine = self._phase is HELD and lifetime_s > 0 and self._unrouted_since_us is None
-        self._lease = Lease(lifetime_s, context.now_us, put if is_routine else None)
+        period_us = renewal_period_us(self._parameters.lease_s)
+        self._lease = Lease(lifetime_s, context.now_us, put if is_routine else None, period_us, crc32(self.ip.encode()))
         self._emit(*removals, put)
+
+    def _lifetime_s(self, context: AddressStepContext) -> int:
+        return self._parameters.lease_s + context.grace_s if self._parameters.lease_s else 0
+
+    def _leave_renewals_to_batch(self, context: AddressStepContext) -> None:
+        """Let the next renewals be routine ones, which cost far less, unless they would have to change something."""
+        assert self._lease is not None
+        lifetime_s = self._lifetime_s(context)
+        before_us = self._lease.valid_until_us(context.member_until_us)
+        removals, put = places.effects_to_add_address(self.placement, self._parameters, context.network, lifetime_s, before_us)
+        if 0 < lifetime_s == self._lease.lease_s and not removals and self._unrouted_since_us is None:
+            self._lease.put = put
 
     def _reconsider_next_renewal(self) -> None:
         """Make the next confirmation of the membership reach this state machine, instead of repeating the last renewal."""
@@ -828,6 +842,7 @@ class FailoverIp:
             self._give_up_address(context, exit_reasons.address_in_use_reason(self.placement.ip, holder))
             return
         self._phase = HELD
+        self._leave_renewals_to_batch(context)
         self._restart_announcements(context)
         if self._run is not None:
             self._report_operation_result(Rc.OK)
@@ -944,6 +959,8 @@ class FailoverIp:
             # The kernel has made the host's own address secondary to the failover IP.
             # Removing the failover IP and adding it again makes the host's address primary again.
             self._renew_address_lifetime(context)
+        else:
+            self._leave_renewals_to_batch(context)
 
     def _restore_deleted_address(self, context: AddressStepContext) -> None:
         """Add the address again after another program has deleted it."""

@@ -16,6 +16,7 @@ from socket import AF_INET, AF_INET6, inet_pton
 from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, PutAddress, RouteWithSourceAddress, SetAddressLabel
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
+from standfast.base.input_limits import IPV6_FAILOVER_IPS_MAX
 
 NEWLINK, DELLINK, GETLINK = 16, 17, 18
 NEWADDR, DELADDR, GETADDR = 20, 21, 22
@@ -60,6 +61,8 @@ _IFLA_PROP_LIST, _IFLA_ALT_IFNAME = 52, 53
 _IFADDRLBLMSG = struct.Struct("=BxBBII")
 _IFAL_ADDRESS, _IFAL_LABEL = 1, 2
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_LABEL, _IFA_BROADCAST, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 3, 4, 6, 8
+_IPV6_ADDRESS_HEADER, _CACHEINFO_HEADER = _NLATTR.pack(20, _IFA_ADDRESS), _NLATTR.pack(20, _IFA_CACHEINFO)
+_IPV6_CACHEINFO_OFFSET, _IPV6_UPDATE_TIME_OFFSET = 44, 60  # This is the usual layout (inet6_fill_ifaddr).
 _RTA_DST, _RTA_OIF, RTA_GATEWAY, _RTA_PRIORITY, RTA_PREFSRC, _RTA_METRICS, RTA_MULTIPATH, _RTA_TABLE = 1, 4, 5, 6, 7, 8, 9, 15
 _NDA_DST, _NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX = 1, 2, 3, 8
 # The kernel's neighbour states that have a MAC: NUD_REACHABLE, STALE, DELAY, PROBE and PERMANENT.
@@ -158,6 +161,19 @@ def _parse_alternative_names(properties: bytes) -> tuple[str, ...]:
 
 def parse_address_message(message: bytes) -> Address | None:
     """Parse an address message. Return None unless it is IPv4 or IPv6. For a point-to-point address, return the local end."""
+    # No socket filter can recognize the notifications of IPv6 renewals. They repeat each other, except for one timestamp.
+    if message.startswith(_CACHEINFO_HEADER, _IPV6_CACHEINFO_OFFSET) and message.startswith(_IPV6_ADDRESS_HEADER, 24):
+        message = message[:_IPV6_UPDATE_TIME_OFFSET] + bytes(4) + message[_IPV6_UPDATE_TIME_OFFSET + 4 :]
+        return _parse_repeated_address_message(message)
+    return _parse_address_message(message)
+
+
+@lru_cache(maxsize=2 * IPV6_FAILOVER_IPS_MAX)
+def _parse_repeated_address_message(message: bytes) -> Address | None:
+    return _parse_address_message(message)
+
+
+def _parse_address_message(message: bytes) -> Address | None:
     family, prefix, flags, _scope, index = _unpack_family_header(_IFADDRMSG, message)
     if family not in (INET, INET6):
         return None

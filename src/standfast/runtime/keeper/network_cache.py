@@ -217,6 +217,8 @@ class KernelNetworkCache:
                 self.has_stale_routes |= self._has_ipv4_routes_through(told.index)
             return True
         before = self.addresses.get(key)
+        if before is told:
+            return False
         self.addresses[key] = told
         if before is None:
             self._copies_by_ip[told.ip] += 1
