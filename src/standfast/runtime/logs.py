@@ -118,13 +118,18 @@ class LogOutput:
                 self._lost += 1
                 return
             self._lines.append(_Line(self.clock(), level, subsystem, _sanitize_log_text(text)))
+            self.start_writer_thread()
+            self._wake.notify()
+
+    def start_writer_thread(self) -> None:
+        """Start the thread unless it runs. This waits until a thread of normal priority gets a processor, which can take long."""
+        with self._wake:
             if self._thread is None:
                 thread = threading.Thread(target=self._run_writer_thread, name="log", daemon=True)
                 # If the writer thread cannot be started now, the next log call tries again.
                 with contextlib.suppress(RuntimeError):
                     thread.start()
                     self._thread = thread
-            self._wake.notify()
 
     def reopen(self) -> None:
         """Reopen the log files before the next line is written. Used for SIGHUP, `corosync-cfgtool -L` and logrotate."""

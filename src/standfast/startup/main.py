@@ -336,6 +336,7 @@ def _run_keeper(startup: StartupConfig) -> int:
         log = SubsystemLogger(startup.config.logging, "CRM")
         for report in _lock_memory_and_raise_priority("address keeper", startup):
             log.report(report)
+        log.output.start_writer_thread()  # Otherwise the first log line would start it, in the middle of a takeover.
         keeper = AddressKeeper(_peer_addresses(startup), HeldAddressesFile(startup.paths.run_dir).read())
         paths, is_embedded = startup.paths, startup.config.own.engine == "embedded"
         host = AddressKeeperProcessRunner(
