@@ -172,3 +172,15 @@ def test_successor_that_has_stalled_probes_before_it_adds_a_released_address():
     node.give(ip.HandoverSignalHeard(derive_handover_signal("released", "key")))
     node.run(200 * MS)
     assert node.added_us == {address(0): S + 110 * MS}
+
+
+def test_successor_asks_for_no_further_address_until_a_released_one_is_up():
+    node, next_signal = Node().join(), derive_handover_signal("ready", str(CONCURRENT_HANDOVERS_MAX))
+    for number in range(20):
+        node.operate("expect-handover", number, handover_key=str(number))
+    node.now_us += 30 * MS
+    node.give(ip.HandoverSignalHeard(derive_handover_signal("released", "0")))
+    node.run(79 * MS)
+    assert next_signal not in node.signals
+    node.run(MS)
+    assert next_signal in node.signals

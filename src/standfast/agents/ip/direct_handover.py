@@ -17,6 +17,7 @@ is therefore up well before another node could finish probing for it.
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Callable
 from itertools import islice
 
 from standfast.agents.ip.address_inputs import AddAddressAheadOfStart
@@ -110,7 +111,6 @@ class DirectHandovers:
 
     def check(self, now_us: int) -> None:
         assert len(self._signalled) <= CONCURRENT_HANDOVERS_MAX
-        assert self._signalled or not self._queued
         assert len(self._resources_by_ready_signal) <= len(self._stops)
         assert not self._stops or now_us < self._stops_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US_MAX
         assert not self._signalled or now_us < self._incoming_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US_MAX
@@ -176,8 +176,11 @@ class DirectHandovers:
         """Return True if this node has just stalled, so that a signal that it reads now may have waited for long."""
         return now_us < self._stalled_until_us
 
-    def take_due_ready_signals(self, now_us: int) -> list[SendHandoverSignal]:
-        """Return the signals that must be repeated, and the first signal of each address whose turn has come."""
+    def take_due_ready_signals(self, now_us: int, is_any_address_down: Callable[[], bool]) -> list[SendHandoverSignal]:
+        """Return the signals that must be repeated, and the first signal of each address whose turn has come.
+
+        No turn comes while clients wait for a released address, because more work would prolong that wait.
+        """
         due: list[SendHandoverSignal] = []
         if not self._signalled and not self._queued:
             return due
@@ -187,6 +190,8 @@ class DirectHandovers:
             if not self._is_holder_releasing:
                 del due[1:-1]  # Two signals are enough to find out when the holder has its stops.
             self._is_holder_releasing = False
+        if is_any_address_down():
+            return due
         for resource in list(islice(self._queued, CONCURRENT_HANDOVERS_MAX - len(self._signalled))):
             self._signalled[resource] = self._queued.pop(resource)
             due.append(self._signalled[resource].ready)

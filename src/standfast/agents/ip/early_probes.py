@@ -92,6 +92,10 @@ class PreTakeoverArpProbes:
         return bool(self._rounds)
 
     @property
+    def has_takeovers(self) -> bool:
+        return bool(self._takeovers or self._next_takeovers)
+
+    @property
     def next_deadline_us(self) -> int | None:
         """Return when `on_timer` must be called next, or None if no address is being probed or watched."""
         if not self._rounds:

@@ -29,6 +29,7 @@ from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
 from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, PreTakeoverArpProbes
 from standfast.agents.ip.failover_ip import (
+    ADDING,
     HELD,
     PHASES_SERVING,
     PHASES_WITH_ADDRESS_LEASE,
@@ -171,7 +172,7 @@ class FailoverIps:
         if self._blips.give_up_overdue_carriers(now_us, is_split_possible=self._isolation.is_split_possible):
             self._is_carrier_overdue = True
             self._effects.append(ReadNetworkState())
-        self._effects += self._handovers.take_due_ready_signals(now_us)
+        self._effects += self._handovers.take_due_ready_signals(now_us, self._is_any_address_coming_up)
         if isinstance(event, (AddressesRevoked, NodeJoined, ManagerConnected)):
             self._early_probes.cancel_takeovers(now_us)
         for resource, start in self._early_probes.pop_free_takeovers(now_us, is_split_possible=self._isolation.is_split_possible):
@@ -465,6 +466,9 @@ class FailoverIps:
             is_split_recent=self._isolation.is_split_possible or self._now_us < self._split_recent_until_us,
             address_count=len(self._configured),
         )
+
+    def _is_any_address_coming_up(self) -> bool:
+        return self._early_probes.has_takeovers or any(machine.phase is ADDING for machine in self._table.awaiting_kernel)
 
     def _addresses_in_phases(self, phases: Phase) -> list[FailoverIp]:
         return [machine for machine in self._table.by_resource.values() if machine.phase in phases]
