@@ -28,7 +28,7 @@ _RTM_DELADDR = 21
 _RTMGRP_ADDRESSES = 0x10 | 0x100
 _SO_RCVBUFFORCE = 33
 _BUFFER_BYTES = 32 << 20
-_QUIET_S = 0.005
+_PING_INTERVAL_S = 0.002
 
 
 def follow_announcements(mac: bytes, addresses: set[bytes], timeout_s: float) -> None:
@@ -52,7 +52,7 @@ def follow_announcements(mac: bytes, addresses: set[bytes], timeout_s: float) ->
         for ping in unanswered.values():
             link.send(ping)
 
-    _record(link, answering_address, addresses, timeout_s, repeat_pings)
+    _record(link, answering_address, addresses, timeout_s, repeat_pings, _PING_INTERVAL_S)
 
 
 def watch_removals(addresses: set[bytes], timeout_s: float) -> None:
@@ -71,15 +71,19 @@ def _record(
     address_in: Callable[[bytes], bytes],
     addresses: set[bytes],
     timeout_s: float,
-    on_quiet: Callable[[], None] = lambda: None,
+    on_tick: Callable[[], None] = lambda: None,
+    tick_s: float = 0.5,
 ) -> None:
     source.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
     sys.stdout.write("ready\n")
     times_s: dict[bytes, float] = {}
     end_s = time.monotonic() + timeout_s
+    next_tick_s = 0.0
     while len(times_s) < len(addresses) and time.monotonic() < end_s:
-        if not select.select([source], [], [], _QUIET_S)[0]:
-            on_quiet()
+        if not select.select([source], [], [], max(0, next_tick_s - time.monotonic()))[0]:
+            began_s = time.monotonic()
+            on_tick()
+            next_tick_s = began_s + tick_s + 4 * (time.monotonic() - began_s)  # Leave the processor mostly to the products.
         elif (address := address_in(source.recv(128))) in addresses:
             times_s.setdefault(address, time.monotonic())
     time.sleep(0.5)  # Printing and exiting must not take a processor from a move that is still under way.

@@ -2,6 +2,9 @@
 
 Each trial builds a new pair, watches it idle, moves all addresses to the second host, and then cuts that host's power. The
 products take turns. The exit code is 1 if a goal is missed.
+
+keepalived has two ways to move, and both are shown. If the holder is stopped, it resigns first, as Standfast's holder does. The
+goal refers to that move. If the standby preempts, it adds the addresses without waiting, so two holders take the place of a gap.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_network
+from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,20 +28,23 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks import address_instruments
+from standfast.base.input_limits import LONG_LEASE_S_MIN, SHORT_LEASE_IPV6_FAILOVER_IPS_MAX
 from standfast.lab.cluster_stacks import ONLINE_S, REAL_TIME_LAUNCHER, Stack, Standfast
 from standfast.lab.lab_network import Host, Lab, command_in_network_namespace, try_building_a_host, wait_until
 from standfast.lab.namespaces import Space
-from standfast.lab.outage_measurements import NAMES, cpu_s, wait_until_idle
+from standfast.lab.outage_measurements import BACKGROUND_JOB_NAMES, NAMES
 from standfast.lab.timed_cut import evenly_spread_fractions, start_timed_cut
 from standfast.lab.tuned_stacks import KeepalivedAt375
 
 NETWORKS = {4: ip_network("10.9.0.0/16"), 6: ip_network("fd00:9::/64")}
 SHAPES = ("independent", "group")
-PEER = "keepalived"
+PEER = "keepalived, stopped"
+PREEMPTING_PEER = "keepalived, preempted"
 PATIENCE_S = 60
 """An address that has not answered after this long counts as lost for good."""
-IDLE_S = 20
-"""How long an idle pair is watched. It spans two rounds of monitors."""
+IDLE_S = 30
+"""How long an idle pair is watched. It spans three rounds of monitors and two of announcements."""
+FIRST_ANNOUNCEMENTS_S = 12
 
 CUT_RATIO_MAX = {100: 1.5, 1000: 3.0}
 MOVE_RATIO_MAX = {100: 2.0}
@@ -52,7 +59,7 @@ class Case(NamedTuple):
     family: int
     size: int
     shape: str
-    """One of SHAPES, or PEER."""
+    """One of SHAPES, PEER or PREEMPTING_PEER."""
 
     @property
     def addresses(self) -> list[str]:
@@ -66,6 +73,8 @@ class Figures(NamedTuple):
     """The time from the power cut until the last address answers."""
     move_s: float
     """The longest time for which any address was away during the planned move."""
+    two_holders_s: float
+    """The longest time for which the old holder kept an address that already answered from the new one."""
     idle_cpu_percent: float | None = None
     lost_while_idle: int = 0
 
@@ -80,6 +89,8 @@ class StandfastWithAddresses(Standfast):
     def configure(self) -> None:
         case = self._case
         parameters = f"cidr_netmask={NETWORKS[case.family].prefixlen} nic=eth0 op monitor interval=10s"
+        if case.family == 6 and case.size > SHORT_LEASE_IPV6_FAILOVER_IPS_MAX:
+            parameters = f"lease={LONG_LEASE_S_MIN} {parameters}"
         lines = [f"primitive ip{number} IPaddr2 params ip={ip} {parameters}" for number, ip in enumerate(case.addresses)]
         if case.shape == "group":
             lines.append("group ips " + " ".join(f"ip{number}" for number in range(case.size)))
@@ -111,12 +122,27 @@ class KeepalivedWithAddresses(KeepalivedAt375):
         wait_until("keepalived has a master", self.lab.holders, PATIENCE_S, 0.2)
 
 
+class ResigningKeepalived(KeepalivedWithAddresses):
+    """keepalived that moves its addresses by a clean stop, which sends an advertisement with priority 0 (RFC 5798, 6.4.3)."""
+
+    def move(self, source: str, target: str) -> None:  # noqa: ARG002
+        self._stopped = self.lab.hosts[source]
+        self._stopped.signal_all(signal.SIGTERM, "keepalived")
+
+    def unmove(self) -> None:
+        wait_until("keepalived has stopped", lambda: not self._stopped.named("keepalived"), PATIENCE_S)
+        self.boot_host(self._stopped)
+
+
+PEERS = {PEER: ResigningKeepalived, PREEMPTING_PEER: KeepalivedWithAddresses}
+
+
 def run_trial(case: Case, cut_fraction: float, routes: int, *, watches_idle: bool) -> Figures:
     """Measure one new pair. The power is cut `cut_fraction` of the way from one heartbeat to the next."""
     with Lab(list(NAMES)) as lab:
         first, second = lab.hosts.values()
         _prepare_network(lab, case, routes)
-        stack: Stack = KeepalivedWithAddresses(lab, case) if case.shape == PEER else StandfastWithAddresses(lab, case)
+        stack: Stack = PEERS.get(case.shape, StandfastWithAddresses)(lab, case)
         stack.prepare()
         stack.boot()
         stack.configure()
@@ -125,15 +151,16 @@ def run_trial(case: Case, cut_fraction: float, routes: int, *, watches_idle: boo
 
         with _instrument(first, case, "removals", PATIENCE_S) as removed_s, _answers(lab, second, case) as answered_s:
             stack.move(first.name, second.name)
-        move_s = max(answered_s.get(ip, math.inf) - removed_s.get(ip, -math.inf) for ip in case.addresses)
+        gaps_s = [answered_s.get(ip, math.inf) - removed_s.get(ip, -math.inf) for ip in case.addresses]
         stack.unmove()
-        time.sleep(2 * stack.settle_s)
+        time.sleep(stack.settle_s)
 
         with _answers(lab, first, case) as answered_s, start_timed_cut(lab, second.name, stack.heartbeat_s, cut_fraction) as cut:
             assert cut.stdout is not None
             cut_at_s = float(cut.stdout.readline())
             second.signal_all(signal.SIGKILL)
-        return Figures(max(answered_s.get(ip, math.inf) for ip in case.addresses) - cut_at_s, max(0.0, move_s), *idle)
+        cut_s = max(answered_s.get(ip, math.inf) for ip in case.addresses) - cut_at_s
+        return Figures(cut_s, max(0.0, *gaps_s), max(0.0, -min(gaps_s)), *idle)
 
 
 def _prepare_network(lab: Lab, case: Case, routes: int) -> None:
@@ -149,12 +176,21 @@ def _prepare_network(lab: Lab, case: Case, routes: int) -> None:
 
 def _watch_idle(holder: Host, case: Case) -> tuple[float, int]:
     """Return the holder's CPU use in per cent of a core, and the number of addresses that it lost meanwhile."""
-    wait_until_idle([holder])
+    time.sleep(FIRST_ANNOUNCEMENTS_S)
     with _instrument(holder, case, "removals", IDLE_S) as removed_s:
-        before_s = cpu_s(holder)
+        before_s = _daemons_cpu_s(holder)
         time.sleep(IDLE_S)
-        used_s = cpu_s(holder) - before_s
+        used_s = sum(cpu_s - before_s[pid] for pid, cpu_s in _daemons_cpu_s(holder).items() if pid in before_s)
     return 100 * used_s / IDLE_S, len(removed_s)
+
+
+def _daemons_cpu_s(host: Host) -> dict[int, float]:
+    """Return the user and system time of each process, except the jobs that run once after a change of the configuration."""
+    used_s = {}
+    for pid in set(host.processes()).difference(*map(host.named, BACKGROUND_JOB_NAMES)):
+        with contextlib.suppress(OSError):
+            used_s[pid] = time.clock_gettime(~pid << 3 | 2)  # This is the id that clock_getcpuclockid(3) returns.
+    return used_s
 
 
 def _answers(lab: Lab, host: Host, case: Case) -> contextlib.AbstractContextManager[dict[str, float]]:
@@ -181,7 +217,11 @@ def missed_goals(results: dict[Case, Figures]) -> Iterator[str]:
         title = f"{case.size} IPv{case.family} addresses, {case.shape}"
         if ours.lost_while_idle or math.inf in (ours.cut_s, ours.move_s):
             yield f"{title}: addresses were lost"
-        if case.shape == PEER:
+        if case.shape in PEERS:
+            continue
+        if ours.two_holders_s:
+            yield f"{title}: both hosts had an address"
+        if case.size == 1:
             continue
         theirs = results[case._replace(shape=PEER)]
         single = results.get(case._replace(size=1))
@@ -202,18 +242,22 @@ def main() -> int:
     if reason := try_building_a_host() or KeepalivedAt375.missing():
         sys.stderr.write(f"bench addresses needs root and keepalived: {reason}\n")
         return 77
-    trials: dict[Case, list[Figures]] = {
-        Case(family, size, shape): [] for family in options.family for size in options.count for shape in (*options.shape, PEER)
-    }
+    trials: dict[Case, list[Figures]] = {}
+    for family, size in product(options.family, options.count):
+        # A single address is only the baseline for idle CPU use. `bench failover` compares it with the peers.
+        for shape in options.shape[:1] if size == 1 else (*options.shape, *PEERS):
+            trials[Case(family, size, shape)] = []
     for fraction in evenly_spread_fractions(options.runs):
         for case, done in trials.items():
-            watches_idle = options.idle and not done and case.shape != PEER
+            watches_idle = options.idle and not done and case.shape == options.shape[0]
+            began_s = time.monotonic()
             done.append(run_trial(case, fraction, options.routes, watches_idle=watches_idle))
-            sys.stderr.write(f"bench: {', '.join(_table_row(case, done[-1]))}\n")
+            sys.stderr.write(f"bench: {', '.join(_table_row(case, done[-1]))} (took {time.monotonic() - began_s:.0f} s)\n")
     results = {case: _medians(done) for case, done in trials.items()}
     missed = list(missed_goals(results))
 
-    table = Table("addresses", "as", "power cut", "planned move", "idle CPU", title=f"Medians of {options.runs}")
+    title = f"Medians of {options.runs}; for two holders, the longest time"
+    table = Table("addresses", "as", "power cut", "planned move", "two holders", "idle CPU", title=title)
     for case, figures in results.items():
         table.add_row(*_table_row(case, figures))
     Console(width=120).print(table, *(f"missed: {goal}" for goal in missed), sep="\n")
@@ -223,12 +267,13 @@ def main() -> int:
 def _medians(trials: Sequence[Figures]) -> Figures:
     cut_s = statistics.median(trial.cut_s for trial in trials)
     move_s = statistics.median(trial.move_s for trial in trials)
-    return trials[0]._replace(cut_s=cut_s, move_s=move_s)
+    return trials[0]._replace(cut_s=cut_s, move_s=move_s, two_holders_s=max(trial.two_holders_s for trial in trials))
 
 
 def _table_row(case: Case, figures: Figures) -> tuple[str, ...]:
-    idle = "-" if figures.idle_cpu_percent is None else f"{figures.idle_cpu_percent:.1f} %"
-    return f"{case.size} IPv{case.family}", case.shape, f"{figures.cut_s:.3f} s", f"{figures.move_s:.3f} s", idle
+    idle = "-" if figures.idle_cpu_percent is None else f"{figures.idle_cpu_percent:.2f} %"
+    move = (f"{1000 * span_s:.1f} ms" for span_s in (figures.move_s, figures.two_holders_s))
+    return f"{case.size} IPv{case.family}", case.shape, f"{figures.cut_s:.3f} s", *move, idle
 
 
 def _parse_options(words: Sequence[str]) -> argparse.Namespace:
