@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 import shutil
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -49,18 +50,22 @@ def cost_of(trace: Trace, period: Times) -> Cost:
 
 
 def play_day(seed: int, stack: str, keep: Path) -> tuple[Cost, Verdict]:
-    """Play one day on new hosts. If it breaks a rule, leave its trace and the daemons' logs in a folder below `keep`."""
+    """Play one day on new hosts. Leave its trace and the daemons' logs in a folder below `keep`.
+
+    The pickled trace lets a changed checker judge the day again. The logs are kept even if the day could not be played.
+    """
     plan = choose_day(seed, is_live=True)
     with Lab([f"n{node}" for node in plan.core]) as lab:
         day = LiveDay(lab, stack, plan)
-        trace = day.play()
-        verdict = judge(trace, day.end_s)
-        if verdict.findings:
+        try:
+            trace = day.play()
             (lab.folder / "trace").write_text(f"{plan.text()}{trace.text()}\n")
+            (lab.folder / "trace.pickle").write_bytes(pickle.dumps((trace, day.incident_s, day.end_s)))
+        finally:
             for host in lab.hosts.values():
                 host.type(f"cat /var/log/pacemaker/pacemaker.log >> {lab.folder}/{host.name}.out", check=False)
             shutil.copytree(lab.folder, keep / f"{seed}-{stack}", dirs_exist_ok=True)
-    return cost_of(trace, Times([(day.incident_s, day.end_s)])), verdict
+    return cost_of(trace, Times([(day.incident_s, day.end_s)])), judge(trace, day.end_s)
 
 
 def compare_days(seeds: Sequence[int], stacks: Sequence[str], jobs: int, keep: Path) -> bool:
@@ -89,6 +94,5 @@ def compare_days(seeds: Sequence[int], stacks: Sequence[str], jobs: int, keep: P
         costs, verdicts = zip(*(day[stack] for day in played), strict=True)
         print(f"\n{stack} broke a rule on {broken[stack]} of {len(played)} days: {Cost(*map(sum, zip(*costs, strict=True)))}")
         print(coverage_text(verdict.coverage for verdict in verdicts))
-    if any(broken.values()):
-        print(f"the traces and logs of days that broke a rule are in {keep}")
+    print(f"the traces and logs are in {keep}")
     return len(played) == len(seeds) and not broken.get("standfast")

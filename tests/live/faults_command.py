@@ -98,7 +98,7 @@ def _options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--kind", action="append", choices=sorted(KINDS), help="this kind only; may be repeated")
     parser.add_argument("--json", type=Path, metavar="FILE", help="the whole history")
     parser.add_argument(
-        "--keep", type=Path, metavar="DIR", default=Path("storm-logs"), help="where logs go when a rule is broken"
+        "--keep", type=Path, metavar="DIR", default=Path("storm-logs"), help="where the logs of days and failed storms go"
     )
     options = parser.parse_args(words)
     if options.days < 0 or options.jobs < 1:
