@@ -315,8 +315,9 @@ class LiveDay:
                     entry.begin_s, entry.end_s, entry.exit_code = min(entry.begin_s, cut.begin_s - 1e-3), cut.begin_s, None
 
         timely = [each for each in self._client.answers(self._zero_s) if each.at_s - each.asked_s < 1]
-        answered_s = sorted(each.asked_s - self._zero_s for each in timely)
-        for last_s, next_s in pairwise([0, *answered_s, inf]):
-            if min(next_s, self.now_s - 1) - last_s > 1.5 * CLIENT_INTERVAL_S:
+        # Only the requests' numbers tell a lost answer from a client that asked late on a busy machine.
+        answered = sorted((each.number, each.asked_s - self._zero_s) for each in timely)
+        for (last, last_s), (following, next_s) in pairwise([(-inf, 0), *answered, (inf, inf)]):
+            if following > last + 1 and min(next_s, self.now_s - 1) - last_s > 1.5 * CLIENT_INTERVAL_S:
                 trace.begin(Seen.UNANSWERED, last_s + CLIENT_INTERVAL_S, subject="vip").end_s = next_s
         return trace
