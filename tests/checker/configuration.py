@@ -52,6 +52,8 @@ class Configuration:
     serves_alone: bool = False
     """Whether a single node may start resources, as with two_node or no-quorum-policy=ignore."""
     stops_without_quorum: bool = True
+    ignores_quorum: bool = False
+    """Whether no-quorum-policy is ignore or freeze. Unlike with two_node, services then outlive a hung engine."""
     waits_for_all: bool = False
     lag_s: float = 0
     """How much later than on an idle machine a daemon or a command may act. Virtual time has no lag."""

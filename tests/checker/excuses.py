@@ -6,11 +6,12 @@ An excuse returns the times that it covers for one claim. It depends only on the
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import product
 
-from tests.checker.facts import REJOIN_S, Facts
+from tests.checker.facts import DELIVERY_S, REJOIN_S, Facts, remembered
 from tests.checker.rules import MONITOR_S, RECOVERY_S, Claim, Harm, lost
 from tests.checker.times import NEVER, Times, between, union
-from tests.checker.trace import Fault, Seen
+from tests.checker.trace import Entry, Fault, Seen, Trace, times_of
 
 Excuse = Callable[[Facts, Claim], Times]
 EXCUSES: dict[Harm, dict[str, Excuse]] = {harm: {} for harm in Harm}
@@ -18,6 +19,10 @@ DOUBLED = Harm.TWO_COPIES, Harm.TWO_HOLDERS
 OUT_OF_ORDER = Harm.EARLY_START, Harm.EARLY_STOP
 ANNOUNCED_S = 16.5
 """A holder announces its address every 15 s, and a second one that hears it has yielded 1.5 s later."""
+HUNG_MANAGER_S, REPLACEMENT_INTERVAL_S = 30, 600
+"""A manager is replaced after it has hung for 30 s, but only once in ten minutes."""
+ADMINISTRATOR_S = 600
+"""If only a cleanup can end a case, the rig must type it this soon after the agent's wrong answer."""
 
 
 def excuses(*harms: Harm) -> Callable[[Excuse], Excuse]:
@@ -42,12 +47,31 @@ def _away(facts: Facts, claim: Claim) -> Times:
     return (union(~facts.in_quorum(node) for node in claim.nodes) | ~facts.together(*claim.nodes)) - facts.before_boot
 
 
+@remembered
+def _as_peers_see_it(facts: Facts) -> Facts:
+    """Return the facts without the faults that a node must handle by itself, before its peers take over."""
+    faults = facts.trace.entries(*Fault, Seen.NO_DISK_ACCESS)
+
+    def is_handled(fault: Entry) -> bool:
+        if (fault.kind, fault.subject) == (Fault.HUNG, "engine") and not facts.configuration.ignores_quorum:
+            return not times_of([fault]) & times_of([other for other in faults if other is not fault])
+        return fault.kind is Fault.BAD_DISK or (fault.kind, fault.subject) == (Fault.HUNG, "manager")
+
+    return Facts(Trace(facts.configuration, [fault for fault in faults if not is_handled(fault)]))
+
+
 def _until_rejoined(facts: Facts, claim: Claim, fault: Times) -> Times:
-    return fault.extended(REJOIN_S + facts.configuration.timeout_s, facts.at_work() | _away(facts, claim)) if fault else NEVER
+    # An outage concerns all nodes, and must not wait for one that has nothing to do with the fault.
+    away = NEVER if claim.harm is Harm.OUTAGE else _away(facts, claim)
+    return fault.extended(REJOIN_S + facts.configuration.timeout_s, facts.at_work() | away)
 
 
-def _until_recovered(facts: Facts, fault: Times, extra_s: float = 0) -> Times:
-    return fault.extended(extra_s + RECOVERY_S + 2 * facts.configuration.timeout_s, facts.at_work())
+def _until_recovered(facts: Facts, fault: Times) -> Times:
+    return fault.extended(RECOVERY_S + 2 * facts.configuration.timeout_s, facts.at_work())
+
+
+def _until_cleanup(facts: Facts, answers: Times, fault: Fault) -> Times:
+    return between(answers.begins, (facts.cleanups - facts.times(fault)).ends) & answers.extended(ADMINISTRATOR_S)
 
 
 def _unfenced(facts: Facts, claim: Claim, fault: Times) -> Times:
@@ -63,7 +87,7 @@ def _no_arp(facts: Facts, claim: Claim) -> Times:
 
 def _split(facts: Facts, claim: Claim) -> Times:
     """Return when each of two nodes could take the other for dead. A holder that answers ARP is never taken for dead."""
-    silence = facts.outlasting(_away(facts, claim))
+    silence = facts.outlasting(_away(_as_peers_see_it(facts), claim))
     if claim.harm is Harm.TWO_HOLDERS:
         silence = _no_arp(facts, claim).touching(silence.extended(REJOIN_S))
     return _unfenced(facts, claim, silence)
@@ -111,8 +135,23 @@ def slow_stop(facts: Facts, claim: Claim) -> Times:
 @excuses(Harm.TWO_COPIES)
 def no_manager(facts: Facts, claim: Claim) -> Times:
     stalled = _on_nodes(facts, claim, Fault.HUNG, Fault.DEAD, subject="manager") | _on_nodes(facts, claim, Fault.BAD_DISK)
-    stalled -= _on_nodes(facts, claim, Fault.POWER_OFF)
-    return _until_rejoined(facts, claim, stalled & _split(facts, claim))
+    no_engine = _on_nodes(facts, claim, Fault.HUNG, Fault.DEAD, subject="engine") | _on_nodes(facts, claim, Fault.FROZEN)
+    stalled = (stalled | no_engine.touching(stalled)) - _on_nodes(facts, claim, Fault.POWER_OFF)
+    return _until_recovered(facts, stalled & _split(facts, claim))
+
+
+@excuses(Harm.TWO_COPIES)
+def manager_hangs_again(facts: Facts, claim: Claim) -> Times:
+    found = []
+    for node in claim.nodes:
+        overdue = facts.times(Fault.HUNG, node=node, subject="manager").after(HUNG_MANAGER_S - 1)
+        found.append(overdue.touching(Times((end_s, end_s + REPLACEMENT_INTERVAL_S) for end_s in overdue.ends)))
+    return _until_recovered(facts, _unfenced(facts, claim, union(found)))
+
+
+@excuses(Harm.TWO_COPIES)
+def fenced_from_the_disk(facts: Facts, claim: Claim) -> Times:
+    return _on_nodes(facts, claim, Seen.NO_DISK_ACCESS)
 
 
 @excuses(*DOUBLED, Harm.OUTAGE)
@@ -131,8 +170,12 @@ def lying_fence_device(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.TWO_COPIES, *OUT_OF_ORDER)
 def lying_agent(facts: Facts, claim: Claim) -> Times:
-    lies = _of_related(facts, claim, Fault.LYING_AGENT)
-    return _until_recovered(facts, between(lies.begins, (facts.cleanups - lies).ends))
+    hidden = []
+    for role, node in product(facts.related(claim.role), claim.nodes):
+        lies = facts.found_stopped(role.resource, node) & facts.times(Fault.LYING_AGENT, node=node, subject=role.resource)
+        unknown = _until_recovered(facts, _until_cleanup(facts, lies, Fault.LYING_AGENT))
+        hidden.append(facts.active(role, node).touching(lies) & unknown)
+    return union(hidden)
 
 
 @excuses(Harm.TWO_HOLDERS, *OUT_OF_ORDER, Harm.OUTAGE)
@@ -142,15 +185,14 @@ def address_added_by_hand(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.TWO_COPIES, *OUT_OF_ORDER, Harm.OUTAGE)
 def failed_operation(facts: Facts, claim: Claim) -> Times:
-    cleanups = (facts.cleanups - facts.times(Fault.BAD_AGENT)).ends
+    roles = facts.related(claim.role)
 
     def failed(node: str, action: str) -> Times:
-        return between(union(facts.failures(role.resource, node, action) for role in facts.related(claim.role)).begins, cleanups)
+        return _until_cleanup(facts, union(facts.failures(role.resource, node, action) for role in roles), Fault.BAD_AGENT)
 
     blocked = _unfenced(facts, claim, union(failed(node, "stop") for node in claim.nodes))
     if claim.harm is not Harm.OUTAGE:
         return _until_recovered(facts, between((blocked & _away(facts, claim)).begins, blocked.ends))
-    roles = facts.related(claim.role)
     usable = union(facts.in_quorum(node) - failed(node, "start") - facts.maybe_banned(roles, node) for node in claim.nodes)
     return _until_recovered(facts, blocked | (union(failed(node, "start") for node in claim.nodes) - usable))
 
@@ -165,7 +207,8 @@ def address_goes_first(facts: Facts, claim: Claim) -> Times:
     needed = [order.first for order in facts.configuration.orders if order.then == claim.role]
     if not any(map(facts.is_address, needed if claim.harm is Harm.EARLY_START else [claim.role])):
         return NEVER
-    taken = lost(facts, *claim.nodes) | _on_nodes(facts, claim, Fault.CRASH) | facts.doubled(claim.role)
+    deleted = union(_on_nodes(facts, claim, Fault.CRASH, subject=address) for address in facts.configuration.addresses)
+    taken = lost(facts, *claim.nodes) | deleted | facts.doubled(claim.role)
     return _until_rejoined(facts, claim, taken)
 
 
@@ -173,6 +216,14 @@ def address_goes_first(facts: Facts, claim: Claim) -> Times:
 def lost_result(facts: Facts, claim: Claim) -> Times:
     absent = facts.outlasting(_away(facts, claim)) | (_on_nodes(facts, claim, Fault.DEAD) - facts.before_boot)
     return _until_rejoined(facts, claim, absent)
+
+
+@excuses(Harm.REPEATED)
+def interrupted_migration(facts: Facts, claim: Claim) -> Times:
+    resource, (source,) = claim.role.resource, claim.nodes
+    migrations = times_of([call for call in facts.calls[resource, source] if call.action == "migrate_to"])
+    probes = union(facts.found_stopped(resource, node) for node in facts.nodes if node != source)
+    return migrations & _until_recovered(facts, probes & _until_recovered(facts, migrations))
 
 
 @excuses(Harm.OUTAGE)
@@ -189,7 +240,7 @@ def returning_carrier(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.OUTAGE)
 def slow_member(facts: Facts, claim: Claim) -> Times:
-    hung = union(facts.times(Fault.HUNG, node=node, subject="manager").first(30) for node in facts.nodes)
+    hung = union(facts.times(Fault.HUNG, node=node, subject="manager").first(HUNG_MANAGER_S) for node in facts.nodes)
     return _until_recovered(facts, hung | facts.times(Fault.OVERLOAD, Fault.BAD_DISK))
 
 
@@ -207,4 +258,11 @@ def failing_device_or_cloud(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.LOST_CHANGE)
 def lost_disk(facts: Facts, claim: Claim) -> Times:
-    return between((_on_nodes(facts, claim, Fault.LOST_DISK) & claim.applies).begins, ())
+    """Return the time before each loss in which the node's changes reached no disk that is still there to be read."""
+    readers = [node for node in facts.nodes if facts.times(Seen.READ, node=node) and not facts.times(Fault.LOST_DISK, node=node)]
+    contact = union(facts.in_contact(*claim.nodes, reader) for reader in readers)
+    unshared = []
+    for lost_s in _on_nodes(facts, claim, Fault.LOST_DISK).ends:
+        shared_s = max((contact & Times([(0, lost_s)])).after(DELIVERY_S).ends, default=0)
+        unshared.append((shared_s - DELIVERY_S, lost_s))
+    return Times(unshared)

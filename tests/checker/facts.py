@@ -8,7 +8,7 @@ from itertools import combinations
 from math import inf
 
 from tests.checker.configuration import Role
-from tests.checker.times import ALWAYS, NEVER, Times, between, instants, union
+from tests.checker.times import NEVER, Times, between, instants, union
 from tests.checker.trace import Entry, Fault, Seen, Trace, times_of
 
 SUCCESS, NOT_RUNNING, PROMOTED = 0, 7, 8  # OCF exit codes
@@ -21,6 +21,9 @@ REJOIN_S = 12
 
 DELIVERY_S = 0.5
 """A confirmed command governs every connected node after this time."""
+
+CALL_S_MAX = 60
+"""The longest timeout of an agent in the rigs. A call that never ends must not suspend the deadlines for ever."""
 
 
 def remembered(method):
@@ -69,7 +72,8 @@ class Facts:
         if self.is_address(role):
             return self.active(role, node)
         begins = self._ends(role, node, STARTS[role.is_primary], SUCCESS)
-        begins += self._ends(role, node, ("monitor",), PROMOTED if role.is_primary else SUCCESS)
+        for exit_code in (PROMOTED,) if role.is_primary else (PROMOTED, SUCCESS):
+            begins += self._ends(role, node, ("monitor",), exit_code)
         stops = [call.begin_s for call in self.calls[role.resource, node] if call.action in STOPS[role.is_primary]]
         return between(begins, stops + self._deaths(role, node))
 
@@ -92,6 +96,9 @@ class Facts:
         calls = [call for call in self.calls[resource, node] if call.action in actions]
         return instants(call.end_s for call in calls if call.exit_code not in (None, SUCCESS))
 
+    def found_stopped(self, resource: str, node: str) -> Times:
+        return instants(call.end_s for call in self.calls[resource, node] if call.exit_code == NOT_RUNNING)
+
     @remembered
     def related(self, role: Role) -> frozenset[Role]:
         """Return the roles that groups and orders tie to this one, including itself."""
@@ -105,7 +112,8 @@ class Facts:
     @remembered
     def at_work(self, node: str | None = None) -> Times:
         """Return when an agent was running on the node, or on any node. No deadline counts that time."""
-        return self.times(Seen.CALL, Seen.FENCING, node=node)
+        calls = self.trace.entries(Seen.CALL, Seen.FENCING, node=node)
+        return Times((call.begin_s, min(call.end_s, call.begin_s + CALL_S_MAX)) for call in calls)
 
     def _ends(self, role: Role, node: str, actions: tuple[str, ...], exit_code: int) -> list[float]:
         lies = self.times(Fault.LYING_AGENT, node=node, subject=role.resource) if "monitor" in actions else ()
@@ -167,19 +175,24 @@ class Facts:
 
     # ---- commands ----
 
+    def in_contact(self, sender: str, node: str) -> Times:
+        """Return when changes that were made on `sender` must have reached `node` without a merge."""
+        contact = self.together(node, sender) & self.in_quorum(node)
+        return contact - (~contact - self.before_boot).extended(REJOIN_S)
+
     def arrival_s(self, command: Entry, node: str) -> float:
         """Return the time by which `node` must know of a command that was typed on any node."""
         if node == command.node:
             return command.end_s
-        contact = self.together(node, command.node) & self.in_quorum(node)
-        contact -= (~contact - self.before_boot).extended(REJOIN_S)
-        return min((contact & Times([(command.end_s, inf)])).after(DELIVERY_S).begins, default=inf)
+        contact = self.in_contact(command.node, node) & Times([(command.end_s, inf)])
+        return min(contact.after(DELIVERY_S).begins, default=inf)
 
     @remembered
     def maybe(self, setting: str, node: str, action: str = "on") -> Times:
         """Return when the setting may have been on for this node: from each command until a later one surely undid it."""
         commands = [each for each in self.trace.entries(Seen.COMMAND, subject=setting) if self._may_have_acted(each)]
-        undoing = [each for each in commands if each.action != action and self._is_final(each)]
+        undoing = [each for each in commands if each.action != action and each.exit_code == SUCCESS]
+        undoing = [each for each in undoing if not self._may_merge_undo(each)]
         periods = []
         if action == "off":
             periods.append((-inf, min((self.arrival_s(each, node) for each in undoing), default=inf)))
@@ -188,10 +201,14 @@ class Facts:
             periods.append((command.begin_s, min((self.arrival_s(each, node) for each in later), default=inf)))
         return Times(periods)
 
-    def _is_final(self, command: Entry) -> bool:
-        """Return True if a command was confirmed, and no merge may undo it as a conflict (docs/operations.md)."""
-        is_exclusion = command.action == "on" and command.subject.startswith(("standby ", "ban "))
-        return command.exit_code == SUCCESS and (not is_exclusion or command.begin_s in self.in_quorum(command.node))
+    def _may_merge_undo(self, command: Entry) -> bool:
+        """Return True for a "ban without quorum" (docs/limits.md): it hits the other side, or both sides have typed one."""
+        if not _is_exclusion(command) or command.begin_s in self.in_quorum(command.node):
+            return False
+        apart = {node: (~self.in_contact(command.node, node)).touching(times_of([command])) for node in self.nodes}
+        apart[command.node] = NEVER
+        exclusions = filter(_is_exclusion, self.trace.entries(Seen.COMMAND))
+        return bool(apart[command.subject.split()[-1]]) or any(each.begin_s in apart[each.node] for each in exclusions)
 
     def _may_have_acted(self, command: Entry) -> bool:
         """Return False only if no manager was there to hear the command. One that failed in another way may still take effect."""
@@ -199,12 +216,16 @@ class Facts:
         return command.exit_code == SUCCESS or bool(times_of([command]) - no_manager)
 
     def surely(self, setting: str, node: str) -> Times:
-        return (ALWAYS - self.maybe(setting, node, "off")).after(DELIVERY_S + self.configuration.lag_s)
+        return (~self.maybe(setting, node, "off")).after(DELIVERY_S + self.configuration.lag_s)
 
     @remembered
     def maybe_unmanaged(self, roles: frozenset[Role], node: str) -> Times:
-        owners = ("cluster", *self.nodes, *(role.resource for role in roles))
-        return union(self.maybe(f"maintenance {owner}", node) for owner in owners)
+        """Return when maintenance may have kept `node` from acting. That of a member without these roles does not count."""
+        found = [self.maybe(f"maintenance {owner}", node) for owner in ("cluster", node, *(role.resource for role in roles))]
+        for peer in self.nodes:
+            involved = union(self.active(role, peer) for role in roles) | ~self.in_quorum(peer)
+            found.append(self.maybe(f"maintenance {peer}", node).touching(involved.extended(REJOIN_S)))
+        return union(found)
 
     @remembered
     def maybe_banned(self, roles: frozenset[Role], node: str) -> Times:
@@ -214,6 +235,10 @@ class Facts:
     @cached_property
     def cleanups(self) -> Times:
         return times_of([command for command in self.trace.entries(Seen.COMMAND) if command.action == "cleanup"])
+
+
+def _is_exclusion(command: Entry) -> bool:
+    return command.action == "on" and command.subject.startswith(("standby ", "ban "))
 
 
 def bans(role: Role, node: str) -> list[str]:

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import Enum
 from itertools import combinations, pairwise, product
-from math import inf
 from typing import NamedTuple
 
 from tests.checker.configuration import Role
-from tests.checker.facts import NOT_RUNNING, REJOIN_S, SUCCESS, Facts, bans, remembered
+from tests.checker.facts import REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.times import ALWAYS, Times, between, instants, union
 from tests.checker.trace import Fault, Seen
 
@@ -56,11 +55,8 @@ def one_copy(facts: Facts) -> Iterator[Claim]:
     """Rule 1: one copy, one primary and one holder, from the beginning of a start to the end of a stop."""
     exclusive = [role for role, is_exclusive in facts.configuration.roles.items() if is_exclusive]
     for role, pair in product(exclusive, combinations(facts.nodes, 2)):
-        both = facts.active(role, pair[0]) & facts.active(role, pair[1])
-        if facts.is_address(role):
-            yield Claim(Harm.TWO_HOLDERS, role, pair, both)
-        else:
-            yield Claim(Harm.TWO_COPIES, role, pair, both - union(facts.times(Seen.NO_DISK_ACCESS, node=node) for node in pair))
+        harm = Harm.TWO_HOLDERS if facts.is_address(role) else Harm.TWO_COPIES
+        yield Claim(harm, role, pair, facts.active(role, pair[0]) & facts.active(role, pair[1]))
 
 
 def orders_hold(facts: Facts) -> Iterator[Claim]:
@@ -76,19 +72,12 @@ def orders_hold(facts: Facts) -> Iterator[Claim]:
         concurrent = [later.begin_s for call, later in pairwise(calls) if later.begin_s < call.end_s]
         yield Claim(Harm.CONCURRENT, Role(resource), (node,), instants(concurrent))
 
-        news = facts.times(Fault.POWER_OFF, Fault.CRASH, Fault.BAD_AGENT, node=node)
+        news = facts.times(Fault.POWER_OFF, node=node) | facts.times(Fault.CRASH, Fault.BAD_AGENT, node=node, subject=resource)
         repeats = []
         for call, later in pairwise(call for call in calls if call.action not in ("monitor", "notify")):
-            reasons = news | _found_stopped(facts, resource) if call.action == "migrate_to" else news
-            if call.action == later.action and call.exit_code == SUCCESS and not reasons & Times([(call.begin_s, later.begin_s)]):
+            if call.action == later.action and call.exit_code == SUCCESS and not news & Times([(call.begin_s, later.begin_s)]):
                 repeats.append(later.begin_s)
         yield Claim(Harm.REPEATED, Role(resource), (node,), instants(repeats))
-
-
-def _found_stopped(facts: Facts, resource: str) -> Times:
-    """Return when a monitor found the resource stopped. On a migration's target, that asks for a new decision."""
-    calls = facts.trace.entries(Seen.CALL, subject=resource)
-    return instants(call.end_s for call in calls if call.action == "monitor" and call.exit_code == NOT_RUNNING)
 
 
 def service_returns(facts: Facts) -> Iterator[Claim]:
@@ -173,12 +162,15 @@ def _causes_to_fence(facts: Facts, node: str) -> Times:
 
 
 def changes_survive(facts: Facts) -> Iterator[Claim]:
-    """Rule 5: a confirmed change is in every later reading of the configuration, or is reported as a conflict."""
+    """Rule 5: a confirmed change is in every later reading of the configuration, or is reported as a conflict.
+
+    A loss counts at the moment of the confirmation, since that was the promise which did not hold.
+    """
     readings = facts.trace.entries(Seen.READ)
     for change in facts.trace.entries(Seen.CONFIRMED):
         lacking = [each for each in readings if change.subject not in each.subject.split()]
-        missed = instants(each.begin_s for each in lacking if facts.arrival_s(change, each.node) <= each.begin_s)
-        yield Claim(Harm.LOST_CHANGE, Role(change.subject), (change.node,), missed, Times([(change.end_s, inf)]))
+        missed = instants(change.end_s for each in lacking if facts.arrival_s(change, each.node) <= each.begin_s)
+        yield Claim(Harm.LOST_CHANGE, Role(change.subject), (change.node,), missed)
 
 
 RULES = (one_copy, orders_hold, service_returns, nothing_without_cause, changes_survive)

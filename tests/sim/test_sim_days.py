@@ -41,6 +41,10 @@ KINDS = {
         at 18s port C blocks until 22s port C forwards; at 18500ms ban A vip A on; safety 24s""",
     "a shutdown with a third vote interrupts the address": """nodes=2 qnetd=yes resources=vip
         at 6s cast vip; at 6s stop A; safety 10s""",
+    "a hung engine doubles a service of a pair": """nodes=2 two_node=yes resources=vip+vm
+        at 4s cast vm; at 5s pause A engine until 15s resume A; safety 18s""",
+    "a hung manager doubles a service": """nodes=2 two_node=yes resources=vip+vm
+        at 4s cast vm; at 5s pause A manager; safety 45s""",
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
         at 4s cut 2 -> 1; safety 40s""",
 }
@@ -81,6 +85,13 @@ def test_switch_reboot_stops_nothing_on_the_node_that_returns_in_time_and_wins_t
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: slow restart of an engine")
 def test_engine_that_is_back_within_the_tolerated_silence_stops_no_service_of_a_pair() -> None:
     trace_without_findings("nodes=2 two_node=yes resources=vip+app; at 6s cast app; at 6s restart-engine A 2000; safety 10s")
+
+
+@pytest.mark.slow
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: loss during a return")
+def test_node_that_returns_in_time_keeps_the_quorum_when_another_falls_silent() -> None:
+    trace_without_findings("""nodes=3 resources=vip+vm
+        at 4s cast vm; at 4s port B blocks until 17s port B forwards; at 14s freeze C; safety 23s""")
 
 
 def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:

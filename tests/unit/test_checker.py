@@ -18,7 +18,7 @@ from tests.checker.verdict import coverage_text, findings, judge
 from tests.sim.world.day_resources import day_resources
 
 ROOT = Path(__file__).parents[2]
-END_S = 400
+END_S = 1000
 
 
 def call(at_s: float, node: str, resource: str, action: str, takes_s: float = 0.1, exit_code: int = 0) -> Entry:
@@ -80,6 +80,15 @@ PLANTED = {
     "a start in maintenance": (Harm.FORBIDDEN_START, [command(40, "maintenance cluster"), CRASH, *restart(55)]),
     "a start despite a ban": (Harm.FORBIDDEN_START, [*MOVE, call(61, "n1", "vm", "start")]),
     "a start after a failed stop": (Harm.FORBIDDEN_START, [call(50, "n1", "vm", "stop", 1, 1), call(52, "n1", "vm", "start")]),
+    "a start despite a minority's ban of itself": (
+        Harm.FORBIDDEN_START,
+        [*silence("n1", 48, 50), *MOVE, call(80, "n1", "vm", "start")],
+    ),
+    "no recovery beside an agent that never ends": (Harm.OUTAGE, [call(49, "n3", "db", "monitor", END_S), CRASH]),
+    "no recovery beside an idle node in maintenance": (
+        Harm.OUTAGE,
+        [command(40, "maintenance n3"), Entry(Fault.CRASH, 50, 50, "n1", "vm")],
+    ),
     "a change that another node lacks": (Harm.LOST_CHANGE, [CHANGE, Entry(Seen.READ, 60, 60, "n2", "")]),
 }
 RIGHT = {
@@ -94,6 +103,10 @@ RIGHT = {
         command(69, "ban vm n1"),
         call(70, "n1", "vm", "stop"),
         call(71, "n2", "vm", "start"),
+    ],
+    "a crashed replica is promoted and answers": [
+        Entry(Fault.CRASH, 2.5, 2.5, "n1", "db"),
+        call(3.5, "n1", "db", "monitor", exit_code=8),
     ],
     "a change is kept": [CHANGE, Entry(Seen.READ, 60, 60, "n2", "mark")],
 }
@@ -125,6 +138,52 @@ def test_split_brain_is_excused_only_without_fencing_and_quorum_and_only_for_a_t
     assert harms(*split_brain_until(75), stops_without_quorum=False) == {Harm.TWO_COPIES}
 
 
+def hang(begin_s: float, end_s: float, daemon: str = "manager") -> Entry:
+    return Entry(Fault.HUNG, begin_s, end_s, "n1", daemon)
+
+
+def second_copy(begin_s: float, end_s: float) -> list[Entry]:
+    return [call(begin_s, "n2", "vm", "start"), call(end_s, "n2", "vm", "stop")]
+
+
+@pytest.mark.parametrize("stops_without_quorum", [False, True])
+@pytest.mark.parametrize("fault", [hang(50, 100), hang(50, 100, "engine"), Entry(Fault.BAD_DISK, 50, 100, "n1")], ids=str)
+def test_fault_that_a_node_must_handle_itself_excuses_no_second_copy(fault: Entry, stops_without_quorum: bool) -> None:
+    assert Harm.TWO_COPIES in harms(fault, *second_copy(85, 95), has_fencing=False, stops_without_quorum=stops_without_quorum)
+
+
+LIAR = Entry(Fault.LYING_AGENT, 50, 60, "n1", "vm")
+NOT_FOUND = call(55, "n1", "vm", "monitor", exit_code=7)
+LOST_DISK, LACKING = Entry(Fault.LOST_DISK, 70, 70, "n1"), Entry(Seen.READ, 100, 100, "n2", "")
+BORDERS = {
+    "a manager returns during a cut": (
+        Harm.TWO_COPIES,
+        [hang(50, 60), *silence("n1", 50, 200)],
+        second_copy(57, 65),
+        second_copy(57, 100),
+    ),
+    "a manager hangs again": (Harm.TWO_COPIES, [hang(700, 750), *second_copy(731, 751)], [hang(200, 230)], [hang(50, 80)]),
+    "an agent really lies": (Harm.TWO_COPIES, [LIAR, *second_copy(57, 100)], [NOT_FOUND], []),
+    "nobody refreshes": (Harm.TWO_COPIES, [LIAR, NOT_FOUND], second_copy(57, 600), second_copy(57, 700)),
+    "nobody cleans up": (Harm.OUTAGE, [MOVE[0], call(50, "n1", "vm", "stop", 1, 1)], [call(600, "n2", "vm", "start")], []),
+    "another disk has the change": (Harm.LOST_CHANGE, [CHANGE, LOST_DISK, LACKING], silence("n1", 45, 75), []),
+    "a migration is repeated": (
+        Harm.REPEATED,
+        [call(50, "n1", "vm", "migrate_to"), call(56, "n1", "vm", "migrate_to")],
+        [call(55, "n2", "vm", "monitor", exit_code=7)],
+        [NOT_FOUND],
+    ),
+}
+"""The harm, the common entries, the further entries with which it is excused, and those with which it is not."""
+
+
+@pytest.mark.parametrize("name", BORDERS)
+def test_excuse_ends_where_its_row_says(name: str) -> None:
+    harm, common, inside, outside = BORDERS[name]
+    assert harm not in harms(*common, *inside, has_fencing=False)
+    assert harm in harms(*common, *outside, has_fencing=False)
+
+
 def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None:
     text = coverage_text([judge(trace_with(*split_brain_until(75), has_fencing=False, stops_without_quorum=False), 100).coverage])
     assert "18.0 s in    1 cases  split brain" in text
@@ -135,13 +194,13 @@ def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None
 def test_no_fault_excuses_anything_once_it_is_long_over(has_fencing: bool) -> None:
     subjects = ("", "manager", "vip", "vm", "n2", "client")
     faults = [Entry(kind, 50, 70, "n1", subject) for kind in Fault for subject in subjects]
-    trace = trace_with(*faults, command(80, "", "cleanup"), has_fencing=has_fencing, stops_without_quorum=False)
+    trace = trace_with(*faults, CHANGE, has_fencing=has_fencing, stops_without_quorum=False)
     before, after = judge(trace, 200).coverage, judge(trace, 300).coverage
     assert {round(after[name] - before[name]) for name in after if name.endswith("in force")} == {100}
 
 
 def test_each_excuse_is_a_marked_row_of_the_manual_and_each_marked_row_is_an_excuse() -> None:
-    rows = re.findall(r"^\| \*\*(.+?)\*\* \|", (ROOT / "docs/limits.md").read_text(), re.M)
+    rows = re.findall(r"^\| \*\*([^*]+)\*\* \|", (ROOT / "docs/limits.md").read_text(), re.M)
     assert set(rows) == {name for names in EXCUSES.values() for name in names}
 
 

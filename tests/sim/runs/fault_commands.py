@@ -403,7 +403,7 @@ class FaultCommands:
     def _votes(self, words: list[str]) -> None:
         node = _node(words[0])
         if self.world.hosts[node].is_up and not self.world.hosts[node].is_paused:
-            self.world.is_overridden = True
+            self.world.is_overridden = self.world.has_forced_quorum = True
             self.world.adjust(node, OperatorCommand("expected_votes", NodeId(0), int(words[1])))
 
 

@@ -131,6 +131,8 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         self.is_judged_at_end = False
         """Set by a caller that applies all rules itself. Otherwise each `run` ends with a check of copies and orders."""
         self.is_overridden = False
+        self.has_forced_quorum = False
+        """Whether somebody has set the votes by hand. Unlike `is_overridden`, this never depends on what a daemon believes."""
         self.extra_lease_us = settings.longest_times.lease_us - EngineTimeouts().lease_us
         super().__init__(
             seed,

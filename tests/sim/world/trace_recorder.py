@@ -61,6 +61,7 @@ def promises_of(settings: ClusterSettings) -> Configuration:
         has_third_vote=settings.qnetd,
         serves_alone=settings.two_node or settings.policy == "ignore",
         stops_without_quorum=not settings.goes_on_alone,
+        ignores_quorum=settings.policy in ("ignore", "freeze"),
         waits_for_all=(settings.wait_for_all or settings.two_node) and not settings.boots_alone,
     )
 
@@ -163,7 +164,7 @@ class TraceRecorder:
             (Fault.PACKET_LOSS, "", conditions.loss + conditions.corruption > HARMLESS_LOSS_PER_MILLE),
             (Fault.BAD_FENCE_DEVICE, "", world.switch.behaviour is not SwitchBehaviour.WORKS),
             (Fault.BAD_CLOUD, "", world.neutron is not None and world.neutron.api_fault is not ApiFault.WORKS),
-            (Fault.FORCED_QUORUM, "", world.is_overridden),
+            (Fault.FORCED_QUORUM, "", world.has_forced_quorum),
         ):
             if is_true:
                 yield kind, "", subject
