@@ -308,11 +308,12 @@ class LiveDay:
                     trace.begin(Seen.ADDRESS, change.at_s - self._zero_s, change.host, resource)
                 else:
                     trace.entries(Seen.ADDRESS, node=change.host, subject=resource)[-1].end_s = change.at_s - self._zero_s
-        # A real power cut ends calls and addresses at once, but the rig needs a moment for it.
+        # A real power cut ends calls and addresses at once, but the rig needs a moment for it. What begins meanwhile is dropped.
         for cut in trace.entries(Fault.POWER_OFF):
             for entry in trace.entries(Seen.CALL, Seen.ADDRESS, node=cut.node):
                 if entry.begin_s < cut.end_s and entry.end_s > cut.begin_s:
-                    entry.begin_s, entry.end_s, entry.exit_code = min(entry.begin_s, cut.begin_s - 1e-3), cut.begin_s, None
+                    entry.end_s, entry.exit_code = cut.begin_s, None
+        trace = Trace(trace.configuration, [entry for entry in trace.entries(*Fault, *Seen) if entry.begin_s <= entry.end_s])
 
         timely = [each for each in self._client.answers(self._zero_s) if each.at_s - each.asked_s < 1]
         # Only the requests' numbers tell a lost answer from a client that asked late on a busy machine.
