@@ -91,7 +91,8 @@ def test_engine_that_is_back_within_the_tolerated_silence_stops_no_service_of_a_
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: loss during a return")
 def test_node_that_returns_in_time_keeps_the_quorum_when_another_falls_silent() -> None:
     trace_without_findings("""nodes=3 resources=vip+vm
-        at 4s cast vm; at 4s port B blocks until 17s port B forwards; at 14s freeze C; safety 23s""")
+        at 4s cast vm; at 4s port B blocks until 11s port B forwards; at 14s port B blocks until 25900ms port B forwards
+        at 21s freeze C; safety 28s""")
 
 
 def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:
