@@ -45,6 +45,10 @@ KINDS = {
         at 4s cast vm; at 5s pause A engine until 15s resume A; safety 18s""",
     "a hung manager doubles a service": """nodes=2 two_node=yes resources=vip+vm
         at 4s cast vm; at 5s pause A manager; safety 45s""",
+    "an engine that crashes in a blip doubles a service": """nodes=2 two_node=yes resources=vip+app
+        at 4s cast app; at 5s port A blocks until 9800ms port A forwards; at 5s restart-engine B 400; safety 14s""",
+    "an engine that crashes in a blip doubles a service that needs no quorum": """nodes=2 policy=ignore resources=vip+app
+        at 4s cast app; at 5s port A blocks until 9800ms port A forwards; at 6s restart-engine B 400; safety 14s""",
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
         at 4s cut 2 -> 1; safety 40s""",
 }
@@ -62,6 +66,17 @@ def trace_without_findings(day: str) -> Trace:
 @pytest.mark.parametrize("kind", KINDS)
 def test_day_that_went_wrong_breaks_no_rule(kind: str) -> None:
     trace_without_findings(KINDS[kind])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("crash_ms", [5_000, 5_500, 9_000])
+@pytest.mark.parametrize(("dead", "survivor"), ["AB", "BA"])
+def test_survivor_of_a_pair_serves_although_its_engine_crashes(dead: str, survivor: str, crash_ms: int) -> None:
+    trace = trace_without_findings(f"""nodes=2 two_node=yes resources=vip+app
+        at 4s cast app; at 5s power {dead}; at {crash_ms}ms restart-engine {survivor} 400; safety 17s""")
+    actions = [call.action for call in trace.entries(Seen.CALL, subject="app") if call.action != "monitor"]
+    assert actions == (["start", "start"] if dead == "A" else ["start"])
+    assert len(trace.entries(Seen.ADDRESS)) == len(actions)
 
 
 @pytest.mark.slow
@@ -93,6 +108,13 @@ def test_node_that_returns_in_time_keeps_the_quorum_when_another_falls_silent() 
     trace_without_findings("""nodes=3 resources=vip+vm
         at 4s cast vm; at 4s port B blocks until 11s port B forwards; at 14s port B blocks until 25900ms port B forwards
         at 21s freeze C; safety 28s""")
+
+
+@pytest.mark.slow
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash during a blip")
+def test_engine_that_crashes_in_a_blip_stops_no_service_among_three_nodes() -> None:
+    trace_without_findings("""nodes=3 resources=vip+vm
+        at 4s cast vm; at 5s port A blocks until 8s port A forwards; at 5s restart-engine A 400; safety 10s""")
 
 
 def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:

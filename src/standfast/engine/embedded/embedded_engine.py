@@ -198,7 +198,7 @@ class Engine:
             self.on_quorum_changed(self._third_vote.on_answer(now_us, event))
             self._renew_membership_lease(now_us)
         elif isinstance(event, ConfirmedMembership):
-            self.on_quorum_changed(self._quorum.skip_wait_for_all_after_crash(now_us, event))
+            self._resume_after_crash(now_us, event)
         elif isinstance(event, LinkCheckResult):
             self._lost.on_link_check(now_us, self._detector.peers, self._output, event.fault)
         elif isinstance(event, KeysReloaded):
@@ -218,6 +218,17 @@ class Engine:
             next_us = self._next_deadline_us()
 
         return self._collect_effects(now_us, next_us)
+
+    def _resume_after_crash(self, now_us: int, former: ConfirmedMembership) -> None:
+        """Continue from the last membership that the previous engine confirmed to the keeper.
+
+        A node that may serve alone must not take a blip for the loss of its peers. It listens for them until just before the
+        former lease ends. Any other node gains no rights by a view of its own, and needs that view to stop its resources.
+        """
+        may_serve_alone = self._quorum.is_two_node or former.may_lose_peer
+        if may_serve_alone and former.patience_us and former.member_count > 1:
+            self._membership.first_lone_view_us_min = former.until_us - self._times.listen_us
+        self.on_quorum_changed(self._quorum.skip_wait_for_all_after_crash(now_us, former))
 
     def _step_after_snapshot_restore(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
         """Handle an event while the engine is quarantined because its virtual machine was restored from a snapshot.

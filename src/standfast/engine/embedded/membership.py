@@ -185,6 +185,8 @@ class Membership:
         self._hears_us: dict[NodeId, int] = {}
 
         self._alone_us = 0
+        self.first_lone_view_us_min = 0
+        """The earliest time for a first view that has only this node. It is set after a crash of the engine."""
         self._rival_us = 0
         self._changes_seen = -1
         self._moves_seen = -1
@@ -387,6 +389,8 @@ class Membership:
         is_joining = any(self._peers[life.node][1] != NO_VIEW for life in members if life.node in self._peers)
         if self.view == NO_VIEW and not is_joining and len(members) < len(self.configured):
             wait_us = max(wait_us, self._alone_us)
+            if len(members) == 1:
+                wait_us = max(wait_us, self.first_lone_view_us_min)
             if len(members) == 1 and not self._level.may_form_view_alone(now_us):
                 wait_us = max(wait_us, now_us + US_PER_S)
         return wait_us
