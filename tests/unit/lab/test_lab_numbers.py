@@ -226,3 +226,15 @@ def test_idle_costs_are_measured_once_in_each_run(
 def test_idle_cpu_use_is_judged_against_pacemakers_in_the_same_run(pacemaker: list[float], reached: bool | None) -> None:
     values = {("standfast", "idle"): [1.3], ("pacemaker", "idle"): pacemaker}
     assert bench_failover.failover_results_as_json(values, [], {}, 1)["results"][0]["reached"] is reached
+
+
+@pytest.mark.parametrize(("pacemaker", "is_missed"), [([2.0], True), ([2.1], False), ([], False)])
+def test_idle_cpu_is_judged_only_against_pacemakers_in_the_same_run(pacemaker: list[float | None], *, is_missed: bool) -> None:
+    measures = bench_failover.measures_with_goals({("pacemaker", "idle"): pacemaker})
+    idle = next(each for each in measures if each.key == "idle")
+    assert bench_failover.is_goal_missed(idle, [2.5]) == is_missed
+
+
+def test_goal_for_a_killed_engine_is_its_grace_plus_two_heartbeats() -> None:
+    times = EngineTimeouts()
+    assert bench_failover.NODE_LOSS_GOALS_S["killed"] * 1000 == times.restart_ms + 2 * times.heartbeat_ms
