@@ -9,6 +9,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.durations import format_duration
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
+from standfast.base.secret_values import masked_text
 from standfast.history.failover_list import Failover
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import PHASE_DESCRIPTIONS, TimeFormatter, describe_entry, format_outage_phrase
@@ -315,7 +316,11 @@ def configure_form_page(
     examples = [element("li", render_command(line)) for line in EXAMPLE_DEFINITIONS]
     return element(
         "section",
-        *((element("h2", "Last commit"), element("pre", last.text), _undo_button(visitor, last)) if last is not None else ()),
+        *(
+            (element("h2", "Last commit"), _masked_definitions(last.text), _undo_button(visitor, last))
+            if last is not None
+            else ()
+        ),
         element("h1", "Add a resource or constraint"),
         render_error_reports(refused) if refused is not None else None,
         element(
@@ -340,7 +345,7 @@ def definitions_preview_page(visitor: PageVisitor, text: str, plan: ClusterForec
     return element(
         "section",
         element("h1", "Add this?"),
-        element("pre", text),
+        _masked_definitions(text),
         element("pre", command_output, class_="notice") if command_output else None,
         element("h2", "What will happen"),
         _render_forecast(plan),
@@ -352,7 +357,7 @@ def commit_failed_page(text: str, command_output: str) -> Html:
     return element(
         "section",
         element("h1", render_state_badge("That did not work", BAD)),
-        element("pre", text),
+        _masked_definitions(text),
         element("pre", command_output),
     )
 
@@ -362,7 +367,7 @@ def commit_done_page(visitor: PageVisitor, committed: UndoableCommit, command_ou
     return element(
         "section",
         element("h1", render_state_badge("Done", GOOD)),
-        element("pre", committed.text),
+        _masked_definitions(committed.text),
         element("pre", command_output) if command_output else None,
         button_row(button_link("Back to the cluster", "/"), _undo_button(visitor, committed)),
     )
@@ -372,10 +377,15 @@ def undo_done_page(committed: UndoableCommit) -> Html:
     return element(
         "section",
         element("h1", render_state_badge("Undone", GOOD)),
-        element("pre", committed.text),
+        _masked_definitions(committed.text),
         element("p", "The configuration is as it was before. Resources that the commit started are being stopped."),
         element("p", button_link("Back to the cluster", "/")),
     )
+
+
+def _masked_definitions(text: str) -> Html:
+    """Render definitions in crm syntax with their secrets masked. Only form fields may hold the real text."""
+    return element("pre", masked_text(text))
 
 
 def _undo_button(visitor: PageVisitor, committed: UndoableCommit) -> Html:

@@ -5,12 +5,18 @@ from __future__ import annotations
 import json
 import re
 import socket
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 import pytest
 
+from standfast.base.secret_values import masked_text
+from standfast.crm_language.cluster_script import expand_placeholders
+from standfast.crm_language.statement_parser import parse_text
+from standfast.shell.agent_lookup import providers
 from standfast.shell.editing.configuration_faults import host_addresses
+from standfast.shell.editing.run_script import BUILTIN_SCRIPTS_DIR
 from standfast.web import crm_commands
 from standfast.web.crm_commands import InMemoryCib
 from tests.unit.web.page_rig import CIB, PageRig
@@ -191,3 +197,25 @@ def test_filled_script_form_shows_the_plan_and_changes_nothing(page: PageRig) ->
 def test_preview_of_a_new_database_explains_why_the_plan_has_no_primary(page: PageRig) -> None:
     _, html = send(page, "primitive pg ocf:standfast:check check=true\nclone pg-clone pg meta promotable=true")
     assert "pg-clone chooses its primary only after it has started" in words(html), words(html)
+
+
+def test_typed_password_is_committed_but_no_page_displays_it(page: PageRig) -> None:
+    text = "primitive vip2 IPaddr2 ip=172.16.0.101 meta password=MARK"
+    _, preview = send(page, text)
+    assert f'name="text" value="{text}"' in preview, "the Commit button sends the real password"
+    _, done = send(page, text, "commit")
+    assert "MARK" in json.dumps([request for request in page.cluster.requests if request["verb"] == "cib.apply"])
+    status, failed = send(page, f"{text}\ngroup both vip2 missing", "commit")
+    assert status == 409
+    for html in (preview, done, failed, page.ask("GET", "/configure")[2], undo(page, done)[1]):
+        assert "password=******" in words(html)
+        assert "MARK" not in words(html)
+
+
+@pytest.mark.parametrize("password", ["MARK", "two MARK", 'a" MARK', "it's#MARK", "a\\ MARK\\", "$MARK=@1"])
+def test_password_from_a_script_form_stays_one_value_and_is_masked_whole(password: str) -> None:
+    (template,) = re.findall(r"replication_passwd=.*", Path(BUILTIN_SCRIPTS_DIR, "mariadb.yml").read_text())
+    text = expand_placeholders(template, {"password": password})
+    (definition,) = parse_text(f"primitive db ocf:heartbeat:mysql {text}", "typed", providers)
+    assert [pair.get("value") for pair in definition.element.iter("nvpair")] == [password]
+    assert masked_text(text) == "replication_passwd=******"

@@ -35,7 +35,7 @@ actions:
         params binary=/usr/sbin/mariadbd config=/etc/mysql/my.cnf datadir={{data}} user=mysql
         pid=/run/mysqld/mysqld.pid socket=/run/mysqld/mysqld.sock log=/var/log/mysql/error.log
         test_table=mysql.user max_slave_lag=1 reader_attribute={{id}}-follows
-        replication_user={{user}} replication_passwd={{password}}
+        replication_user={{user}} replication_passwd="{{password}}"
         op start timeout=900s interval=0s
         op stop timeout=300s interval=0s
         op promote timeout=120s interval=0s
