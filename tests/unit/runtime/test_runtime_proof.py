@@ -199,3 +199,17 @@ def test_web_interface_shows_the_failure_prediction() -> None:
     status = {**CibFile(str(example)).call("status"), "proof": {**HARMFUL, "is_current": True}}
     view = build_cluster_view(ViewApiReplies(status, etree.parse(example).getroot(), None, None), str)
     assert f'<p class="notice">{HARMFUL["text"]}</p>' in sections(view)["state"]
+
+
+def test_cluster_event_after_stop_starts_no_failure_analysis(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(proof_process, "FIRST_SIMULATION_DELAY_S", 0.0)
+    monkeypatch.setattr(proof_process, "JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S", 0.0)
+
+    async def scenario() -> None:
+        process = FailureSimulationJob(("touch", str(tmp_path / "begun")), lambda _result: None, lambda _report: None)
+        process.stop()
+        process.on_step([ReplyToClient(RECORDER_API_CONNECTION_ID, {"event": {"kind": "hello"}})])
+        await asyncio.sleep(0.5)
+
+    asyncio.run(scenario())
+    assert not (tmp_path / "begun").exists()

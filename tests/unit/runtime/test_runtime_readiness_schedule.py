@@ -156,3 +156,18 @@ def test_report_is_withdrawn_while_a_run_is_overdue_and_returns_with_its_result(
         manager.process.stop()
 
     asyncio.run(scenario())
+
+
+def test_tests_that_were_cancelled_by_stop_do_not_start_again(tmp_path: Path) -> None:
+    begun = tmp_path / "begun"
+
+    async def scenario() -> None:
+        manager = Manager(f"[ -e {begun} ] || {{ : > {begun}; exec sleep 600; }}; echo second")
+        manager.request("first")
+        while not begun.exists():  # noqa: ASYNC110 - another process makes it
+            await asyncio.sleep(0.01)
+        manager.process.stop()
+        await asyncio.sleep(0.5)
+        assert manager.published.empty()
+
+    asyncio.run(scenario())

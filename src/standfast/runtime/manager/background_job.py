@@ -45,10 +45,13 @@ class BackgroundJob:
         self._on_exit = on_exit
         self._cancel_signal = cancel_signal
         self._is_cancelled = False
+        self._is_closed = False
         self._pid: int | None = None
         self._patience: asyncio.TimerHandle | None = None
 
     def start(self, stdin: bytes) -> None:
+        if self._is_closed:
+            return
         loop = asyncio.get_running_loop()
         self.is_running = True
         self._is_cancelled = False
@@ -67,6 +70,11 @@ class BackgroundJob:
         if (pid := self._pid) is not None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, self._cancel_signal)
+
+    def close(self) -> None:
+        """Cancel the current run, and ignore all later starts. Python would wait for such a run before it exits."""
+        self._is_closed = True
+        self.cancel()
 
     def raise_priority(self) -> None:
         """Give the running job the priority of an ordinary process."""

@@ -135,7 +135,7 @@ class FailureSimulationJob:
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._job.cancel()
+        self._job.close()
 
     def _start_simulation_when_due(self) -> None:
         loop, due_s = asyncio.get_running_loop(), self._schedule.next_run_at_s

@@ -120,8 +120,8 @@ class ReadinessTestJob:
     def stop(self) -> None:
         for timer in filter(None, (self._timer, self._expiry, self._overdue)):
             timer.cancel()
-        self._job.cancel()
-        self._logins.cancel()
+        self._job.close()
+        self._logins.close()
 
     def _note_local_operation(self, event: Json) -> None:
         if event.get("kind") != "action" or event["state"] == "started" or event["node"] != self._settings.agents.node:
