@@ -21,7 +21,8 @@ class HighPriorityEntryPoint:
 
     def __call__(self, argv: Sequence[str] | None = None) -> int:
         """Run the tool with `argv`, or with the process's arguments by default, and return its exit code."""
-        use_interactive_priority()
+        if argv is None:  # A program that passes arguments owns the process, and its priority.
+            use_interactive_priority()
         # __import__ avoids the startup cost of importing importlib.
         code: int = __import__(self.module, fromlist=["main"]).main(argv)
         return code
