@@ -52,6 +52,7 @@ from standfast.executor.executor_effects import (
     DelayedStartsDropped,
     ExecutorEffect,
     ExecutorInput,
+    FenceDeviceReleased,
     InheritedOperation,
     PostponeFenceMonitors,
     Result,
@@ -119,6 +120,7 @@ class Executor:
         *,
         asks_agents: bool = False,
         returns_waited_starts: bool = False,
+        is_device_needed_for_fencing: Callable[[str], bool] = lambda _device: False,
     ) -> None:
         """Create an executor with no operations.
 
@@ -127,6 +129,7 @@ class Executor:
         - `first_call_id` must exceed every call-id in this node's CIB history, because the scheduler sorts by call-id.
         - `asks_agents` makes the executor fetch each agent's meta-data and include it in the results.
         - With `returns_waited_starts`, a start that had to wait in the queue runs only if the cluster requests it again.
+        - While `is_device_needed_for_fencing` returns True for a fence device, its start and its monitors wait.
         """
         assert parallel_max > 0, parallel_max
         self._settings = settings
@@ -146,6 +149,7 @@ class Executor:
         self._now_us = 0
         self._wall_s = 0
         self._fence_monitors_from_us = 0
+        self._is_device_needed_for_fencing = is_device_needed_for_fencing
         self._out: list[ExecutorEffect] = []
         self._returns_waited_starts = returns_waited_starts
         self._event: ExecutorInput | None = None
@@ -182,6 +186,10 @@ class Executor:
 
     def is_using_fence_device(self) -> bool:
         return any(run.job is not None and run.job.request.agent.standard is AgentClass.STONITH for run in self._runs.values())
+
+    def is_running_operation_of(self, resource: str) -> bool:
+        queue = self._queues.get(resource)
+        return queue is not None and queue.active is not None
 
     @property
     def throttled_resource_count(self) -> int:
@@ -224,6 +232,8 @@ class Executor:
                 self._secrets = event
             case PostponeFenceMonitors(duration_ms):
                 self._fence_monitors_from_us = self._now_us + duration_ms * US_PER_MS
+            case FenceDeviceReleased():
+                pass  # Every step ends by starting the operations that may run.
             case NativeOperationDone():
                 self._on_native_operation_done(event)
             case NativeResourceStateChanged():
@@ -462,7 +472,7 @@ class Executor:
         for queue in self._agenda.ready.values():
             due = (job for job in queue.waiting if job.due_us <= self._now_us)
             job = min(due, key=lambda job: job.sort_key)
-            if not self._secrets.delays(job.request.parameters):
+            if not self._secrets.delays(job.request.parameters) and not self._must_wait_for_fencing(job.request):
                 ready.append((queue, job))
 
         ready.sort(key=lambda pair: (pair[1].request.action != "stop", pair[1].sort_key))
@@ -488,6 +498,11 @@ class Executor:
                     room[recurring] -= 1
 
         return refused
+
+    def _must_wait_for_fencing(self, request: OperationRequest) -> bool:
+        """Return True if the operation would log in to a fence device whose sessions are all needed for fencing."""
+        logs_in = request.action == "start" or request.interval_ms > 0
+        return logs_in and request.agent.standard is AgentClass.STONITH and self._is_device_needed_for_fencing(request.resource)
 
     def _is_postponed(self, job: QueuedOperation) -> bool:
         """Return True for a repeated monitor of a fence device during a readiness test. A transition waits for the first one."""

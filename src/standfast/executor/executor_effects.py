@@ -95,6 +95,11 @@ class PostponeFenceMonitors:
     duration_ms: int
 
 
+@dataclass(frozen=True, slots=True)
+class FenceDeviceReleased:
+    """A fencing job has ended on this node, so a start or monitor that waits for its device may run."""
+
+
 ExecutorInput = (
     InheritedOperation
     | OperationRequest
@@ -104,6 +109,7 @@ ExecutorInput = (
     | NativeResourceStateChanged
     | SetActionLimits
     | PostponeFenceMonitors
+    | FenceDeviceReleased
     | SecretsAwaited
     | TimerFired
 )

@@ -16,6 +16,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections import Counter
+from collections.abc import Callable
 from enum import Enum, auto
 
 from lxml import etree
@@ -142,6 +143,12 @@ JOBS_MAX = 256
 JOB_RESULTS_KEPT_MAX = 256
 SIGTERM_GRACE_US = 1_000_000
 RETRY_PAUSE_US = 1_000_000
+MONITOR_WAIT_PERCENT_MAX = 20
+"""How long a job waits for a running start or monitor of its device, as a percentage of the job's timeout.
+
+After that the job tries anyway, because the monitor may hang. The wait does not shorten the timeout, so it must fit into the
+extra time that the coordinator allows (fencing_requests.py).
+"""
 STATUS_CHECKS_AFTER_OFF_MAX = 5
 """After an `off`, the status is checked up to this many times, a second apart. If the target is still on, the job fails."""
 POWER_ON_EXIT_CODE = 0
@@ -218,13 +225,16 @@ class FencingJobRunner:
         own: ParameterPairs = (),
         *,
         asks: bool = False,
+        is_monitor_running: Callable[[str], bool] = lambda _device: False,
     ) -> None:
         """Create the runner of fencing jobs for the node named `node`.
 
         - `entropy` seeds the random fencing delays, and must differ each time the process starts.
         - `own` lists the (name, path) of each fence agent that ships with Standfast.
         - If `asks` is True, the runner asks the cluster for approval (RequestFencingApproval) before each action.
+        - `is_monitor_running` says whether this node is starting or monitoring a device, which counts as one of its actions.
         """
+        self._is_monitor_running = is_monitor_running
         self._asks = asks
         self._node = node
         self._environment = environment
@@ -270,6 +280,13 @@ class FencingJobRunner:
         """Return True if any fencing job is in progress."""
         return bool(self._works)
 
+    def needs_all_sessions_of(self, device: str) -> bool:
+        """Return True if the running and queued jobs of the device leave no room for a monitor within pcmk_action_limit."""
+        jobs = [work.job for work in self._works.values() if work.job.device == device]
+        if not jobs or jobs[0].agent == fencing_devices.WATCHDOG_AGENT:
+            return False
+        return len(jobs) >= fencing_devices.concurrent_action_limit(jobs[0].parameters)
+
     # ---- jobs ----------------------------------------------------------------------------------------------------
 
     def _accept_job(self, job: FencingJob) -> None:
@@ -286,7 +303,9 @@ class FencingJobRunner:
             )
             return
         delay = self._total_fencing_delay_ms(job)
-        self._works[job.id] = _ActiveJob(job, self._now_us + (job.timeout_ms + delay) * 1000, action=job.action)
+        wait_ms = job.timeout_ms * MONITOR_WAIT_PERCENT_MAX // 100 if self._is_monitor_running(job.device) else 0
+        wake_us = self._now_us + wait_ms * 1000
+        self._works[job.id] = _ActiveJob(job, wake_us + (job.timeout_ms + delay) * 1000, wake_us=wake_us, action=job.action)
 
     def _cancel_further_attempts(self, active_job: _ActiveJob, reason: str) -> None:
         """Make sure that the job begins no further attempt to fence its target.
@@ -307,13 +326,15 @@ class FencingJobRunner:
     def _start_queued_jobs(self) -> None:
         busy = Counter(work.job.device for work in self._works.values() if work.stage is not FencingJobStage.QUEUED)
         for work in list(self._works.values()):
-            if self._secrets.delays(work.job.parameters):
+            if work.stage is not FencingJobStage.QUEUED or self._secrets.delays(work.job.parameters):
                 continue
             device = work.job.device
-            if work.stage is FencingJobStage.QUEUED and busy[device] < fencing_devices.concurrent_action_limit(
-                work.job.parameters
-            ):
+            free_sessions = fencing_devices.concurrent_action_limit(work.job.parameters) - busy[device]
+            if self._is_monitor_running(device) and self._now_us < work.wake_us:
+                free_sessions -= 1
+            if free_sessions > 0:
                 busy[device] += 1
+                work.deadline_us -= max(0, work.wake_us - self._now_us)  # Give back the unused part of the wait.
                 self._fetch_agent_metadata(work)
 
     def _fetch_agent_metadata(self, active_job: _ActiveJob) -> None:
@@ -585,6 +606,8 @@ class FencingJobRunner:
             if work.run:
                 times.append(work.limit_us)
             elif work.stage in (FencingJobStage.DELAY, FencingJobStage.PAUSE, FencingJobStage.RESET):
+                times.append(work.wake_us)
+            if work.stage is FencingJobStage.QUEUED and work.wake_us > self._now_us:
                 times.append(work.wake_us)
         nearest = min(times, default=None)
         if nearest is not None and nearest != self._armed_us:

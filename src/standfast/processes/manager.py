@@ -126,7 +126,6 @@ _INTERNAL_EFFECTS = (
     | cloud.ReportAddressOwners
     | cloud.AddressesInUseElsewhere
     | fence.RunnerInput
-    | fence.FencingJobFinished
     | fence.RequestFencingApproval
     | SetNodeAttribute
     | remote.RemoteInput
@@ -198,9 +197,16 @@ class ManagerEventRouter:
             own_action_limit=settings.own_action_limit,
             asks_agents=True,
             returns_waited_starts=True,
+            is_device_needed_for_fencing=self._is_device_needed_for_fencing,
         )
         self.fencing = fencing.FencingJobRunner(
-            settings.name, base_environment(agents), settings.boot, agents.fence_dir, agents.own_fence_agents, asks=True
+            settings.name,
+            base_environment(agents),
+            settings.boot,
+            agents.fence_dir,
+            agents.own_fence_agents,
+            asks=True,
+            is_monitor_running=self.executor.is_running_operation_of,
         )
         self._keeper = KeeperRequestTracker(self.controller)
         self._outage = EngineOutageHandler(settings.id, settings.engine_grace_ms, settings.configured_nodes)
@@ -260,6 +266,9 @@ class ManagerEventRouter:
         self.remote.check()
         self.openstack.check()
 
+    def _is_device_needed_for_fencing(self, device: str) -> bool:
+        return self.fencing.needs_all_sessions_of(device)
+
     def _process_internal_events(self, now: Now, effects: Iterable[object], *events: object) -> tuple[NodeEffect, ...]:
         """Deliver `events` and `effects` to the manager's parts, and then the effects that those produce, until none is left.
 
@@ -296,7 +305,7 @@ class ManagerEventRouter:
                 return self.controller.step(now, event)
 
     def _parts_for_event(self, event: object) -> tuple[Part, ...]:
-        """Return the parts that get `event`, in order. Only the engine's events and SecretsAwaited go to several."""
+        """Return the parts that get `event`, in order. Most events go to only one."""
         match event:
             case EngineEvent(ViewInstalled()):
                 return Part.SECRETS, Part.CONNECTIONS, Part.CONTROLLER
@@ -308,6 +317,8 @@ class ManagerEventRouter:
                 return (Part.CONTROLLER,)
             case SecretsAwaited():
                 return Part.EXECUTOR, Part.FENCING
+            case AgentExited(run) if run.owner is RunOwner.EXECUTOR and self.fencing.is_busy:
+                return Part.EXECUTOR, Part.FENCING  # A fencing may be waiting for this agent's session on its device.
         return (self._part_for_event(event),)
 
     def _part_for_event(self, event: object) -> Part:
@@ -334,6 +345,8 @@ class ManagerEventRouter:
                 events.append(effect)
             case DetachManager():
                 out.append(ToEngine(effect))
+            case fence.FencingJobFinished():
+                events.extend((ex.FenceDeviceReleased(), effect))
             case ToClient(event):
                 events.append(EngineEvent(event))
             case RunNativeOperation(_, operation) if operation.agent.parts in _PART_BY_NATIVE_AGENT:

@@ -36,7 +36,7 @@ def test_a_lost_node_is_fenced_before_its_service_starts_elsewhere() -> None:
 
 
 @pytest.mark.slow
-def test_fencing_of_a_lost_node_does_not_wait_for_the_fence_device_to_finish_starting() -> None:
+def test_fencing_of_a_lost_node_waits_only_a_fifth_of_its_timeout_for_a_hung_start_of_the_device() -> None:
     """A fence agent may take up to 20 s to start on a busy host."""
     rig = FencedRig()
     rig.configure("n1", "crm_config", options(stonith_enabled="true", no_quorum_policy="ignore"))
@@ -56,7 +56,9 @@ def test_fencing_of_a_lost_node_does_not_wait_for_the_fence_device_to_finish_sta
     rig.run(3)
     assert "n2 reboot n1" not in rig.asked
     rig.say(rig.host("n2"), NodesDeclaredLost((NodeId(1),)))
-    rig.run(1)
+    rig.run(11.9)
+    assert "n2 reboot n1" not in rig.asked, "the start may hold the device's only session"
+    rig.run(0.2)
     assert "n2 reboot n1" in rig.asked
     assert rig.where("n2")["dummy"] == "n2"
 
