@@ -453,3 +453,20 @@ def test_stepping_down_drops_a_heard_peer_only_if_it_does_not_hear_this_node(ech
     d.declare_suspects_down(now_us)
     d.check()
     assert bool(d.hears) is stays_reachable
+
+
+def test_dead_peer_is_not_taken_for_a_deaf_one_after_a_stall_of_this_node() -> None:
+    """A takeover from a deaf peer first listens for that peer's announcements, which takes 0.6 s."""
+    d = detector()
+    last_us = alive_until(d, 1_000)
+    answer(d, last_us, echo_us=last_us - 125 * MS)
+    d.compensate_for_local_stall(last_us + 300 * MS, 200 * MS)
+    d.reprobe_peers(last_us + 300 * MS)
+    assert not d.hears_deaf_peer(last_us + lost_after(d, last_us) * MS)
+
+
+def test_peer_whose_heartbeats_acknowledge_nothing_new_is_deaf() -> None:
+    d = detector()
+    last_us = alive_until(d, 1_000)
+    answer(d, last_us, echo_us=last_us - 375 * MS)
+    assert d.hears_deaf_peer(last_us)

@@ -360,7 +360,8 @@ class FailureDetector:
             is_heard = p.boot and now_us - p.heard_us < DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR * p.timeout_us
             # A peer that returns from a silence has had no chance to acknowledge anything yet.
             unanswered_since_us = max(p.acknowledged_us, p.hold_down.returned_us or 0, p.admitted_us)
-            if is_heard and p.heard_us - unanswered_since_us >= self._times.bound_us_min:
+            # A stall of this node advances `heard_us` without any packet, so use the arrival of the last heartbeat.
+            if is_heard and p.echo_at_us - unanswered_since_us >= self._times.bound_us_min:
                 return True
         return False
 
