@@ -34,6 +34,8 @@ MASKS = (
     (re.compile(r"\bat [A-Z][a-z]{2} +\d+ .*"), "DATE"),
     (re.compile(r"(Ring ID: +\S+?\.)[0-9a-f]+"), r"\1SEQ"),
     (re.compile(r"(join_count \(u32\) = )\d+"), r"\1N"),
+    # The cluster's own last change is the entry of a new node, and its author depends on which node came up first.
+    (re.compile(r"(by hacluster via crmd on test-node-)\d"), r"\1N"),
     # The verdict appears after a minute.
     (re.compile(r"^  \* (Any one node can fail|Unproven: |If \S+ fails, |No verdict |The verdict is).*\n?", re.M), ""),
     (re.compile(r"eth0@if\d+ *"), "eth0 "),
