@@ -13,7 +13,7 @@ from standfast.agents.ip.failover_ip import FailoverIp
 from standfast.agents.ip.failover_ips import FailoverIps
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.input_limits import FAILOVER_IPS_MAX
-from tests.unit.agents_ip.ip_rig import MS, OWN, PEER, PEERS, ROUTES, STATICS, S
+from tests.unit.agents_ip.ip_rig import CLIENT, MS, OWN, PEER, PEERS, ROUTES, STATICS, Rig, S
 
 
 def address(number):
@@ -184,3 +184,31 @@ def test_successor_asks_for_no_further_address_until_a_released_one_is_up():
     assert next_signal not in node.signals
     node.run(MS)
     assert next_signal in node.signals
+
+
+def test_addresses_that_are_released_together_after_a_stall_share_one_whole_round_of_probes():
+    node = Node().join()
+    for number in range(3):
+        node.operate("expect-handover", number, handover_key=str(number))
+    node.now_us += 30 * MS
+    for number in range(3):
+        node.give(ip.HandoverSignalHeard(derive_handover_signal("released", str(number))))
+        node.run(MS)
+    node.run(200 * MS)
+    assert node.added_us == dict.fromkeys(map(address, range(3)), S + 112 * MS)
+
+
+def test_prepared_takeover_surveys_the_network_again_if_a_stall_restarts_its_probes():
+    rig = Rig()
+    rig.living, rig.known = {"172.16.0.200": CLIENT}, (ip.Neighbour("172.16.0.200", CLIENT, 0),)
+    rig.run(10 * MS)
+    for number in range(2):
+        rig.give(ip.RunIpOperation(number + 1, f"ip{number}", "monitor", parameters(number), 20_000, probe=True))
+    rig.give(ip.MajorityChanged(is_alone=True))
+    rig.give(ip.PeerDeclaredDown(tuple(ip.AddressReadyForTakeover(f"ip{n}", parameters(n)) for n in range(2))))
+    rig.run(50 * MS)
+    rig.now += 150 * MS
+    rig.run(79 * MS)
+    assert not rig.up
+    rig.run(MS)
+    assert len(rig.up) == 2

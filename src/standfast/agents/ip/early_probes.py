@@ -37,6 +37,11 @@ down. The other addresses are probed when they start. A probe for each of this m
 ADDED_PER_STEP_MAX = 256
 """The most addresses that are added in one step. The probes for the others continue meanwhile."""
 
+IPV6_ADDED_PER_STEP_MAX = 100
+"""Linux needs 0.3 ms to add an IPv6 address to a thousand others. A step that outlasts PROBE_TIMER_LATENESS_US_MAX would
+invalidate the probes for the remaining addresses.
+"""
+
 PROBING_DURATION_US_MAX = 2 * US_PER_S
 """How long to keep sending ARP probes for the failover IPs of a peer that is silent but not yet declared down.
 
@@ -96,6 +101,11 @@ class PreTakeoverArpProbes:
         return bool(self._takeovers or self._next_takeovers)
 
     @property
+    def silent_since_us(self) -> int:
+        """Return when the current series of probes began, or began again after a stall."""
+        return self._probes.silent_since_us
+
+    @property
     def next_deadline_us(self) -> int | None:
         """Return when `on_timer` must be called next, or None if no address is being probed or watched."""
         if not self._rounds:
@@ -137,7 +147,10 @@ class PreTakeoverArpProbes:
         if not self._takeovers or self._probes.verdict(now_us) is not ProbeVerdict.FREE:
             return []
         free = []
-        for ip in list(islice(self._takeovers, ADDED_PER_STEP_MAX)):
+        ips = list(islice(self._takeovers, ADDED_PER_STEP_MAX))
+        if sum(":" in ip for ip in ips) > IPV6_ADDED_PER_STEP_MAX:
+            del ips[IPV6_ADDED_PER_STEP_MAX:]
+        for ip in ips:
             resource, start = self._takeovers.pop(ip)
             if (probes := self.probe_round_to_continue(now_us, start.place, is_split_possible=is_split_possible)) is not None:
                 free.append((resource, AddAddressAheadOfStart(start.raw_parameters, start.parameters, start.place, probes)))
@@ -151,6 +164,18 @@ class PreTakeoverArpProbes:
         self.takeover_interfaces = {start.place.interface for _, start in takeovers.values()}
         return effects
 
+    def _restart_series_with_next_takeovers(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
+        """Let the waiting addresses join a series that has only just begun. Every address still gets a whole round of probes."""
+        joining, self._next_takeovers = self._next_takeovers, {}
+        self._takeovers |= joining
+        self._probes = ProbeRound.begin(now_us, 0)
+        effects: list[SetArpAndNdpListening | SendAddressProbe] = []
+        for ip, (_, start) in joining.items():
+            self._rounds.setdefault(ip, _PreTakeoverProbeRound(start.place, start.parameters.lease_s))
+            self.takeover_interfaces.add(start.place.interface)
+            effects.append(SetArpAndNdpListening(start.place.interface, ip, on=True))
+        return effects + self.on_timer(now_us)
+
     def end(self, now_us: int) -> None:
         """Stop sending ARP probes, because the peer has answered again or has been declared down. Takeovers continue.
 
@@ -163,6 +188,8 @@ class PreTakeoverArpProbes:
     def on_timer(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
         if self._next_takeovers and not self._takeovers:
             return self._begin_next_takeovers(now_us)
+        if self._next_takeovers and self._probes.unanswered <= 1:
+            return self._restart_series_with_next_takeovers(now_us)
         if not self._rounds:
             self.takeover_interfaces.clear()
             return []

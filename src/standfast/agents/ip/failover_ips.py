@@ -177,7 +177,9 @@ class FailoverIps:
             self._early_probes.cancel_takeovers(now_us)
         for resource, start in self._early_probes.pop_free_takeovers(now_us, is_split_possible=self._isolation.is_split_possible):
             self._add_ahead_of_start(resource, start)
-        self._effects += self._early_probes.on_timer(now_us)
+        if probes := self._early_probes.on_timer(now_us):
+            self._effects += probes
+            self._survey_beside_takeover_probes()
         self._report_stray_addresses()
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
@@ -350,6 +352,12 @@ class FailoverIps:
             self._add_ahead_of_start(address.resource, start)
         elif len(self._configured) > 1 and places.can_probes_reach_peers(place, self._isolation.peers, self._network):
             self._early_probes.queue_takeover(address.resource, start)
+
+    def _survey_beside_takeover_probes(self) -> None:
+        """Ask the neighbours again if their last reply is older than the probes, because `may_add` would not accept it."""
+        for interface in self._early_probes.takeover_interfaces:
+            if self._isolation.is_arp_reply_missing_since(interface, self._early_probes.silent_since_us):
+                self._isolation.make_survey_due_now(self._now_us, interface)
 
     def _add_ahead_of_start(self, resource: str, start: AddAddressAheadOfStart) -> None:
         if start.place.ip not in self._table.by_ip:
