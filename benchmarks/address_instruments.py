@@ -6,6 +6,8 @@
 Each prints "ready", and later one JSON object that maps addresses to monotonic times. It ends when it has a time for every
 address, or after SECONDS. Polling a thousand addresses would take the processors away from the products, so the client pings an
 address only when a host announces it, which is also when a real client would learn the new MAC.
+
+A third program prepares a host: `routes VERSION COUNT` adds static routes through the client, faster than `ip -batch` can.
 """
 
 import json
@@ -24,7 +26,10 @@ _ARP, _IPV4, _IPV6 = b"\x08\x06", b"\x08\x00", b"\x86\xdd"
 _ETH_P_ALL = 3
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0
 _ECHO6_REQUEST, _ECHO6_REPLY, _NEIGHBOUR_ADVERTISEMENT = 128, 129, 136
-_RTM_DELADDR = 21
+_RTM_DELADDR, _RTM_NEWROUTE, _REQUEST_AND_CREATE = 21, 24, 0x401
+_TABLE_MAIN, _RTPROT_STATIC, _RTN_UNICAST, _RTA_DST, _RTA_GATEWAY = 254, 4, 1, 1, 5
+_ROUTES = {4: (socket.AF_INET, ip_address("100.64.0.0"), CLIENT_IPV4), 6: (socket.AF_INET6, ip_address("fd00:a::"), CLIENT_IPV6)}
+_ROUTES_PER_CALL = 500
 _RTMGRP_ADDRESSES = 0x10 | 0x100
 _SO_RCVBUFFORCE = 33
 _BUFFER_BYTES = 32 << 20
@@ -64,6 +69,20 @@ def watch_removals(addresses: set[bytes], timeout_s: float) -> None:
         return message[28 : 24 + attribute_bytes] if kind == _RTM_DELADDR else b""
 
     _record(netlink, removed_address, addresses, timeout_s)
+
+
+def add_routes(version: int, count: int) -> None:
+    family, first, gateway = _ROUTES[version]
+    size = len(gateway.packed)
+    header = struct.pack("=IHH8x", 36 + 2 * size, _RTM_NEWROUTE, _REQUEST_AND_CREATE)
+    header += struct.pack("=BBxxBBxB4x", family, 8 * size, _TABLE_MAIN, _RTPROT_STATIC, _RTN_UNICAST)
+    header += struct.pack("=HH", 4 + size, _RTA_GATEWAY) + gateway.packed + struct.pack("=HH", 4 + size, _RTA_DST)
+    destinations = range(int(first), int(first) + count)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
+        for at in range(0, count, _ROUTES_PER_CALL):
+            netlink.send(b"".join(header + each.to_bytes(size) for each in destinations[at : at + _ROUTES_PER_CALL]))
+            if select.select([netlink], [], [], 0)[0]:  # The kernel answers only a refusal.
+                sys.exit(f"the kernel has refused a route after the first {at}")
 
 
 def _record(
@@ -127,5 +146,7 @@ if __name__ == "__main__":
     match sys.argv[1:]:
         case ["answers", host_mac, seconds, *ips]:
             follow_announcements(bytes.fromhex(host_mac.replace(":", "")), {ip_address(ip).packed for ip in ips}, float(seconds))
+        case ["routes", ip_version, route_count]:
+            add_routes(int(ip_version), int(route_count))
         case ["removals", seconds, *ips]:
             watch_removals({ip_address(ip).packed for ip in ips}, float(seconds))

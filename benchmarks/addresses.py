@@ -167,11 +167,11 @@ def _prepare_network(lab: Lab, case: Case, routes: int) -> None:
     network = NETWORKS[case.family]
     client_ip = address_instruments.CLIENT_IPV4 if case.family == 4 else address_instruments.CLIENT_IPV6
     lab.client.run(["ip", "address", "add", f"{client_ip}/{network.prefixlen}", "dev", "eth0"])
-    far_away = ip_network("100.64.0.0/10" if case.family == 4 else "fd00:a::/64")
-    table = "".join(f"route add {far_away[number]} via {client_ip}\n" for number in range(routes))
+    program = Path(address_instruments.__file__).read_text()
     for number, host in enumerate(lab.hosts.values(), 1):
-        commands = f"address add {network[number]}/{network.prefixlen} dev eth0\n{table}"
-        subprocess.run(host.command(["ip", "-batch", "-"]), input=commands, text=True, check=True)
+        host.run(["ip", "address", "add", f"{network[number]}/{network.prefixlen}", "dev", "eth0"])
+        if routes:
+            subprocess.run(host.command([sys.executable, "-Sc", program, "routes", str(case.family), str(routes)]), check=True)
 
 
 def _watch_idle(holder: Host, case: Case) -> tuple[float, int]:
