@@ -73,7 +73,7 @@ RENEWALS_PER_SYSTEM_CALL_MAX = 64
 """The most renewals that are sent at once. Their deadline is checked between two calls."""
 
 ROUTE_REFRESH_DELAY_S = 0.1  # One reading of the routes covers all changes within this time.
-ROUTE_READING_SLICE_S = 0.02
+ROUTE_READING_SLICE_S = 0.005  # Well below READY_SIGNAL_LATENESS_US_MAX, so that a slice is no stall in a planned move.
 NETWORK_EVENT_INTERVAL_S_MIN = 0.005
 REST_PER_WORK = 4
 """After a slice of routes or an unrequested NetworkChanged, the next one waits this many times as long as that one took."""
