@@ -117,6 +117,11 @@ class Controller:
     def is_coordinator(self) -> bool:
         return self.managers.is_coordinator
 
+    @property
+    def is_no_host_lost(self) -> bool:
+        """Return True if every node is online, or is known to have shut down or to have been fenced."""
+        return self.is_cib_synced and self._role.holds.lost_hosts.is_no_host_lost(self.cib.root)
+
     def is_banned_by_failed_start(self, resource: str) -> bool:
         """Return True if `resource` may not run on this node because a start has failed here.
 

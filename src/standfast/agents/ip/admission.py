@@ -28,11 +28,13 @@ class Silence(NamedTuple):
     """What this node has heard about an address since `since_us`, when it began to want the address.
 
     `announcer` is the MAC of a host that has recently announced the address and has not answered a ping since, or b"".
+    `is_no_host_lost` is True if the cluster knew at `since_us` that every other node was online, shut down or fenced.
     """
 
     since_us: int
     probes: ProbeRound | None
     announcer: bytes = b""
+    is_no_host_lost: bool = False
 
 
 class Admission(Enum):
@@ -63,7 +65,7 @@ def may_add(context: AddressStepContext, place: AddressPlacement, parameters: Pa
         return Admission.GRANTED
 
     is_routed = not places.can_probes_reach_peers(place, isolation.peers, network)
-    if is_routed and context.now_us < old_lease_end_us(context, parameters, proof.since_us):
+    if is_routed and not proof.is_no_host_lost and context.now_us < old_lease_end_us(context, parameters, proof.since_us):
         return Admission.OLD_LEASE_MAY_RUN
     if not places.is_ethernet(places.find_interface(place.interface, network)):
         return Admission.GRANTED

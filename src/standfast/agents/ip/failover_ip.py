@@ -245,6 +245,7 @@ class FailoverIp:
         # The following fields are used while this node acquires the address.
         self._probes: ProbeRound | None = None
         self._wanted_since_us = 0
+        self._is_no_host_lost = False
         self._is_handover = False
         self._does_start_predate_merge = False
         # True if the start operation found the failover IP already on this host, with an unlimited lifetime.
@@ -431,6 +432,7 @@ class FailoverIp:
         self._is_handover = operation.handover and context.confirmed_for_us >= HANDOVER_CONFIRMED_US_MIN
         self._probes = start.early_probes
         self._wanted_since_us = context.now_us
+        self._is_no_host_lost = operation.is_no_host_lost
         self._does_start_predate_merge = False
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
         wait_us = max(START_TIMEOUT_MARGIN_US, operation.timeout_ms * US_PER_MS - START_TIMEOUT_MARGIN_US)
@@ -655,7 +657,7 @@ class FailoverIp:
 
     def _silence(self, context: AddressStepContext) -> Silence:
         announcer = self._announcer if context.now_us < self._echo_exempt_until_us else b""
-        return Silence(self._wanted_since_us, self._probes, announcer)
+        return Silence(self._wanted_since_us, self._probes, announcer, self._is_no_host_lost)
 
     def _gather_proof(self, context: AddressStepContext, admission: Admission) -> None:
         if admission is Admission.NEEDS_SURVEY:
@@ -673,6 +675,7 @@ class FailoverIp:
     def _wait_for_membership(self, context: AddressStepContext) -> None:
         # Discard the ARP probes sent so far: their result would be stale once this node is confirmed as a member.
         self._probes = None
+        self._is_no_host_lost = False
         if context.now_us >= self._deadline_us:
             self._fail_operation(
                 ExitReason("the cluster layer does not confirm this node's membership, so it may not hold addresses")
@@ -1263,6 +1266,7 @@ class FailoverIp:
         self._clear_held_state()
         self._phase = SUSPENDED
         self._wanted_since_us = context.now_us
+        self._is_no_host_lost = False
         self._down_reason = reason
         self._deadline_us = 0
         self._removals = 1

@@ -144,6 +144,7 @@ class RunIpOperation:
     * `is_restart`: a start on this node follows the stop, so the clients' connections are left open.
     * `handover_key`: the secret that two nodes share for a planned move (direct_handover.py). It comes with the old holder's
       stop and with the new holder's expect-handover.
+    * `is_no_host_lost`: at a start, every other node is online, shut down or fenced, so no unknown lease can be running.
 
     This is the form of RunNativeOperation on keeper.sock. It stays flat, because the two sides can be of different releases.
     """
@@ -159,6 +160,7 @@ class RunIpOperation:
     heir: str = ""
     is_restart: bool = False
     handover_key: str = ""
+    is_no_host_lost: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -114,6 +114,11 @@ class StartDelayAfterHostLoss:
             return Hold(HoldReason.LOST_HOST_MAY_RUN_IT, self._missing_names(root), self.until_us)
         return None
 
+    def is_no_host_lost(self, root: Element) -> bool:
+        """Return True if each configured node has announced its resources in this view, or is known to be down."""
+        present = self._managers.present_node_ids
+        return all(node in present or self._is_known_to_be_down(root, node) for node, _ in cib_queries.configured_nodes(root))
+
     def _missing_names(self, root: Element) -> str:
         names = dict(cib_queries.configured_nodes(root))
         return ", ".join(names[node] for node in self._missing_nodes(root) if not self._is_known_to_be_down(root, node))

@@ -140,6 +140,7 @@ class KeeperRequestTracker:
             heir,
             request.is_restart,
             request.transition_key if request.successor else "",
+            is_no_host_lost=action == "start" and self._controller.is_no_host_lost,
         )
 
     def _resources_with_address(self, address: str) -> tuple[str, ...]:
