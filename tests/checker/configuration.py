@@ -51,7 +51,6 @@ class Configuration:
     has_third_vote: bool = False
     serves_alone: bool = False
     """Whether a single node may start resources, as with two_node or no-quorum-policy=ignore."""
-    stops_without_quorum: bool = True
     ignores_quorum: bool = False
     """Whether no-quorum-policy is ignore or freeze. Unlike with two_node, services then outlive a hung engine."""
     waits_for_all: bool = False

@@ -96,7 +96,7 @@ def _split(facts: Facts, claim: Claim) -> Times:
 @excuses(*DOUBLED)
 def split_brain(facts: Facts, claim: Claim) -> Times:
     split = _split(facts, claim)
-    if facts.configuration.stops_without_quorum:
+    if not (facts.configuration.serves_alone or facts.configuration.ignores_quorum):
         split &= facts.times(Fault.FORCED_QUORUM)
     if claim.harm is Harm.TWO_HOLDERS:
         heard = facts.cut(*claim.nodes, Fault.ONE_WAY) - facts.times(Fault.PACKET_LOSS, Fault.NO_CARRIER, Fault.FROZEN)

@@ -132,10 +132,10 @@ def split_brain_until(end_s: float) -> list[Entry]:
 
 
 def test_split_brain_is_excused_only_without_fencing_and_quorum_and_only_for_a_time() -> None:
-    assert harms(*split_brain_until(75), has_fencing=False, stops_without_quorum=False) == set()
-    assert harms(*split_brain_until(95), has_fencing=False, stops_without_quorum=False) == {Harm.TWO_COPIES}
+    assert harms(*split_brain_until(75), has_fencing=False, ignores_quorum=True) == set()
+    assert harms(*split_brain_until(95), has_fencing=False, ignores_quorum=True) == {Harm.TWO_COPIES}
     assert harms(*split_brain_until(75), has_fencing=False) == {Harm.TWO_COPIES}
-    assert harms(*split_brain_until(75), stops_without_quorum=False) == {Harm.TWO_COPIES}
+    assert harms(*split_brain_until(75), ignores_quorum=True) == {Harm.TWO_COPIES}
 
 
 def hang(begin_s: float, end_s: float, daemon: str = "manager") -> Entry:
@@ -146,10 +146,10 @@ def second_copy(begin_s: float, end_s: float) -> list[Entry]:
     return [call(begin_s, "n2", "vm", "start"), call(end_s, "n2", "vm", "stop")]
 
 
-@pytest.mark.parametrize("stops_without_quorum", [False, True])
+@pytest.mark.parametrize("serves_alone", [False, True])
 @pytest.mark.parametrize("fault", [hang(50, 100), hang(50, 100, "engine"), Entry(Fault.BAD_DISK, 50, 100, "n1")], ids=str)
-def test_fault_that_a_node_must_handle_itself_excuses_no_second_copy(fault: Entry, stops_without_quorum: bool) -> None:
-    assert Harm.TWO_COPIES in harms(fault, *second_copy(85, 95), has_fencing=False, stops_without_quorum=stops_without_quorum)
+def test_fault_that_a_node_must_handle_itself_excuses_no_second_copy(fault: Entry, serves_alone: bool) -> None:
+    assert Harm.TWO_COPIES in harms(fault, *second_copy(85, 95), has_fencing=False, serves_alone=serves_alone)
 
 
 LIAR = Entry(Fault.LYING_AGENT, 50, 60, "n1", "vm")
@@ -185,7 +185,7 @@ def test_excuse_ends_where_its_row_says(name: str) -> None:
 
 
 def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None:
-    text = coverage_text([judge(trace_with(*split_brain_until(75), has_fencing=False, stops_without_quorum=False), 100).coverage])
+    text = coverage_text([judge(trace_with(*split_brain_until(75), has_fencing=False, ignores_quorum=True), 100).coverage])
     assert "18.0 s in    1 cases  split brain" in text
     assert "78%  R1 two copies" in text  # Two of three pairs are excused for 33.5 s.
 
@@ -194,7 +194,7 @@ def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None
 def test_no_fault_excuses_anything_once_it_is_long_over(has_fencing: bool) -> None:
     subjects = ("", "manager", "vip", "vm", "n2", "client")
     faults = [Entry(kind, 50, 70, "n1", subject) for kind in Fault for subject in subjects]
-    trace = trace_with(*faults, CHANGE, has_fencing=has_fencing, stops_without_quorum=False)
+    trace = trace_with(*faults, CHANGE, has_fencing=has_fencing, ignores_quorum=True)
     before, after = judge(trace, 200).coverage, judge(trace, 300).coverage
     assert {round(after[name] - before[name]) for name in after if name.endswith("in force")} == {100}
 

@@ -60,7 +60,6 @@ def promises_of(settings: ClusterSettings) -> Configuration:
         fencing_delay_s=10 if settings.watchdog else 4 * bool(settings.delay),
         has_third_vote=settings.qnetd,
         serves_alone=settings.two_node or settings.policy == "ignore",
-        stops_without_quorum=not settings.goes_on_alone,
         ignores_quorum=settings.policy in ("ignore", "freeze"),
         waits_for_all=(settings.wait_for_all or settings.two_node) and not settings.boots_alone,
     )
