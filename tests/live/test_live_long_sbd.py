@@ -19,6 +19,8 @@ pytestmark = [
     pytest.mark.skipif(bool(missing()), reason=missing() or "all is there"),
 ]
 DEVICE = 'primitive stonith-sbd stonith:fence_sbd params pcmk_delay_base="test-node-1:2s" op monitor interval=3600\n'
+PATIENT_LEASE_OVER_S = 10
+"""A cluster keeps its long wait before fencing for one patient lease after it was made fast (docs/protocol.md)."""
 
 
 @pytest.mark.timed
@@ -26,6 +28,7 @@ DEVICE = 'primitive stonith-sbd stonith:fence_sbd params pcmk_delay_base="test-n
 def test_the_service_of_a_crashed_host_is_back_within_15_s_in_a_fast_cluster(lost: str, other: str) -> None:
     with sbd_hosts(DEVICE, watchdog_s=4, msgwait_s=8) as disk:
         disk.lab.hosts[other].type("crm corosync set standfast.silence_floor_ms 375")
+        time.sleep(PATIENT_LEASE_OVER_S)
         if disk.writer() != lost:
             disk.lab.hosts[other].type("crm --wait node standby; crm --wait node online")
         wait_until(f"{lost} writes", lambda: disk.writer() == lost, 30, 0.2)
