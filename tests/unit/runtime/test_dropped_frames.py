@@ -55,3 +55,16 @@ def test_unanswered_survey_ends_only_after_a_window_without_dropped_frames(wire:
     NeighbourSurvey(wire.loop, SurveyReachability("eth0", ("172.16.0.200",), 10), LINK, OWN, tuple, done.set_result)
     assert wire.loop.run_until_complete(asyncio.wait_for(done, 10)).answered == ()
     assert wire.drop_counts == []
+
+
+def test_filter_is_built_once_for_many_addresses_that_are_given_up_one_by_one(
+    wire: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ips, programs = [f"172.16.0.{number}" for number in range(100)], []
+    sockets = packet_sockets.ArpNdpSockets(wire.loop, lambda _: LINK, frozenset, lambda _: None, lambda _: None)
+    sockets.watch("eth0", *ips, on=True)
+    monkeypatch.setattr(packet_sockets, "attach_filter", lambda _, program: programs.append(program))
+    for ip in ips[1:]:
+        sockets.watch("eth0", ip, on=False)
+    wire.loop.run_until_complete(asyncio.sleep(packet_sockets.FILTER_NARROWING_DELAY_S))
+    assert programs == [socket_filters.arp_filter(ips[:1])]

@@ -9,6 +9,7 @@ or ends with a FramesMissed event.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import socket
 import struct
@@ -40,6 +41,11 @@ MULTICAST_GROUPS_MAX = 32
 SOCKET_CLOSE_DELAY_S = 1.0
 """The delay before an unused packet socket is closed. Closing blocks for several milliseconds (an RCU grace period), which
 must not slow down an address takeover.
+"""
+
+FILTER_NARROWING_DELAY_S = 0.1
+"""How long a filter still accepts an address that is no longer watched. Building a filter visits every address, so it must not
+be repeated for each of a thousand addresses that are given up one by one.
 """
 
 PROXY_ARP_TEST_REPLY_TIMEOUT_S = 1.0
@@ -118,6 +124,7 @@ class _WatchedInterface:
     # For each MAC that is being tested for proxy ARP, the addresses for which it has answered.
     examined: dict[bytes, set[str]] = field(default_factory=dict)
     examination: asyncio.TimerHandle | None = None
+    narrowing: asyncio.TimerHandle | None = None
     frames_since_pause: int = 0
 
 
@@ -155,10 +162,10 @@ class ArpNdpSockets:
         elif interface in self._watched:
             watched = self._watched[interface]
             watched.ips.difference_update(ips)
-            if watched.ips:
-                self._update_filters(watched)
-            else:
+            if not watched.ips:
                 self._close(self._watched.pop(interface))
+            elif watched.narrowing is None:
+                watched.narrowing = self._loop.call_later(FILTER_NARROWING_DELAY_S, self._narrow_filters, watched)
 
     def send_probe(self, interface: str, ip: str, target_mac: bytes = b"") -> None:
         """Send an ARP or neighbour discovery probe that asks who uses `ip`: to all hosts, or only to the MAC `target_mac`."""
@@ -227,6 +234,12 @@ class ArpNdpSockets:
             watched = self._watched[interface] = _WatchedInterface(interface, link.index, ips)
             self._update_filters(watched)
         return watched
+
+    def _narrow_filters(self, watched: _WatchedInterface) -> None:
+        watched.narrowing = None
+        for ether_type, sock in watched.sockets.items():
+            with contextlib.suppress(OSError):  # The old filter stays, and only accepts too much.
+                attach_filter(sock, _filter_for(watched, ether_type))
 
     def _update_filters(self, watched: _WatchedInterface) -> None:
         for ether_type, sock in watched.sockets.items():
