@@ -212,3 +212,11 @@ def test_prepared_takeover_surveys_the_network_again_if_a_stall_restarts_its_pro
     assert not rig.up
     rig.run(MS)
     assert len(rig.up) == 2
+
+
+def test_no_probe_counts_as_unanswered_while_the_answers_are_still_being_read():
+    node = standby_whose_peer_is_declared_down(100)
+    for number in range(100):
+        node.now_us += 2 * MS  # No timer fires while one batch of frames is handled.
+        node.give(ip.ArpOrNdpFrameReceived("eth0", address(number), PEER, "reply"))
+        assert node.added_us == {}

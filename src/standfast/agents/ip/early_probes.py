@@ -185,7 +185,8 @@ class PreTakeoverArpProbes:
         if not self._takeovers:
             self._probing_until_us = min(self._probing_until_us, now_us)
 
-    def on_timer(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
+    def begin_or_end_series(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
+        """Begin probing for the queued takeovers, or discard a series that is over. Call this after every event."""
         if self._next_takeovers and not self._takeovers:
             return self._begin_next_takeovers(now_us)
         if self._next_takeovers and self._probes.unanswered <= 1:
@@ -195,7 +196,10 @@ class PreTakeoverArpProbes:
             return []
         if now_us >= self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX:
             return [*self._discard_all()]
-        if self._probes.due_us > min(now_us, self._probing_until_us - 1):
+        return []
+
+    def on_timer(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
+        if not self._rounds or self._probes.due_us > min(now_us, self._probing_until_us - 1):
             return []
         self._probes = self._probes.with_probe_sent(now_us)
         return [SendAddressProbe(early.place.interface, ip) for ip, early in self._rounds.items()]

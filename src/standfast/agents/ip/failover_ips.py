@@ -175,11 +175,7 @@ class FailoverIps:
         self._effects += self._handovers.take_due_ready_signals(now_us, self._is_any_address_coming_up)
         if isinstance(event, (AddressesRevoked, NodeJoined, ManagerConnected)):
             self._early_probes.cancel_takeovers(now_us)
-        for resource, start in self._early_probes.pop_free_takeovers(now_us, is_split_possible=self._isolation.is_split_possible):
-            self._add_ahead_of_start(resource, start)
-        if probes := self._early_probes.on_timer(now_us):
-            self._effects += probes
-            self._survey_beside_takeover_probes()
+        self._advance_early_probes(is_timer=isinstance(event, TimerFired))
         self._report_stray_addresses()
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
@@ -352,6 +348,23 @@ class FailoverIps:
             self._add_ahead_of_start(address.resource, start)
         elif len(self._configured) > 1 and places.can_probes_reach_peers(place, self._isolation.peers, self._network):
             self._early_probes.queue_takeover(address.resource, start)
+
+    def _advance_early_probes(self, *, is_timer: bool) -> None:
+        """Add the addresses that are free, and send the probes that are due.
+
+        Only a timer ends the wait for an answer, because the sockets are read before it fires. Any other event may be one of
+        a long batch, behind which the answers are waiting.
+        """
+        early, now_us = self._early_probes, self._now_us
+        if is_timer:
+            for resource, start in early.pop_free_takeovers(now_us, is_split_possible=self._isolation.is_split_possible):
+                self._add_ahead_of_start(resource, start)
+        effects = early.begin_or_end_series(now_us)
+        if is_timer:
+            effects += early.on_timer(now_us)
+        if effects:
+            self._effects += effects
+            self._survey_beside_takeover_probes()
 
     def _survey_beside_takeover_probes(self) -> None:
         """Ask the neighbours again if their last reply is older than the probes, because `may_add` would not accept it."""
