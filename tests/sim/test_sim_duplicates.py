@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.sim.cluster.network_segment import NetworkSegment
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
@@ -124,3 +125,24 @@ def test_holder_keeps_the_address_if_it_rejoins_while_the_majority_is_still_prob
 
     assert (counts.holders, cluster.running()) == ([holder], [holder])
     assert (counts.takeovers, counts.starts) == (1, 1)
+
+
+@pytest.mark.parametrize("heartbeat_phase_ms", [0, 90, 180])
+@pytest.mark.parametrize(("silent", "serving"), [(1, 2), (2, 1)], ids=["lower-mac", "higher-mac"])
+def test_silent_holder_that_knows_no_client_loses_its_service_to_the_node_that_clients_reached(
+    silent: int, serving: int, heartbeat_phase_ms: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(NetworkSegment, "_broadcast_arp_request", lambda *_: None)  # No node overhears the client.
+    pair = Pair(SERVICE, has_address=True)
+    pair.do(f"standby {serving} {serving} on", 1)
+    pair.do(f"standby {serving} {serving} off", 1)
+    assert pair.active_nodes() == pair.world.invariants.counts.holders == [silent]
+    neighbours_of = pair.world.segment.neighbours_of
+    monkeypatch.setattr(pair.world.segment, "neighbours_of", lambda node: () if node == silent else neighbours_of(node))
+    pair.do(f"isolate {silent}", 6)
+    pair.world.run(heartbeat_phase_ms * US_PER_MS)  # The phase decides whether the keepers or the engines meet first.
+    assert len(pair.active_nodes()) == 2
+    expected = pair.starts()
+    pair.do(f"rejoin {silent}", 3)
+    assert pair.active_nodes() == pair.world.invariants.counts.holders == [serving]
+    assert pair.starts() == expected

@@ -60,7 +60,7 @@ class AddressKeeper:
         self._has_manager = False
         self._manager_prepares_takeovers = False
         self._manager_wants_link_state = False
-        self._is_cluster_link_forwarding = False
+        self._link_state = ip.ClusterLinkState(is_forwarding=False)
         # Counts how often this node has started or stopped suspecting that its peer has failed.
         # The manager's request to prepare a takeover includes the count that the manager last saw.
         # A request with an old count is about an earlier suspicion, and is ignored.
@@ -103,7 +103,7 @@ class AddressKeeper:
                 self._pass_event_to_failover_ips(now_us, event, out)
 
         if isinstance(event, ip.NetworkChanged | ip.ReachabilitySurveyDone):
-            self._report_link_state_if_changed(out)
+            self._report_link_state_if_changed(now_us, out)
         return tuple(out)
 
     @property
@@ -147,6 +147,8 @@ class AddressKeeper:
             self._pass_event_to_failover_ips(now_us, ip.PeersChanged(membership.peers), out)
         if membership.is_split_possible != self._is_split_possible:
             self._is_split_possible = membership.is_split_possible
+            # The manager forgets an empty network by itself. A message could overtake the view for which it needs that fact.
+            self._link_state = ip.ClusterLinkState(self._link_state.is_forwarding)
             self._pass_event_to_failover_ips(now_us, ip.MajorityChanged(membership.is_split_possible), out)
         if membership.hears_deaf_peer != before.hears_deaf_peer:
             self._pass_event_to_failover_ips(now_us, ip.OneWayCutChanged(membership.hears_deaf_peer), out)
@@ -211,11 +213,11 @@ class AddressKeeper:
         self._missed_notifications.clear()
         self._pass_event_to_failover_ips(now_us, event, out)
 
-    def _report_link_state_if_changed(self, out: list[KeeperEffect]) -> None:
-        was_forwarding = self._is_cluster_link_forwarding
-        self._is_cluster_link_forwarding = self._ips.is_cluster_link_forwarding
-        if self._is_cluster_link_forwarding != was_forwarding and self._has_manager and self._manager_wants_link_state:
-            out.append(ip.ClusterLinkState(self._is_cluster_link_forwarding))
+    def _report_link_state_if_changed(self, now_us: int, out: list[KeeperEffect]) -> None:
+        before = self._link_state
+        self._link_state = ip.ClusterLinkState(self._ips.is_cluster_link_forwarding, self._ips.is_network_empty(now_us))
+        if self._link_state != before and self._has_manager and self._manager_wants_link_state:
+            out.append(self._link_state)
 
     def _on_manager_lost(self, now_us: int, out: list[KeeperEffect]) -> None:
         self._has_manager = self._manager_prepares_takeovers = False

@@ -192,6 +192,9 @@ class FailoverIps:
     def is_cluster_link_forwarding(self) -> bool:
         return self._isolation.is_cluster_link_forwarding(self._network)
 
+    def is_network_empty(self, now_us: int) -> bool:
+        return self._isolation.is_network_empty(now_us)
+
     @property
     def is_takeover_worth_preparing(self) -> bool:
         """Return True if the manager's start operations would come noticeably later than this node could add the addresses."""

@@ -720,9 +720,11 @@ class ClusterLinkState:
     """Tells the manager whether the network link to the other nodes carries traffic again after an outage.
 
     `is_forwarding` is True if the link is back up and a host has answered on it. It is False if the link has gone down again.
+    `is_network_empty` is True if the cluster may be split, and no host has answered on the networks of the failover IPs.
     """
 
     is_forwarding: bool
+    is_network_empty: bool = False
 
 
 KeeperAnswer = NativeOperationDone | NativeResourceStateChanged | TakeoverExpected | ClusterLinkState

@@ -280,6 +280,15 @@ class IsolationCheck:
         silent_us = self._silent_until_us.get(interface)
         return silent_us is not None and now_us - silent_us < RECENT_ISOLATION_WINDOW_US
 
+    def is_network_empty(self, now_us: int) -> bool:
+        """Return True if this node may be cut off on every surveyed interface, and has no witness that could prove it."""
+        if not self.is_split_possible or not self._surveys:
+            return False
+        return all(
+            self.was_recently_isolated(now_us, name) and not self.has_witnesses(name) and not self.is_behind_virtual_switch(name)
+            for name in self._surveys
+        )
+
     def is_link_settling(self, interface: str) -> bool:
         """Return True if the link has just come back during a possible network split, and no host has answered on it yet.
 

@@ -84,6 +84,7 @@ class Rejoining:
         self._needs_failback_delay = False
         self._returned_us: int | None = None
         self._had_no_carrier = False
+        self._is_network_empty = False
         self._working_addresses: set[str] = set()
         self._cut_off_addresses: set[str] = set()
         self._unseen_failures: dict[str, _UnseenFailure] = {}
@@ -189,6 +190,14 @@ class Rejoining:
         """Record that this host has lost its peers, and that none of its links has a carrier."""
         self._had_no_carrier = True
 
+    def on_network_surveyed(self, *, is_empty: bool) -> None:
+        """Record whether no host at all answers this node while it is alone.
+
+        An empty network proves no fault, so it excuses no failure. It only makes a copy that clients could reach preferable.
+        """
+        if self._view is not None and len(self._view.members) == 1:
+            self._is_network_empty = is_empty
+
     def on_result(self, result: Result, *, has_peers: bool) -> None:
         """Record the result of an operation on this node. `has_peers` is True if the current view has other members."""
         resource = result.request.resource
@@ -232,10 +241,11 @@ class Rejoining:
         excused: frozenset[str] = frozenset()
         if self.is_returning:
             if have_peers_kept_running:
-                self._standing = self._standing._replace(was_cut_off=self.is_cut_off)
+                self._standing = self._standing._replace(was_cut_off=self.is_cut_off or self._is_network_empty)
                 excused = self._failures_explained_by_absence()
             self._contact = _Contact.ORDINARY
             self._had_no_carrier = False
+            self._is_network_empty = False
             self._cut_off_addresses.clear()
         self._has_announced = True
         standing = self._standing._replace(was_cut_off=self._standing.was_cut_off and self._merge.is_under_way)
