@@ -337,6 +337,8 @@ class ClusterInvariants:
         too few disks, or on none. S5 still demands it of every agreement in which a node with a remaining copy takes part.
         """
         self._world.recorder.event(Fault.LOST_DISK, node)
+        if not self._world.machines[node].disk.durable:
+            self._nodes_that_met_peers.discard(node)
         saved = {each: _mark_names_on_disk(machine) for each, machine in self._world.machines.items()}
         for name in self._acknowledged:
             self._remaining_copies[name] = {each for each, names in saved.items() if name in names}
