@@ -151,6 +151,12 @@ def test_address_stays_served_if_each_rolling_upgrade_step_stops_the_address_hol
     cluster.check()
 
 
+def crash(host: Host) -> None:
+    """Kill all processes. An engine that outlived its supervisor would begin a shutdown, which the next start finishes."""
+    host.signal_all(signal.SIGKILL, "sf-engine")
+    host.signal_all(signal.SIGKILL)
+
+
 @pytest.mark.timed
 def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) -> None:
     serving = cluster.holder().name
@@ -158,7 +164,7 @@ def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) ->
     stop_nodes(first)
     cluster.install(first)
     cluster.settle()
-    second.signal_all(signal.SIGKILL)  # This host still runs the old release.
+    crash(second)  # This host still runs the old release.
     wait_until("it is seen to be gone", lambda: "OFFLINE" in first.type("crm status", check=False), 30, 0.2)
     assert cluster.level(first) == cluster.old_level
     cluster.stack.boot_host(second)  # The host returns with the old release.
@@ -166,7 +172,7 @@ def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) ->
     stop_nodes(second)
     cluster.install(second)
     wait_until("its new engine runs", lambda: second.named("sf-engine"), 30)
-    second.signal_all(signal.SIGKILL)
+    crash(second)
     cluster.stack.boot_host(second)
     cluster.settle()
     last = cluster.holder()
