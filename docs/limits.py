@@ -7,7 +7,15 @@ from collections.abc import Iterator
 from standfast.api import request_fields
 from standfast.base import secret_versions
 from standfast.base.ids import NODES_MAX
-from standfast.base.input_limits import CIB_BYTES_MAX, FAILOVER_IPS_MAX, REQUEST_BYTES_MAX, format_size
+from standfast.base.input_limits import (
+    CIB_BYTES_MAX,
+    FAILOVER_IPS_MAX,
+    IPV6_FAILOVER_IPS_MAX,
+    LONG_LEASE_S_MIN,
+    REQUEST_BYTES_MAX,
+    SHORT_LEASE_IPV6_FAILOVER_IPS_MAX,
+    format_size,
+)
 from standfast.cib import change_format, cib_document
 from standfast.config import cluster_config
 from standfast.crm_language import keepalived_import, lexer
@@ -23,6 +31,9 @@ LIMITS = {
     "one change of a running cluster": f"{format_size(change_format.CHANGE_BYTES_MAX)} compressed, about ten times that as XML",
     "operations in one change": f"{change_format.OPERATIONS_PER_CHANGE_MAX:,}",
     "failover IPs": f"{FAILOVER_IPS_MAX:,}",
+    "IPv6 addresses among them, which Linux renews slowly": (
+        f"{SHORT_LEASE_IPV6_FAILOVER_IPS_MAX}, or {IPV6_FAILOVER_IPS_MAX:,} if each has `lease={LONG_LEASE_S_MIN}` or more"
+    ),
     "text for `crm`": f"{lexer.INPUT_TEXT_CHARS_MAX:,} characters",
     "statements in a text for `crm`": f"{lexer.STATEMENTS_MAX:,}",
     "words in one statement": f"{lexer.TOKENS_PER_STATEMENT_MAX:,}",
