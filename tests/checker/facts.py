@@ -111,8 +111,12 @@ class Facts:
 
     @remembered
     def at_work(self, node: str | None = None) -> Times:
-        """Return when an agent was running on the node, or on any node. No deadline counts that time."""
-        calls = self.trace.entries(Seen.CALL, Seen.FENCING, node=node)
+        """Return when an agent was running on the node, or on any node. No deadline counts that time.
+
+        Routine monitors are left out. Nothing waits for them, and a few slow ones would suspend every deadline for ever.
+        """
+        routine = {id(call) for calls in self.calls.values() for call in _routine_monitors(calls)}
+        calls = [call for call in self.trace.entries(Seen.CALL, Seen.FENCING, node=node) if id(call) not in routine]
         return Times((call.begin_s, min(call.end_s, call.begin_s + CALL_S_MAX)) for call in calls)
 
     def _ends(self, role: Role, node: str, actions: tuple[str, ...], exit_code: int) -> list[float]:
@@ -235,6 +239,12 @@ class Facts:
     @cached_property
     def cleanups(self) -> Times:
         return times_of([command for command in self.trace.entries(Seen.COMMAND) if command.action == "cleanup"])
+
+
+def _routine_monitors(calls: list[Entry]) -> list[Entry]:
+    """Return those successful monitors of one copy that lie between two others."""
+    is_healthy = [call.action == "monitor" and call.exit_code in (SUCCESS, PROMOTED) for call in calls]
+    return [calls[index] for index in range(1, len(calls) - 1) if all(is_healthy[index - 1 : index + 2])]
 
 
 def _is_exclusion(command: Entry) -> bool:

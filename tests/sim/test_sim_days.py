@@ -133,3 +133,8 @@ def test_days_draw_every_incident_and_can_be_played_from_their_text() -> None:
     assert any(day.settings.qnetd for day in days)
     assert any(day.settings.watchdog for day in days)
     assert all(read(day.text()) == day for day in days)
+
+
+def test_only_simulated_days_draw_slow_monitors() -> None:
+    assert 10 < sum(" monitor " in choose_day(seed).text() for seed in range(100)) < 50
+    assert not any(" monitor " in choose_day(seed, is_live=True).text() for seed in range(100))

@@ -6,6 +6,8 @@ import pytest
 
 from standfast.base.ids import US_PER_MS
 from standfast.cib.replicated_cib import ReplicatedCib
+from standfast.controller.coordinator.planning_loop import Coordinator
+from standfast.executor.operation_queues import QueuedOperation
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
@@ -129,3 +131,24 @@ def test_changes_of_a_host_that_has_never_met_the_cluster_may_end_in_its_dropped
 def test_changes_that_are_dropped_without_a_file_count_as_lost(monkeypatch) -> None:
     monkeypatch.setattr(ReplicatedCib, "_back_up_cib_before_overwrite", lambda *_: ())
     assert "R5" in ClusterRun(read(NEW_HOST_IS_CONFIGURED_ALONE)).play().failure
+
+
+CHANGE_DURING_A_FIRST_MONITOR = """\
+> cluster seed=1 nodes=2 resources=vip+vm addresses=1
+> at 0ms slow vm monitor 3000
+> at 5500ms mark 1
+> core 1 2
+> safety 6000ms
+"""
+
+
+@pytest.mark.slow
+def test_coordinator_comes_to_rest_after_a_change_during_a_first_monitor() -> None:
+    assert ClusterRun(read(CHANGE_DURING_A_FIRST_MONITOR)).play().failure == ""
+
+
+@pytest.mark.slow
+def test_run_fails_if_each_plan_cancels_a_monitor_and_so_causes_the_next_plan(monkeypatch) -> None:
+    monkeypatch.setattr(QueuedOperation, "will_answer", lambda *_: False)
+    monkeypatch.setattr(Coordinator, "_is_replaced_monitor", lambda *_: False)
+    assert "L5" in ClusterRun(read(CHANGE_DURING_A_FIRST_MONITOR)).play().failure

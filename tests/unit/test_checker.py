@@ -85,6 +85,10 @@ PLANTED = {
         [*silence("n1", 48, 50), *MOVE, call(80, "n1", "vm", "start")],
     ),
     "no recovery beside an agent that never ends": (Harm.OUTAGE, [call(49, "n3", "db", "monitor", END_S), CRASH]),
+    "a late recovery beside slow monitors": (
+        Harm.OUTAGE,
+        [*(call(at_s, "n3", "db", "monitor", 3) for at_s in range(10, 120, 4)), CRASH, *restart(90)],
+    ),
     "no recovery beside an idle node in maintenance": (
         Harm.OUTAGE,
         [command(40, "maintenance n3"), Entry(Fault.CRASH, 50, 50, "n1", "vm")],

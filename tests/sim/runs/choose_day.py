@@ -24,6 +24,9 @@ RESOURCES = (
 )
 ADDRESSES = (1, 1, 1, 1, 2, 2, 3, 3, 9, 30)
 SILENCES_MS = ((200, 1_000), (1_000, 3_000), (3_000, 4_900), (5_000, 10_000))
+SLOW_MONITOR_SEEDS, SLOW_MONITOR_MS = 400, (1_000, 3_000)
+"""Simulated days per 1,000 on which the services' monitors are slow, as a database's are on a busy host, and how slow."""
+SERVICES = {"app": ("fs", "app"), "db": ("db",), "clone": ("proxy",), "vm": ("vm",)}
 SILENT, UNPLUGGED = ("port {} blocks", "port {} forwards"), ("carrier {} off", "carrier {} on")
 PLAIN_CLUSTERS = (
     ClusterSettings(nodes=3, fencing=True),
@@ -54,8 +57,17 @@ def choose_day(seed: int, *, is_live: bool = False) -> RunPlan:
     for _ in range(1 if is_live else chance.between(1, 3)):
         day.add_incident()
     nodes = tuple(NodeId(number + 1) for number in range(settings.nodes))
-    faults = tuple(sorted(day.faults, key=lambda fault: fault.at_ms))
+    slow_monitors = [] if is_live else _choose_slow_monitors(seed, settings)
+    faults = tuple(sorted(slow_monitors + day.faults, key=lambda fault: fault.at_ms))
     return RunPlan(seed, settings, NetworkConditions(), faults, nodes, (), day.now_ms)
+
+
+def _choose_slow_monitors(seed: int, settings: ClusterSettings) -> list[Fault]:
+    chance = SeededRandom(seed, "slow monitors")
+    if not chance.happens(SLOW_MONITOR_SEEDS):
+        return []
+    services = [service for part, names in SERVICES.items() if settings.has(part) for service in names]
+    return [Fault(0, f"slow {service} monitor {chance.between(*SLOW_MONITOR_MS)}") for service in services]
 
 
 class _Day:

@@ -1,6 +1,6 @@
 """Runs a plan in two phases: safety under faults, then liveness with some faults healed and the others permanent.
 
-The core is the set of nodes that are healed. This module checks that the daemons recover (L1 to L4, L7, L8), and then has
+The core is the set of nodes that are healed. This module checks that the daemons recover (L1 to L5, L7, L8), and then has
 tests/checker judge the whole run. fault_commands.py implements the faults.
 """
 
@@ -43,6 +43,9 @@ SERVED_US = 16 * US_PER_S
 
 The bound is this long because a failed operation may have to time out first.
 """
+
+REST_US, RESTING_US = 3 * US_PER_S, 30 * US_PER_S
+"""L5: once all is healed and served, the coordinator must rest for the first of these times within the second."""
 
 FENCED_US = 45 * US_PER_S
 """Extra time for each liveness bound if fencing is on. A node that has not been seen is fenced after 20 s, and then boots."""
@@ -184,6 +187,7 @@ class ClusterRun:
         self._run_while(self._is_a_service_down, OUTAGE_US_MAX, CALM_US)
         self._until(SERVED_US + settling_us + (ALLOWED_US if self.plan.settings.cloud else 0), self._not_served)
         if self.plan.settings.addresses:
+            self._comes_to_rest()
             return  # An ordinary day has had its incidents in a calm cluster already.
         if world.neutron is not None:
             self._until(ALLOWED_US, self._ports_wrong)
@@ -195,6 +199,7 @@ class ClusterRun:
         if not self.plan.broken:
             self._crashed_engines()
             self._undisturbed()
+            self._comes_to_rest()
         self._stop()
 
     def _end_faults(self) -> None:
@@ -385,6 +390,27 @@ class ClusterRun:
         members = () if life.view is None else life.view.members
         coordinators = [n for n in members if (node := world.machines[n].node) is not None and node.controller.is_coordinator]
         return "" if coordinators else "L4: nobody coordinates"
+
+    def _comes_to_rest(self) -> None:
+        """L5: check that the coordinator stops planning. One that plans in a loop is idle between two plans, too."""
+        world = self.world
+        deadline_us = world.now_us + RESTING_US
+        while world.now_us < deadline_us:
+            before = self._plans_of_idle_coordinators()
+            world.run(REST_US if before else REPAIR_US)
+            if before and before == self._plans_of_idle_coordinators():
+                return
+        raise InvariantViolated(f"L5: the coordinator has not come to rest in {RESTING_US // US_PER_S} s without a fault")
+
+    def _plans_of_idle_coordinators(self) -> dict[str, int]:
+        """Return the number of each idle coordinator's last plan.
+
+        If each monitor writes a new score, only plans with actions count.
+        """
+        controllers = [machine.node.controller for machine in self.world.machines.values() if machine.node is not None]
+        coordinators = [controller._role._coordinator for controller in controllers if controller.is_coordinator]
+        has_scores = self.plan.settings.has_changing_scores
+        return {each.uuid: each._number if has_scores else each._request_number for each in coordinators if each.is_cluster_idle}
 
     def _is_a_service_down(self) -> bool:
         self._undo_commands_of_returned_hosts()

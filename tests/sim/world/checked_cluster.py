@@ -83,6 +83,10 @@ class ClusterSettings:
         return resource in self.resources.split("+")
 
     @property
+    def has_changing_scores(self) -> bool:
+        return self.has(DATABASE) and not self.addresses
+
+    @property
     def times(self) -> EngineTimeouts:
         times = EngineTimeouts(has_early_takeover=self.has_early_takeover)
         if self.token_ms:
@@ -164,7 +168,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         )
         for node, machine in self.machines.items():
             machine.agents.switch = self.switch
-            if DATABASE in settings.resources and not settings.addresses:
+            if settings.has_changing_scores:
                 machine.agents.scored = partial(self.people.score, node)
         self.people.fenced = tuple(machine.name for machine in self.machines.values()) if settings.fencing else ()
         self.people.delay, self.people.disks = settings.delay, settings.disks
