@@ -22,6 +22,9 @@ REJOIN_S = 12
 DELIVERY_S = 0.5
 """A confirmed command governs every connected node after this time."""
 
+JOIN_S = 1
+"""A node that was given up has its vote again this long after its engine has started."""
+
 CALL_S_MAX = 60
 """The longest timeout of an agent in the rigs. A call that never ends must not suspend the deadlines for ever."""
 
@@ -172,6 +175,21 @@ class Facts:
     @remembered
     def in_quorum(self, node: str) -> Times:
         return union(times for members, times in self.partitions.items() if node in members)
+
+    @remembered
+    def awaits_vote(self, node: str) -> Times:
+        """Return when the node's quorum depended on a peer that had just started, and could not have joined yet."""
+        voting = [
+            self.may_have_quorum(*members) - union(self._joining(peer) for peer in members if peer != node)
+            for members in self.partitions
+            if node in members
+        ]
+        return self.in_quorum(node) - union(voting)
+
+    @remembered
+    def _joining(self, node: str) -> Times:
+        given_up = self.outlasting(self.times(Fault.DEAD, node=node, subject="engine") - self.before_boot)
+        return instants(given_up.ends).extended(JOIN_S)
 
     def outlasting(self, silence: Times, at_least_s: float = 0) -> Times:
         """Return the part of each silence that exceeds the tolerated one. A second of contact does not end a silence."""

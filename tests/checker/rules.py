@@ -73,9 +73,13 @@ def orders_hold(facts: Facts) -> Iterator[Claim]:
         yield Claim(Harm.CONCURRENT, Role(resource), (node,), instants(concurrent))
 
         news = facts.times(Fault.POWER_OFF, node=node) | facts.times(Fault.CRASH, Fault.BAD_AGENT, node=node, subject=resource)
+        # If a migration is abandoned, its target gets a stop although no call has begun there.
+        elsewhere = [call for call in facts.trace.entries(Seen.CALL, subject=resource) if call.node != node]
+        migrations = instants(call.begin_s for call in elsewhere if call.action == "migrate_to")
         repeats = []
         for call, later in pairwise(call for call in calls if call.action not in ("monitor", "notify")):
-            if call.action == later.action and call.exit_code == SUCCESS and not news & Times([(call.begin_s, later.begin_s)]):
+            causes = news | migrations if later.action == "stop" else news
+            if call.action == later.action and call.exit_code == SUCCESS and not causes & Times([(call.begin_s, later.begin_s)]):
                 repeats.append(later.begin_s)
         yield Claim(Harm.REPEATED, Role(resource), (node,), instants(repeats))
 
@@ -133,7 +137,7 @@ def nothing_without_cause(facts: Facts) -> Iterator[Claim]:
 
 def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
     """Return when the node had been without quorum for longer than the tolerated silence, or because others were gone."""
-    outside = ~facts.in_quorum(node) | facts.unreachable(node)
+    outside = ~facts.in_quorum(node) | facts.unreachable(node) | facts.awaits_vote(node)
     gone = (facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1)) & outside
     return (facts.outlasting(outside, at_least_s) | gone) - facts.before_boot
 

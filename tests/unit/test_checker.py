@@ -171,6 +171,18 @@ BORDERS = {
     "nobody refreshes": (Harm.TWO_COPIES, [LIAR, NOT_FOUND], second_copy(57, 600), second_copy(57, 700)),
     "nobody cleans up": (Harm.OUTAGE, [MOVE[0], call(50, "n1", "vm", "stop", 1, 1)], [call(600, "n2", "vm", "start")], []),
     "another disk has the change": (Harm.LOST_CHANGE, [CHANGE, LOST_DISK, LACKING], silence("n1", 45, 75), []),
+    "quorum needs a node that is still starting": (
+        Harm.NEEDLESS_STOP,
+        [Entry(Fault.POWER_OFF, 50, node="n3"), *restart(51)],
+        [Entry(Fault.DEAD, 20, 49.9, "n2", "engine")],
+        [Entry(Fault.DEAD, 20, 48.9, "n2", "engine")],
+    ),
+    "the target of a migration is stopped": (
+        Harm.REPEATED,
+        [call(40, "n2", "vm", "stop"), call(56, "n2", "vm", "stop")],
+        [call(50, "n1", "vm", "migrate_to")],
+        [call(30, "n1", "vm", "migrate_to")],
+    ),
     "a migration is repeated": (
         Harm.REPEATED,
         [call(50, "n1", "vm", "migrate_to"), call(56, "n1", "vm", "migrate_to")],
