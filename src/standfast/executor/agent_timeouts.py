@@ -52,7 +52,7 @@ SIGKILL_REPEAT_INTERVAL_MS = 10_000
 EXECUTOR_STALL_THRESHOLD_MS = 1_000
 """How late the executor's timer may fire before the executor counts as having stalled.
 
-An operation that timed out during such a stall gets this much extra time, once.
+An operation that was running during such a stall gets this much extra time, once.
 """
 
 

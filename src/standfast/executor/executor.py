@@ -146,6 +146,8 @@ class Executor:
         self._started = StartParameterCache(RESOURCES_MAX)
         self._secrets = SecretsAwaited()
         self._armed_us: int | None = None
+        self._stalled_us = -1
+        """When an input last found the timer long overdue. Results may then be waiting behind other inputs."""
         self._now_us = 0
         self._wall_s = 0
         self._fence_monitors_from_us = 0
@@ -161,6 +163,8 @@ class Executor:
         Faults of agents, users or the environment never raise an exception.
         """
         self._now_us = max(now_us, self._now_us)
+        if self._armed_us is not None and self._now_us - self._armed_us > EXECUTOR_STALL_THRESHOLD_MS * US_PER_MS:
+            self._stalled_us = self._now_us
         self._wall_s = wall_s
         self._out = []
         self._event = event
@@ -331,12 +335,11 @@ class Executor:
         self._report_result_if_changed(job, Outcome(OpStatus.DONE, event.rc, reason, event.reason_codes), self._wall_s)
 
     def _on_timer(self, due: list[str]) -> None:
-        was_stalled = self._armed_us is not None and self._now_us - self._armed_us > EXECUTOR_STALL_THRESHOLD_MS * US_PER_MS
         self._armed_us = None
         for queue in [self._queues[resource] for resource in due]:
             run = queue.active
             if run is not None and run.deadline_us <= self._now_us:
-                if was_stalled and not run.has_grace:
+                if self._stalled_us >= run.began_us and not run.has_grace:
                     # The executor itself was stalled, so the agent's result may already be waiting to be read.
                     # Extend the operation's deadline once before declaring a timeout.
                     run.has_grace = True

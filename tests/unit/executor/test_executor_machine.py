@@ -601,6 +601,15 @@ def test_operation_gets_a_grace_period_after_the_host_was_frozen() -> None:
     assert (done.status, done.rc) == (OpStatus.DONE, 0)
 
 
+def test_timer_from_a_backlog_does_not_time_out_a_monitor_whose_result_waits_behind_it() -> None:
+    lab = Lab()
+    lab.step(request("d", "monitor", 5_000, timeout_ms=3_000))
+    lab.step(AgentExited(run_id(1), 0, b"", b""))
+    lab.step(request("other", "start", timeout_ms=20_000), 30_000)  # This also starts the overdue monitor.
+    assert not any(isinstance(e, Result) for e in lab.step(TimerFired(), 33_500))
+    assert [e.status for e in lab.step(TimerFired(), 34_500) if isinstance(e, Result)] == [OpStatus.TIMEOUT]
+
+
 def test_operation_timeout_is_extended_only_once_after_the_host_was_frozen() -> None:
     lab = Lab()
     lab.step(request("d", "start", timeout_ms=20_000))
