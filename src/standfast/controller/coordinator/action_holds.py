@@ -11,10 +11,12 @@ from itertools import islice
 
 from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.holds import HeldAction, Hold, HoldReason
-from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.cib.replicated_cib import ReplicatedCib
+from standfast.controller import cib_queries
 from standfast.controller.coordinator.lost_host_start_delay import (
     DELAYED_OPERATIONS,
+    TWO_NODE_QUORUM_FLAG,
     StartDelayAfterHostLoss,
     is_service_start_or_promote,
 )
@@ -43,6 +45,7 @@ class ActionHolds:
         self._is_being_fenced = is_being_fenced
         self._is_quorate = False
         self._clones_run_until_us = 0
+        self._first_view_us: int | None = None
         self._managers = managers
         self._replica = replica
         self._out = out
@@ -52,6 +55,8 @@ class ActionHolds:
 
     def on_membership_event(self, event: ViewInstalled | QuorumChanged) -> None:
         self.lost_hosts.on_membership_event(event)
+        if self._first_view_us is None:
+            self._first_view_us = self._out.now.us
         was_quorate, self._is_quorate = self._is_quorate, event.quorum.quorate
         if self._is_quorate:
             self._clones_run_until_us = 0
@@ -65,6 +70,7 @@ class ActionHolds:
             self.cloud.find_hold(root, action)
             or self.lost_hosts.find_hold(root, action)
             or self._hold_for_late_member(action)
+            or self._hold_for_unseen_node(action)
             or self._hold_for_fencing(action)
             or self._hold_for_returning_quorum(action)
         )
@@ -82,6 +88,23 @@ class ActionHolds:
         if not late or not is_service_start_or_promote(action):
             return None
         return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(map(managers.name, late)), managers.join_announcement_deadline_us)
+
+    def _hold_for_unseen_node(self, action: Action) -> Hold | None:
+        """Hold the start or promotion of a service just after this node has started, because a blip may hide its peers.
+
+        This concerns only a node that serves without a majority. Pacemaker waits for all of `dc-deadtime`.
+        """
+        managers, root = self._managers, self._replica.cib.root
+        if self._first_view_us is None or managers.quorum is None or not is_service_start_or_promote(action):
+            return None
+        if managers.quorum.quorate and TWO_NODE_QUORUM_FLAG not in managers.quorum.flags:
+            return None
+        until_us = self._first_view_us + min(BLIP_US_MAX, managers.settings.duration_ms("dc-deadtime") * US_PER_MS)
+        if self._out.now.us >= until_us:
+            return None
+        seen = {*managers.members, *managers.incarnations}
+        unseen = [name for node, name in cib_queries.configured_nodes(root) if node not in seen]
+        return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(unseen), until_us) if unseen else None
 
     def _hold_for_fencing(self, action: Action) -> Hold | None:
         """Hold a start on a node that has come back too late to cancel its fencing. The fencing may need a device to start."""

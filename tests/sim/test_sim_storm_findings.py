@@ -1,0 +1,61 @@
+"""What storms of faults have found, each cut down to its cause."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.checker.trace import Seen, Trace
+from tests.sim.runs.play_run import ClusterRun
+from tests.sim.runs.run_plan import read
+from tests.sim.test_sim_days import trace_without_findings
+
+pytestmark = pytest.mark.slow
+
+
+def starts_s(trace: Trace, resource: str) -> list[float]:
+    return [call.begin_s for call in trace.entries(Seen.CALL, subject=resource) if call.action == "start"]
+
+
+@pytest.mark.parametrize("cluster", ["policy=ignore", "two_node=yes boots_alone=yes"])
+@pytest.mark.parametrize("end", ["stop", "power"])
+def test_node_that_starts_during_a_blip_starts_no_second_copy(cluster: str, end: str) -> None:
+    trace = trace_without_findings(f"""nodes=2 {cluster} resources=vip+vm
+        at 3s cast vm; at 3s {end} B until 10s start B; at 10s port B blocks until 14900ms port B forwards; safety 18s""")
+    assert len(starts_s(trace, "vm")) == 1
+
+
+@pytest.mark.parametrize(("nodes", "wait_s"), [(2, 5), (3, 0)])
+def test_only_services_without_a_majority_wait_for_a_node_that_stays_off(nodes: int, wait_s: int) -> None:
+    others = "; ".join(f"at 3s power {node} until 4s start {node}" for node in range(2, nodes + 1))
+    trace = trace_without_findings(f"nodes={nodes} policy=ignore resources=vip+vm; at 3s power 1; {others}; safety 11s")
+    assert 4 + wait_s < starts_s(trace, "vm")[-1] < 5 + wait_s
+    assert 4 < trace.entries(Seen.ADDRESS)[-1].begin_s < 6
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash during a blip")
+def test_engine_that_crashes_while_a_bystander_is_silent_stops_nothing() -> None:
+    trace_without_findings("""nodes=3 fencing=yes resources=vip+app
+        at 4s cast app; at 5s port B blocks until 9s port B forwards; at 6s restart-engine A 400; safety 10s""")
+
+
+MIGRATION_MEETS_A_JOIN = """nodes=3 fencing=yes resources=vip+vm
+    at 2s stop 3 until 8s start 3; at 3s cast vm; at 3s standby A A on until 4s standby A A off
+    at 5s cast vm; at 5s slow vm migrate_to 5000; at 6s standby A A on; safety 13s"""
+
+
+def test_stop_on_the_target_of_an_abandoned_migration_repeats_no_earlier_stop() -> None:
+    trace_without_findings(MIGRATION_MEETS_A_JOIN)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: better node during a migration")
+def test_migration_ends_without_a_restart_although_an_idle_node_joins() -> None:
+    assert len(starts_s(trace_without_findings(MIGRATION_MEETS_A_JOIN), "vm")) == 1
+
+
+def test_reinstalled_host_may_set_aside_the_changes_that_it_took_before_it_met_the_cluster() -> None:
+    lines = """cluster nodes=2 qnetd=yes; at 2s restart-engine 1 300
+        at 3s reinstall 2; at 3s isolate 2 until 9s rejoin 2; at 3100ms start 2; at 4s mark 2
+        at 5s power 2 until 5200ms start 2; at 7s mark 2; at 7s mark 1; core 1 2; safety 11s"""
+    run = ClusterRun(read("\n".join(f"> {line.strip()}" for line in lines.replace(";", "\n").splitlines())))
+    run.safety()
+    run.world.invariants.all_is_there(run.plan.core, run.world.people)
