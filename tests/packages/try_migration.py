@@ -113,15 +113,15 @@ class Migration:
         return "".join(output for output in outputs if "corosync-keygen" not in output)
 
     def check(self) -> str:
-        """with a key, the check exits with 2 because of the shorter timeout, and changes nothing"""
+        """with a key, the check passes, because services get a timeout above Corosync's token, and it changes nothing"""
         first, second = self.hosts
         first.must("corosync-keygen")
         second.write(engine_clusters.KEY_PATH, first.read_bytes(engine_clusters.KEY_PATH), 0o400)
         before = second.must(HOST_STATE)
-        output = second.must(CHECK, exit_code=2)
+        output = second.must(CHECK)
         if second.must(HOST_STATE) != before:
             return "the host has changed"
-        return "" if "leaves every resource where it is" in output and "token: 3000" in output else output
+        return "" if "leaves every resource where it is" in output and "below the token is tolerated" in output else output
 
     def move(self) -> str:
         """the move, on both nodes at once: no gap, and no service restarts"""
