@@ -10,7 +10,7 @@ from typing import NamedTuple
 from tests.checker.configuration import Role
 from tests.checker.facts import REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.times import ALWAYS, Times, between, instants, union
-from tests.checker.trace import Fault, Seen
+from tests.checker.trace import Fault, Seen, Trace
 
 RECOVERY_S = 12
 """A service is back this long after the last fault or command, plus two timeouts and the time that agents take."""
@@ -157,7 +157,11 @@ def _causes_to_stop(facts: Facts, roles: frozenset[Role], node: str) -> Times:
 def _causes_to_fence(facts: Facts, node: str) -> Times:
     """Return when fencing the node was justified. Its silence counts only while the others have quorum without it."""
     others = [members for members in facts.partitions if node not in members]
-    missed = union(facts.may_have_quorum(*members) - facts.together(node, *members) for members in others)
+    # The engines count votes and silence, so a peer's manager or keeper may restart meanwhile.
+    faults = facts.trace.entries(*Fault, Seen.NO_DISK_ACCESS)
+    faults = [fault for fault in faults if fault.node == node or fault.subject not in ("manager", "keeper")]
+    engines = Facts(Trace(facts.configuration, faults))
+    missed = union(engines.may_have_quorum(*members) - engines.together(node, *members) for members in others)
     power_cuts = facts.times(Fault.POWER_OFF, node=node)
     failed_stops = union(facts.failures(role.resource, node, "stop") for role in facts.configuration.roles)
     causes = facts.outlasting(missed) | facts.outlasting(facts.unwell(node)) | power_cuts

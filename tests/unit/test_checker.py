@@ -101,6 +101,11 @@ RIGHT = {
     "a timely recovery": [CRASH, *restart(60)],
     "a restart after a long silence": [*silence("n1", 50, 57), *restart(56)],
     "a silent node is fenced": [*silence("n3", 50, 59), FENCING],
+    "a silent node is fenced by a restarted manager": [
+        *silence("n3", 50, 59),
+        Entry(Fault.DEAD, 54, 56, "n1", "manager"),
+        FENCING,
+    ],
     "a merge undoes a minority's ban": [
         *silence("n1", 40, 44),
         command(42, "ban vm n2"),
