@@ -66,3 +66,14 @@ def test_reinstalled_host_may_set_aside_the_changes_that_it_took_before_it_met_t
 def test_replica_that_crashes_during_a_slow_demotion_is_not_promoted() -> None:
     trace_without_findings("""nodes=2 two_node=yes resources=vip+db
         at 3s cast db; at 3s slow db demote 13000; at 4s standby B A on; at 5s crash-service B db; safety 19s""")
+
+
+@pytest.mark.xfail(strict=True, raises=InvariantViolated, reason="docs/limits.md: deaf holder")
+def test_majority_does_not_share_the_address_with_a_deaf_holder_for_long() -> None:
+    trace_without_findings("nodes=3 policy=freeze; at 3s cast vip; at 4s cut B -> A; at 4s cut C -> A; safety 25s")
+
+
+@pytest.mark.xfail(strict=True, raises=InvariantViolated, reason="docs/limits.md: start during a cut")
+def test_node_that_starts_during_a_cut_shorter_than_the_token_starts_no_second_copy() -> None:
+    trace_without_findings("""nodes=2 policy=ignore token_ms=10000 resources=vip+vm
+        at 3s cast vm; at 4s power B until 4100ms start B; at 4s port B blocks until 12s port B forwards; safety 14s""")
