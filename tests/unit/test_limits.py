@@ -67,6 +67,16 @@ def create_failover_ips(count: int) -> int:
     return cibadmin.main(["--replace", "--scope", "resources", "-x", file(f"<resources>{primitives}</resources>")])
 
 
+def create_ipv6_failover_ips(count: int, lease_s: int) -> int:
+    primitives = "".join(
+        f'<primitive id="ip{n}" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="set{n}">'
+        f'<nvpair id="address{n}" name="ip" value="fd00::1:{n}"/><nvpair id="lease{n}" name="lease" value="{lease_s}"/>'
+        "</instance_attributes></primitive>"
+        for n in range(count)
+    )
+    return cibadmin.main(["--replace", "--scope", "resources", "-x", file(f"<resources>{primitives}</resources>")])
+
+
 def status_of(path: str) -> int:
     os.environ["CIB_file"] = path  # noqa: SIM112
     return crm(["status"])
@@ -147,6 +157,10 @@ CASES: dict[str, list[Callable[[], object]]] = {
     "XPath": [lambda: cibadmin.main(["--query", "--xpath", "/cib" * 300])],
     "one change of a running cluster": [lambda: encode(Operation(OpKind.CREATE, xml=os.urandom(1_100_000).hex()))],
     "operations in one change": [lambda: encode(*[Operation(OpKind.BUMP)] * 5000)],
+    "IPv6 addresses among them, which Linux renews slowly": [
+        lambda: create_ipv6_failover_ips(513, lease_s=2),
+        lambda: create_ipv6_failover_ips(1025, lease_s=10),
+    ],
     "failover IPs": [lambda: create_failover_ips(2049)],
     "text for `crm`": [lambda: load("#" * 9 * MIB), lambda: load("\0" * 9 * MIB + "x")],
     "statements in a text for `crm`": [lambda: load("node a\n" * 60_000)],
