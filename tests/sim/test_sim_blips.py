@@ -89,11 +89,11 @@ class Site(Cluster):
 def test_cluster_with_a_service_rides_out_five_seconds_of_any_blip(cluster: str) -> None:
     site = Site(CLUSTERS[cluster])
     for name in BLIPS:
-        if (cluster, name) == ("watchdog", "snapshot"):
-            continue  # A watchdog of 5 s must reset a host whose clock has run on for that long (docs/limits.md).
+        # The simulated watchdog counts on while its host is frozen. It is fed every second, and must fire after 5 s.
+        blip_ms = 3_900 if cluster == "watchdog" and name.startswith("snapshot") else 5_000
         for nodes in ([site.address_holder()], site.running(), list(site.world.hosts)):
             site.play(170)  # Each blip begins at another point between two renewals of the lease.
-            site.blip(name, nodes, 5_000, site.state)
+            site.blip(name, nodes, blip_ms, site.state)
             assert site.failures() == [], name
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.effects import TimerFired
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.controller.node_effects import WatchdogStatus
 from standfast.engine.engine_protocols import ConfirmedMembership
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 RULES = WatcherSettings()
 BOOT_US = 20 * US_PER_S
+OVERDUE_TICK_US = 20_000
+"""A timer that became due while its host was frozen fires this soon after the host resumes."""
 
 
 class SimulatedWatchdog:
@@ -40,6 +42,7 @@ class SimulatedWatchdog:
         self._world, self._machine = world, machine
         self._watcher: Watcher | None = None
         self._fed_us = 0
+        self._timer_us = 0
         self._fencing = ThisHostFencingDetector()
         self.resets = 0
 
@@ -75,7 +78,7 @@ class SimulatedWatchdog:
             if self._machine.node is not None and not self._machine.is_paused:
                 self._machine.handle_or_queue_event(WatchdogStatus(is_there=True, resets_in_s=2 * RULES.watchdog_s))
                 self._machine.ask(lambda answer: self._answered(asked_us, answer), "fence.history", {"node": self._machine.name})
-        self._world.at(US_PER_S, lambda: self._tick(watcher))
+        self._world.at(OVERDUE_TICK_US if self._machine.is_frozen else US_PER_S, lambda: self._tick(watcher))
 
     def _answered(self, asked_us: int, answer: dict[str, Any]) -> None:
         """Pass the manager's answer to the watcher, as runtime/sbd_watcher_process.py does."""
@@ -89,9 +92,19 @@ class SimulatedWatchdog:
         for effect in self._watcher.step(self._local_us, event):
             if isinstance(effect, FeedWatchdog):
                 self._fed_us = self._world.now_us
+            elif isinstance(effect, SetTimer):
+                self._set_timer(max(1, effect.at_us - self._local_us))
             elif isinstance(effect, ResetHost):
                 self._reset()
                 return
+
+    def _set_timer(self, delay_us: int) -> None:
+        self._timer_us = self._world.now_us + delay_us
+        self._world.at(delay_us, self._on_timer)
+
+    def _on_timer(self) -> None:
+        if self._timer_us == self._world.now_us:
+            self._step(TimerFired())
 
     def _count(self, watcher: Watcher) -> None:
         """Run the device's countdown, which continues while the host is frozen."""
