@@ -24,6 +24,7 @@ from standfast.agents.ip.ip_effects import (
     PeersChanged,
     PeerSuspected,
     RunIpOperation,
+    SurveyBegun,
     UnmanagedResourcesChanged,
 )
 from standfast.base.configuration_reader import LocalTime
@@ -385,3 +386,12 @@ BOTH_WITH = '<rsc_colocation rsc="a" with-rsc="{0}" score="{1}"/><rsc_colocation
 def test_addresses_in_a_group_or_mandatory_colocation_are_treated_as_moving_together(resources, constraints, is_tied):
     xml = f"<cib><configuration><resources>{resources}</resources><constraints>{constraints}</constraints></configuration></cib>"
     assert Settings(etree.fromstring(xml), LocalTime(0)).colocated_addresses == ((("a", "b"),) if is_tied else ())
+
+
+def test_takeover_awaits_no_answer_from_a_second_address_of_the_dead_peer():
+    rig = Rig()
+    rig.run(10 * MS)
+    rig.give(ClientOverheard("eth0", "172.16.0.21"))
+    rig.known = (Neighbour("172.16.0.20", PEER, 5), Neighbour("172.16.0.21", PEER, 5))
+    rig.give(SurveyBegun("eth0", rig.known))
+    assert takeover_ms(rig) == 80

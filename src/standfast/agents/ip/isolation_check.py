@@ -267,7 +267,7 @@ class IsolationCheck:
             return False
         if self.has_witnesses(interface):
             return True
-        return interface in self._overheard and self.result(interface) is ReachabilityResult.UNKNOWN
+        return bool(self._overheard.get(interface)) and self.result(interface) is ReachabilityResult.UNKNOWN
 
     def was_recently_isolated(self, now_us: int, interface: str) -> bool:
         """Return True if this node could reach no host on `interface` at some time in the last RECENT_ISOLATION_WINDOW_US.
@@ -410,6 +410,12 @@ class IsolationCheck:
         if len(clients) > OVERHEARD_CLIENTS_MAX:
             del clients[next(iter(clients))]
 
+    def _forget_overheard_peers(self, interface: str, neighbours: tuple[Neighbour, ...]) -> None:
+        """Forget the overheard clients that are only further addresses of a cluster node, because they die with that node."""
+        for seen in neighbours:
+            if self.is_peer_mac(seen.mac):
+                self._overheard.get(interface, {}).pop(seen.ip, None)
+
     def _recent_non_cluster_hosts(self, neighbours: tuple[Neighbour, ...]) -> list[str]:
         """Return the recently seen neighbours that are not cluster nodes, with the most recent first."""
         recent = sorted((seen for seen in neighbours if seen.age_s <= WITNESS_AGE_S_MAX), key=lambda seen: seen.age_s)
@@ -527,6 +533,7 @@ class IsolationCheck:
     def on_survey_begun(self, event: SurveyBegun, failover_ips: Collection[str]) -> None:
         """Expect an answer from this node's own neighbours at once, so that a takeover does not precede the first result."""
         self._record_peer_macs(event.known)
+        self._forget_overheard_peers(event.interface, event.known)
         survey = self._surveys.get(event.interface)
         if survey is not None and not survey.witnesses and not self.is_behind_virtual_switch(event.interface):
             hosts = (ip for ip in self._recent_non_cluster_hosts(event.known) if ip not in failover_ips)
