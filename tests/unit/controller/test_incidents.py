@@ -36,7 +36,8 @@ class Incident(NamedTuple):
     """The steps that cause an incident, and the expected diagnosis.
 
     The diagnosis must begin with `cause`, contain `detail`, and suggest the commands in `typed`. `by_hand` is the manual
-    repair that the diagnosis asks for before those commands.
+    repair that the diagnosis asks for before those commands. If a service can afterwards run on only one node, `only_host`
+    names that node, and the doctor must warn about its loss.
     """
 
     name: str
@@ -47,6 +48,7 @@ class Incident(NamedTuple):
     by_hand: Step = 0.0
     source: str = ""
     detail: str = ""
+    only_host: str = ""
 
 
 def fails(resource: str, action: str, rc: int, said: str = "", on: tuple[str, ...] = NODES) -> Step:
@@ -113,6 +115,7 @@ INCIDENTS = (
                  "colocation report-with-db inf: report db"),),
         CRITICAL, "report has to be with db, which is on n3; constraint report-not-there bans report from n3",
         ("crm configure delete report-not-there",),
+        only_host="n3",
     ),
     Incident(
         "a monitor times out",
@@ -188,6 +191,7 @@ INCIDENTS = (
         "a manager hangs on the only node for a service",
         (defined("location report-home report rule -inf: #uname ne n2"), lambda site: site.stop_manager("n2")),
         CRITICAL, "the manager of n2 has stopped or hangs", ("crm cluster start n2",),
+        only_host="n2",
     ),
     Incident(
         "each move without a node left a ban",
@@ -201,6 +205,7 @@ INCIDENTS = (
          fails("shop", "start", 1, SYNTAX, on=("n1", "n2")), *RESTART_SHOP),
         CRITICAL, "the start of shop failed on n1", CLEAN_SHOP, Site.repair,
         source="https://access.redhat.com/solutions/5374451",
+        only_host="n3",
     ),
     Incident(
         "an unmanaged service died",
@@ -219,6 +224,7 @@ INCIDENTS = (
         ("crm resource stop ms-drbd", scores("", "", ""), "crm resource start ms-drbd"),
         CRITICAL, "the agent of ms-drbd has set no promotion score", ("crm node status-attr n1 set master-drbd 1",),
         source=f"{PAF}/189",
+        only_host="n1",
     ),
     Incident(
         "no replica could take over",
@@ -267,6 +273,7 @@ INCIDENTS = (
         CRITICAL, "constraint tracked bans g-shop from every node", (), "crm node status-attr n2 set nginx-up 1",
         detail="nginx-up eq 0: it is 0",
         source="https://github.com/acassen/keepalived/issues/1371",
+        only_host="n2",
     ),
 )
 # fmt: on
@@ -340,6 +347,8 @@ def test_doctor_diagnoses_each_incident_and_its_suggested_commands_fix_it(incide
     assert_as_foreseen(site, problem["outcome"])
 
     after = site.doctor(site.members[0])
+    if incident.only_host:
+        assert after["problems"].pop()["findings"][0]["what"].startswith(f"if {incident.only_host} fails, "), after
     for left in filter(is_about_services, after["problems"]):  # A failure stays on record after it is fixed.
         assert after["exit_code"] == WARNING, after
         assert all(" failed on " in each["what"] for each in left["findings"]), after
