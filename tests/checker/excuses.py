@@ -248,7 +248,9 @@ def slow_member(facts: Facts, claim: Claim) -> Times:
 def unseen_node(facts: Facts, claim: Claim) -> Times:
     dead = [facts.times(Fault.DEAD, node=node) - facts.before_boot for node in facts.nodes]
     waiting = union(each.extended(20) - each for each in dead) - facts.together(*facts.nodes)
-    return _until_recovered(facts, waiting) if facts.configuration.has_fencing else NEVER
+    has_service = not all(map(facts.is_address, facts.related(claim.role)))
+    must_wait = facts.configuration.has_fencing or (facts.configuration.serves_alone and has_service)
+    return _until_recovered(facts, waiting) if must_wait else NEVER
 
 
 @excuses(Harm.OUTAGE)

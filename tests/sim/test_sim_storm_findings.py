@@ -9,6 +9,7 @@ from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
 from tests.sim.test_sim_days import trace_without_findings
 from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.simulated_people import CLONED
 
 pytestmark = pytest.mark.slow
 
@@ -25,10 +26,10 @@ def test_node_that_starts_during_a_blip_starts_no_second_copy(cluster: str, end:
     assert len(starts_s(trace, "vm")) == 1
 
 
-@pytest.mark.parametrize(("nodes", "wait_s"), [(2, 5), (3, 0)])
+@pytest.mark.parametrize(("nodes", "wait_s"), [(2, 20), (3, 0)])
 def test_only_services_without_a_majority_wait_for_a_node_that_stays_off(nodes: int, wait_s: int) -> None:
     others = "; ".join(f"at 3s power {node} until 4s start {node}" for node in range(2, nodes + 1))
-    trace = trace_without_findings(f"nodes={nodes} policy=ignore resources=vip+vm; at 3s power 1; {others}; safety 11s")
+    trace = trace_without_findings(f"nodes={nodes} policy=ignore resources=vip+vm; at 3s power 1; {others}; safety 26s")
     assert 4 + wait_s < starts_s(trace, "vm")[-1] < 5 + wait_s
     assert 4 < trace.entries(Seen.ADDRESS)[-1].begin_s < 6
 
@@ -73,7 +74,12 @@ def test_majority_does_not_share_the_address_with_a_deaf_holder_for_long() -> No
     trace_without_findings("nodes=3 policy=freeze; at 3s cast vip; at 4s cut B -> A; at 4s cut C -> A; safety 25s")
 
 
-@pytest.mark.xfail(strict=True, raises=InvariantViolated, reason="docs/limits.md: start during a cut")
 def test_node_that_starts_during_a_cut_shorter_than_the_token_starts_no_second_copy() -> None:
     trace_without_findings("""nodes=2 policy=ignore token_ms=10000 resources=vip+vm
         at 3s cast vm; at 4s power B until 4100ms start B; at 4s port B blocks until 12s port B forwards; safety 14s""")
+
+
+def test_plain_clone_does_not_wait_for_a_node_that_stays_off() -> None:
+    trace = trace_without_findings("""nodes=2 policy=ignore resources=vip+clone
+        at 3s power 1; at 3s power 2 until 4s start 2; safety 7s""")
+    assert 4 < starts_s(trace, CLONED)[-1] < 5

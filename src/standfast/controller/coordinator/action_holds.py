@@ -92,14 +92,16 @@ class ActionHolds:
     def _hold_for_unseen_node(self, action: Action) -> Hold | None:
         """Hold the start or promotion of a service just after this node has started, because a blip may hide its peers.
 
-        This concerns only a node that serves without a majority. Pacemaker waits for all of `dc-deadtime`.
+        This concerns only a node that serves without a majority. As in Pacemaker, the wait lasts for `dc-deadtime`.
         """
         managers, root = self._managers, self._replica.cib.root
         if self._first_view_us is None or managers.quorum is None or not is_service_start_or_promote(action):
             return None
         if managers.quorum.quorate and TWO_NODE_QUORUM_FLAG not in managers.quorum.flags:
             return None
-        until_us = self._first_view_us + min(BLIP_US_MAX, managers.settings.duration_ms("dc-deadtime") * US_PER_MS)
+        if not managers.settings.needs_patience:  # All services are plain clones, which run on every node anyway.
+            return None
+        until_us = self._first_view_us + managers.settings.duration_ms("dc-deadtime") * US_PER_MS
         if self._out.now.us >= until_us:
             return None
         seen = {*managers.members, *managers.incarnations}
