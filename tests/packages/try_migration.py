@@ -113,12 +113,12 @@ class Migration:
         return "".join(output for output in outputs if "corosync-keygen" not in output)
 
     def check(self) -> str:
-        """with a key, the check passes, because services get a timeout above Corosync's token, and it changes nothing"""
+        """with a key, the check exits with 2 because the traffic will be encrypted, and changes nothing"""
         first, second = self.hosts
         first.must("corosync-keygen")
         second.write(engine_clusters.KEY_PATH, first.read_bytes(engine_clusters.KEY_PATH), 0o400)
         before = second.must(HOST_STATE)
-        output = second.must(CHECK)
+        output = second.must(CHECK, exit_code=2)
         if second.must(HOST_STATE) != before:
             return "the host has changed"
         return "" if "leaves every resource where it is" in output and "below the token is tolerated" in output else output
