@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bz2
 import json
 import sqlite3
 from contextlib import closing
@@ -50,6 +51,12 @@ def stored_history(host: Host, folder: Path) -> list[tuple[Any, ...]]:
         return [(*row, json.loads(facts)) for *row, facts in store.execute("SELECT number, at_us, kind, facts FROM entry")]
 
 
+def scheduler_inputs_with_db(host: Host) -> list[str]:
+    """Return the paths of the saved scheduler inputs that contain the resource `db`, without using the product's reader."""
+    paths = host.type(f"ls {STATE}/pengine/pe-*.bz2 2>/dev/null", check=False).split()
+    return [path for path in paths if b'id="db"' in bz2.decompress(host.read_bytes(path))]
+
+
 @pytest.mark.parametrize("commit", [FIRST, SECOND, THIRD, FOURTH, FIFTH, FIFTH_REVISED])
 def test_data_stored_by_an_earlier_release_opens_whole(commit: str, tmp_path: Path) -> None:
     has_history_and_secrets = commit != FIRST
@@ -66,11 +73,12 @@ def test_data_stored_by_an_earlier_release_opens_whole(commit: str, tmp_path: Pa
         if has_history_and_secrets:
             host.type("cibsecret set db passwd 'two words'")
         wait_until("the earlier release serves", host.holds, 60, 0.2)
+        wait_until("it has saved a plan for the new resources", lambda: scheduler_inputs_with_db(host), 60, 0.2)
         host.type("crm configure save /tmp/backup.crm; cibadmin --query >/tmp/backup.xml")
         configured = configuration(host)
         stop_nodes(host)
         history = stored_history(host, tmp_path) if has_history_and_secrets else []
-        scheduler_input = host.type(f"ls -t {STATE}/pengine/pe-*.bz2").split()[0]
+        scheduler_input = scheduler_inputs_with_db(host)[0]
 
         host.path = lab_network.path_of_commands()
         stack.boot()

@@ -312,7 +312,7 @@ def log_lines_of_saved_input(input_name: str, now_s: int) -> list[str]:
     later = [
         int(other.stat().st_mtime)
         for other in SavedSchedulerInputs().files
-        if other.exists() and other.stat().st_mtime > at_s + 1
+        if other.exists() and int(other.stat().st_mtime) > at_s + 1
     ]
     lines = read_cluster_log_since(at_s, now_s)
     return lines[: len(lines) - len(filter_log_lines_since(lines, min(later), now_s))] if later else lines

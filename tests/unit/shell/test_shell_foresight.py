@@ -9,10 +9,12 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
+from standfast.base.report import warning
 from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.shell import past_decisions
+from standfast.shell.past_decisions import SavedSchedulerInputs
 from standfast.shell.running_cluster import RunningCluster
 from tests.unit.shell.shell_rig import NOW_S, SESSION, FakeManager, Shell
 
@@ -251,6 +253,14 @@ def test_scheduler_input_archive_reuses_file_numbers_at_its_limit(tmp_path: Path
     root = etree.fromstring(bz2.decompress((tmp_path / "pe-input-1.bz2").read_bytes()))
     assert root.get("execution-date") == str(NOW_S + 3)
     assert SchedulerInputArchive(tmp_path).save_input(small.replace(b'max" value="2"', b'max" value="0"'), NOW_S, ()) is None
+
+
+def test_scheduler_inputs_of_one_second_are_listed_in_the_order_of_their_plans(tmp_path: Path) -> None:
+    archive = SchedulerInputArchive(tmp_path)
+    notices = [(warning("scheduler.test", "a node is lost"),), *[()] * 11]
+    saved = tuple(archive.save_input(CIB.encode(), NOW_S, each) for each in notices)
+    assert SavedSchedulerInputs(tmp_path).files == saved
+    assert SavedSchedulerInputs(tmp_path).newest_at_or_before(NOW_S)[0].name == "pe-input-10.bz2"
 
 
 def test_unwritable_scheduler_input_archive_warns_once_and_does_not_fail(capfd: pytest.CaptureFixture[str]) -> None:

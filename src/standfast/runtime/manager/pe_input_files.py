@@ -17,6 +17,8 @@ from standfast.base.option_table import PROPERTIES
 from standfast.base.report import Report, Severity
 from standfast.scheduler.cluster_options import option_value
 
+_NS_PER_S = 1_000_000_000
+_MTIME_STEP_NS = 1_000
 _EXECUTION_DATE_PATTERN = re.compile(rb'(<cib\b[^>]*?) execution-date="[^"]*"')
 
 
@@ -31,6 +33,7 @@ class SchedulerInputArchive:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._next: dict[str, int] = {}
+        self._mtime_ns = 0
         self._is_quiet = False
 
     def save_input(self, xml: bytes, now_s: int, notices: tuple[Report, ...]) -> Path | None:
@@ -65,11 +68,20 @@ class SchedulerInputArchive:
         aside = path.with_suffix(".new")
         aside.write_bytes(bz2.compress(xml))
         aside.chmod(0o640)
-        os.utime(aside, (now_s, now_s))
+        mtime_ns = self._next_mtime_ns(now_s)
+        os.utime(aside, ns=(mtime_ns, mtime_ns))
         aside.rename(path)
         self._next[series] = number + 1
         counter.write_text(f"{number + 1}\n")
         return path
+
+    def _next_mtime_ns(self, now_s: int) -> int:
+        """Return a time within that second by which its files sort in the order of their plans, whatever their series."""
+        if self._mtime_ns // _NS_PER_S == now_s:
+            self._mtime_ns += _MTIME_STEP_NS
+        else:
+            self._mtime_ns = now_s * _NS_PER_S
+        return self._mtime_ns
 
 
 def with_execution_date(xml: bytes, now_s: int) -> bytes:

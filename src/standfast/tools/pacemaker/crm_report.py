@@ -175,7 +175,8 @@ def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, 
 def _collect_scheduler_inputs(folder: Path, period: tuple[int, int], secrets: ReportSecretMasker) -> None:
     """Copy the scheduler inputs of the period. If one is unreadable, print a warning and continue."""
     folder.mkdir()
-    found = [file for file in SavedSchedulerInputs().files if file.exists() and period[0] <= file.stat().st_mtime <= period[1]]
+    saved = SavedSchedulerInputs().files
+    found = [file for file in saved if file.exists() and period[0] <= int(file.stat().st_mtime) <= period[1]]
     for file in found[-SCHEDULER_INPUTS_MAX:]:
         try:
             text = read_scheduler_input(file).decode(errors="replace")
