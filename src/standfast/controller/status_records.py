@@ -76,10 +76,11 @@ def xml_element_text(tag: str, content: str = "", /, **attributes: str | int) ->
     return f"<{tag}{written}>{content}</{tag}>"
 
 
-def node_state(node: NodeKey, node_name: str, content: str = "", *, member: bool, manager: bool, expected: str = "") -> str:
+def node_state(node: NodeKey, node_name: str, content: str = "", *, member: bool, manager: bool, expected: str) -> str:
     """Return the XML of a node_state element.
 
     `member` is True if the node is a cluster member (in_ccm), and `manager` is True if its manager is online (crmd).
+    `expected` is "member", "down", or "" for a node that was never seen.
     """
     attributes = {
         "id": str(node),
@@ -88,8 +89,9 @@ def node_state(node: NodeKey, node_name: str, content: str = "", *, member: bool
         "crmd": "online" if manager else "offline",
         "crm-debug-origin": "standfast",
         "join": "member" if manager else "down",
-        "expected": expected or ("member" if manager else "down"),
     }
+    if expected:
+        attributes["expected"] = expected
     written = format_xml_attributes(attributes)
     if not content:
         return f"<node_state{written}/>"
@@ -155,7 +157,8 @@ def node_join_operations(
     if is_new_start and standby:
         operations += set_permanent_attributes(node, node_name, {"standby": standby})
     operations += _build_delete_operations(*drop)
-    operations.append(_build_modify_operation("status", node_state(node, node_name, lrm, member=True, manager=True)))
+    state = node_state(node, node_name, lrm, member=True, manager=True, expected="member")
+    operations.append(_build_modify_operation("status", state))
     operations.append(set_transient_attribute(node, node_name, "#feature-set", FEATURE_SET))
     return tuple(operations)
 
@@ -181,7 +184,7 @@ def set_permanent_attributes(node: NodeKey, node_name: str, attributes: Mapping[
 def mark_manager_offline(node: NodeKey, node_name: str, *, member: bool, expected: str = "down") -> tuple[Operation, ...]:
     """Return the operations that mark a node's manager as offline and delete the node's transient attributes.
 
-    `member` is True if the node itself is still a cluster member. Unless `expected` is "down", the scheduler treats the node
+    `member` is True if the node itself is still a cluster member. If `expected` is "member", the scheduler treats the node
     as unclean and fences it.
     """
     xml = node_state(node, node_name, member=member, manager=False, expected=expected)
@@ -523,9 +526,9 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
         elif node not in managers.present_node_ids and not cib_queries.is_offline(root, node, member=member):
             expected = cib_queries.expected_node_state(root, node)
             if not (managers.settings.option("fencing-enabled") == "true" or cib_queries.openstack_mode(root) == "fenced"):
-                # Fencing is off, so a lost node may still be running, and its `expected` state in the CIB must stay as it is.
+                # Fencing is off, so a lost or unseen node may be running, and its `expected` state must stay as it is.
                 # DRBD's fence-peer handler would mistake expected="down" for a clean shutdown.
-                if member or not expected:
+                if member:
                     expected = "down"
                 out += mark_manager_offline(node, name, member=member, expected=expected)
             # A node that was never seen gets no node_state element, so that the startup-fencing option applies to it.
@@ -592,7 +595,7 @@ def restore_member_states(root: Element, managers: PresentManagers) -> tuple[Ope
     members lost, and fence them.
     """
     lacking = sorted(set(managers.present_node_ids) - cib_queries.online_nodes(root))
-    found = [node_state(node, managers.name(node), member=True, manager=True) for node in lacking]
+    found = [node_state(node, managers.name(node), member=True, manager=True, expected="member") for node in lacking]
     return tuple(_build_modify_operation("status", xml) for xml in found)
 
 

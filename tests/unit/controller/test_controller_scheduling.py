@@ -57,6 +57,16 @@ def test_lost_node_keeps_its_expected_attribute_at_member_when_fencing_is_off() 
     assert 'expected="member"' in rig.ask("n2", "cib.query", xpath="//node_state[@id='1']")["xml"]
 
 
+def test_node_that_was_never_seen_is_not_recorded_as_cleanly_stopped() -> None:
+    """DRBD's fence-peer handler would take `expected="down"` as proof of fencing, and let outdated data be promoted."""
+    rig = served(2)
+    rig.configure("n1", "nodes", '<node id="3" uname="n3"/>', "create")
+    fail(rig, "n2")
+    rig.run(2)
+    state = etree.fromstring(rig.ask("n1", "cib.query", xpath="//node_state[@id='3']")["xml"])
+    assert (state.get("in_ccm"), state.get("expected")) == ("false", None)
+
+
 def test_double_node_failure_uses_no_precomputed_plan() -> None:
     rig = served(3)
     rig.run(3)
