@@ -34,7 +34,7 @@ from standfast.engine.engine_effects import (
     ToClient,
     ToKeeper,
 )
-from standfast.engine.quorum_settings import QuorumSettings
+from standfast.engine.quorum_settings import QUORUM_STATE_FILE, QuorumSettings, decode_stored_quorum
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE
 from standfast.sim.simulated_engine import NetworkConditions
 from tests.repeats import repeats
@@ -283,6 +283,16 @@ def test_membership_lease_is_renewed_regularly_only_while_peers_hear_this_node()
         assert isinstance(confirmed_by, MembershipConfirmed)
         if node == A:
             assert confirmed_by.until_us - world.hosts[A].clock_us <= cut_us + world.times.lease_us
+
+
+@pytest.mark.parametrize(("is_tracking", "expected"), [(True, [3]), (False, [])])
+def test_configured_votes_are_stored_only_with_expected_votes_tracking(is_tracking: bool, expected: list[int]) -> None:
+    world = CheckedEngines(5, 3, quorum=QuorumSettings(expected_votes_tracking=is_tracking))
+    ears = Ears(world)
+    world.start(A)
+    world.run(US_PER_S)
+    files = [effect for _, _, effect in ears.heard if isinstance(effect, PersistStateFile) and effect.name == QUORUM_STATE_FILE]
+    assert [decode_stored_quorum(file.data).highest_expected_votes for file in files] == expected
 
 
 def test_view_number_is_persisted_before_any_datagram_is_sent() -> None:

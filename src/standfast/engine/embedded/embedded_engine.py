@@ -144,7 +144,7 @@ class Engine:
         self._quorum = VoteQuorum(config.quorum, me.node, self._listed.votes, kept, self._listed.names)
         self._files = CorosyncConfSynchronizer(config, self._quorum, self._output, state_files.get(COROSYNC_CONF_VERSION_FILE))
         self._third_vote = QuorumDeviceVoteRequester(self._quorum, self._output, self._times.lease_us)
-        self._stored_quorum = self._quorum.persistent_state()
+        self._stored_quorum = kept if self._quorum.tracks_expected_votes else self._quorum.persistent_state()
         self._votes_needed = self._quorum.current_quorum.votes_needed
 
         self._announced_votes: dict[NodeId, AnnouncedQuorumState] = {}

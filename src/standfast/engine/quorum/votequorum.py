@@ -268,6 +268,11 @@ class VoteQuorum:
         return self._rules.two_node
 
     @property
+    def tracks_expected_votes(self) -> bool:
+        """Return True if the highest number of expected votes, even a configured one, outlasts a restart (votequorum(5))."""
+        return self._rules.tracks_expected_votes
+
+    @property
     def has_quorum_device(self) -> bool:
         return self._rules.device_votes > 0
 
