@@ -49,6 +49,8 @@ KINDS = {
         at 4s cast app; at 5s port A blocks until 9800ms port A forwards; at 5s restart-engine B 400; safety 14s""",
     "an engine that crashes in a blip doubles a service that needs no quorum": """nodes=2 policy=ignore resources=vip+app
         at 4s cast app; at 5s port A blocks until 9800ms port A forwards; at 6s restart-engine B 400; safety 14s""",
+    "an engine that crashes just before a blip doubles a service": """nodes=2 policy=ignore resources=vip+app
+        at 22s cast app; at 23s restart-engine B 400; at 23s port B blocks until 27900ms port B forwards; safety 31s""",
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
         at 4s cut 2 -> 1; safety 40s""",
 }
@@ -111,10 +113,21 @@ def test_node_that_returns_in_time_keeps_the_quorum_when_another_falls_silent() 
 
 
 @pytest.mark.slow
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash during a blip")
 def test_engine_that_crashes_in_a_blip_stops_no_service_among_three_nodes() -> None:
     trace_without_findings("""nodes=3 resources=vip+vm
         at 4s cast vm; at 5s port A blocks until 8s port A forwards; at 5s restart-engine A 400; safety 10s""")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cluster", ["nodes=3", "nodes=2 qnetd=yes"])
+@pytest.mark.parametrize("crash_ms", [5_000, 7_000, 9_500])
+def test_node_that_is_cut_off_steps_down_in_time_although_its_engine_and_manager_crash(cluster: str, crash_ms: int) -> None:
+    trace = trace_without_findings(f"""{cluster} resources=vip+vm
+        at 4s cast vm; at 4s slow vm stop 400; at 5s isolate A
+        at {crash_ms}ms restart-engine A 400; at {crash_ms}ms kill-manager A; safety 16s""")
+    _, stop, start = [call for call in trace.entries(Seen.CALL, subject="vm") if call.action != "monitor"]
+    assert (stop.action, start.action) == ("stop", "start")
+    assert stop.end_s < start.begin_s
 
 
 def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:

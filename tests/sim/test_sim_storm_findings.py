@@ -34,10 +34,26 @@ def test_only_services_without_a_majority_wait_for_a_node_that_stays_off(nodes: 
     assert 4 < trace.entries(Seen.ADDRESS)[-1].begin_s < 6
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash during a blip")
 def test_engine_that_crashes_while_a_bystander_is_silent_stops_nothing() -> None:
     trace_without_findings("""nodes=3 fencing=yes resources=vip+app
         at 4s cast app; at 5s port B blocks until 9s port B forwards; at 6s restart-engine A 400; safety 10s""")
+
+
+@pytest.mark.parametrize(
+    "quorum",
+    [
+        "wait_for_all=no",
+        "wait_for_all=yes",
+        pytest.param(
+            "wait_for_all=yes quorum_option=last_man_standing",
+            marks=pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash during a loss"),
+        ),
+    ],
+)
+def test_engine_that_crashes_before_a_dead_bystander_is_given_up_stops_nothing(quorum: str) -> None:
+    trace = trace_without_findings(f"""nodes=3 {quorum} resources=vip+app
+        at 4s cast app; at 5s power B; at 6s restart-engine A 400; safety 14s""")
+    assert [call.action for call in trace.entries(Seen.CALL, subject="app") if call.action != "monitor"] == ["start"]
 
 
 MIGRATION_MEETS_A_JOIN = """nodes=3 fencing=yes resources=vip+vm

@@ -439,6 +439,10 @@ class MembershipSummaryTracker:
         """Record whether this node hears a node that does not hear it. Return True if that is a change."""
         return hears != self.current.hears_deaf_peer and self._update_record(structs.replace(self.current, hears_deaf_peer=hears))
 
+    def set_quorum_policy(self, *, ignores_quorum: bool) -> bool:
+        """Record whether this node keeps its resources without quorum. Return True if that is a change."""
+        return self._update_record(structs.replace(self.current, ignores_quorum=ignores_quorum))
+
     def mark_excluded_from_view(self) -> bool:
         """Record that the other nodes have formed a new membership without this node. Return True if that is a change."""
         return self._update_record(structs.replace(self.current, until_us=0, is_left_behind=True))
@@ -535,6 +539,11 @@ class StepOutput:
         Call this before the absence is announced to the peers.
         """
         if self._membership.set_manager_absent(absent=absent):
+            self._effects.append(ToKeeper(self._membership.current))
+
+    def set_quorum_policy(self, *, ignores_quorum: bool) -> None:
+        """Tell the keeper whether this node keeps its resources without quorum, so that the fact survives a crash."""
+        if self._membership.set_quorum_policy(ignores_quorum=ignores_quorum):
             self._effects.append(ToKeeper(self._membership.current))
 
     def report_suspected_peers(self, suspicion_us: int, *, may_lose_peer: bool, has_suspects: bool) -> None:

@@ -48,6 +48,7 @@ class ConfirmedMembership(Struct, frozen=True):
       It is set only with two_node or no-quorum-policy=ignore. `has_suspects` is set too if the keeper may already probe.
     - `suspicion_us` is the shortest time from suspecting a silent peer to declaring it down, or 0 if unknown.
     - `hears_deaf_peer` is True while a split is possible, and this node hears a node that does not hear it.
+    - `ignores_quorum` is True if this node keeps its resources without quorum. The keeper only passes it on to a new engine.
     """
 
     until_us: int = 0
@@ -64,6 +65,7 @@ class ConfirmedMembership(Struct, frozen=True):
     patience_us: int = 0
     hears_deaf_peer: bool = False
     may_lose_peer: bool = False
+    ignores_quorum: bool = False
 
 
 MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership,), 64 * 1024)

@@ -222,13 +222,23 @@ class Engine:
     def _resume_after_crash(self, now_us: int, former: ConfirmedMembership) -> None:
         """Continue from the last membership that the previous engine confirmed to the keeper.
 
-        A node that may serve alone must not take a blip for the loss of its peers. It listens for them until just before the
-        former lease ends. Any other node gains no rights by a view of its own, and needs that view to stop its resources.
+        A patient node stays patient: it must not take a blip for the loss of its peers just because its engine is new.
         """
-        may_serve_alone = self._quorum.is_two_node or former.may_lose_peer
-        if may_serve_alone and former.patience_us and former.member_count > 1:
-            self._membership.first_lone_view_us_min = former.until_us - self._times.listen_us
+        if former.patience_us and former.member_count > 1:
+            self._membership.first_lone_view_us_min = self._end_of_former_patience_us(former)
         self.on_quorum_changed(self._quorum.skip_wait_for_all_after_crash(now_us, former))
+
+    def _end_of_former_patience_us(self, former: ConfirmedMembership) -> int:
+        """Return by when a new engine that hears no peer needs a view of its own.
+
+        A node that may serve alone needs the view to renew its lease. Any other node needs it to stop its services, no later
+        than the previous engine would have stepped down.
+        """
+        times = self._times.with_patience()
+        if self._quorum.is_two_node or former.ignores_quorum:
+            return former.until_us - times.listen_us
+        acknowledged_us = former.until_us - times.lease_us
+        return acknowledged_us + times.step_down_us
 
     def _step_after_snapshot_restore(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
         """Handle an event while the engine is quarantined because its virtual machine was restored from a snapshot.
@@ -702,6 +712,7 @@ class Engine:
                     self._patience.is_needed = needs_patience
                     self._advance_patience(now_us)
                 self._ignores_quorum = ignores_quorum
+                self._output.set_quorum_policy(ignores_quorum=ignores_quorum)
                 self._faults.set_quorum_policy(ignores_quorum=ignores_quorum)
                 self._client.on_event(now_us, ManagerEvent.ANSWERED)
                 self._output.set_manager_absent(absent=False)
