@@ -18,21 +18,35 @@ from standfast.engine.embedded.links.rejected_datagrams import _TEXTS
 SOURCE = Path(__file__).resolve().parents[1] / "src" / "standfast"
 CODE = re.compile(r"[a-z]+\.[a-z0-9-]+")
 ROOMS = (
+    "agent",
+    "alert",
     "api",
     "authkey",
+    "check",
     "cib",
     "controller",
+    "corosync",
     "engine",
+    "etcd",
     "executor",
+    "fencing",
+    "history",
     "ip",
     "keeper",
     "links",
     "manager",
     "net",
     "openstack",
+    "proof",
     "quorum",
+    "readiness",
+    "reload",
+    "remote",
     "runtime",
+    "sbd",
+    "secret",
     "supervisor",
+    "tickle",
 )
 """Code prefixes of the reports that a daemon logs or returns. Reports of crm and the tools go straight to the user."""
 

@@ -177,7 +177,7 @@ def test_report_codes_named_in_the_docs_exist(page: Path) -> None:
     named = {
         word for word in TICKED.findall(prose(page)) if reports.CODE.fullmatch(word) and word.partition(".")[0] in reports.ROOMS
     }
-    files = {word for word in named if word.endswith((".py", ".sock"))}
+    files = {word for word in named if word.endswith((".py", ".sock", ".conf", ".sqlite", ".sqlite-wal"))}
     assert named - files <= set(known)
 
 
