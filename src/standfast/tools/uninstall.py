@@ -27,6 +27,7 @@ Stops the cluster on this host, so that its services move to the others, and rem
 /etc/corosync stays, and so does the CIB in /var/lib/standfast, unless --purge is given.
 """
 INSTALLED_FILES_LIST_PATH = "usr/lib/standfast/installed-files"
+CIB_COPIES_PATH = "var/lib/pacemaker/cib"
 SYSTEMD_UNITS = ("standfast-exporter", "standfast-web", "standfast", "standfast-remote", "standfast-keeper", "standfast-engine")
 """The systemd units in the order in which to stop them.
 
@@ -57,6 +58,7 @@ def _uninstall(argv: Sequence[str]) -> int:
     if "purge" in options:
         shutil.rmtree(STATE_DIR, ignore_errors=True)
         shutil.rmtree(RUN_DIR, ignore_errors=True)
+        remove_cib_copies(root / CIB_COPIES_PATH)
     else:
         kept.append(STATE_DIR)
 
@@ -83,6 +85,19 @@ def remove(root: Path, files: Sequence[str]) -> None:
             for folder in path.parents:
                 folder.rmdir()
     shutil.rmtree((root / INSTALLED_FILES_LIST_PATH).parent)
+
+
+def remove_cib_copies(folder: Path) -> None:
+    """Delete the copies of the CIB that the manager keeps for pcs, unless Pacemaker has taken them over.
+
+    Pacemaker signs each file of its own.
+    """
+    digests = folder / "cib.xml.standfast"
+    if digests.exists() and not (folder / "cib.xml.sig").exists():
+        for copy in (folder / "cib.xml", folder / "cib.last", *folder.glob("cib-*.raw")):
+            if not Path(f"{copy}.sig").exists():
+                copy.unlink(missing_ok=True)
+    digests.unlink(missing_ok=True)
 
 
 def _is_standfast_file(path: Path) -> bool:

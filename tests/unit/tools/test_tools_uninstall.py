@@ -25,6 +25,21 @@ def test_uninstall_removes_only_the_installed_files(tmp_path: Path) -> None:
     assert not (tmp_path / "usr/lib").exists() or not list((tmp_path / "usr/lib").iterdir())
 
 
+@pytest.mark.parametrize(
+    ("ours", "others"),
+    [
+        ("cib.xml cib.xml.standfast cib.last cib-1.raw", "cib-0.raw cib-0.raw.sig shadow.draft"),
+        ("cib.xml.standfast", "cib.xml cib.xml.sig cib.last cib-1.raw"),
+        ("", "cib.xml cib.last cib-1.raw"),
+    ],
+)
+def test_purge_deletes_only_our_copies_of_the_cib(ours: str, others: str, tmp_path: Path) -> None:
+    for name in f"{ours} {others}".split():
+        (tmp_path / name).touch()
+    uninstall.remove_cib_copies(tmp_path)
+    assert {path.name for path in tmp_path.iterdir()} == set(others.split())
+
+
 def test_uninstall_refuses_if_standfast_was_installed_by_the_package_manager(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="apt-get remove standfast"):
         uninstall.installed_files(tmp_path)
