@@ -21,6 +21,7 @@ RELEASES = tuple(dict.fromkeys((OWN_RELEASE, "trixie")))
 PARTS = {
     "migration": try_migration.try_migration,
     "interrupted": try_migration.try_interrupted_migration,
+    "memory": try_migration.try_memory,
     "pcs": try_pcs.try_clusters_from_scratch,
     "qdevice": try_pcs.try_quorum_device,
     "upgrades": try_packages.try_upgrades,

@@ -71,6 +71,9 @@ esac
 SERVICES = "systemctl show nginx -p MainPID -p InvocationID; pgrep -xf 'sleep 36000'; stat -c '%n %y' /run/Stateful-*.state"
 """A command whose output changes if a service is restarted, or if the database is demoted or promoted."""
 
+DAEMON_SIZES = """for pid in $(pgrep '^sf-|^pacemaker|^corosync'); do
+    echo $(cat /proc/$pid/comm; grep ^Pss: /proc/$pid/smaps_rollup); done"""
+
 HOST_STATE = "dpkg -l; ps -eo pid,comm | grep -E 'pacemaker|corosync'; cibadmin -Q -o configuration; cat /etc/corosync/*.conf"
 
 
@@ -86,6 +89,25 @@ class Migration:
             for file in (*systems.packages_for(release).glob("*.deb"), *systems.DIST.glob("*.whl")):
                 shutil.copy(file, host.root / "root/dist")
             host.write("/root/.config/pip/pip.conf", b"[global]\nno-index = true\nfind-links = /var/cache/wheels\n")
+
+    def encrypt(self) -> str:
+        """corosync-keygen, and encryption in Debian's own corosync.conf"""
+        self._share_new_key()
+        for key, value in ("crypto_cipher", "aes256"), ("crypto_hash", "sha256"):
+            self._on_all(f"sed -i 's/{key}: none/{key}: {value}/' {engine_clusters.CONF_PATH}")
+            self._on_all(f"grep '{key}: {value}' {engine_clusters.CONF_PATH}")
+        return ""
+
+    def measure_memory(self) -> str:
+        """the memory (PSS) of each node's daemons, after a quiet half minute"""
+        time.sleep(30)
+        for host in self.hosts:
+            rows = [(words[0], int(words[2]) / 1024) for words in map(str.split, host.must(DAEMON_SIZES).splitlines()) if words]
+            if not rows:
+                return f"{host.name} runs no daemon"
+            listed = ", ".join(f"{name} {mib:.1f}" for name, mib in rows)
+            say(f"     {host.name}: {sum(mib for _, mib in rows):.0f} MiB ({listed})")
+        return ""
 
     def start_pacemaker(self) -> str:
         """Pacemaker runs an address, nginx, a ping clone and a promotable clone, with Debian's own corosync.conf"""
@@ -114,9 +136,8 @@ class Migration:
 
     def check(self) -> str:
         """with a key, the check exits with 2 because the traffic will be encrypted, and changes nothing"""
-        first, second = self.hosts
-        first.must("corosync-keygen")
-        second.write(engine_clusters.KEY_PATH, first.read_bytes(engine_clusters.KEY_PATH), 0o400)
+        self._share_new_key()
+        second = self.hosts[1]
         before = second.must(HOST_STATE)
         output = second.must(CHECK, exit_code=2)
         if second.must(HOST_STATE) != before:
@@ -202,6 +223,11 @@ class Migration:
         if self._services() != before:
             self.wrong += f"services before: {before}\nand after: {self._services()}\n"
 
+    def _share_new_key(self) -> None:
+        first, second = self.hosts
+        first.must("corosync-keygen")
+        second.write(engine_clusters.KEY_PATH, first.read_bytes(engine_clusters.KEY_PATH), 0o400)
+
     def _faults_of_stack(self, stack: str) -> str:
         units = ("standfast-engine", "standfast") if stack == "Standfast" else ("corosync", "pacemaker")
         for unit in units:
@@ -260,6 +286,13 @@ def try_migration(release: str) -> int:
         steps = Migration(lab, release)
         moves = (steps.move, steps.clean_up_pacemaker, steps.stop_engine, steps.move_back, steps.stop_engine)
         return play((steps.start_pacemaker, steps.check_without_key, steps.check, *moves))
+
+
+def try_memory(release: str) -> int:
+    """Migrate an encrypted cluster, and print each stack's memory. Other hosts would share pages, so run it alone."""
+    with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "pacemaker")) as lab:
+        steps = Migration(lab, release)
+        return play((steps.encrypt, steps.start_pacemaker, steps.measure_memory, steps.move, steps.measure_memory))
 
 
 def try_interrupted_migration(release: str) -> int:

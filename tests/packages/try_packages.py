@@ -94,16 +94,6 @@ class Life:
         outputs = [host.must(line) for host in self.hosts for line in ("standfast version", "crm cluster upgrade")]
         return "".join(output for output in outputs if built not in output)
 
-    def memory(self) -> str:
-        """the memory (PSS) of each node's daemons, after a quiet half minute"""
-        time.sleep(30)
-        for host in self.hosts:
-            sizes = "for pid in $(pgrep '^sf-'); do echo $(cat /proc/$pid/comm; grep ^Pss: /proc/$pid/smaps_rollup); done"
-            rows = [(words[0], int(words[2]) / 1024) for words in map(str.split, host.must(sizes).splitlines()) if words]
-            listed = ", ".join(f"{name} {mib:.1f}" for name, mib in rows)
-            say(f"     {host.name}: {sum(mib for _, mib in rows):.0f} MiB ({listed})")
-        return ""
-
     def upgrade_released(self) -> str:
         """apt-get install of what was built, over the first release, with the cluster stopped: the configuration is the same"""
         for host in self.hosts:  # The two releases cannot share a cluster (docs/upgrading.md).
@@ -342,7 +332,7 @@ def try_rolling_upgrade(commit: str, release: str) -> int:
 def try_engine(release: str) -> int:
     with _two_hosts(release, first=systems.packages_for(release)) as life:
         faults = (life.stop_engine, life.restart, life.unit_names, life.lose_engine, life.signal_engine)
-        return play((life.install, life.enable, life.version, life.memory, *faults))
+        return play((life.install, life.enable, life.version, *faults))
 
 
 def try_removal(release: str) -> int:
