@@ -5,7 +5,6 @@ The tests compare where the addresses end up after host faults, and how long a c
 
 from __future__ import annotations
 
-import random
 import signal
 import statistics
 import time
@@ -144,6 +143,7 @@ def test_same_host_holds_each_address_as_under_keepalived_after_each_fault() -> 
 SETTLED_S = 5.0
 """How long a pair must be stable before the next fault. keepalived fails back 2 to 4 s after the check succeeds again."""
 ROUNDS = 20
+CHECK_INTERVAL_S = 2
 GOAL_S = 1.3
 """The highest acceptable median outage with default settings.
 
@@ -161,13 +161,15 @@ def test_outage_after_a_service_dies_is_shorter_than_with_keepalived() -> None:
         ours.hosts[1].type(f"echo {said.split()[-1]} | crm cluster join")
         stacks = {"Standfast": ours, "keepalived without a weight": fault, "keepalived, weight 2": weighted}
         clients = {name: pairs.WebClient(pair.lab) for name, pair in stacks.items()}
-        chance, gaps = random.Random(1), {name: list[float]() for name in stacks}
+        gaps = {name: list[float]() for name in stacks}
         since_s = time.monotonic()
         try:
-            for _ in range(ROUNDS):
+            for number in range(ROUNDS):
+                # The deaths are spread evenly over the check's interval. At random, their median alone would vary by 0.2 s.
+                phase_s = CHECK_INTERVAL_S * number / ROUNDS
                 for name, pair in stacks.items():
                     wait_until(f"{name} serves, and nothing moves", partial(clients[name].served_by, SETTLED_S), 60, 0.1)
-                    time.sleep(chance.uniform(0, 2))
+                    time.sleep((phase_s - time.monotonic()) % CHECK_INTERVAL_S)
                     host = pair.lab.hosts[pair.lab.holders()[0]]
                     gaps[name].append(clients[name].back_s(pairs.kill_haproxy(host)))
                     start_web(host)
