@@ -309,6 +309,20 @@ def test_lower_mac_node_gives_up_a_duplicate_ip_that_the_peer_still_holds_after_
     assert rig.is_up is kept
 
 
+@pytest.mark.parametrize(("other_ms", "kept"), [(300, True), (60_000, False)])
+def test_isolated_holder_draws_no_clients_while_it_waits_to_yield(other_ms: int, kept: bool) -> None:
+    """The nodes share a view before this one has noticed that its network is back."""
+    rig = isolated_holder(PEER)
+    rig.stranger_until = rig.now + other_ms * MS
+    rig.announced.clear()
+    rig.give(MajorityChanged(is_alone=False))
+    rig.give(RestartAddressAnnouncements())
+    rig.run(500 * MS)
+    assert rig.announced == []
+    rig.run(700 * MS)
+    assert bool(rig.announced) is rig.is_up is kept
+
+
 def test_node_that_gave_up_a_duplicate_address_restores_it_when_the_other_holder_drops_it() -> None:
     rig = isolated_holder(PEER)
     rig.stranger_until = rig.now + 20 * S

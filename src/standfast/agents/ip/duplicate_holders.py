@@ -40,6 +40,9 @@ RELEASE_DELAY_IF_ISOLATED_US = 100 * US_PER_MS
 RELEASE_DELAY_IF_NOT_ISOLATED_US = 200 * US_PER_MS
 RELEASE_DELAY_IN_SAME_PARTITION_US = 400 * US_PER_MS
 
+ISOLATED_HOLDER_YIELDS_US_MAX = RELEASE_DELAY_IN_SAME_PARTITION_US + 200 * US_PER_MS
+"""By when a node that was isolated has yielded to another holder: its longest delay, and time for the answer to a last probe."""
+
 SAME_ADDRESS_CONFLICT_WINDOW_US = 2 * US_PER_S
 """How long two hosts' claims to one failover IP count as the same conflict.
 

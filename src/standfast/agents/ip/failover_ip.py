@@ -56,6 +56,7 @@ from standfast.agents.ip.conflict_detection import (
 )
 from standfast.agents.ip.duplicate_holders import (
     DUPLICATE_SEARCH_INTERVAL_US,
+    ISOLATED_HOLDER_YIELDS_US_MAX,
     RELEASE_DELAY_IF_NOT_ISOLATED_US,
     SAME_ADDRESS_CONFLICT_WINDOW_US,
     DuplicateAddressConflict,
@@ -1014,6 +1015,8 @@ class FailoverIp:
         """
         now_us, place = context.now_us, self.placement
         self._announcements = schedule.with_announcement_sent(now_us)
+        if self._is_about_to_yield(context):
+            return
         if not context.isolation.is_network_silent(now_us, place.interface):
             self._send_gratuitous_arp(context)
         elif schedule.probed_us is not None:
@@ -1022,6 +1025,12 @@ class FailoverIp:
         elif schedule.sent < schedule.burst and places.is_ethernet(self._find_chosen_interface(context)):
             self._announcements = schedule.with_probe_sent(now_us)
             self._emit(SendAddressProbe(place.interface, place.ip))
+
+    def _is_about_to_yield(self, context: AddressStepContext) -> bool:
+        """Return True if this node was isolated and has just found another holder, whose clients it must not draw away."""
+        if self._dispute is None or not self._was_isolated(context):
+            return False
+        return context.now_us - self._dispute.since_us < ISOLATED_HOLDER_YIELDS_US_MAX
 
     def _on_announce_again(self, context: AddressStepContext, _event: RestartAddressAnnouncements) -> None:
         """Restart the series of gratuitous ARP announcements for the failover IP.
