@@ -82,7 +82,6 @@ def test_join_does_not_take_the_two_ends_of_a_migration_for_two_copies() -> None
 
 
 @pytest.mark.slow
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: third vote after a blip")
 def test_switch_reboot_stops_nothing_on_the_node_that_returns_in_time_and_wins_the_third_vote() -> None:
     trace_without_findings("""nodes=2 qnetd=yes resources=vip+db
         at 6s cast db; at 6s port A blocks until 14s port A forwards; at 6s port B blocks until 10300ms port B forwards
@@ -90,7 +89,7 @@ def test_switch_reboot_stops_nothing_on_the_node_that_returns_in_time_and_wins_t
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("quorum", ["two_node=yes", "policy=ignore"])
+@pytest.mark.parametrize("quorum", ["two_node=yes", "policy=ignore", "two_node=yes token_ms=10000"])
 def test_engine_that_is_back_within_four_seconds_stops_no_service_of_a_pair(quorum: str) -> None:
     trace_without_findings(f"nodes=2 {quorum} resources=vip+app; at 6s cast app; at 6s restart-engine A 3900; safety 12s")
 

@@ -329,10 +329,14 @@ class RequestThirdVote(Struct, frozen=True):
 
 
 class ReleaseThirdVote(Struct, frozen=True):
-    """Effect: give up the quorum device's vote, because all configured `nodes` are together again in the membership `view`."""
+    """Effect: give up the quorum device's vote, because all configured `nodes` are together again in the membership `view`.
+
+    `lease_us` is how long a silent member keeps its resources. The effect is repeated if that changes.
+    """
 
     view: ViewId
     nodes: tuple[NodeId, ...]
+    lease_us: int
 
 
 class ReadAndValidateConfFile(Struct, frozen=True):

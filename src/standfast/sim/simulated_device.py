@@ -105,7 +105,8 @@ class SimulatedQuorumDevice:
             )
             self._deliver_to_client(host.id, host.life, loss)
         else:
-            self._deliver_to_client(host.id, host.life, qnetd.PeerPresent(Membership(ring, effect.nodes, effect.nodes)))
+            together = Membership(ring, effect.nodes, effect.nodes)
+            self._deliver_to_client(host.id, host.life, qnetd.PeerPresent(together, effect.lease_us))
 
     def _deliver_to_client(self, node: NodeId, incarnation: int, event: qnetd.ClientInput) -> None:
         inbox = self._inbox.get(node)
@@ -272,6 +273,9 @@ class QnetdClientState:
     to_tell: Vote = Vote.UNDEFINED
     held: bytes = field(default=b"", repr=False)
 
+    def set_heartbeat_interval(self, encoded_ms: bytes) -> None:
+        self.silence_us_max = int.from_bytes(encoded_ms, "big") * US_PER_MS * 3 // 2
+
 
 class SimulatedQnetd:
     """A simulated corosync-qnetd for one cluster.
@@ -350,6 +354,10 @@ class SimulatedQnetd:
                 self._send_to_client(client, encode_message(MessageKind.PREINIT_REPLY, number, *tls))
             case MessageKind.INIT:
                 self._on_init(client, number, given)
+            case MessageKind.SET_OPTION if OptionType.HEARTBEAT in given:
+                client.set_heartbeat_interval(given[OptionType.HEARTBEAT])
+                interval = OptionType.HEARTBEAT, given[OptionType.HEARTBEAT]
+                self._send_to_client(client, encode_message(MessageKind.SET_OPTION_REPLY, number, interval))
             case MessageKind.SET_OPTION:
                 client.keeps_active = given[OptionType.KEEP_ACTIVE] == b"\1"
                 self._send_to_client(
@@ -373,7 +381,7 @@ class SimulatedQnetd:
         else:
             code, client.node = ServerError.NONE, node
             client.ring = decode_ring_id(options[OptionType.RING])
-            client.silence_us_max = int.from_bytes(options[OptionType.HEARTBEAT], "big") * US_PER_MS * 3 // 2
+            client.set_heartbeat_interval(options[OptionType.HEARTBEAT])
             breaker = Reader(options[OptionType.TIE_BREAKER])
             client.tie_breaker = breaker.u8("mode"), breaker.u32("node")
         known = (

@@ -144,6 +144,25 @@ def test_slow_qnetd_still_gives_its_vote_to_the_node_that_holds_the_address(part
     parted.meet()
 
 
+@pytest.mark.timed
+@pytest.mark.thorough
+def test_holder_that_is_back_from_a_blip_before_its_peer_restarts_nothing(parted: Parted) -> None:
+    holder = parted.settle()
+    host = parted.lab.hosts[holder]
+    host.type("crm configure primitive db ocf:heartbeat:Dummy params state=/run/db meta target-role=Stopped")
+    host.type(f"crm configure location db-here db inf: {holder}; crm --wait resource start db; echo first > /run/db")
+    time.sleep(JUST_CONNECTED_S)
+    for name in parted.lab.hosts:
+        parted.lab.silence(name)
+    time.sleep(4.2)
+    parted.lab.hear(holder)
+    time.sleep(6)
+    state, holders = host.type("cat /run/db || true"), parted.rig.watch.holders()
+    parted.meet()
+    host.type("crm --wait resource stop db; crm configure delete db")
+    assert (state.strip(), holders) == ("first", [holder])
+
+
 @pytest.mark.thorough
 def test_while_qnetd_is_down_the_address_stays_up_until_the_hosts_are_partitioned(parted: Parted) -> None:
     holder = parted.settle()

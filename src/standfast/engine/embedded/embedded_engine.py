@@ -930,6 +930,7 @@ class Engine:
             # The new timeouts may shorten the membership lease, but a renewal is normally sent only if it extends the lease.
             # Reset the stored expiry time, so that the next renewal is always sent.
             self._acknowledgements.confirmed_until_us = 0
+            self._third_vote.on_lease_changed(times.lease_us)
         self._times = times
         self._detector.apply_new_timeouts(now_us, times)
         self._stall.apply_new_timeouts(times)

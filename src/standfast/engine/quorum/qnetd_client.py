@@ -15,7 +15,8 @@ only the first lease matters, and this node's resources run without a gap. In al
 
 The winner also waits for both if it connected in the middle of the shared view, and the peer has acknowledged no heartbeat
 since. A node that was frozen still believes in that view when it resumes and reconnects, while the peer has been alone and
-held the vote.
+held the vote. A lost connection may thus cost a restart, so the server is asked to keep it for almost as long as the shared
+view's lease lasts. The winner has to wait that long anyway.
 
 A peer whose vote is still valid extends it if the server votes for it again. So a winner that waits for both leases must keep
 the server's vote for the whole wait. Its vote counts only once the server has answered, on the same connection, a request that
@@ -62,12 +63,13 @@ LOGGED_FAILURE_REASONS_MAX = 8
 
 @dataclass(frozen=True, slots=True)
 class PeerPresent:
-    """Event: both nodes of the two-node cluster are members of a new view.
+    """Event: both nodes of the two-node cluster are members of a view, which is new or has a new `lease_us`.
 
     The client connects to corosync-qnetd only after the first event that reports a view.
     """
 
     view: Membership
+    lease_us: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,6 +168,8 @@ class QnetdClient:
         self._now_us = 0
         self._view: Membership | None = None
         self._is_alone = False
+        self._lease_us = 0
+        """The length of the shared view's lease, until the server has decided who outlives that view. Then it is 0."""
 
         self._free_us: int | None = None
         self._serves_until_us = 0
@@ -210,6 +214,8 @@ class QnetdClient:
             if self._session is not None:
                 if self._is_vote_provisional:
                     self._session.schedule_echo_at(self._from_us)
+                # Even a distant server's decision must arrive before the lease ends.
+                self._session.ride_out(now_us, self._lease_us - UNDECIDED_VOTE_GRACE_US)
                 self._session.on_timer(now_us, is_urgent=self._is_vote_undecided)
                 if data := self._session.take_bytes_to_send():
                     self._out.append(SendToQnetd(data))
@@ -225,7 +231,8 @@ class QnetdClient:
 
     def _dispatch(self, event: ClientInput) -> None:
         match event:
-            case PeerPresent(view):
+            case PeerPresent(view, lease_us):
+                self._lease_us = lease_us
                 self._on_peer_present(view)
             case PeerLost():
                 self._on_peer_lost(event)
@@ -360,6 +367,8 @@ class QnetdClient:
         vote = vote_for_view(answer, view)
         if vote in (Vote.ACK, Vote.NACK):
             self._last_vote = vote
+            if self._is_alone:
+                self._lease_us = 0
         if vote is Vote.NACK and self._is_alone:
             self._lose_vote("its vote is for the peer")
 

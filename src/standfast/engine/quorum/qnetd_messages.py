@@ -241,6 +241,11 @@ def encode_keep_active_partition(sequence_number: int, *, is_on: bool) -> bytes:
     return encode_message(MessageKind.SET_OPTION, sequence_number, (OptionType.KEEP_ACTIVE, bytes([is_on])))
 
 
+def encode_heartbeat_interval(sequence_number: int, heartbeat_ms: int) -> bytes:
+    """Encode the request to replace the heartbeat interval that INIT has announced."""
+    return encode_message(MessageKind.SET_OPTION, sequence_number, (OptionType.HEARTBEAT, heartbeat_ms.to_bytes(4, "big")))
+
+
 def encode_configured_nodes(
     sequence_number: int, nodes: Iterable[NodeId], config_version: int, *, is_first: bool = True
 ) -> bytes:

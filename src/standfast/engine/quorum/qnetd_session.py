@@ -26,11 +26,14 @@ from standfast.engine.quorum.qnetd_messages import (
 )
 
 HEARTBEAT_INTERVAL_MS = 1_000
-"""The heartbeat interval that this client uses: the shortest that qnetd accepts by default (heartbeat_interval_min).
+"""The heartbeat interval that this client uses: the shortest that qnetd accepts by default (heartbeat_interval_min)."""
+SILENT_INTERVALS = 1.5
+"""qnetd drops a client that is silent for this many of its announced intervals (10 to 20 s before version 3.0.1).
 
-A short interval speeds up a failover, because qnetd votes for the surviving node only after it has dropped the silent one.
-That takes 1.5 intervals (10 to 20 s before version 3.0.1).
+Only then does it vote for the surviving node, so a long interval delays a failover.
 """
+BLIP_US_MAX = 6_500 * US_PER_MS
+"""The longest silence that a connection is kept for. After that, TCP resends so rarely that a new connection is faster."""
 HANDSHAKE_TIMEOUT_US = 3 * US_PER_S
 """Timeout for a reply during the handshake, which lasts until INIT_REPLY and includes TLS."""
 ECHO_INTERVAL_WHILE_AWAITING_VOTE_US = 150 * US_PER_MS
@@ -39,7 +42,7 @@ ECHO_INTERVAL_WHILE_AWAITING_VOTE_US = 150 * US_PER_MS
 During that wait, each reply lets the node keep its resources only a little longer, so replies must be frequent.
 """
 SERVER_SILENCE_TIMEOUT_US = 4 * US_PER_S
-"""Reconnect if the server has not answered for this long."""
+"""Reconnect if the server has not answered for this long, and must have dropped this client."""
 PENDING_REQUESTS_MAX = 32
 
 TlsMode = Literal["on", "off", "required"]
@@ -110,6 +113,7 @@ class Session:
         self._out: list[bytes] = []
         self._heard_us = now_us
         self._echo_us = now_us
+        self._announced_interval_ms = HEARTBEAT_INTERVAL_MS
         self.answered_us: int | None = None
         self.is_encrypted = False
         self.is_old = False
@@ -153,6 +157,13 @@ class Session:
                 messages.encode_configured_nodes(self._next_sequence_number(), view.configured, version, is_first=is_first),
             )
         self._send(now_us, messages.encode_membership(self._next_sequence_number(), view.ring, view.nodes, heuristics))
+
+    def ride_out(self, now_us: int, silence_us: int) -> None:
+        """Make both ends keep the connection during a silence of this length, up to BLIP_US_MAX."""
+        interval_ms = max(HEARTBEAT_INTERVAL_MS, int(min(silence_us, BLIP_US_MAX) / SILENT_INTERVALS / US_PER_MS))
+        if self.stage is HandshakeStage.UP and interval_ms != self._announced_interval_ms:
+            self._announced_interval_ms = interval_ms
+            self._send(now_us, messages.encode_heartbeat_interval(self._next_sequence_number(), interval_ms))
 
     # ---- input -------------------------------------------------------------------------------------------------------
 
@@ -257,7 +268,9 @@ class Session:
 
     @property
     def _timeout_at_us(self) -> int:
-        return self._heard_us + (SERVER_SILENCE_TIMEOUT_US if self.stage is HandshakeStage.UP else HANDSHAKE_TIMEOUT_US)
+        if self.stage is not HandshakeStage.UP:
+            return self._heard_us + HANDSHAKE_TIMEOUT_US
+        return self._heard_us + max(SERVER_SILENCE_TIMEOUT_US, int(self._announced_interval_ms * US_PER_MS * SILENT_INTERVALS))
 
     @property
     def next_deadline_us(self) -> int:

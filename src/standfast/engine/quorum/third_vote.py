@@ -70,6 +70,7 @@ class QuorumDeviceVoteRequester:
         self._quorum = quorum
         self._output = output
         self.decision_us = decision_us
+        self._lease_us = decision_us
         self._decision_due_us: int | None = None
         self._loser_stopped_us = 0
         self._answer = _NO_ANSWER
@@ -106,7 +107,7 @@ class QuorumDeviceVoteRequester:
         self._answer = _NO_ANSWER
         self._reason = ""
         self._quorum.set_device_vote(votes=False, reason="")
-        self._output.add_effect(ReleaseThirdVote(view, self._quorum.nodes))
+        self._output.add_effect(ReleaseThirdVote(view, self._quorum.nodes, self._lease_us))
 
     def _on_peer_lost(self, now_us: int, peer: PeerDeadlines) -> None:
         withheld_us = with_drift_margin_us(self.decision_us)
@@ -132,6 +133,12 @@ class QuorumDeviceVoteRequester:
     def on_heartbeat_acknowledged(self, sent_us: int) -> None:
         """Record that the peer was in this node's view when it acknowledged the heartbeat that was sent at `sent_us`."""
         self._peer_acked_us = max(self._peer_acked_us, sent_us)
+
+    def on_lease_changed(self, lease_us: int) -> None:
+        """Tell the quorum device how long the membership lease now lasts, so that it gives no silent node up sooner."""
+        self._lease_us = lease_us
+        if self._quorum.has_quorum_device and self._view is not None and self._is_peer_present:
+            self._output.add_effect(ReleaseThirdVote(self._view, self._quorum.nodes, lease_us))
 
     def on_nodelist_changed(self, now_us: int, view: View | None) -> None:
         """Handle a change of the nodelist that leaves the current members unchanged.

@@ -11,6 +11,7 @@ it: `python -m standfast.runtime.engine.qnetd_connection FOLDER` prints the key 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import socket
 import ssl
@@ -35,6 +36,7 @@ from standfast.host import system_calls
 from standfast.runtime.keeper.serving_files import read_serving_state
 
 UNSENT_BYTES_MAX = 1 << 16
+TCP_THIN_LINEAR_TIMEOUTS = 16  # From linux/tcp.h. Python has it only since 3.12.
 CERTIFICATE_REMEDY = "run corosync-qdevice-net-certutil on this node, or set quorum.device.net.tls: off"
 
 
@@ -87,7 +89,7 @@ class QnetdConnection:
             alone = Membership(ring, (self._identity.node,), effect.nodes)
             event = qnetd.PeerLost(alone, effect.free_us, state.is_serving, effect.peer_acked_us, state.has_dark_link)
         else:
-            event = qnetd.PeerPresent(Membership(ring, effect.nodes, effect.nodes))
+            event = qnetd.PeerPresent(Membership(ring, effect.nodes, effect.nodes), effect.lease_us)
         self._loop.call_soon(self._step_protocol_client, event)
 
     async def close(self) -> None:
@@ -201,6 +203,16 @@ class QnetdConnection:
             self._no_context = f"its certificate is not accepted: {bad}"
 
 
+def _resend_sooner(connection: socket.socket) -> None:
+    """Make TCP resend lost data after 2.9 and 4.6 s instead of 3.3 and 6.7 s, so that the connection outlives a blip of 4 s.
+
+    See Documentation/networking/tcp-thin.rst in Linux. That option has no effect under BBR, and every kernel has Reno.
+    """
+    with contextlib.suppress(OSError):  # A sandbox may refuse the options, and the connection works without them.
+        connection.setsockopt(socket.IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, 1)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")
+
+
 class _QnetdTcpProtocol(asyncio.Protocol):
     """The asyncio protocol of one TCP connection to the qnetd server."""
 
@@ -211,6 +223,7 @@ class _QnetdTcpProtocol(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
+        _resend_sooner(transport.get_extra_info("socket"))
 
     def data_received(self, data: bytes) -> None:
         self._connection.on_connection_event(self, qnetd.BytesReceived(data))
