@@ -32,7 +32,7 @@ class EngineOutageHandler:
     has a view cannot restart the period.
 
     If other members rely on this node to step down, the engine has said in advance when the period ends (StepDownTerms), and
-    that time is binding. Otherwise the period lasts `grace_ms`, or longer if the peers are patient, and a new engine that is
+    that time is binding. Otherwise the period lasts `grace_ms`, or longer if the peers wait longer, and a new engine that is
     connected gets more time for its view.
 
     An engine that does not renew its terms in time hangs. Its connection is closed, and the grace period is over at once.

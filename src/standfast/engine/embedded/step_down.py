@@ -135,11 +135,11 @@ class StepDownTimer:
 
 
 def restart_allowance_us(now_us: int, times: EngineTimeouts, peers: Iterable[Peer]) -> int:
-    """Return how long a patient node that never steps down may keep its services after a crash of its engine, or 0.
+    """Return how long a node that never steps down may keep its services after a crash of its engine, or 0.
 
     The services must have stopped when a peer's timeout ends. During a blip, part of that timeout is already used up.
     """
-    if not times.is_patient or any(p.is_reachable and now_us - p.acknowledged_us > BLIP_US_MIN for p in peers):
+    if any(p.is_reachable and now_us - p.acknowledged_us > BLIP_US_MIN for p in peers):
         return 0
     drift_us = with_drift_margin_us(times.restart_us_max) - times.restart_us_max
     return max(0, times.restart_us_max - drift_us - BLIP_US_MIN - times.healthy_ack_age_us_max - SERVICE_STOP_ALLOWANCE_US)
