@@ -9,7 +9,7 @@ from itertools import combinations
 from math import inf
 
 from tests.checker.configuration import Role
-from tests.checker.times import NEVER, Times, between, instants, union
+from tests.checker.times import INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Entry, Fault, Seen, Trace, times_of
 
 SUCCESS, NOT_RUNNING, PROMOTED = 0, 7, 8  # OCF exit codes
@@ -195,13 +195,19 @@ class Facts:
 
     @remembered
     def awaits_vote(self, node: str) -> Times:
-        """Return when the node's quorum depended on a peer that had just started, and could not have joined yet."""
+        """Return when the node's quorum depended on a vote that it could not have yet, such as that of a starting peer."""
         voting = [
             self.may_have_quorum(*members) - union(self._joining(peer) for peer in members if peer != node)
             for members in self.partitions
             if node in members
         ]
-        return self.in_quorum(node) - union(voting)
+        return (self.in_quorum(node) - union(voting)) | self._third_vote_lost_unasked(node)
+
+    def _third_vote_lost_unasked(self, node: str) -> Times:
+        """Return when a lone node still reached the third vote, but lost it before it had a reason to ask for it."""
+        reached = self.partitions[node,]
+        unasked = reached - reached.touching(self.outlasting(self.alone(node)))
+        return unasked.extended(INSTANT_S).touching(self.times(Fault.NO_THIRD_VOTE, node=node)) & unasked
 
     @remembered
     def _joining(self, node: str) -> Times:

@@ -182,3 +182,15 @@ def test_outage_between_two_looks_at_the_clients_ends_in_the_trace() -> None:
         at 4s cast vip; at 4010ms carrier A off until 4245ms carrier A on; safety 6s""")
     (outage,) = [each for each in trace.entries(Seen.UNANSWERED) if each.begin_s > 4]
     assert outage.end_s < 5
+
+
+@pytest.mark.slow
+def test_hung_keeper_is_replaced_before_its_address_expires() -> None:
+    trace_without_findings("nodes=3 fencing=yes; at 6s cast vip; at 6s pause A keeper until 20s resume A; safety 21s")
+
+
+@pytest.mark.slow
+def test_node_that_loses_qnetd_before_it_gives_up_its_peer_has_a_cause_to_stop() -> None:
+    trace = trace_without_findings("""nodes=2 qnetd=yes resources=vip+app
+        at 6s cast app; at 6s qnetd cut B; at 9s cut A B; at 13300ms qnetd cut A; safety 20s""")
+    assert "stop" in [call.action for call in trace.entries(Seen.CALL, subject="app")]

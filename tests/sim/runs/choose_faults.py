@@ -395,7 +395,7 @@ class _PlanChoice:
                 out.append(Fault(at, f"kill-keeper {node}"))
             else:
                 until = at + chance.choice((300, 1_500, 6_000))
-                out.append(Fault(at, f"pause {node} keeper", until, f"resume {node}"))
+                out.append(Fault(at, f"wedge-keeper {node}", until, f"resume {node}"))
             at += 1_000 + chance.below(10_000)
         return out
 

@@ -4,6 +4,7 @@
     restart-engine N MS                 kill -9 of the engine, which runs again after MS
     restart-manager N MS                `systemctl restart standfast`, which takes MS
     pause N [engine|manager|keeper] | resume N | freeze N | thaw N [stood]         SIGSTOP; a virtual machine that is paused
+    wedge-keeper N                                                                 it hangs until `resume`, and cannot be killed
     stall N MS                          an overcommitted hypervisor gives it no processor for so long
     busy N PER_MILLE                    its manager and agents get so much of a processor; real-time processes get all
     resources N COUNT                   configure so many further resources at once
@@ -105,6 +106,7 @@ class FaultCommands:
             "kill-engine": world.kill_engine,
             "kill-manager": world.kill_manager,
             "kill-keeper": world.kill_keeper,
+            "wedge-keeper": world.wedge_keeper,
             "resume": world.resume_processes,
             "freeze": world.freeze,
             "rejoin": self._rejoin,

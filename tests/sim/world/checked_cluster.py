@@ -38,6 +38,9 @@ RECORD_EVERY = 37
 RECORDED_MAX = 200
 SILENCE_FLOOR_MS = 375
 
+HUNG_KEEPER_US = 1_500 * US_PER_MS
+"""The engine kills a hung keeper by then: its timeout of 0.7 s, and up to two intervals between its messages."""
+
 
 @dataclass(frozen=True, slots=True)
 class ClusterSettings:
@@ -228,6 +231,8 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
 
     def pause_processes(self, node: NodeId, process_name: str = "all") -> None:
         super().pause_processes(node, process_name)
+        if process_name == "keeper":
+            self.at(HUNG_KEEPER_US, lambda: self._kill_hung_keeper(node))
         self.recorder.observe()
 
     def resume_processes(self, node: NodeId) -> None:
@@ -317,6 +322,18 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         machine.keeper.end()
         again_us = self._pauses.between(150, 1_000) * US_PER_MS
         self.at(again_us, lambda: machine.keeper.start() if machine.is_wanted else None)
+
+    def _kill_hung_keeper(self, node: NodeId) -> None:
+        """Do what the engine's HangDetectingWriter does, which is part of the runtime."""
+        engine = self.hosts[node]
+        if self.machines[node].keeper.is_paused and engine.is_up and not engine.is_paused:
+            self.kill_keeper(node)
+            self.recorder.observe()
+
+    def wedge_keeper(self, node: NodeId) -> None:
+        """Make the address keeper hang in a system call, where it cannot be killed."""
+        self.machines[node].keeper.pause()
+        self.recorder.observe()
 
     def back_up(self, node: NodeId) -> None:
         """Save a copy of the node's disk, which `replace_disk` can restore."""
