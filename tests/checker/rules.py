@@ -88,6 +88,7 @@ def orders_hold(facts: Facts) -> Iterator[Claim]:
         # An address that waits for its link counts as started.
         missing = ~union(facts.ready(first, place) | facts.dark(first, place) for place in places)
         needed = union(facts.active(then, place) & facts.together(*{node, place}) for place in places)
+        needed -= facts.maybe(f"maintenance {then.resource}", node)  # It holds up no stop under Pacemaker either.
         yield Claim(Harm.EARLY_START, then, (node,), facts.starts(then, node) & missing)
         yield Claim(Harm.EARLY_STOP, first, (node,), facts.stops(first, node) & missing & needed)
 

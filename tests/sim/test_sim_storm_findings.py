@@ -132,3 +132,8 @@ def test_address_returns_after_a_switch_reboot_during_a_rolling_upgrade() -> Non
     reboot = "; ".join(f"at 4s carrier {node} off until 8s carrier {node} on" for node in (1, 2, 3))
     run = play_day(f"nodes=3 links=2 mixed=yes; {reboot}; safety 14s")
     assert [held.begin_s < 12 for held in run.world.recorder.trace.entries(Seen.ADDRESS)] == [True, True]
+
+
+def test_address_stops_on_request_although_a_service_in_maintenance_needs_it() -> None:
+    trace = trace_without_findings("nodes=3 addresses=0 resources=vip+svc; at 6s maintenance 1 svc true; at 7s role 1 vip Stopped; safety 8s")
+    assert trace.entries(Seen.ADDRESS)[0].end_s < 8

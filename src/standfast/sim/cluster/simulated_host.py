@@ -326,6 +326,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.tickled: dict[str, frozenset[bytes]] = {}
         self.finished_claims: frozenset[str] = frozenset()
         self.keeper = SimulatedKeeper(self)
+        self._connected_lives = (0, 0)
+        """The `life` of the manager and of the keeper that last connected. Without a connection, requests are dropped."""
         self.scheduler = SimulatedScheduler()
         self.node: ManagerEventRouter | None = None
         self.refusal = ""
@@ -445,6 +447,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
 
     def _decide(self, event: fx.NodeInput) -> tuple[fx.NodeEffect, ...]:
         assert self.node is not None
+        if isinstance(event, fx.KeeperConnected):
+            self._connected_lives = self.life, self.keeper.life
         effects = self.node.step(self.now, event)
         self.processor.add_cpu_work(self.world.now_us, manager_cpu_cost_us(event, effects))
         return effects
@@ -467,7 +471,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             case LogReport(report):
                 self.tell(report)
             case fx.ToKeeper(request):
-                self.keeper.deliver_soon(request)
+                if self._connected_lives == (self.life, self.keeper.life):
+                    self.keeper.deliver_soon(request)
             case RunAgent() | ex.RunSystemdJob() | ex.WatchInheritedProcess() | KillAgent():
                 self._perform_agent_effect(effect)
             case fx.ExitManager(exit_code, _):
