@@ -194,3 +194,8 @@ def test_node_that_loses_qnetd_before_it_gives_up_its_peer_has_a_cause_to_stop()
     trace = trace_without_findings("""nodes=2 qnetd=yes resources=vip+app
         at 6s cast app; at 6s qnetd cut B; at 9s cut A B; at 13300ms qnetd cut A; safety 20s""")
     assert "stop" in [call.action for call in trace.entries(Seen.CALL, subject="app")]
+
+
+@pytest.mark.slow
+def test_dead_peer_is_no_witness_on_a_network_that_only_the_nodes_share() -> None:
+    trace_without_findings("nodes=2 two_node=yes resources=vip+rep parts=second-switch; at 10s power 1; safety 20s")

@@ -135,5 +135,7 @@ def test_address_returns_after_a_switch_reboot_during_a_rolling_upgrade() -> Non
 
 
 def test_address_stops_on_request_although_a_service_in_maintenance_needs_it() -> None:
-    trace = trace_without_findings("nodes=3 addresses=0 resources=vip+svc; at 6s maintenance 1 svc true; at 7s role 1 vip Stopped; safety 8s")
+    trace = trace_without_findings(
+        "nodes=3 addresses=0 resources=vip+svc; at 6s maintenance 1 svc true; at 7s role 1 vip Stopped; safety 8s"
+    )
     assert trace.entries(Seen.ADDRESS)[0].end_s < 8

@@ -519,6 +519,20 @@ def test_exactly_one_host_serves_the_failover_ip_on_each_kind_of_network(name: s
         assert play.outcome(20) == "served"
 
 
+def test_survivor_holds_the_address_on_a_network_that_only_the_nodes_share() -> None:
+    def build(play: Play) -> None:
+        play.each("ip addr flush dev eth1; ip addr add 172.16.91.{n}/24 dev eth1")
+        play.each("ping -c1 172.16.91.10; ping -c1 172.16.91.20")
+
+    with playing(Network("", build, "", address=FRONT, parameters="cidr_netmask=24"), is_standfast=True) as play:
+        wait_until("the address is up", play.holders, 20)
+        time.sleep(2)
+        play.power_off(play.holders()[0])
+        wait_until("the survivor has it", play.holders, 20)
+        time.sleep(3)
+        assert play.holders()
+
+
 @pytest.mark.parametrize("name", NETWORKS)
 def test_keepalived_baseline_has_the_recorded_outcome_on_each_kind_of_network(name: str) -> None:
     network = NETWORKS[name]

@@ -166,7 +166,7 @@ class FailoverIps:
         if isinstance(event, (RestartAddressAnnouncements, MajorityChanged)):
             self._split_recent_until_us = now_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
         if isinstance(event, NodeJoined):
-            self._isolation.one_way_cut_since_us = None
+            self._isolation.on_node_joined()
         if expired := self._table.pop_expired(now_us, self._member_until_us):
             self._deliver(expired, CheckLeaseExpiry())
         self._handovers.drop_expired_incoming_handovers(now_us)
@@ -319,6 +319,7 @@ class FailoverIps:
         link = None if place is None else places.find_interface(place.interface, self._network)
         if link is not None and places.is_ethernet(link):
             self._client_interfaces[ip] = link.index
+            self._isolation.on_address_configured(link.name)
             self._effects.append(ListenForClients(link.name, ip))
 
     def _on_kernel_refusal(self, event: KernelRequestRefused) -> None:

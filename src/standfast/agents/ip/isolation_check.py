@@ -16,6 +16,9 @@ A standby may never have talked to a client, so it *overhears* which hosts ask f
 surveys. They are no witnesses, because they may be guests of the holder and die with it. Their silence delays a takeover by one
 survey, which is enough for a short cut, and never prevents it. The nodes tell each other nothing about their neighbours.
 
+On a network that corosync.conf does not name, only its MAC tells another node from a witness. A dead node cannot be asked for
+it, so the nodes are asked there in advance: when the first failover IP belongs on that network, and whenever a node joins.
+
 A hypervisor's virtual switch (OVN) answers ARP for every port, even without an uplink. It reveals itself by mirroring the request
 for another node, which that node's kernel would not do. Behind such a switch, only echoes and clients' packets count. Security
 groups drop most pings, so only a host that has answered one before is a witness. A *census* finds these hosts while no split is
@@ -183,6 +186,10 @@ class IsolationCheck:
         self._peers_asked_until_us: dict[str, int] = {}
         self._peer_macs: dict[bytes, str] = {}
         """Maps each MAC address seen for another cluster node to that node's IP address. The most recently seen is last."""
+        self._client_interfaces: set[str] = set()
+        """The interfaces on which a failover IP belongs."""
+        self._unasked_interfaces: set[str] = set()
+        """Those of them on which a node's MAC may still be unknown."""
         self._networked_interfaces: set[str] = set()
         self._new_interfaces: set[str] = set()
         """The interfaces that were made while this keeper ran, and have had no carrier yet."""
@@ -385,6 +392,8 @@ class IsolationCheck:
             self._frames_missed_us.pop(name, None)
             self._peers_asked_until_us.pop(name, None)
             self._new_interfaces.discard(name)
+            self._client_interfaces.discard(name)
+            self._unasked_interfaces.discard(name)
 
     def _note_link_change(self, now_us: int, old: Interface | None, link: Interface) -> None:
         """Start the settling period of a link that has come up.
@@ -414,6 +423,15 @@ class IsolationCheck:
             self.one_way_cut_since_us = now_us if is_cut else None
         elif not is_cut and now_us - self.one_way_cut_since_us < LASTING_ONE_WAY_CUT_US_MIN:
             self.one_way_cut_since_us = None
+
+    def on_address_configured(self, interface: str) -> None:
+        if interface not in self._client_interfaces:
+            self._client_interfaces.add(interface)
+            self._unasked_interfaces.add(interface)
+
+    def on_node_joined(self) -> None:
+        self.one_way_cut_since_us = None
+        self._unasked_interfaces = set(self._client_interfaces)
 
     def on_frames_missed(self, now_us: int, interface: str) -> None:
         self._frames_missed_us[interface] = now_us
@@ -473,7 +491,7 @@ class IsolationCheck:
         for name, since_us in tuple(self._settling_since_us.items()):
             if now_us - since_us >= SWITCH_PORT_SETTLING_US:
                 self._end_link_settling(name)
-        due = list(self._start_due_ping_checks(now_us, network))
+        due = [*self._start_due_ping_checks(now_us, network), *self._start_due_surveys_of_peers(now_us, network)]
         for name in self._interfaces_to_survey(interfaces):
             survey = self._surveys.setdefault(name, _ReachabilitySurveyState(now_us))
             if not survey.is_running and now_us >= survey.due_us:
@@ -502,6 +520,14 @@ class IsolationCheck:
             _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._overheard.get(interface, ())),
             window_ms,
         )
+
+    def _start_due_surveys_of_peers(self, now_us: int, network: NetworkState) -> Iterator[SurveyReachability]:
+        if self.is_split_possible or not self.peers:
+            return
+        for name in sorted(self._unasked_interfaces.difference(self._settling_since_us)):
+            self._unasked_interfaces.remove(name)
+            if not self._peer_ips_on_interface(name, network):
+                yield from self.request_survey_of_peers(now_us, name)
 
     def _start_due_ping_checks(self, now_us: int, network: NetworkState) -> Iterator[SurveyReachability]:
         if not self._are_censuses_current:
