@@ -199,3 +199,16 @@ def test_node_that_loses_qnetd_before_it_gives_up_its_peer_has_a_cause_to_stop()
 @pytest.mark.slow
 def test_dead_peer_is_no_witness_on_a_network_that_only_the_nodes_share() -> None:
     trace_without_findings("nodes=2 two_node=yes resources=vip+rep parts=second-switch; at 10s power 1; safety 20s")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "faults",
+    [
+        "at 6s restart-engine A 2000; at 7s isolate A until 9s rejoin A",
+        "at 6s pause A manager until 14s resume A; at 6s restart-engine A 300",
+    ],
+)
+def test_long_token_covers_the_restart_of_a_daemon(faults: str) -> None:
+    trace = trace_without_findings(f"nodes=3 token_ms=10000; at 6s cast vip; {faults}; safety 16s")
+    assert len(trace.entries(Seen.ADDRESS)) == 1

@@ -262,14 +262,14 @@ class Engine:
     def _resume_after_crash(self, now_us: int, former: ConfirmedMembership) -> None:
         """Continue from the last membership that the previous engine confirmed to the keeper.
 
-        A patient node stays patient: it must not take a blip for the loss of its peers just because its engine is new.
+        A node with a long timeout keeps it: it must not take a blip for the loss of its peers just because its engine is new.
 
         Nothing is inherited after a clean stop, or across a new key, port or network. The former peers then run on without this
         node. If it cannot hear them, it would use the inherited quorum to take their services or to fence them.
         """
         if former.has_left or (former.member_count > 1 and former.links_digest != self._links_digest):
             return
-        if former.patience_us and former.member_count > 1:
+        if (former.patience_us or self._has_long_timeout) and former.member_count > 1:
             self._membership.first_lone_view_us_min = self._end_of_former_patience_us(former)
         self.on_quorum_changed(self._quorum.skip_wait_for_all_after_crash(now_us, former))
 
@@ -283,7 +283,7 @@ class Engine:
         A node that may serve alone needs the view to renew its lease. Any other node needs it to stop its services, no later
         than the previous engine would have stepped down.
         """
-        times = self._times.with_patience()
+        times = self._times.with_patience() if former.patience_us else self._times
         if self._quorum.is_two_node or former.ignores_quorum:
             return former.until_us - times.listen_us
         acknowledged_us = former.until_us - times.lease_us
@@ -797,8 +797,11 @@ class Engine:
     @property
     def _patience_us(self) -> int:
         """Return for how long a lost carrier is ridden out. With services or fencing, that is as long as a silence."""
-        has_long_timeout = self._times.bound_us_min > DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS
-        return self._times.bound_us_min if has_long_timeout and self._patience.is_needed is not False else 0
+        return self._times.bound_us_min if self._has_long_timeout and self._patience.is_needed is not False else 0
+
+    @property
+    def _has_long_timeout(self) -> bool:
+        return self._times.bound_us_min > DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS
 
     def _send_lease_renewal(self, now_us: int, confirmation: MembershipConfirmed) -> None:
         owed_since_us = self._confirmation_filter.on_confirmation(now_us, self._output.client_event_count)

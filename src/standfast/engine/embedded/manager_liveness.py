@@ -134,7 +134,7 @@ class ManagerLiveness:
                 self._set_presence(ManagerPresence.HERE, now_us + times.manager_silence_ms * US_PER_MS)
             case ManagerPresence.HERE, ManagerEvent.LOST:
                 kept_us = (self.deadline_us or 0) if self._is_early_kill_pending else 0
-                self._set_presence(ManagerPresence.AWAY, max(kept_us, now_us + times.manager_restart_ms * US_PER_MS))
+                self._set_presence(ManagerPresence.AWAY, max(kept_us, now_us + self._absence_us(times.manager_restart_ms)))
             case ManagerPresence.HERE, ManagerEvent.RESTARTED:
                 self._set_presence(ManagerPresence.AWAY, now_us + times.manager_silence_ms * US_PER_MS)
             case ManagerPresence.HERE, ManagerEvent.EXPIRED:
@@ -184,7 +184,11 @@ class ManagerLiveness:
 
     def start_first_connection_timeout(self, now_us: int) -> None:
         """Start the timeout for the manager's first connection, so that peers do not wait forever if it never starts."""
-        self.deadline_us = now_us + self.times.manager_start_ms * US_PER_MS
+        self.deadline_us = now_us + self._absence_us(self.times.manager_start_ms)
+
+    def _absence_us(self, usual_ms: int) -> int:
+        """Return how long the manager may be away. It is not given up sooner than corosync.conf allows for its whole host."""
+        return max(usual_ms, self.times.promised_ms) * US_PER_MS
 
     def compensate_for_local_stall(self, late_us: int) -> None:
         """Extend the manager's deadline by `late_us`, because the whole host was stalled for that long."""
