@@ -243,6 +243,7 @@ def test_secret_that_no_agent_would_get_is_refused(with_db: Shell, tmp_path: Pat
         ResourceSecrets(with_db.session, tmp_path).set("g", "fake", "hush")
 
 
+@pytest.mark.skipif(not Path("/usr/lib/ocf/resource.d/heartbeat/Dummy").exists(), reason="that takes the package resource-agents")
 def test_agent_that_is_run_by_hand_gets_its_secret_and_does_not_show_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(secret_files, "FOLDER", tmp_path)
     state = tmp_path / "secret-place"
