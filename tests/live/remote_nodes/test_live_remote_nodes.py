@@ -64,6 +64,8 @@ def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remo
     assert daemon is not None
     remote_hosts.start_daemon(rig.lab, daemon)
     observer = rig.lab.hosts[names[0]]
+    # Until a member has reached the new daemon, the status may still describe the old connection.
+    wait_until("a member has connected", lambda: far.type("ss -Htn state established sport = 3121"), 30, 0.2)
     wait_until("the daemon is connected again", lambda: "RemoteOnline: [ far ]" in observer.type("crm_mon -1"), 30, 0.2)
     observer.type("crm_resource --wait --timeout 30")
     assert began(far) == since, "the service ran on while its daemon was away"
