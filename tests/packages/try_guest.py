@@ -142,8 +142,13 @@ class Guests:
 
     def _wait_until_settled(self) -> None:
         online = f"Online: [ {self.first.name} {self.second.name} ]"
-        for host in self.lab.nodes:
-            wait_until("both are online", lambda host=host: online in host.type("crm_mon -1", check=False), UP_S, 0.5)
+        try:
+            for host in self.lab.nodes:
+                wait_until("both are online", lambda host=host: online in host.type("crm_mon -1", check=False), UP_S, 0.5)
+        except TimeoutError:
+            for host in self.lab.nodes:
+                systems.say(host.type("ip -4 -brief address; journalctl --no-pager -n 60", check=False))
+            raise
         self.first.must("crm wait 60")
 
     def _damage(self) -> str:

@@ -25,10 +25,11 @@ from standfast.config.nodelist import (
     UNRESOLVED_HOST_NAME_REPORT_CODE,
     address_in_use_error,
     all_node_addresses,
+    broken_link_reports,
     is_host_name,
     local_node,
 )
-from standfast.host.host_interfaces import has_route, is_local_address, local_link_problems
+from standfast.host.host_interfaces import has_route, host_interfaces, is_local_address, local_link_problems
 from standfast.runtime import local_host
 from standfast.runtime.engine.own_address_conflicts import find_conflicting_engine
 from standfast.runtime.journal_file import make_folder
@@ -69,12 +70,12 @@ def load_startup_config(paths: NodePaths) -> StartupConfig:
     """
     read_s = time.monotonic()
     config = local_host.load_config(paths.config, awaits_names=True)
+    # Look only once. If the address appeared before a second look, its absence would pass for a lasting error.
+    own = [address for address in all_node_addresses(config) if is_local_address(address)]
     try:
-        node = local_node(
-            config, [address for address in all_node_addresses(config) if is_local_address(address)], local_host.uname()
-        )
-    except Refused as refused:
-        raise Refused(*(local_link_problems(config) or refused.reports), exit_code=EXIT_CONFIG) from None
+        node = local_node(config, own, local_host.uname())
+    except Refused:
+        raise Refused(*broken_link_reports(config, own, host_interfaces(), local_host.uname()), exit_code=EXIT_CONFIG) from None
     make_folder(paths.run_dir, 0o755)
     make_folder(paths.state_dir, 0o750)
     return StartupConfig(paths, config, node, node.name or local_host.uname(), read_s)

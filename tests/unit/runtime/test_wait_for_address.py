@@ -16,6 +16,7 @@ from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, Report, error
 from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.host.node_lock import hold_node_lock, is_node_running
+from standfast.runtime import node_start
 from standfast.runtime.engine.reachable_hosts import enable_freebind
 from standfast.runtime.node_start import retry_until_host_has_address
 
@@ -45,6 +46,17 @@ def test_daemon_waits_for_its_address_and_reports_each_problem_once() -> None:
 def test_daemon_fails_at_once_on_a_configuration_error_other_than_a_missing_address() -> None:
     with pytest.raises(Refused, match="a brace is missing"):
         retry_until_host_has_address(_attempts(HALF_WRITTEN, "started"), lambda _: None, retry_s=0)
+
+
+def test_address_that_appears_during_the_first_attempt_is_no_lasting_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    conf = tmp_path / "corosync.conf"
+    conf.write_text("totem {\nversion: 2\ncluster_name: c\n}\nnodelist {\nnode {\nnodeid: 1\nring0_addr: 127.0.0.1\n}\n}\n")
+    monkeypatch.setattr(node_start, "is_local_address", lambda _: False)  # Every other look finds the address.
+    with pytest.raises(Refused) as refused:
+        node_start.load_startup_config(node_start.NodePaths(conf, tmp_path, tmp_path))
+    assert refused.value.reports[0].code == HOST_LACKS_ADDRESS_REPORT_CODE
 
 
 def test_sighup_does_not_kill_a_daemon_that_waits_for_its_address() -> None:
