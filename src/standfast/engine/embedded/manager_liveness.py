@@ -187,7 +187,7 @@ class ManagerLiveness:
         self.deadline_us = now_us + self._absence_us(self.times.manager_start_ms)
 
     def _absence_us(self, usual_ms: int) -> int:
-        """Return how long the manager may be away. It is not given up sooner than corosync.conf allows for its whole host."""
+        """Return how long the manager may be away: `usual_ms`, or the timeout in corosync.conf if that is longer."""
         return max(usual_ms, self.times.promised_ms) * US_PER_MS
 
     def compensate_for_local_stall(self, late_us: int) -> None:

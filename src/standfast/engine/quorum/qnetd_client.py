@@ -169,7 +169,7 @@ class QnetdClient:
         self._view: Membership | None = None
         self._is_alone = False
         self._lease_us = 0
-        """The length of the shared view's lease, until the server has decided who outlives that view. Then it is 0."""
+        """How long the membership lease lasts. It is 0 once this node is alone and the server has voted for or against it."""
 
         self._free_us: int | None = None
         self._serves_until_us = 0

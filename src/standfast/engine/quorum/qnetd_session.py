@@ -42,7 +42,7 @@ ECHO_INTERVAL_WHILE_AWAITING_VOTE_US = 150 * US_PER_MS
 During that wait, each reply lets the node keep its resources only a little longer, so replies must be frequent.
 """
 SERVER_SILENCE_TIMEOUT_US = 4 * US_PER_S
-"""Reconnect if the server has not answered for this long, and must have dropped this client."""
+"""Reconnect if the server has not answered for this long. `Session.ride_out` can lengthen the wait."""
 PENDING_REQUESTS_MAX = 32
 
 TlsMode = Literal["on", "off", "required"]

@@ -135,7 +135,7 @@ class QuorumDeviceVoteRequester:
         self._peer_acked_us = max(self._peer_acked_us, sent_us)
 
     def on_lease_changed(self, lease_us: int) -> None:
-        """Tell the quorum device how long the membership lease now lasts, so that it gives no silent node up sooner."""
+        """Tell the quorum device how long the membership lease now lasts, so that it waits about as long for a silent node."""
         self._lease_us = lease_us
         if self._quorum.has_quorum_device and self._view is not None and self._is_peer_present:
             self._output.add_effect(ReleaseThirdVote(self._view, self._quorum.nodes, lease_us))
