@@ -52,6 +52,11 @@ def began(far: Host) -> str:
     return far.type(f"stat -c %z {STATE}")
 
 
+def losses_told(member: Host) -> int:
+    """Return how many losses of the remote node a member's history shows."""
+    return member.type("crm history", check=False).count("far is lost")
+
+
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remote: tuple[Rig, Host]) -> None:
@@ -78,16 +83,19 @@ def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remo
     assert runs(other, "web", "far")
     assert began(far) == since, "the service ran on while the connection moved"
 
+    earlier_losses = losses_told(other)  # The daemon's restart is one, if the dead member has passed it on.
     rig.lab.silence("far")
     time.sleep(4)
     rig.lab.hear("far")
     time.sleep(2)
-    assert "far is lost" not in other.type("crm history", check=False), "a blip is ridden out"
+    assert losses_told(other) == earlier_losses, "a blip is ridden out"
 
     cut_s = time.monotonic()
     rig.lab.cut("far")
-    wait_until("the loss is told", lambda: "far is lost" in other.type("crm history", check=False), 20, 0.2)
+    # `crm history` is no stopwatch here, because it takes seconds to examine the member that is down.
+    wait_until("the loss is noticed", lambda: "RemoteOnline: [ far ]" not in other.type("crm_mon -1"), 20, 0.2)
     noticed_s = time.monotonic() - cut_s
+    wait_until("the loss is told", lambda: losses_told(other) > earlier_losses, 20, 0.2)
     wait_until("the service runs elsewhere", partial(runs, other, "web", other.name), 30, 0.2)
     assert noticed_s < 10, "on a machine that does nothing else: 8 s"
 
