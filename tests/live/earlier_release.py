@@ -13,10 +13,12 @@ import pytest
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "a252706", "67d3463", "982d6828", "b78e9378", "916e0bc6", "a97a5284"
 """The commits of the releases 0.1.0 to 0.6.0. Release 0.4.0 reports itself as 0.3.0."""
+SEVENTH = "83955df5"
+"""The commit of release 0.7.0."""
 FIFTH_REVISED = "31fed39c"
 """A build after 0.5.0 that counts as a release too. It reports itself as 0.6.0.dev0."""
 
-ROLLING_UPGRADE_LEVELS = {FOURTH: 3, FIFTH: 4, SIXTH: 5}
+ROLLING_UPGRADE_LEVELS = {FOURTH: 3, FIFTH: 4, SIXTH: 5, SEVENTH: 6}
 """The protocol level of each release from which a rolling upgrade must work."""
 
 ROOT = Path(__file__).parents[2]
