@@ -22,7 +22,7 @@ from pathlib import Path
 
 from rich.console import Console
 from rich.table import Table
-from tests.live import remote_hosts
+from tests.live.rigs import remote_hosts
 
 from benchmarks import stand_in_remote_hosts
 from standfast import __version__

@@ -23,7 +23,7 @@ from tests.checker.configuration import Setting
 from tests.checker.facts import Facts
 from tests.checker.rules import wanted_services
 from tests.checker.trace import Entry, Fault, Seen, Trace
-from tests.live import power_switch
+from tests.live.rigs import power_switch
 from tests.sim.runs.choose_day import FIRST_INCIDENT_MS
 from tests.sim.runs.fault_commands import cast_of, with_nodes
 from tests.sim.runs.run_plan import RunPlan

@@ -1,7 +1,7 @@
 """`./run faults`: a storm of live faults over three hosts in namespaces, each held to the rules of live_faults.py as it passes.
 
 With --days, it plays ordinary bad days under Standfast and Pacemaker instead (tests/agent_calls/compare_days.py).
-Owns: options, the lines that tell it, the history as JSON. Does not own: faults and rules (tests/live/live_faults.py).
+Owns: options, the lines that tell it, the history as JSON. Does not own: faults and rules (tests/live/rigs/live_faults.py).
 Exit code 1 when a rule was broken; the hosts' logs are kept then.
 """
 
@@ -20,8 +20,8 @@ from standfast.base.exit_codes import EXIT_INTERRUPTED, EXIT_USAGE
 from standfast.lab.machine_rights import acquire_lab_rights
 from tests.agent_calls.compare_days import compare_days
 from tests.agent_calls.live_player import STACKS
-from tests.live import clock_jumps
-from tests.live.live_faults import KINDS, Outcome, Storm
+from tests.live.rigs import clock_jumps
+from tests.live.rigs.live_faults import KINDS, Outcome, Storm
 
 EXIT_BROKEN = 1
 MINUTES = 30.0

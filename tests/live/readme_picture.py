@@ -11,9 +11,9 @@ import time
 from pathlib import Path
 
 from standfast.web.timeline_html import TIMELINE_RANGES
-from tests.live import chromium
-from tests.live.player import Player
-from tests.live.verdict_cluster import NGINX
+from tests.live.rigs import chromium
+from tests.live.rigs.player import Player
+from tests.live.rigs.verdict_cluster import NGINX
 
 PICTURE = Path(__file__).parents[2] / "docs" / "page.png"
 SHOWN_RANGE = TIMELINE_RANGES["2m"]

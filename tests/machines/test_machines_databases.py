@@ -13,8 +13,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.live import databases
-from tests.live.databases import ADDRESS
+from tests.live.rigs import databases
+from tests.live.rigs.databases import ADDRESS
 from tests.machines import holder_faults, machines
 from tests.machines.client_view import ClientView
 from tests.machines.conftest import PACKAGES, are_online, be_patient, make_cluster, wait_until

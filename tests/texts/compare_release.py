@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
-from tests.live import earlier_release
+from tests.live.rigs import earlier_release
 from tests.texts.ask_calls import HERE, calls
 from tests.texts.type_lines import FOLDER, Answer
 

@@ -22,7 +22,7 @@ PAGES = (
 )
 TYPING_FILES = (
     "tests/live/commands/test_live_long_documented_commands.py",
-    "tests/live/keepalived_twins.py",  # The hosts of this test run keepalived.
+    "tests/live/rigs/keepalived_twins.py",  # The hosts of this test run keepalived.
     "tests/packages/*.py",  # The hosts of these tests have systemd and apt.
     "tests/machines/test_machines_sbd.py",  # The hosts of this test have a shared disk and a watchdog.
     "tests/openstack/test_openstack_tutorial.py",  # The hosts of this test are servers of a cloud.

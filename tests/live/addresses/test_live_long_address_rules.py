@@ -18,7 +18,7 @@ from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import VIP, Lab, wait_until
 from standfast.lab.outage_measurements import NAMES
 from tests.live.addresses.idle_connections import ServingPair
-from tests.live.clean_stop import stop_nodes
+from tests.live.rigs.clean_stop import stop_nodes
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
 

@@ -26,7 +26,7 @@ from standfast.lab.rented_servers import (
     HetznerServers,
     RentedServers,
 )
-from tests.live import chromium
+from tests.live.rigs import chromium
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.timeout(200)]
 

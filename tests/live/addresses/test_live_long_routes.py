@@ -18,7 +18,7 @@ import pytest
 
 from standfast.lab.cluster_stacks import Standfast, online
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, is_possible, wait_until
-from tests.live.live_faults import DISK
+from tests.live.rigs.live_faults import DISK
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 

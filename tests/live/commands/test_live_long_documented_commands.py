@@ -21,8 +21,8 @@ import pytest
 
 from standfast.lab.cluster_stacks import Pacemaker, online
 from standfast.lab.lab_network import VIP, Host, Lab, is_possible, path_of_commands, wait_until
-from tests.live import keepalived_pairs
-from tests.live.ssh_hosts import reachable_by_ssh
+from tests.live.rigs import keepalived_pairs
+from tests.live.rigs.ssh_hosts import reachable_by_ssh
 
 pytestmark = [
     pytest.mark.live,

@@ -10,7 +10,7 @@ import pytest
 
 from standfast.lab.cluster_stacks import online
 from standfast.lab.lab_network import VIP, Host, Lab, is_possible, path_of_commands, wait_until
-from tests.live.ssh_hosts import reachable_by_ssh
+from tests.live.rigs.ssh_hosts import reachable_by_ssh
 
 pytestmark = [
     pytest.mark.live,

@@ -8,7 +8,7 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Lab, path_of_commands, wait_until
-from tests.live import earlier_release
+from tests.live.rigs import earlier_release
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough]
 

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from standfast.lab.lab_network import is_possible
-from tests.live.other_shells import PLACES
-from tests.live.player import Player
+from tests.live.rigs.other_shells import PLACES
+from tests.live.rigs.player import Player
 
 ROOT = Path(os.environ.get("STANDFAST_CLIENTS", "/"))
 SEEN_S = 20.0

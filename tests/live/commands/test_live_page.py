@@ -16,8 +16,8 @@ from urllib.parse import urlencode
 import pytest
 
 from standfast.lab.lab_network import is_possible
-from tests.live import chromium
-from tests.live.player import Player
+from tests.live.rigs import chromium
+from tests.live.rigs.player import Player
 
 pytestmark = [
     pytest.mark.live,

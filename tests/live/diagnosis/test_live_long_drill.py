@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from standfast.lab.lab_network import is_possible
-from tests.live.player import Player
+from tests.live.rigs.player import Player
 
 pytestmark = [
     pytest.mark.live,

@@ -19,7 +19,7 @@ import pytest
 from standfast.lab.cluster_stacks import online
 from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
 from standfast.lab.play_cluster import PlayStack
-from tests.live.ssh_hosts import reachable_by_ssh
+from tests.live.rigs.ssh_hosts import reachable_by_ssh
 
 pytestmark = [
     pytest.mark.live,

@@ -9,7 +9,7 @@ import pytest
 from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
 from standfast.lab.outage_measurements import Rig
 from standfast.lab.play_cluster import PlayStack
-from tests.live import earlier_release
+from tests.live.rigs import earlier_release
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from standfast.lab.lab_network import VIP, Lab, is_possible, wait_until
-from tests.live.verdict_cluster import DROP_PORT, FENCE_AGENT, ONE, TWO, VerdictCluster, doctor_causes
+from tests.live.rigs.verdict_cluster import DROP_PORT, FENCE_AGENT, ONE, TWO, VerdictCluster, doctor_causes
 
 pytestmark = [
     pytest.mark.live,

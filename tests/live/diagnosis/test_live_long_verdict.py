@@ -14,9 +14,9 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from standfast.lab.lab_network import VIP, Lab, is_possible, wait_until
-from tests.live import verdict_cases as cases
-from tests.live.verdict_cases import Case, Service
-from tests.live.verdict_cluster import (
+from tests.live.rigs import verdict_cases as cases
+from tests.live.rigs.verdict_cases import Case, Service
+from tests.live.rigs.verdict_cluster import (
     AT_HOME,
     FENCE_AGENT,
     ONE,

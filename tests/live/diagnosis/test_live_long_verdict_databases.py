@@ -12,10 +12,10 @@ from contextlib import contextmanager
 import pytest
 
 from standfast.lab.lab_network import Host, is_possible, wait_until
-from tests.live import patroni_pair
-from tests.live.database_cluster import DatabaseCluster
-from tests.live.databases import ADDRESS, DATABASES, UNDER_WAY
-from tests.live.verdict_cluster import cut_power, doctor_causes, forecast, wait_for_first_proof
+from tests.live.rigs import patroni_pair
+from tests.live.rigs.database_cluster import DatabaseCluster
+from tests.live.rigs.databases import ADDRESS, DATABASES, UNDER_WAY
+from tests.live.rigs.verdict_cluster import cut_power, doctor_causes, forecast, wait_for_first_proof
 
 pytestmark = [
     pytest.mark.live,

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from standfast.lab.lab_network import VIP, Lab, is_possible, wait_until
-from tests.live.verdict_cluster import AT_HOME, ONE, TWO, VerdictCluster, cut_power, wait_for_first_proof
+from tests.live.rigs.verdict_cluster import AT_HOME, ONE, TWO, VerdictCluster, cut_power, wait_for_first_proof
 
 pytestmark = [
     pytest.mark.live,

@@ -16,8 +16,8 @@ import pytest
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.runtime.other_engines.etcd_connection import RETRY_INTERVAL_S
-from tests.live.engine_hosts import ETCD, EngineHosts
-from tests.live.killed_daemons import kill_and_wait
+from tests.live.rigs.engine_hosts import ETCD, EngineHosts
+from tests.live.rigs.killed_daemons import kill_and_wait
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 TAKEN_OVER_S = {"embedded": 5, "corosync": 14, "etcd": 12}

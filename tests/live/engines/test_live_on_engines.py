@@ -8,7 +8,7 @@ import pytest
 
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.lab_network import wait_until
-from tests.live.engine_hosts import EngineHosts
+from tests.live.rigs.engine_hosts import EngineHosts
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(180)]
 

@@ -10,7 +10,7 @@ import pytest
 
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.live_faults import DISK
+from tests.live.rigs.live_faults import DISK
 
 pytestmark = pytest.mark.live
 

@@ -7,7 +7,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Answered
 from tests.live.faults_command import line, summary
-from tests.live.live_faults import KINDS, Storm, flapped
+from tests.live.rigs.live_faults import KINDS, Storm, flapped
 
 STORM_S = 180.0
 

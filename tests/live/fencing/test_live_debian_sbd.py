@@ -9,8 +9,8 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import wait_until
-from tests.live.debian_sbd_hosts import MSGWAIT_S, hosts_without_disk, missing, sbd_hosts
-from tests.live.shared_disk import Verdict, judge
+from tests.live.rigs.debian_sbd_hosts import MSGWAIT_S, hosts_without_disk, missing, sbd_hosts
+from tests.live.rigs.shared_disk import Verdict, judge
 
 pytestmark = [
     pytest.mark.live,

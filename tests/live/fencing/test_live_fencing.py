@@ -14,7 +14,7 @@ import pytest
 
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.power_switch import AGENT, MOUNT, Switch
+from tests.live.rigs.power_switch import AGENT, MOUNT, Switch
 
 pytestmark = pytest.mark.live
 

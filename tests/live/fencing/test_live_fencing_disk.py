@@ -8,7 +8,7 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import wait_until
-from tests.live.shared_disk import Verdict, judge, shared_disk
+from tests.live.rigs.shared_disk import Verdict, judge, shared_disk
 
 pytestmark = [
     pytest.mark.live,

@@ -11,7 +11,7 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
-from tests.live.power_switch import AGENT, MOUNT, Switch
+from tests.live.rigs.power_switch import AGENT, MOUNT, Switch
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 

@@ -15,7 +15,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Pacemaker, Stack
 from standfast.lab.lab_network import wait_until
-from tests.live.shared_disk import SharedDisk, Verdict, judge, shared_disk
+from tests.live.rigs.shared_disk import SharedDisk, Verdict, judge, shared_disk
 
 pytestmark = [
     pytest.mark.live,

@@ -12,7 +12,7 @@ import pytest
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.fencing.test_live_fencing import switch, up
-from tests.live.power_switch import Switch
+from tests.live.rigs.power_switch import Switch
 
 __all__ = ["switch"]
 

@@ -8,8 +8,8 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import wait_until
-from tests.live.debian_sbd_hosts import missing, sbd_hosts
-from tests.live.shared_disk import Verdict, judge
+from tests.live.rigs.debian_sbd_hosts import missing, sbd_hosts
+from tests.live.rigs.shared_disk import Verdict, judge
 
 pytestmark = [
     pytest.mark.live,

@@ -14,7 +14,7 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, Lab, wait_until
-from tests.live.watcher_hosts import THEIRS, FifoWatchdog, Watched, loop_device
+from tests.live.rigs.watcher_hosts import THEIRS, FifoWatchdog, Watched, loop_device
 
 pytestmark = [
     pytest.mark.live,

@@ -11,10 +11,10 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Lab, wait_until
-from tests.live.debian_sbd_hosts import MSGWAIT_S, WATCHDOG_S, SbdHosts, missing, sbd_hosts
-from tests.live.live_faults import ThreeHosts
-from tests.live.shared_disk import Verdict, judge
-from tests.live.watcher_hosts import OURS, Watched
+from tests.live.rigs.debian_sbd_hosts import MSGWAIT_S, WATCHDOG_S, SbdHosts, missing, sbd_hosts
+from tests.live.rigs.live_faults import ThreeHosts
+from tests.live.rigs.shared_disk import Verdict, judge
+from tests.live.rigs.watcher_hosts import OURS, Watched
 
 pytestmark = [
     pytest.mark.live,

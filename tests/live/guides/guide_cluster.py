@@ -21,12 +21,12 @@ from standfast.lab.cluster_stacks import Pacemaker
 from standfast.lab.engine_clusters import CONF_PATH, KEY_BYTES, KEY_PATH
 from standfast.lab.lab_network import CLIENT_IP, VIP, Answered, Host, Lab, Probe, in_order_asked, wait_until
 from standfast.lab.namespaces import Space
-from tests.live.debian_sbd_hosts import COVER_SYSRQ, SETTINGS, loop_device
 from tests.live.guides import debian_packages
 from tests.live.guides.guide import Guide
 from tests.live.guides.hardware import Hardware
 from tests.live.guides.stand_in_agents import ON_HOST, SCRIPTS, install_stand_ins
-from tests.live.migration_commands import MIGRATE
+from tests.live.rigs.debian_sbd_hosts import COVER_SYSRQ, SETTINGS, loop_device
+from tests.live.rigs.migration_commands import MIGRATE
 
 UNITS = f"{ON_HOST}/cluster_units"
 REQUEST_INTERVAL_S = 0.02

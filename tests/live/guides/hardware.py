@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from standfast.lab.lab_network import Host, Lab
-from tests.live.debian_sbd_hosts import Watchdog
+from tests.live.rigs.debian_sbd_hosts import Watchdog
 
 POLL_S = 0.05
 NO_DISK = "run/stand-ins/no-disk"

@@ -16,7 +16,7 @@ import pytest
 
 import standfast
 from standfast.lab.lab_network import Lab, is_possible
-from tests.live.player import Player
+from tests.live.rigs.player import Player
 
 pytestmark = [pytest.mark.live, pytest.mark.skipif(not is_possible(), reason="network namespaces need root")]
 

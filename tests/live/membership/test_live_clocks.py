@@ -6,8 +6,8 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Lab, wait_until
-from tests.live import clock_jumps
-from tests.live.live_faults import ThreeHosts
+from tests.live.rigs import clock_jumps
+from tests.live.rigs.live_faults import ThreeHosts
 
 pytestmark = pytest.mark.live
 

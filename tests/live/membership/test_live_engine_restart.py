@@ -16,8 +16,8 @@ from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.counted_service import CONFIGURE, SERVICE, is_told_running, starts
-from tests.live.live_faults import write_for_three
+from tests.live.rigs.counted_service import CONFIGURE, SERVICE, is_told_running, starts
+from tests.live.rigs.live_faults import write_for_three
 
 pytestmark = pytest.mark.live
 

@@ -17,9 +17,9 @@ import pytest
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import OnCorosync, Standfast
 from standfast.lab.lab_network import Host, is_possible, wait_until
-from tests.live import debian_sbd_hosts
-from tests.live.debian_sbd_hosts import SbdHosts
-from tests.live.shared_disk import SharedDisk, Verdict, judge, shared_disk
+from tests.live.rigs import debian_sbd_hosts
+from tests.live.rigs.debian_sbd_hosts import SbdHosts
+from tests.live.rigs.shared_disk import SharedDisk, Verdict, judge, shared_disk
 
 pytestmark = [
     pytest.mark.timed,

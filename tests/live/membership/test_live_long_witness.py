@@ -13,7 +13,7 @@ from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import online
 from standfast.lab.engine_clusters import CONF_PATH
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
-from tests.live import earlier_release
+from tests.live.rigs import earlier_release
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.timeout(400)]
 

@@ -14,7 +14,7 @@ from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live import earlier_release
+from tests.live.rigs import earlier_release
 
 pytestmark = pytest.mark.live
 

@@ -12,7 +12,7 @@ from standfast.lab import lab_network
 from standfast.lab.engine_clusters import CONF_PATH
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.qnetd_stack import WithQnetd
+from tests.live.rigs.qnetd_stack import WithQnetd
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(400)]
 JUST_CONNECTED_S = 3.5

@@ -13,7 +13,7 @@ import pytest
 from standfast.lab.cluster_stacks import Pacemaker
 from standfast.lab.engine_clusters import KEY_PATH, NAMES
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, is_possible, wait_until
-from tests.live.migration_commands import MIGRATE, MOVE_S_MAX, begin, finish, output
+from tests.live.rigs.migration_commands import MIGRATE, MOVE_S_MAX, begin, finish, output
 
 pytestmark = [
     pytest.mark.timed,

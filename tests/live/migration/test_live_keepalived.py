@@ -11,7 +11,7 @@ import time
 import pytest
 
 from standfast.lab.lab_network import VIP, is_possible, wait_until
-from tests.live import keepalived_pairs as pairs
+from tests.live.rigs import keepalived_pairs as pairs
 
 pytestmark = [
     pytest.mark.live,

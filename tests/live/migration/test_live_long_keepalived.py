@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from standfast.lab.lab_network import VIP, Host, is_possible, wait_until
-from tests.live import keepalived_pairs as pairs
+from tests.live.rigs import keepalived_pairs as pairs
 
 pytestmark = [
     pytest.mark.live,

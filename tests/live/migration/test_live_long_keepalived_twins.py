@@ -9,8 +9,8 @@ from __future__ import annotations
 import pytest
 
 from standfast.lab.lab_network import is_possible
-from tests.live import keepalived_pairs
-from tests.live.keepalived_twins import Site, block, play
+from tests.live.rigs import keepalived_pairs
+from tests.live.rigs.keepalived_twins import Site, block, play
 
 pytestmark = [
     pytest.mark.live,

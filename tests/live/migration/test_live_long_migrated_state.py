@@ -8,7 +8,7 @@ import pytest
 
 from standfast.lab.lab_network import Lab, is_possible, wait_until
 from tests.live.migration.test_live_from_pacemaker import check, lab  # noqa: F401 - `lab` is a fixture.
-from tests.live.migration_commands import begin, finish
+from tests.live.rigs.migration_commands import begin, finish
 
 pytestmark = [
     pytest.mark.live,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from standfast.lab.lab_network import is_possible, wait_until
-from tests.live import keepalived_pairs
-from tests.live.keepalived_twins import CALLS, Site, Twin, block
+from tests.live.rigs import keepalived_pairs
+from tests.live.rigs.keepalived_twins import CALLS, Site, Twin, block
 
 pytestmark = [
     pytest.mark.live,

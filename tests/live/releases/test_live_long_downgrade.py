@@ -13,7 +13,7 @@ from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import online
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
-from tests.live import earlier_release
+from tests.live.rigs import earlier_release
 
 pytestmark = [
     pytest.mark.live,

@@ -12,8 +12,8 @@ from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import online
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
-from tests.live import earlier_release
-from tests.live.clean_stop import stop_nodes
+from tests.live.rigs import earlier_release
+from tests.live.rigs.clean_stop import stop_nodes
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(400)]
 

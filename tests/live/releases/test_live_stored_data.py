@@ -16,8 +16,8 @@ from standfast.lab import lab_network
 from standfast.lab.engine_clusters import CONF_PATH
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
-from tests.live.clean_stop import stop_nodes
-from tests.live.earlier_release import FIFTH, FIFTH_REVISED, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD, install
+from tests.live.rigs.clean_stop import stop_nodes
+from tests.live.rigs.earlier_release import FIFTH, FIFTH_REVISED, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD, install
 
 pytestmark = [
     pytest.mark.live,

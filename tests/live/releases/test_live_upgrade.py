@@ -17,8 +17,8 @@ from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
-from tests.live import earlier_release
-from tests.live.clean_stop import stop_nodes
+from tests.live.rigs import earlier_release
+from tests.live.rigs.clean_stop import stop_nodes
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 

@@ -9,7 +9,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live import docker_hosts, podman_hosts, remote_hosts
+from tests.live.rigs import docker_hosts, podman_hosts, remote_hosts
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(400)]
 

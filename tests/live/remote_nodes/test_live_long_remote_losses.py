@@ -13,8 +13,8 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live import remote_hosts
-from tests.live.power_switch import AGENT, MOUNT, Switch
+from tests.live.rigs import remote_hosts
+from tests.live.rigs.power_switch import AGENT, MOUNT, Switch
 
 pytestmark = [
     pytest.mark.thorough,

@@ -9,8 +9,8 @@ import pytest
 from standfast.lab.cluster_stacks import Pacemaker
 from standfast.lab.engine_clusters import NAMES
 from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
-from tests.live import remote_hosts
-from tests.live.migration_commands import begin, finish
+from tests.live.rigs import remote_hosts
+from tests.live.rigs.migration_commands import begin, finish
 
 pytestmark = [
     pytest.mark.live,

@@ -14,8 +14,8 @@ from standfast.lab.cluster_stacks import Pacemaker
 from standfast.lab.engine_clusters import NAMES
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live import remote_hosts
-from tests.live.killed_daemons import kill_and_wait
+from tests.live.rigs import remote_hosts
+from tests.live.rigs.killed_daemons import kill_and_wait
 
 pytestmark = [
     pytest.mark.live,

@@ -11,8 +11,8 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live import remote_hosts
-from tests.live.killed_daemons import kill_and_wait
+from tests.live.rigs import remote_hosts
+from tests.live.rigs.killed_daemons import kill_and_wait
 
 pytestmark = pytest.mark.live
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import pytest
 
 from standfast.lab.lab_network import is_possible
-from tests.live.database_cluster import DatabaseCluster
-from tests.live.databases import Redis
+from tests.live.rigs.database_cluster import DatabaseCluster
+from tests.live.rigs.databases import Redis
 
 pytestmark = [
     pytest.mark.live,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from standfast.lab.lab_network import is_possible
-from tests.live.database_cluster import DatabaseCluster
-from tests.live.databases import DATABASES
+from tests.live.rigs.database_cluster import DatabaseCluster
+from tests.live.rigs.databases import DATABASES
 
 pytestmark = [
     pytest.mark.live,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from standfast.lab.lab_network import Lab, is_possible, wait_until
-from tests.live.drbd_cluster import DrbdCluster, missing
-from tests.live.live_faults import NAMES
+from tests.live.rigs.drbd_cluster import DrbdCluster, missing
+from tests.live.rigs.live_faults import NAMES
 
 pytestmark = [
     pytest.mark.live,

@@ -17,10 +17,10 @@ import pytest
 
 from standfast.lab.cluster_stacks import Pacemaker
 from standfast.lab.lab_network import is_possible
-from tests.live import debian_sbd_hosts
 from tests.live.guides.faults import FAULTS, Loss, loss_by, return_service_to_first_node
 from tests.live.guides.guide import Guide, all_guides
 from tests.live.guides.guide_cluster import GuideCluster, guide_cluster
+from tests.live.rigs import debian_sbd_hosts
 
 pytestmark = [
     pytest.mark.timed,

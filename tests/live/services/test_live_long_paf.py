@@ -12,9 +12,9 @@ from types import SimpleNamespace
 import pytest
 
 from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
-from tests.live import live_faults, power_switch
-from tests.live.database_cluster import BACK_S, DatabaseCluster
-from tests.live.databases import ADDRESS, POSTGRESQL_CONF, PostgreSQL
+from tests.live.rigs import live_faults, power_switch
+from tests.live.rigs.database_cluster import BACK_S, DatabaseCluster
+from tests.live.rigs.databases import ADDRESS, POSTGRESQL_CONF, PostgreSQL
 
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsqlms")
 pytestmark = [

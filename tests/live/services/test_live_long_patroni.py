@@ -8,7 +8,7 @@ import time
 import pytest
 
 from standfast.lab.lab_network import is_possible, path_of_commands, wait_until
-from tests.live import patroni_pair as patroni
+from tests.live.rigs import patroni_pair as patroni
 
 pytestmark = [
     pytest.mark.live,

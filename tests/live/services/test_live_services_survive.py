@@ -10,7 +10,7 @@ import pytest
 from standfast.lab.cluster_stacks import ON_ENGINES
 from standfast.lab.lab_network import is_possible, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.counted_service import CONFIGURE, SERVICE, is_told_running, starts
+from tests.live.rigs.counted_service import CONFIGURE, SERVICE, is_told_running, starts
 from tests.repeats import repeats
 
 pytestmark = pytest.mark.live

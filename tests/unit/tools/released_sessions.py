@@ -82,7 +82,7 @@ def read(version: str) -> dict[str, tuple[str, int]]:
 
 def main(commit: str, version: str) -> None:
     """Install the release at `commit`, and record its answers under `version`."""
-    from tests.live.earlier_release import install
+    from tests.live.rigs.earlier_release import install
     from tests.unit.tools.conftest import FakeDaemon
     from tests.unit.tools.engine_status_sample import STATUS
 

@@ -19,8 +19,8 @@ from pathlib import Path
 
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, Lab, wait_until
-from tests.live.live_faults import ThreeHosts
-from tests.live.shared_disk import CRM, SharedDisk
+from tests.live.rigs.live_faults import ThreeHosts
+from tests.live.rigs.shared_disk import CRM, SharedDisk
 
 WATCHDOG_S, MSGWAIT_S = 5, 10
 SETTINGS = """\

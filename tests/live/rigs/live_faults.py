@@ -30,7 +30,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import VIP, Answered, HolderWatch, Host, Lab, Probe, in_order_asked, wait_until
 from standfast.lab.outage_measurements import BusyHost, delete_address
-from tests.live import clock_jumps
+from tests.live.rigs import clock_jumps
 
 NAMES = ("test-node-1", "test-node-2", "test-node-3")
 STRANGER = "stranger"

@@ -8,7 +8,7 @@ import time
 
 from standfast.lab.cluster_stacks import Stack, Standfast
 from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
-from tests.live.databases import ADDRESS, Database, Writer
+from tests.live.rigs.databases import ADDRESS, Database, Writer
 
 START_S = 260.0
 """Exceeds the longest start timeout of any database agent, which is RabbitMQ's 200 s."""

@@ -1,6 +1,6 @@
 """Measures how long a client cannot write to a database, on Standfast and on Pacemaker with the same configuration.
 
-    .venv/bin/python -m tests.live.compare_databases [redis|postgresql|mariadb...] [--runs N]
+    .venv/bin/python -m tests.live.comparisons.compare_databases [redis|postgresql|mariadb...] [--runs N]
 
 This is not a test: it prints the outages of both stacks. It needs root, and Debian's pacemaker, corosync,
 crmsh and database servers.
@@ -18,9 +18,9 @@ from pathlib import Path
 
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Pacemaker, Stack, Standfast
-from tests.live.database_cluster import DatabaseCluster
-from tests.live.databases import DATABASES
-from tests.live.live_faults import write_for_three
+from tests.live.rigs.database_cluster import DatabaseCluster
+from tests.live.rigs.databases import DATABASES
+from tests.live.rigs.live_faults import write_for_three
 
 STEPS = ("switch_over", "kill_server", "cut")
 SHELLFUNCS = "/usr/lib/ocf/lib/heartbeat/ocf-shellfuncs"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from standfast.lab.lab_network import Host
-from tests.live.unpacked_packages import unpack
+from tests.live.rigs.unpacked_packages import unpack
 
 PACKAGES = ("docker.io", "containerd", "runc", "libnftables1")
 IMAGE = "standfast-test:1"

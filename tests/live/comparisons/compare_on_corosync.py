@@ -1,6 +1,6 @@
 """Runs the faults of docs/engines.md on three hosts, with either Standfast or Debian's Pacemaker on the same Corosync.
 
-    .venv/bin/python -m tests.live.compare_on_corosync standfast|pacemaker [FAULT...]
+    .venv/bin/python -m tests.live.comparisons.compare_on_corosync standfast|pacemaker [FAULT...]
 
 This is not a test: it prints the outages of both stacks. The address and the service run on one host, and every fault
 except the last hits that host. It needs root, and Debian's corosync, pacemaker, crmsh and resource-agents.
@@ -17,7 +17,7 @@ from itertools import pairwise
 from standfast.lab import engine_clusters
 from standfast.lab.engine_clusters import SYSTEM_PATH
 from standfast.lab.lab_network import Host, wait_until
-from tests.live.engine_hosts import EngineHosts
+from tests.live.rigs.engine_hosts import EngineHosts
 
 TOGETHER = "crm configure colocation together inf: svc ha-vip"
 FOLDERS = "/var/lib/corosync /var/log/corosync /var/log/pacemaker /var/log/crmsh /run/crm"

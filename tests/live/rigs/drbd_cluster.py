@@ -9,7 +9,7 @@ from typing import Any
 
 from standfast.lab.cluster_stacks import Stack
 from standfast.lab.lab_network import Host, Lab, wait_until
-from tests.live.live_faults import NAMES, ThreeHosts
+from tests.live.rigs.live_faults import NAMES, ThreeHosts
 
 ADDRESS = "172.16.0.110"
 AGENT = Path("/usr/lib/ocf/resource.d/linbit/drbd")

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from standfast.lab.lab_network import CLIENT_IP, VIP
-from tests.live.verdict_cluster import DROP_PORT, NGINX, NGINX_PRIMITIVE, ONE, TWO
+from tests.live.rigs.verdict_cluster import DROP_PORT, NGINX, NGINX_PRIMITIVE, ONE, TWO
 
 HAPROXY = """global
   {more}

@@ -1,6 +1,6 @@
 """Type the lines of client_commands.txt at two living clusters, Pacemaker's and ours, and compare what becomes of them.
 
-    .venv/bin/python -m tests.live.compare_clients [SECTION...] [-v] [--diff]
+    .venv/bin/python -m tests.live.comparisons.compare_clients [SECTION...] [-v] [--diff]
 
 The clients are Debian's crmsh and pcs, unmodified, and the tools by their names. A line counts as the same when its exit code is
 that of the original stack; for a tool, when it also prints something where that does. What the original stack itself refuses is
@@ -24,7 +24,7 @@ from standfast.base.dataclass import dataclass
 from standfast.lab.cluster_stacks import Pacemaker, Stack, Standfast
 from standfast.lab.engine_clusters import NAMES, SYSTEM_PATH
 from standfast.lab.lab_network import Host, Lab, wait_until
-from tests.live.other_shells import PLACES
+from tests.live.rigs.other_shells import PLACES
 
 COMMANDS = Path(__file__).with_name("client_commands.txt")
 AGENT = Path(__file__).with_name("client_agent.sh")

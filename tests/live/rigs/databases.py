@@ -18,7 +18,7 @@ from pathlib import Path
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, Lab, wait_until
-from tests.live import live_faults
+from tests.live.rigs import live_faults
 
 ADDRESS = "172.16.0.110"
 TRY_S = "2"

@@ -21,7 +21,7 @@ FIFTH_REVISED = "31fed39c"
 ROLLING_UPGRADE_LEVELS = {FOURTH: 3, FIFTH: 4, SIXTH: 5, SEVENTH: 6}
 """The protocol level of each release from which a rolling upgrade must work."""
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 _COMMAND = "#!{python}\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n"
 
 

@@ -13,7 +13,7 @@ import subprocess
 from pathlib import Path
 
 from standfast.lab.lab_network import Host
-from tests.live.unpacked_packages import unpack
+from tests.live.rigs.unpacked_packages import unpack
 
 PACKAGES = (
     "podman", "crun", "conmon", "libsubid4", "libgpgme11", "libyajl2", "libassuan0", "golang-github-containers-common",

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from standfast.lab.cluster_stacks import Stack, Standfast
 from standfast.lab.lab_network import Lab, wait_until
-from tests.live.live_faults import ThreeHosts
+from tests.live.rigs.live_faults import ThreeHosts
 
 SERVICE = """#!/bin/sh
 # ocf:lab:disk

@@ -1,0 +1,1 @@
+"""The hosts, peers and stand-ins that live tests run beside Standfast. This package holds no tests."""
