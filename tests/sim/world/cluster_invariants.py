@@ -22,7 +22,6 @@ from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.cib_document import Cib, Version, compact_xml, parse_xml
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
-from standfast.engine.embedded.engine_settings import FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
 from standfast.engine.engine_contract import BroadcastDelivered, ClientAbsent, ClientEvent, ViewId, ViewInstalled
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from standfast.sim.simulated_engine import EngineHost
@@ -88,25 +87,8 @@ class ManagedEngineInvariants(EngineInvariants):
         return self._world.now_us - self._world.machines[host.id].thawed_us < STOOD_US + self._world.extra_lease_us
 
     def _no_two_quorate(self) -> None:
-        if self._world.is_overridden:
-            return
-        try:
+        if not self._world.is_overridden:
             super()._no_two_quorate()
-        except InvariantViolated:
-            if not self._has_minority_quorum_by_old_rules():
-                raise
-            self._world.is_overridden = True
-
-    def _has_minority_quorum_by_old_rules(self) -> bool:
-        """Return True if a view is quorate without a majority, in a cluster that still has a node of release 0.3.0.
-
-        Such a node keeps no quorum history, so Corosync's flaw remains until it is upgraded (docs/limits.md).
-        """
-        world = self._world
-        if not world.settings.quorum_option or min(map(world.newest_level, world.hosts)) >= FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL:
-            return False
-        views = [life.view for life in self.lives.values() if life.view and life.quorum and life.quorum.quorate]
-        return any(2 * len(view.members) <= len(world.hosts) for view in views)
 
     def _once(self, host: EngineHost, life: EngineLife, sender: NodeId, payload: bytes) -> None:
         """Skip the check for duplicates. Managers number their messages, and one that is applied twice would show in the CIB."""
