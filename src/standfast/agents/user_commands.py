@@ -7,12 +7,16 @@ from typing import NamedTuple
 
 from standfast.base.operations import AgentExited
 from standfast.base.report import Refused, error
+from standfast.base.secret_values import PRIVATE_NAMES_VARIABLE
 
 _USER_PATTERN = re.compile(r"\w[\w.@$-]{0,63}(:\w[\w.@$-]{0,63})?", re.ASCII)
-_AS_USER_SCRIPT = 'group=${2:-$(id -g "$1")} && exec setpriv --reuid="$1" --regid="$group" --clear-groups /bin/sh -c "$3"'
+_AS_USER_SCRIPT = (
+    f'unset ${PRIVATE_NAMES_VARIABLE} {PRIVATE_NAMES_VARIABLE}; group=${{2:-$(id -g "$1")}} '
+    '&& exec setpriv --reuid="$1" --regid="$group" --clear-groups /bin/sh -c "$3"'
+)
 """The shell script that runs the command $3 as the user $1, with the group $2 or otherwise the user's primary group.
 
-It drops the supplementary groups, as keepalived does. Unlike su and runuser, setpriv(1) opens no PAM session.
+It drops the private variables, and like keepalived the supplementary groups. Unlike su, setpriv(1) opens no PAM session.
 """
 
 COMMAND_VARIABLE = "COMMAND_TO_RUN"

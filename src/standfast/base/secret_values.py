@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 
 SECRET_MASK = "******"
 SECRET_FILE_PLACEHOLDER = "lrm://"
@@ -17,8 +18,15 @@ ALERT_RECIPIENT_SETTING_NAME = "recipient"
 
 The path of a URL then counts as secret too, because the webhook URLs of chat services contain a token there.
 """
+PRIVATE_NAMES_VARIABLE = "STANDFAST_PRIVATE_VARIABLES"
+"""The variable that names the other variables of an agent which come from a file that not every user may read.
+
+It travels in the environment, because the shell version of the check agent needs it too.
+"""
 SECRET_MASKED_IN_TEXT_CHARS_MIN = 4
 """Shorter secrets are not searched for in free text, because they would match ordinary words and numbers."""
+_UNESCAPABLE_RUN_PATTERN = r"[A-Za-z0-9]{16,}"
+"""Matches a part of a secret that no kind of escaping changes, and that is too long to be an ordinary word."""
 
 Span = tuple[int, int]
 
@@ -127,12 +135,46 @@ def secret_values_in(settings: Iterable[tuple[str, str]]) -> list[str]:
 
 
 def masked_text(text: str, known_secrets: Iterable[str] = ()) -> str:
-    """Return free text with its recognizable secrets, and all occurrences of `known_secrets`, replaced by SECRET_MASK."""
+    """Return free text with its recognizable secrets, and all spellings of `known_secrets`, replaced by SECRET_MASK."""
     spans = secret_spans("", text)
-    for secret in known_secrets:
-        if len(secret) >= SECRET_MASKED_IN_TEXT_CHARS_MIN and secret in text:
-            spans += [found.span() for found in re.finditer(re.escape(secret), text)]
+    for spelling in (each for secret in known_secrets for each in _spellings(secret)):
+        if spelling in text:
+            spans += [found.span() for found in re.finditer(re.escape(spelling), text)]
     return _mask_spans(text, _merge_spans(spans))
+
+
+@lru_cache(maxsize=1024)
+def _spellings(secret: str) -> frozenset[str]:
+    """Return the forms in which a program may print a secret: trimmed, line by line, and escaped once or twice.
+
+    Twice is common, because an exception that quotes a value is often quoted in turn.
+    """
+    if len(secret) < SECRET_MASKED_IN_TEXT_CHARS_MIN:
+        return frozenset()
+    visible = "".join(filter(str.isprintable, secret))
+    lines = (line.strip() for line in secret.splitlines() if re.search(_UNESCAPABLE_RUN_PATTERN, line))
+    found = {secret, secret.strip(), visible.strip(), *lines}
+    for _ in range(2):
+        found |= {escaped for each in found for escaped in _escaped_forms(each)}
+    found.update(re.findall(_UNESCAPABLE_RUN_PATTERN, visible), re.findall(_UNESCAPABLE_RUN_PATTERN, secret))
+    return frozenset(each for each in found if len(each) >= SECRET_MASKED_IN_TEXT_CHARS_MIN)
+
+
+def _escaped_forms(text: str) -> Iterator[str]:
+    """Yield `text` as it stands inside a literal of Python, JSON or a shell, inside a URL, and inside XML."""
+    if text.isascii() and text.isalnum():
+        return
+    # Every command imports this module, and few of them know a secret.
+    import html
+    import json
+    from urllib.parse import quote, quote_plus
+
+    data = text.encode(errors="surrogateescape")
+    yield from (repr(text)[1:-1], repr(f'"{text}')[2:-1], ascii(text)[1:-1], repr(data)[2:-1])
+    yield from (json.dumps(text)[1:-1], json.dumps(text, ensure_ascii=False)[1:-1])
+    yield from (text.replace("'", "'\\''"), text.replace("'", "'\"'\"'"))
+    yield from (quote(data), quote(data, safe=""), quote_plus(data))
+    yield from (html.escape(text), html.escape(text, quote=False))
 
 
 def _mask_spans(text: str, spans: Iterable[Span]) -> str:

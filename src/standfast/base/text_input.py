@@ -66,6 +66,14 @@ def decode_text_file(data: bytes, source: str) -> DecodedText:
     return DecodedText(text if text.isascii() else re.sub(_INVISIBLE_CHAR_PATTERN, "", text), tuple(notes))
 
 
+def decode_one_word_file(data: bytes) -> str:
+    """Decode a file that holds one value, such as a token, and remove the white space around it.
+
+    The end of `data` may have been trimmed as if it were ASCII, which leaves half a character of UTF-16.
+    """
+    return decode_text_file(data, "").text.rstrip("\ufffd").strip()
+
+
 def _strip_nul_padding(text: str) -> str:
     """Remove the NULs that fixed-width exports leave at the end of a line. Other NULs are left for the parser to reject."""
     # The search runs backwards, so that it starts only at line ends and not at each of a damaged file's millions of NULs.

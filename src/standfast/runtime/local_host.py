@@ -10,11 +10,13 @@ import os
 import re
 import resource
 import socket
+import stat
 from collections.abc import Callable, Mapping, MutableMapping
 from pathlib import Path
 
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, Report, Severity, error, warning
+from standfast.base.secret_values import PRIVATE_NAMES_VARIABLE
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, ClusterConfig
 from standfast.config.nodelist import all_node_addresses, local_node
@@ -207,16 +209,32 @@ def add_missing_environment_variables(environment: MutableMapping[str, str], var
         environment.setdefault(name, value)
 
 
-def variables_for_agents(environment: Mapping[str, str], variables: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+def variables_for_agents(
+    environment: Mapping[str, str], variables: Mapping[str, str], files: tuple[str, ...] = ENVIRONMENT_FILES
+) -> tuple[tuple[str, str], ...]:
     """Return the variables from the daemons' environment files (`variables`) that are passed on to agents.
 
-    A value in the process's own `environment` overrides the file's value.
+    A value in the process's own `environment` overrides the file's value. Each value that an ordinary user cannot read in
+    `files` is marked as private, so that a script with a `user` does not inherit it.
     """
-    return tuple(
+    passed = tuple(
         (name, environment.get(name, value))
         for name, value in variables.items()
         if not _VARIABLES_HIDDEN_FROM_AGENTS.fullmatch(name)
     )
+    public = read_environment_files(tuple(filter(_is_world_readable, files)))
+    private = " ".join(name for name, value in passed if public.get(name) != value)
+    return (*passed, (PRIVATE_NAMES_VARIABLE, private)) if private else passed
+
+
+def _is_world_readable(path: str) -> bool:
+    """Return True if the file's mode lets every user read it. Behind a symbolic link, its folders must let them in too."""
+    target = Path(os.path.realpath(path))
+    folders = target.parents if os.path.islink(path) else ()
+    try:
+        return bool(target.stat().st_mode & stat.S_IROTH) and all(each.stat().st_mode & stat.S_IXOTH for each in folders)
+    except OSError:
+        return False
 
 
 SBIN = Path("/usr/sbin")

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 from standfast.base.quoting import quoted
 from standfast.base.routed_by import API_TOKEN_PARAMETER, DriverName
 from standfast.base.secret_values import masked_text
+from standfast.base.text_input import decode_one_word_file
 from standfast.clouds.routed_addresses import NOWHERE, RoutedAddress, RouteReport
 from standfast.host.secret_files import FOLDER, SecretMissing, read_secret
 from standfast.runtime.route_drivers.driver_contract import Driver, ProviderError
@@ -16,6 +18,8 @@ from standfast.runtime.route_drivers.script import RouteScript
 FAULT_CHARS_MAX = 600
 """This leaves room for a script's path and its output."""
 OPEN_DRIVERS_MAX = 256
+_HTTP_TOKEN_PATTERN = r"[!-~]+"
+"""An HTTP library refuses other characters in a header, with an error that quotes the header."""
 
 
 class RouteCalls:
@@ -51,12 +55,14 @@ class RouteCalls:
     def _read_token(self, address: RoutedAddress) -> str:
         """Read the token for each call, so that a new one takes effect without a restart."""
         try:
-            return read_secret(self._secrets_folder, address.resource, API_TOKEN_PARAMETER)
+            stored = read_secret(self._secrets_folder, address.resource, API_TOKEN_PARAMETER)
         except SecretMissing:
-            if not address.routed_by.needs_token:
-                return ""
-            command = f"cibsecret set {quoted(address.resource)} {quoted(API_TOKEN_PARAMETER)}"
-            raise ProviderError(f"this node has no token; run: {command}") from None
+            stored = ""
+        token = decode_one_word_file(stored.encode(errors="surrogateescape"))
+        if address.routed_by.needs_token and not re.fullmatch(_HTTP_TOKEN_PATTERN, token):
+            problem = "the token has several words, or characters that are not ASCII" if token else "this node has no token"
+            raise ProviderError(f"{problem}; run: cibsecret set {quoted(address.resource)} {quoted(API_TOKEN_PARAMETER)}")
+        return token
 
     def _driver(self, address: RoutedAddress, token: str) -> Driver:
         if (address, token) not in self._drivers:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import codecs
 import sys
 from collections.abc import Sequence
 
 from standfast.base.secret_versions import SECRET_BYTES_MAX
+from standfast.base.text_input import decode_one_word_file
 from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
 from standfast.cli.tool_runner import run_tool_that_prints_directly
 
@@ -45,8 +47,13 @@ def _run_cibsecret(options: ParsedOptions, _: Sequence[str]) -> int:
 
 def _prompt_for_value() -> str:
     if not sys.stdin.isatty():
-        # Read one character more than the limit, so that an overlong value is refused instead of truncated.
-        return sys.stdin.readline(SECRET_BYTES_MAX + 1).rstrip("\n")
+        # Read one byte more than the limit, so that an overlong value is refused instead of truncated.
+        line = sys.stdin.buffer.readline(SECRET_BYTES_MAX + 1)
+        # An editor on Windows saves a byte order mark or UTF-16, and neither can be part of a password.
+        is_from_editor = line.startswith(codecs.BOM_UTF8) or b"\0" in line
+        if is_from_editor and len(line) <= SECRET_BYTES_MAX:
+            return decode_one_word_file(line)
+        return line.decode(errors="surrogateescape").rstrip("\n")
     from getpass import getpass
 
     return getpass("Enter value: ")
