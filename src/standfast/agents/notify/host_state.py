@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import NamedTuple
 
 from standfast.agents.local_resources import Presence
@@ -62,12 +63,10 @@ class HostState:
     split, its scripts run after those of every other host that was MASTER.
     """
 
-    def __init__(self, parameters: NotifyParameters, *, was_master: bool = False) -> None:
-        """`was_master` says that the MASTER scripts ran before the notify resource was restarted."""
+    def __init__(self, parameters: NotifyParameters) -> None:
         self.parameters = parameters
         self.queue = CommandQueue()
         self.state: State | None = None
-        self._was_master = was_master
         self._priority = parameters.priority
         self._term = 0
         self._is_stepping_down = False
@@ -90,7 +89,7 @@ class HostState:
         self._observe_masters(now_us, [peer.priority for peer in seen.peers.values() if peer.state is State.MASTER])
 
         wanted = self._wanted_state(seen)
-        if wanted is State.MASTER and self.state is None and (seen.presence is Presence.FOUND or self._was_master):
+        if wanted is State.MASTER and self.state is None and seen.presence is Presence.FOUND:
             # keepalived or an earlier manager has already run the scripts, and running them again may restart a service.
             self.state = State.MASTER
             self._begin_term(now_us)
@@ -101,6 +100,15 @@ class HostState:
             self._enter(now_us, wanted)
         if self.state is State.MASTER:
             self._stay_master(now_us)
+
+    def reload(self, now_us: int, parameters: NotifyParameters) -> None:
+        """Take new parameters. A MASTER removes the routes and rules that they lack, and adds the new ones."""
+        if self.state is State.MASTER:
+            routes = tuple(route for route in self.parameters.routes if route not in parameters.routes)
+            rules = tuple(rule for rule in self.parameters.rules if rule not in parameters.rules)
+            self.queue.add(commands.remove_routing(replace(self.parameters, routes=routes, rules=rules)))
+            self._repair_due_us = now_us
+        self.parameters = parameters
 
     def stop(self, now_us: int) -> None:
         self._enter(now_us, State.STOP)

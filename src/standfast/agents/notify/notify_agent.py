@@ -1,8 +1,9 @@
 """The native agent ocf:standfast:notify, which runs as a clone and follows one resource on each host.
 
-    start      begins to follow the resource; the start always succeeds
-    monitor    reads the other hosts' states, and returns "degraded" while a script of the present state has failed
-    stop       runs the scripts for STOP, unless a restart follows, and waits for them for half of its timeout
+    start          begins to follow the resource; the start always succeeds
+    monitor        reads the other hosts' states, and returns "degraded" while a script of the present state has failed
+    reload-agent   takes changed parameters, and keeps the state, so that no script runs
+    stop           runs the scripts for STOP, and waits for them for half of its timeout
 
 As with keepalived, the followed resource never waits for a script to start elsewhere, and a failed script moves nothing. A probe
 finds only the resources that this manager process has started, and forgets their failures, so `crm resource cleanup` works.
@@ -47,7 +48,6 @@ NotifyEffect = RunAgent | NativeOperationDone | SetNodeAttribute | SetTimer | Lo
 class _PendingStop(NamedTuple):
     run: int
     deadline_us: int
-    is_restart: bool
 
 
 class NotifyAgent:
@@ -68,7 +68,6 @@ class NotifyAgent:
         self._peer_attributes = peer_attributes
         self._hosts: dict[str, HostState] = {}
         self._stops: dict[str, _PendingStop] = {}
-        self._restarting_masters: set[str] = set()
         self._verdicts: dict[str, str] = {}
         self._next_run = 1
 
@@ -114,24 +113,30 @@ class NotifyAgent:
                 host.queue.failures.clear()
             yield _monitor_result(run, host)
         elif request.action != "stop":
-            yield self._start_or_validate(run, request)
+            yield from self._take_parameters(now_us, run, request)
         elif host is None:
             yield NativeOperationDone(run, Rc.OK)
         else:
-            self._stops[request.resource] = _PendingStop(run, now_us + request.timeout_ms * US_PER_MS // 2, request.is_restart)
-            if not request.is_restart and host.state is not State.STOP:
+            self._stops[request.resource] = _PendingStop(run, now_us + request.timeout_ms * US_PER_MS // 2)
+            if host.state is not State.STOP:
                 host.stop(now_us)
 
-    def _start_or_validate(self, run: int, request: OperationRequest) -> NativeOperationDone:
+    def _take_parameters(self, now_us: int, run: int, request: OperationRequest) -> Iterator[NotifyEffect]:
+        """Answer a start, a reload or a validation."""
         name = request.resource
         try:
             parameters = parse(name, request.parameters)
         except Refused as refused:
-            return NativeOperationDone(run, Rc.NOT_CONFIGURED, refused.reports[0].as_one_line())
-        if request.action == "start" and name not in self._hosts:
-            self._hosts[name] = HostState(parameters, was_master=name in self._restarting_masters)
-            self._restarting_masters.discard(name)
-        return NativeOperationDone(run, Rc.OK)
+            yield NativeOperationDone(run, Rc.NOT_CONFIGURED, refused.reports[0].as_one_line())
+            return
+        host = self._hosts.get(name)
+        if host is None and request.action == "start":
+            self._hosts[name] = HostState(parameters)
+        elif host is not None and request.action == "reload-agent":
+            published = host.attributes(now_us)
+            host.reload(now_us, parameters)
+            yield from (SetNodeAttribute(attribute, "") for attribute in published if attribute not in host.attributes(now_us))
+        yield NativeOperationDone(run, Rc.OK)
 
     def _on_exit(self, exited: AgentExited) -> Iterator[NotifyEffect]:
         failure = "" if exited.rc == 0 else describe_exit(exited)
@@ -156,10 +161,7 @@ class NotifyAgent:
             yield from (SetNodeAttribute(attribute, value) for attribute, value in attributes.items())
             return
         del self._hosts[name], self._stops[name]
-        if not stop.is_restart:
-            yield from (SetNodeAttribute(attribute, "") for attribute in attributes)
-        elif host.state is State.MASTER:
-            self._restarting_masters.add(name)
+        yield from (SetNodeAttribute(attribute, "") for attribute in attributes)
         yield NativeOperationDone(stop.run, Rc.OK)
 
     def _surroundings(self, host: HostState) -> Surroundings:

@@ -57,10 +57,14 @@ class NotifyAgentRig:
                 self.answers.append(effect)
         self.agent.check()
 
-    def operate(self, action: str, interval_ms: int = 0, *, is_restart: bool = False) -> None:
-        request = OperationRequest("state", NOTIFY, action, interval_ms, 20_000, self.parameters, (), "", is_restart=is_restart)
+    def operate(self, action: str, interval_ms: int = 0) -> None:
+        request = OperationRequest("state", NOTIFY, action, interval_ms, 20_000, self.parameters, (), "")
         self.answers.clear()
         self.step(RunNativeOperation(1, request))
+
+    def reload(self, **changed: str) -> None:
+        self.parameters = tuple((dict(self.parameters) | changed).items())
+        self.operate("reload-agent")
 
     def monitor(self, after_s: float = 1) -> NativeOperationDone:
         self.now_us += int(after_s * 1e6)
@@ -97,16 +101,25 @@ def test_host_passes_through_keepaliveds_states_with_its_effective_priority() ->
     assert (rig.answers[0].rc, rig.attributes) == (Rc.OK, {"state": "", "state-claim": ""})
 
 
-def test_neither_a_migration_nor_a_restart_runs_a_script_on_the_master() -> None:
+def test_neither_a_migration_nor_a_reload_runs_a_script_on_the_master() -> None:
     assert NotifyAgentRig(probe_rc=Rc.OK).finish() == []
     rig = NotifyAgentRig()
     rig.address("start")
     rig.finish()
-    rig.operate("stop", is_restart=True)
-    rig.operate("start")
+    rig.reload(priority="120")
     assert rig.finish() == []
     rig.address("stop")
-    assert rig.finish() == ["BACKUP 100"]
+    assert rig.finish() == ["BACKUP 120"]
+
+
+def test_reload_removes_the_routes_and_the_claim_that_the_new_parameters_lack() -> None:
+    rig = NotifyAgentRig(probe_rc=Rc.OK, routes="10.8.0.0/24 dev eth0; 10.9.0.0/24 dev eth0")
+    rig.finish()
+    rig.reload(notify="", routes="10.9.0.0/24 dev eth0; 10.7.0.0/24 dev eth0")
+    remove, add = rig.finish()
+    assert remove == "ip -4 route del 10.8.0.0/24 dev eth0; true"
+    assert "route replace 10.7.0.0/24" in add
+    assert rig.attributes["state-claim"] == ""
 
 
 def test_host_becomes_master_only_when_a_suspended_address_serves() -> None:
