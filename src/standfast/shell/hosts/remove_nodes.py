@@ -3,6 +3,8 @@
 A running node is removed in four steps: its resources move away, it leaves, corosync.conf changes, and the CIB forgets it.
 The second step cannot be undone, so everything that could refuse a later step is checked before the first. An interrupted
 removal is completed by running the command again.
+
+With `crm --force`, a stopped host removes itself. It then forgets the cluster, but the other nodes still list it.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_n
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.hosts import cluster_members
-from standfast.shell.hosts.other_nodes import replace_corosync_conf_on_members
+from standfast.shell.hosts.other_nodes import is_engine_running, replace_corosync_conf_on_members
 from standfast.shell.levels.corosync import node_id_of, parse_conf_without_dns, read_corosync_conf
 from standfast.shell.wait_for_cluster import wait_until_idle
 
@@ -39,6 +41,8 @@ class _Removal(NamedTuple):
 
 def remove_nodes(session: CommandContext, names: Sequence[str], *, is_agreed: bool) -> bool:
     """Remove nodes one at a time, after validating all names. If `is_agreed` is set, do not ask for confirmation."""
+    if len(names) == 1 and _is_this_host(names[0]) and session.options.is_forced and _is_stopped_member():
+        return _forget_cluster(session)
     listed = [name for name in names if not _is_removal_unfinished(session, name)]
     if len(names) == len(listed) == 1 and _is_only_node(names[0]):
         return _undo_init(session, is_agreed=is_agreed)
@@ -68,8 +72,16 @@ def _undo_init(session: CommandContext, *, is_agreed: bool) -> bool:
     )
     if not is_agreed and not session.output.require_confirmation(question, "cluster", remedy):
         return False
+    return _forget_cluster(session)
+
+
+def _is_stopped_member() -> bool:
+    return parse_conf_without_dns(read_corosync_conf()).own.engine == "embedded" and not is_engine_running()
+
+
+def _forget_cluster(session: CommandContext) -> bool:
     cluster_members.reset_host(session)
-    session.output.write(f"{name} belongs to no cluster any more.")
+    session.output.write(f"{cluster_members.host_name()} belongs to no cluster any more.")
     return True
 
 
@@ -95,6 +107,8 @@ def _plan_removal(session: CommandContext, name: str) -> _Removal:
     name = node.name or name
     if _is_this_host(name):
         remedy = "run it on another node; to end the cluster, remove the other nodes first"
+        if not is_engine_running():
+            remedy = f"run it on another node; if all are stopped for good: crm --force cluster remove {quoted(name)}"
         raise Refused(error("cluster.remove-self", f"{name} is this host, and cannot remove itself", "", remedy))
     removal = _Removal(node, name, without_node(text, config, str(node.id)))
     # The last step needs the manager, so this also fails early if it does not run.
