@@ -21,13 +21,12 @@ from standfast.base.text_input import decode_text_file
 from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
 from standfast.crm_language.keepalived import syntax
 from standfast.crm_language.keepalived.migration import plan_migration
-from standfast.crm_language.keepalived.remainder import conf_without_vrrp
+from standfast.crm_language.keepalived.remainder import KEEPALIVED_CONF, SOURCE_BESIDE_REMAINDER, conf_without_vrrp
 from standfast.crm_language.keepalived.script_review import DEFAULT_SCRIPT_USER
 from standfast.crm_language.keepalived.settings import Host, read_host
 
 KEEPALIVED_CONF_BYTES_MAX = 1 << 20
 SCRIPT_BYTES_MAX = 1 << 16
-KEEPALIVED_CONF = "/etc/keepalived/keepalived.conf"
 MAIL_AGENT = "/usr/sbin/standfast-alert-mail"
 SCRIPT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """The PATH that both keepalived's unit and Standfast's agents have."""
@@ -138,7 +137,8 @@ class _ThisHost:
     """Answers the questions of script_review.py from this machine's users and files."""
 
     def __init__(self, first_file: str) -> None:
-        self.runs_first_file = os.path.realpath(first_file) == os.path.realpath(KEEPALIVED_CONF)
+        own_files = (Path(KEEPALIVED_CONF), Path(KEEPALIVED_CONF).with_name(SOURCE_BESIDE_REMAINDER))
+        self.runs_first_file = os.path.realpath(first_file) in map(os.path.realpath, own_files)
 
     def has_user(self, name: str) -> bool:
         try:

@@ -73,3 +73,14 @@ def test_load_balancer_stays_with_keepalived(tmp_path: Path, capsys: pytest.Capt
     assert code == 0
     assert "#       lb_algo rr\n" in out
     assert "disable" not in out
+
+
+def test_keepalived_without_a_load_balancer_keeps_its_instance_name_and_something_to_run(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    conf = tmp_path / "conf"
+    conf.write_text("instance one\n" + instance())
+    remainder = run(capsys, "--without-vrrp", conf)[1]
+    assert [line for line in remainder.splitlines() if not line.startswith("#")] == ["instance one", "static_routes {", "}"]
+    conf.write_text(remainder + instance())
+    assert run(capsys, conf)[0] == 0

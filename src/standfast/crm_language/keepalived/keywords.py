@@ -91,6 +91,8 @@ def report_unconverted(block: Statement) -> Iterator[Report]:
                 yield from report_unconverted(statement)
             elif keyword in _LIST_KEYWORDS and statement.block is None:
                 yield warning("keepalived.list", f"`{statement.text}` is ignored", "its entries need braces", "", statement.where)
+        elif keyword == "static_routes" and not statement.block:
+            continue  # remainder.py writes this empty block.
         elif not re.fullmatch(_WITHOUT_EFFECT.get(block.keyword, "(?!)"), keyword):
             yield _report_for(statement, block)
 

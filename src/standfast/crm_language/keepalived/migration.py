@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
-from standfast.crm_language.keepalived.remainder import conf_without_vrrp, has_load_balancer
+from standfast.crm_language.keepalived.remainder import SOURCE_BESIDE_REMAINDER, conf_without_vrrp, has_load_balancer
 from standfast.crm_language.keepalived.script_review import ThisHost, follow_keepalived, review_scripts
 from standfast.crm_language.keepalived.services import find_services
 from standfast.crm_language.keepalived.settings import Host
@@ -24,10 +24,11 @@ def plan_migration(hosts: Sequence[Host], machine: ThisHost, mail_agent: str, re
         if not host.instances:
             why = "; ".join(report.what for report in reports if report.code == "keepalived.include")
             what = f"{host.file.where} has no vrrp_instance, so no address to take over"
-            raise Refused(error("keepalived.empty", what, why, "keep keepalived if you use it only for LVS"))
+            remedy = f"keep keepalived if you use it only for LVS; after a migration, import {SOURCE_BESIDE_REMAINDER}"
+            raise Refused(error("keepalived.empty", what, why, remedy))
     services = find_services(hosts, reports)
     following = follow_keepalived(hosts, services, machine, reports)
-    keeps_keepalived = following is not None or any(has_load_balancer(host.file) for host in hosts)
+    keeps_keepalived = following is not None
     translation = Translation(hosts, following or services, mail_agent, reports)
     reports += review_scripts(hosts, services, machine)
     reports += _report_hosts(hosts)
@@ -61,10 +62,19 @@ def _steps(hosts: Sequence[Host], placeholders: Sequence[str], *, keeps_keepaliv
         steps.append("On each host, comment out keepalived's notify lines, and: systemctl reload keepalived")
         steps[-1] += "\n   Otherwise it calls them with STOP, and no MASTER follows."
     if keeps_keepalived:
-        steps.append("On each host, replace keepalived.conf by the one at the end of this text, and: systemctl reload keepalived")
+        commands = (
+            f"mv -n keepalived.conf {SOURCE_BESIDE_REMAINDER}",
+            f"standfast import --without-vrrp {SOURCE_BESIDE_REMAINDER} > keepalived.conf",
+            "systemctl reload keepalived",
+        )
+        steps.append("On each host, replace keepalived.conf by the one at the end of this text. In /etc/keepalived:")
+        steps[-1] += "".join(f"\n       {command}" for command in commands)
     else:
         steps.append("On each host: systemctl disable --now keepalived")
     steps[-1] += "\n   Do that last on the host that has the address (crm status), or another keepalived takes it too."
+    if _has_scripts(hosts):
+        source = SOURCE_BESIDE_REMAINDER if keeps_keepalived else "keepalived.conf"
+        steps.append(f"On each host, restore the notify lines in {source}, for a later import or a rollback.")
     yield "While keepalived runs, without an outage:"
     yield from (f"{number}. {step}" for number, step in enumerate(steps, start=1))
 
@@ -99,7 +109,7 @@ def _report_differences_on_purpose(hosts: Sequence[Host]) -> Iterator[Report]:
         what = "a host's notify scripts run one after another, and those for MASTER run again after a split"
         yield notice("keepalived.scripts", what, "the last script to run must be that of the holder")
     if any(has_load_balancer(host.file) for host in hosts):
-        yield notice("keepalived.lvs", "virtual_server stays with keepalived", "Standfast has no load balancer")
+        yield notice("keepalived.lvs", "virtual_server stays with keepalived", "a host without keepalived holds no address")
 
 
 def _without_repeats(reports: Sequence[Report]) -> list[Report]:

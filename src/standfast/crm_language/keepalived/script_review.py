@@ -13,10 +13,11 @@ from typing import NamedTuple, Protocol
 
 from standfast.agents.check.health_checks import parse_check_target
 from standfast.base.report import Report, Severity, error, notice, warning
+from standfast.crm_language.keepalived.remainder import KEEPALIVED_CHECK_NAME, has_load_balancer
 from standfast.crm_language.keepalived.services import Service
 from standfast.crm_language.keepalived.settings import Host, Instance, SyncGroup
 from standfast.crm_language.keepalived.syntax import Statement
-from standfast.crm_language.keepalived.trackers import Check, Tracked
+from standfast.crm_language.keepalived.trackers import PROCESS_NAME_CHARS_MAX, Check, Tracked
 
 DEFAULT_SCRIPT_USER = "keepalived_script"
 """keepalived runs scripts as this user if it exists and the file names no other. Otherwise it runs them as root."""
@@ -79,15 +80,15 @@ def review_scripts(hosts: Sequence[Host], services: Sequence[Service], machine: 
 def follow_keepalived(
     hosts: Sequence[Host], services: Sequence[Service], machine: ThisHost, reports: list[Report]
 ) -> list[Service] | None:
-    """If a script depends on keepalived's process, return the services with a check of that process. Otherwise return None.
+    """If keepalived must run on without VRRP, return the services with a check of its process. Otherwise return None.
 
-    keepalived then runs on without VRRP. The scripts work unchanged, and a host on which one has stopped keepalived holds no
-    address until somebody starts keepalived again.
+    keepalived stays as a load balancer, or because a script depends on its process. The scripts then work unchanged, and a host
+    without keepalived holds no address until somebody starts keepalived again.
     """
     scripts = [(use.command, use.where) for service in services for use in _uses(service)]
     for host in hosts:
         scripts += [(line.value, line.where) for line in _load_balancer_scripts(host.file.children_named("virtual_server"))]
-    is_needed = False
+    is_needed = any(has_load_balancer(host.file) for host in hosts)
     for command, where in scripts:
         code = _COMMENT_OR_MESSAGE_PATTERN.sub("", _source(command, machine))
         if _RESTARTS_KEEPALIVED_PATTERN.search(code):
@@ -102,8 +103,14 @@ def follow_keepalived(
             reports.append(warning("keepalived.stays", what, why, "to be rid of it, let the script exit with 1 instead", where))
     if not is_needed:
         return None
-    runs = Tracked("track_process", Check("keepalived-runs", "pgrep -x keepalived"), "")
-    return [replace(each, tracked={host: (*tracked, runs) for host, tracked in each.tracked.items()}) for each in services]
+    runs = {host.name: Tracked("track_process", _process_check(host), "") for host in hosts}
+    return [replace(each, tracked={host: (*own, runs[host]) for host, own in each.tracked.items()}) for each in services]
+
+
+def _process_check(host: Host) -> Check:
+    renamings = [line.value for line in host.file.entries("global_defs") if line.keyword == "process_name"]
+    name = renamings[-1][:PROCESS_NAME_CHARS_MAX] if renamings else "keepalived"
+    return Check(KEEPALIVED_CHECK_NAME, f"pgrep -x {shlex.quote(name)}")
 
 
 def _uses(service: Service) -> Iterator[_Use]:
@@ -126,21 +133,22 @@ def _load_balancer_scripts(statements: Sequence[Statement]) -> Iterator[Statemen
 
 def _review(use: _Use, host: Host, machine: ThisHost, *, is_local: bool) -> Iterator[Report]:
     program, user = shlex.split(use.command)[0], use.user.partition(":")[0]
+    is_unsafe = False
     if not machine.can_run(program):
         what = f"{program} is missing on this host, or is not executable"
+    elif host.has_script_security and user in ("", "root") and machine.can_be_changed_without_root(program):
+        what, is_unsafe = f"a user other than root can change {program}, which enable_script_security forbids", True
     elif user and not machine.has_user(user):
         what = f"this host has no user {user} to run {program}"
     elif host.has_script_security and not user:
         what = f"{program} has no user, and enable_script_security forbids root as the default"
-    elif host.has_script_security and user == "root" and machine.can_be_changed_without_root(program):
-        what = f"a user other than root can change {program}, which enable_script_security forbids"
     else:
         return
     why = "keepalived skips such a script, but Standfast runs it"
     why += ", and a check that fails can take the address down" if use.is_check else ""
     report = warning("keepalived.script", what, why, "repair that on each host, or delete the script's line", use.where)
-    # Report an error only if the file is this machine's own. Another host may have different users and scripts.
-    yield report._replace(severity=Severity.ERROR) if is_local else report
+    # Another host may have the user or the script that this machine lacks. A way to become root is an error for any host's file.
+    yield report._replace(severity=Severity.ERROR) if is_local or is_unsafe else report
 
 
 def _source(command: str, machine: ThisHost) -> str:

@@ -217,6 +217,22 @@ def test_keepalived_stays_if_a_script_stops_it_or_asks_for_it(text: str) -> None
     assert "disable" not in result.text
 
 
+def test_host_without_its_load_balancer_holds_no_address_whatever_the_process_is_called() -> None:
+    balancer = instance() + "virtual_server 192.0.2.100 80 { real_server 10.0.0.1 80 { weight 1 } }"
+    result = imported(balancer, "global_defs { process_name balancer }\n" + balancer)
+    assert "rule -inf: keepalived-runs eq 0" in result.text
+    checks = [parameters(result, "keepalived-runs", host)["check"] for host in ("lily", "rose")]
+    assert checks == ["pgrep -x keepalived", "pgrep -x balancer"]
+
+
+@pytest.mark.parametrize("settings", [SECURE, "global_defs { enable_script_security }\n"])
+def test_root_script_that_others_can_change_is_refused_in_any_file(settings: str) -> None:
+    unsafe = settings + instance("notify /home/ops/tell")
+    for files in ((unsafe, instance()), (instance(), unsafe)):
+        result = imported(*files, machine=Machine(runs_first_file=False))
+        assert "a user other than root can change /home/ops/tell" in result.said(Severity.ERROR)
+
+
 def test_script_that_only_mentions_keepalived_does_not_keep_it() -> None:
     lines = (
         "# was: systemctl stop keepalived",
