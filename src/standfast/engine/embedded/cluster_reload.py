@@ -27,7 +27,7 @@ from standfast.base.bounded_queue import QueueFull
 from standfast.base.byte_reader import Malformed, Reader, Writer
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.report import Refused, Report, error, notice
+from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.engine.embedded.engine_status import peer_display_names
 from standfast.engine.engine_contract import ViewId
@@ -343,6 +343,15 @@ def _encode_answer_or_cancellation(kind: int, reload_id: int, text: str) -> byte
     return Writer().u8(kind).u64(reload_id).blob(text.encode()[:REFUSAL_REASON_BYTES_MAX].decode(errors="ignore").encode()).done()
 
 
+def is_reload_answer(payload: bytes) -> bool:
+    """Return True if the ordered command `payload` only accepts or refuses a reload that some member has requested."""
+    return payload[:1] == bytes([_ANSWER])
+
+
+def is_witness(config: EngineConfig, node: NodeId) -> bool:
+    return any(each.is_witness for each in config.nodes if each.id == node)
+
+
 def _decode_reload_message(payload: bytes) -> tuple[int, int, tuple[tuple[str, int], ...], str, int]:
     """Decode a reload message into (kind, number, digests, text, confirm_s). Raise Malformed if it is invalid."""
     reader = Reader(payload)
@@ -460,7 +469,7 @@ class CorosyncConfSynchronizer:
     1. Every node sends its file's version with its heartbeats (FileVersionNotice), until the peer is known to have the same.
     2. A node that sees a higher version asks that peer for the file (FileVersionNotice with `wants_file`).
     3. The peer sends the file (FileTransfer).
-    4. The outdated node restarts with the received file.
+    4. The outdated node restarts with the received file, unless the file comes from a witness, which could have forged it.
 
     A version is the position of the last change in the total order: a view id and the change's number in that view. Views are
     numbered like Paxos ballots, so all nodes prefer the later of two concurrent changes. A change made without quorum loses
@@ -492,6 +501,7 @@ class CorosyncConfSynchronizer:
         self._matching_peers: dict[NodeId, bool] = {}
         self._ask_us = 0
         self._has_missed = False
+        self._has_refused_file_of_witness = False
 
     # ---- changes --------------------------------------------------------------------------------------------------
 
@@ -538,6 +548,7 @@ class CorosyncConfSynchronizer:
     def on_session_established(self, node: NodeId) -> None:
         """Forget which version of corosync.conf `node` has, because a new session means that its engine may have restarted."""
         self._matching_peers.pop(node, None)
+        self._has_refused_file_of_witness = False
 
     def ask_peer_for_conf_version(self, node: NodeId) -> None:
         """Ask `node` which version of corosync.conf it has, unless that version is known to match the local one.
@@ -627,10 +638,21 @@ class CorosyncConfSynchronizer:
             self._adopt_version(transfer.version, (sender,))
             return
         (name,) = peer_display_names(self.config, (sender,))
+        if is_witness(self.config, sender):
+            self._refuse_file_of_witness(name)
+            return
         what = f"corosync.conf was changed while this host was offline: now using the file from {name}"
         self._output.request_engine_exit(
             notice("config.caught-up", what, "the previous file is kept as corosync.conf.replaced"), transfer
         )
+
+    def _refuse_file_of_witness(self, name: str) -> None:
+        if self._has_refused_file_of_witness:
+            return
+        self._has_refused_file_of_witness = True
+        what = f"the witness {name} has a newer corosync.conf, and does not vote for this node"
+        remedy = "start another node; or review the witness's file, copy it here, and run: systemctl restart standfast-engine"
+        self._output.log(warning("config.witness-file", what, "a node takes that file only from another node", remedy))
 
     def check(self) -> None:
         assert self.local_version >= INITIAL_FILE_VERSION

@@ -18,6 +18,9 @@ must step down (step_down.py).
 
 A witness may be far away. A node that still hears only the witness therefore proposes their view at once, without first waiting
 for a round trip of gossip. The witness holds its answer back until its own table puts it on that node's side.
+
+A node never fetches entries from the witness, which could forge them. An entry that no surviving node has was not stable, so it
+may be lost, as in a cluster without a witness.
 """
 
 from __future__ import annotations
@@ -185,6 +188,8 @@ class Membership:
         """The highest view number that this node knows of."""
         self._proposal: _Proposal | None = None
         self._ready_sent = False
+        self.recovery_source: NodeId | None = None
+        """The member from which the coordinator of the promised view has told this node to fetch entries."""
         self._early_proposal: tuple[Incarnation, ViewProposal] | None = None
         """On a witness, the latest proposal from a node whose rival the witness still prefers, with its sender."""
 
@@ -458,7 +463,7 @@ class Membership:
         self.seq = max(self.seq, self.promised.seq) + 1
         self._reserve_view_number(output, self.seq)
         view = ViewId(self.seq, self.me.node)
-        self._proposal = _Proposal(now_us, view, members)
+        self._proposal = _Proposal(now_us, view, members, self.witnesses)
         held = self._engine.freeze_delivery(now_us)
         self._promise_view(view)
         self._repeat_us = now_us + RETRANSMIT_INTERVAL_US
@@ -476,6 +481,7 @@ class Membership:
         self._install = None
         self._unconfirmed = {}
         self._ready_sent = False
+        self.recovery_source = None
 
     def _send_proposal(self, output: StepOutput, proposal: _Proposal, *, is_again: bool = True) -> None:
         missing = proposal.members_yet_to_accept
@@ -586,6 +592,7 @@ class Membership:
         """
         if recover.id != self.promised or sender.node != recover.id.coordinator or recover.old != self.view:
             return
+        self.recovery_source = recover.holder
         if self._engine.fetch_missing_entries(now_us, output, recover.cut, recover.holder):
             output.send(sender.node, RecoveryCompleted(recover.id))
 
@@ -690,7 +697,8 @@ class _Proposal:
     Invariants: `members` is sorted, and only members appear in `accepts` and `ready`.
     """
 
-    def __init__(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> None:
+    def __init__(self, now_us: int, view: ViewId, members: Sequence[Incarnation], witnesses: frozenset[NodeId]) -> None:
+        self._witnesses = witnesses
         self.begun_us = now_us
         self.id = view
         self.members = tuple(members)
@@ -702,29 +710,34 @@ class _Proposal:
         """Return the members that have not accepted the proposal yet."""
         return [life.node for life in self.members if life.node not in self.accepts]
 
-    def last_entry_per_old_view(self) -> dict[ViewId, tuple[int, NodeId]]:
-        """Return, for each view that the members are leaving, the last message that all its members must deliver.
+    def _last_entry_per_member(self) -> dict[NodeId, tuple[int, NodeId]]:
+        """Return, for each member, the last entry that it must deliver in the view that it is leaving.
 
-        Each value is (the highest sequence number that any member has from that view, a node that has the message). If several
-        nodes have it, the one with the lowest id is chosen.
+        Each value is (the highest sequence number that any member has from that view, a node that has the entry). If several
+        nodes have it, the one with the lowest id is chosen. A witness comes last, so its entries count only for itself.
         """
-        cuts: dict[ViewId, tuple[int, NodeId]] = {}
+        by_view: dict[ViewId, tuple[int, NodeId]] = {}
+        of_witnesses: dict[NodeId, tuple[int, NodeId]] = {}
         for life in self.members:
             accept = self.accepts[life.node]
-            if accept.old not in cuts or accept.held > cuts[accept.old][0]:
-                cuts[accept.old] = accept.held, life.node
-        return cuts
+            if accept.old in by_view and accept.held <= by_view[accept.old][0]:
+                continue
+            if life.node in self._witnesses:
+                of_witnesses[life.node] = accept.held, life.node
+            else:
+                by_view[accept.old] = accept.held, life.node
+        return {node: of_witnesses.get(node) or by_view[accept.old] for node, accept in self.accepts.items()}
 
     def members_with_missing_entries(self) -> list[tuple[NodeId, ViewId, int, NodeId]]:
         """Return the members that must fetch messages of their previous view before the new view can begin.
 
         Each item is (member, its previous view, the last sequence number that it needs, a node that has the messages).
         """
-        cuts = self.last_entry_per_old_view()
+        cuts = self._last_entry_per_member()
         out = []
         for life in self.members:
             accept = self.accepts[life.node]
-            cut, holder = cuts[accept.old]
+            cut, holder = cuts[life.node]
             if accept.held < cut and life.node not in self.ready:
                 out.append((life.node, accept.old, cut, holder))
         return out
@@ -734,9 +747,9 @@ class _Proposal:
 
         All members must have accepted the proposal.
         """
-        cuts = self.last_entry_per_old_view()
+        cuts = self._last_entry_per_member()
         accepts = [(life, self.accepts[life.node]) for life in self.members]
-        origins = [MemberPreviousView(life, accept.old, cuts[accept.old][0], accept.votes) for life, accept in accepts]
+        origins = [MemberPreviousView(life, accept.old, cuts[life.node][0], accept.votes) for life, accept in accepts]
         return InstallView(self.id, tuple(origins), level)
 
     def check(self) -> None:

@@ -3,6 +3,8 @@
 A wrong address in corosync.conf could lock the operator out. A change can therefore require confirmation, and is rolled back
 if none arrives in time. A bad change may have cut the members off from each other, so each one rolls back on its own timer.
 For the same reason, a confirmation is accepted only while all configured nodes are present.
+
+A witness only votes. It answers a reload like any member, but no member executes a command or a reload that it requests.
 """
 
 from __future__ import annotations
@@ -21,6 +23,8 @@ from standfast.engine.embedded.cluster_reload import (
     ConfigReloadProtocol,
     CorosyncConfSynchronizer,
     changes_nodelist_or_quorum,
+    is_reload_answer,
+    is_witness,
     why_nodelist_cannot_apply,
 )
 from standfast.engine.embedded.engine_settings import EngineConfig
@@ -134,6 +138,8 @@ class OperatorRequestHandler:
             case OperatorCommand("leave"):
                 self._engine.leave(now_us)
                 return
+            case OperatorCommand() | ReloadRequested() if self.config.local_node.is_witness:
+                raise Refused(error("engine.witness", "a witness cannot change the cluster", "it only votes", "use a node"))
             case OperatorCommand():
                 self._submit_command(now_us, event)
             case ReloadRequested():
@@ -206,6 +212,10 @@ class OperatorRequestHandler:
                     self._output.log(warning("engine.malformed-order", "a malformed order was ignored", str(bad)))
 
     def _run_command(self, now_us: int, sender: NodeId, encoded_command: bytes) -> None:
+        if is_witness(self.config, sender) and not is_reload_answer(encoded_command):
+            what = f"a command from the witness {self._reload.names[sender] or sender} was ignored"
+            self._output.log(warning("engine.witness-command", what, "a witness only votes", "give the command on a node"))
+            return
         if encoded_command[:1] >= bytes([FIRST_RELOAD_MESSAGE_TYPE]):
             draft = self._reload.on_message(
                 now_us, self._output, sender, encoded_command, self._engine.members(), self._why_nodelist_cannot_apply
