@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 REQUEST_TIMEOUT_S = 5.0
 """The limit for one HTTP request. A node has one call in flight, so a read that hangs delays a takeover by this much."""
@@ -32,3 +32,11 @@ class Driver(Protocol):
 
     def route_to_me(self) -> None:
         """Have the address routed to this host, and return when the provider has finished."""
+
+
+@runtime_checkable
+class ReleasingDriver(Protocol):
+    """A driver whose address must not stay assigned to a host that has stopped it (`RoutedBy.is_released_when_stopped`)."""
+
+    def release(self) -> None:
+        """Unassign the address if it is assigned to this host, and return when the provider has finished."""
