@@ -46,13 +46,12 @@ class Pair(Cluster):
 def test_host_that_went_down_with_its_peer_serves_only_what_has_no_data(fencing: bool) -> None:
     pair = Pair(fencing=fencing)
     pair.play("power 1", "power 2", 1000, "start 2", 3000)
-    holders = [] if fencing else [B]  # With fencing, the address waits for its service.
-    assert (pair.holders(), pair.has_clone(B)) == (holders, True)
+    assert (pair.holders(), pair.has_clone(B)) == ([], True)  # The address waits for its service.
     pair.play(DEADTIME_MS)
-    assert (pair.holders(), pair.running(), pair.world.hosts[A].is_powered) == (holders, [], False)
+    assert (pair.holders(), pair.running(), pair.world.hosts[A].is_powered) == ([], [], False)
     pair.play("start 1", SETTLE_MS)
     assert pair.holders() == pair.running()
-    assert pair.running() in ([[A], [B]] if fencing else [[B]])
+    assert pair.running() in ([A], [B])
 
 
 def test_without_the_property_a_lone_host_serves_nothing() -> None:
@@ -68,9 +67,9 @@ def test_host_that_was_running_alone_runs_its_service_after_each_reboot(peer_goe
     pair.play(peer_goes, SETTLE_MS)
     for _ in range(2):
         pair.play(host_goes, 3000, "power 1", "start 1", 3000)
-        assert (pair.holders(), pair.has_clone(A)) == ([A], True)
+        assert (pair.holders(), pair.has_clone(A)) == ([], True)
         pair.play(DEADTIME_MS)
-        assert pair.running() == [A]
+        assert (pair.holders(), pair.running()) == ([A], [A])
 
 
 @pytest.mark.parametrize("first_goes", ["stop 1", "power 1"])
@@ -79,10 +78,10 @@ def test_host_that_went_down_first_waits_until_it_is_overridden(first_goes: str)
     pair.play(first_goes, SETTLE_MS)
     assert pair.running() == [B]
     pair.play("power 2", "power 1", "start 1", DEADTIME_MS, "power 1", "start 1", DEADTIME_MS)
-    assert (pair.holders(), pair.running()) == ([A], [])
+    assert (pair.holders(), pair.running()) == ([], [])
     pair.world.adjust(A, OperatorCommand("cancel_wait_for_all", NodeId(0), 0))
     pair.play(3000)
-    assert pair.running() == [A]
+    assert (pair.holders(), pair.running()) == ([A], [A])
 
 
 def test_return_of_the_peer_ends_the_right_to_run_alone() -> None:
@@ -119,6 +118,16 @@ def test_host_that_boots_unheard_takes_nothing_from_its_running_peer(fencing: bo
         pair.play(500)
         assert (pair.holders(), pair.running()) == ([A], [A])
     assert pair.has_clone(B)
+
+
+def test_standby_that_boots_unheard_leaves_the_providers_route_with_the_service() -> None:
+    settings = ClusterSettings(nodes=2, two_node=True, resources="vip+svc", parts="routing-provider", clients=0)
+    pair = Cluster(1, QUIET, settings)
+    pair.world.people.set_property(A, "lone-boot", "serve", lambda _answer: None)
+    pair.play(SETTLE_MS, "power 2", SETTLE_MS, SPLIT, "start 2")
+    for _ in range(60):
+        pair.play(500)
+        assert (pair.world.provider.serving_node, pair.running()) == (A, [A])
 
 
 def test_hosts_that_both_have_a_record_stop_fencing_each_other() -> None:

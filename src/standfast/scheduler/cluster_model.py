@@ -181,6 +181,7 @@ class Resource:
     needs_quorum: bool = False
     needs_fencing: bool = False
     needs_unfencing: bool = False
+    waits_with_service: bool = False
     exclusive_probes: bool = False
     unassigned: bool = True
     assigning: bool = False

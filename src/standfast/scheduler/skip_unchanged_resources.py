@@ -41,6 +41,7 @@ from standfast.scheduler.cluster_model import (
     walk_resources,
 )
 from standfast.scheduler.flags_and_policies import GRAPHED, OPTIONAL, SkippedResourceEffects
+from standfast.scheduler.lone_boot import is_serving_alone
 from standfast.scheduler.placement.utilization import uses_utilization
 from standfast.scheduler.plan_result import Plan
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_instance_number
@@ -160,11 +161,13 @@ def _can_plan_resources_independently(cluster: Cluster) -> bool:
     """Return True if resources with no constraint between them cannot affect each other's placement or actions.
 
     That is not so if the cluster uses a feature such as utilization, shutdown locks, unfencing or remote nodes.
+    After a lone boot, an address also depends on the checks that its rules refer to.
     """
     return not (
         uses_utilization(cluster)
         or cluster.shutdown_lock
         or cluster.unfencing
+        or is_serving_alone(cluster)
         or interval_ms(cluster.option("priority-fencing-delay")) > 0
         or any(node.kind == "remote" for node in cluster.nodes)
         or any(op.rsc is None for op in cluster.actions)

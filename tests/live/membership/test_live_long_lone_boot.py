@@ -1,4 +1,4 @@
-"""A host of a pair that starts alone serves the address, and runs a service only if it was the last to run."""
+"""A host of a pair that starts alone runs a service, and the address in front of it, only if it was the last to run."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def runs_service(host: Host) -> bool:
     return f"is running on: {host.name}" in host.type("crm resource status app", check=False)
 
 
-def test_lone_host_serves_the_address_and_runs_the_service_only_if_it_ran_last() -> None:
+def test_lone_host_runs_the_service_and_its_address_only_if_it_ran_last() -> None:
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Lab(["node-1", "node-2"]) as lab:
@@ -33,14 +33,13 @@ def test_lone_host_serves_the_address_and_runs_the_service_only_if_it_ran_last()
         two.type("crm cluster stop")
 
         one.type("crm cluster start")
-        wait_until("the host that stopped first serves the address", lambda: one.holds(VIP), BACK_S)
-        one.type("crm -w status; sleep 3")
-        said = one.type("crm status", check=False)
-        assert "its data may be older than that of node-2" in said
-        assert "corosync-quorumtool -W" in said
+        why = "its data may be older than that of node-2"
+        wait_until("the host that stopped first says why it waits", lambda: why in one.type("crm status", check=False), BACK_S)
+        assert "corosync-quorumtool -W" in one.type("crm -w status", check=False)
         assert not runs_service(one)
+        assert not one.holds(VIP)
         one.type("corosync-quorumtool -W")
-        wait_until("the override starts the service", lambda: runs_service(one), BACK_S)
+        wait_until("the override starts both", lambda: one.holds(VIP) and runs_service(one), BACK_S)
 
         one.type("crm configure property lone-boot=wait")
         assert "crm configure property lone-boot=serve" in one.type("crm doctor", check=False)

@@ -20,18 +20,36 @@ def meta(name: str, value: str) -> str:
 
 
 def lone_cib(
-    resources: str, *, policy: str = "serve", fencing: bool = False, attribute: str = "#booted-alone", constraints: str = ""
+    resources: str,
+    *,
+    policy: str = "serve",
+    fencing: bool = False,
+    attribute: str = "#booted-alone",
+    constraints: str = "",
+    started: dict[str, int] | None = None,
+    check_result: str = "",
 ) -> etree._Element:
-    """Return the CIB of the host a, which is alone and has no quorum."""
+    """Return the CIB of the host a, which is alone and has no quorum. `started` has the exit code of each start so far."""
+    history = "".join(start_record(name, code) for name, code in (started or {}).items())
+    result = check_result and f'<nvpair id="s-2" name="check" value="{check_result}"/>'
     cib = f"""<cib have-quorum="0" dc-uuid="1"><configuration><crm_config><cluster_property_set id="o">
     <nvpair id="o-1" name="lone-boot" value="{policy}"/><nvpair id="o-2" name="stonith-enabled" value="{fencing}"/>
     </cluster_property_set></crm_config><nodes><node id="1" uname="a"/><node id="2" uname="b"/></nodes>
     <resources>{resources}<primitive id="switch" class="stonith" type="fence_dummy"/></resources>
     <constraints>{constraints}</constraints></configuration>
     <status><node_state id="1" uname="a" in_ccm="true" crmd="online" join="member" expected="member"><transient_attributes id="1">
-    <instance_attributes id="s"><nvpair id="s-1" name="{attribute}" value="1"/></instance_attributes>
-    </transient_attributes></node_state></status></cib>"""
+    <instance_attributes id="s"><nvpair id="s-1" name="{attribute}" value="1"/>{result}</instance_attributes>
+    </transient_attributes><lrm id="1"><lrm_resources>{history}</lrm_resources></lrm></node_state></status></cib>"""
     return etree.fromstring(cib)
+
+
+def start_record(name: str, code: int) -> str:
+    provider, kind = {"ip": ("heartbeat", "IPaddr2"), "app": ("heartbeat", "Dummy"), "check": ("standfast", "check")}[name]
+    key = f"1:1:0:{'0' * 36}"
+    return f"""<lrm_resource id="{name}" class="ocf" provider="{provider}" type="{kind}">
+    <lrm_rsc_op id="{name}_last_0" operation="start" operation_key="{name}_start_0" call-id="1" rc-code="{code}" op-status="0"
+    interval="0" transition-key="{key}" transition-magic="0:{code};{key}" op-digest="f2317cad3d54cec5d7d7aa7d0bf35cf8"/>
+    </lrm_resource>"""
 
 
 def actions(resources: str, **settings: Any) -> list[str]:
@@ -99,15 +117,51 @@ def colocation(dependent: str, primary: str, score: str = "INFINITY") -> str:
         (IP.format("") + f'<clone id="c">{primitive("app", "ocf:rabbitmq-cluster")}</clone>', colocation("ip", "c", "100")),
     ],
 )
-def test_with_fencing_an_address_waits_as_long_as_its_service(resources: str, constraints: str) -> None:
-    assert actions(resources, constraints=constraints, fencing=True) == []
-    assert actions(resources, constraints=constraints, fencing=False) == ["ip"]
+@pytest.mark.parametrize("fencing", [False, True])
+def test_address_waits_as_long_as_its_service(resources: str, constraints: str, fencing: bool) -> None:
+    assert actions(resources, constraints=constraints, fencing=fencing) == []
 
 
-def test_with_fencing_an_address_starts_if_no_service_of_its_own_waits() -> None:
-    assert actions(IP.format("") + SERVICE, constraints=colocation("app", "ip", "-100"), fencing=True) == ["ip"]
-    proxy = f'<clone id="c">{SERVICE}</clone>'
-    assert actions(IP.format("") + proxy, constraints=colocation("ip", "c"), fencing=True) == ["app", "ip"]
+def test_address_starts_if_no_service_of_its_own_waits() -> None:
+    assert actions(IP.format("") + SERVICE, constraints=colocation("app", "ip", "-100")) == ["ip"]
+
+
+@pytest.mark.parametrize("score", ["INFINITY", "100000"])
+@pytest.mark.parametrize("address", ["ip", "g"])
+def test_address_starts_only_after_the_clone_that_it_follows(address: str, score: str) -> None:
+    resources = f'<group id="g">{IP.format("")}</group><clone id="c">{SERVICE}</clone>'
+    constraints = colocation(address, "c", score)
+    assert actions(resources, constraints=constraints) == ["app"]
+    assert actions(resources, constraints=constraints, started={"app": 0}) == ["ip"]
+    assert "ip" not in actions(resources, constraints=constraints, started={"app": 1})
+
+
+CHECK = '<clone id="checks">{}<primitive id="check" class="ocf" provider="standfast" type="check"/></clone>'
+FOLLOWS_CHECK = """<rsc_location id="l" rsc="ip"><rule id="r" score="100000">
+<expression id="e" attribute="check" operation="ne" value="0"/></rule></rsc_location>"""
+
+
+@pytest.mark.parametrize(("result", "started"), [("", []), ("0", []), ("1", ["ip"])])
+def test_address_starts_only_when_the_check_that_it_follows_has_passed(result: str, started: list[str]) -> None:
+    resources = IP.format("") + CHECK.format("")
+    assert actions(resources, constraints=FOLLOWS_CHECK, started={"check": 0}, check_result=result) == started
+
+
+def test_address_does_not_wait_for_what_the_operator_has_stopped() -> None:
+    stopped = meta("target-role", "Stopped")
+    assert actions(IP.format("") + CHECK.format(stopped), constraints=FOLLOWS_CHECK) == ["ip"]
+    assert actions(IP.format("") + f'<clone id="c">{stopped}{SERVICE}</clone>', constraints=colocation("ip", "c", "9")) == ["ip"]
+
+
+def test_address_that_is_up_stays_when_its_check_fails() -> None:
+    root = lone_cib(IP.format("") + CHECK.format(""), constraints=FOLLOWS_CHECK, started={"check": 0, "ip": 0}, check_result="0")
+    assert not [each for each in schedule(root, 1_800_000_000).graph.actions if each.operation == "stop"]
+
+
+def test_status_says_that_an_address_waits_for_its_service() -> None:
+    root = lone_cib(IP.format("") + CHECK.format(""), constraints=FOLLOWS_CHECK, started={"check": 0}, check_result="0")
+    advisor = Advisor(SchedulerInput(root, 1_800_000_000, str))
+    assert "b may be serving ip" in str(advisor.advise_on_outage("ip"))
 
 
 @pytest.mark.parametrize("fencing", [False, True])

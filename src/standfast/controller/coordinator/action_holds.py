@@ -101,9 +101,12 @@ class ActionHolds:
         """Hold the start or promotion of a service just after this node has started, because a blip may hide its peers.
 
         This concerns only a node that serves without a majority. As in Pacemaker, the wait lasts for `dc-deadtime`.
+        A failover IP waits with its service, because it would only draw the clients from a hidden peer meanwhile.
         """
         managers, root = self._managers, self._replica.cib.root
-        if self._first_view_us is None or managers.quorum is None or not is_service_start_or_promote(action):
+        if self._first_view_us is None or managers.quorum is None:
+            return None
+        if not is_service_start_or_promote(action) and not (action.operation == "start" and action.waits_with_service):
             return None
         if managers.quorum.quorate and TWO_NODE_QUORUM_FLAG not in managers.quorum.flags:
             return None
