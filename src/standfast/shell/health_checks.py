@@ -37,6 +37,7 @@ from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.configuration_faults import verifiable_part
 from standfast.shell.hosts.declaration_checks import declaration_findings
+from standfast.shell.hosts.keepalived_checks import keepalived_findings
 from standfast.shell.hosts.secret_checks import secret_findings
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_reports_with_unit_faults
@@ -99,6 +100,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     _lone_boot,
     _systemd_units,
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),
+    lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),
     lambda _host: state_directory_disk_faults(),
     lambda host: database_disk_faults(host.configuration.root),
     lambda host: check(host.configuration, cached_metadata, is_two_node=is_two_node, is_watched=is_watcher_running),
