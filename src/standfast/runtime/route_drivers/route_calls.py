@@ -11,7 +11,7 @@ from standfast.base.secret_values import masked_text
 from standfast.base.text_input import decode_one_word_file
 from standfast.clouds.routed_addresses import NOWHERE, RoutedAddress, RouteReport
 from standfast.host.secret_files import FOLDER, SecretMissing, read_secret
-from standfast.runtime.route_drivers.driver_contract import Driver, ProviderError
+from standfast.runtime.route_drivers.driver_contract import Driver, ProviderError, ReleasingDriver
 from standfast.runtime.route_drivers.probe_port import ProbePort
 from standfast.runtime.route_drivers.script import RouteScript
 
@@ -29,13 +29,17 @@ class RouteCalls:
         self._secrets_folder = secrets_folder
         self._drivers: dict[tuple[RoutedAddress, str], Driver] = {}
 
-    def perform(self, address: RoutedAddress, *, takes_route: bool, checks_power: bool = False) -> RouteReport:
-        """Read or take the route, as `CallProvider` describes. Any failure becomes the report's `fault`."""
+    def perform(
+        self, address: RoutedAddress, *, takes_route: bool, checks_power: bool = False, releases_route: bool = False
+    ) -> RouteReport:
+        """Read, take or release the route, as `CallProvider` describes. Any failure becomes the report's `fault`."""
         server = token = ""
         try:
             token = self._read_token(address)
             driver = self._driver(address, token)
             server = driver.who_am_i()
+            if releases_route and isinstance(driver, ReleasingDriver):
+                driver.release()
             if not takes_route:
                 target = driver.routed_to()
                 is_off = checks_power and target not in (server, NOWHERE) and driver.is_off(target)
