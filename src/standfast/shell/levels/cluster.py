@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import time
 from collections.abc import Sequence
@@ -10,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from standfast.base.durations import parse_ms
-from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR
@@ -30,6 +28,7 @@ from standfast.shell.hosts import node_services, other_nodes
 from standfast.shell.hosts.node_services import control_systemd_unit, run_systemctl, systemd_units
 from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes, selected_nodes_and_local_name
 from standfast.shell.levels.corosync import CorosyncLevel, require_host_in_a_cluster
+from standfast.shell.wait_for_cluster import STARTUP_WAIT_S, wait_for_startup, wait_until_joined
 
 if TYPE_CHECKING:
     from standfast.shell.crmsh_options import SbdArguments
@@ -142,7 +141,7 @@ class ClusterLevel(Level):
     def _replace_hung_manager(self) -> None:
         if pid := node_services.hung_manager_pid():
             node_services.kill_hung_manager(pid)
-            self.do_wait_for_startup(CommandCall("wait-for-startup", ()))
+            wait_until_joined(self.session)
             self.output.info(f"The manager (process {pid}) hung, and has been replaced")
 
     def _stop_local_node(self) -> bool:
@@ -310,8 +309,9 @@ class ClusterLevel(Level):
         from standfast.shell.hosts.all_nodes import rename_cluster
 
         name = call.words[0]
-        if not rename_cluster(self.session, name) or not self.do_wait_for_startup(CommandCall("wait-for-startup", ())):
+        if not rename_cluster(self.session, name):
             return False
+        wait_until_joined(self.session)
         return self.session.change(lambda configuration: set_cluster_property(configuration, "cluster-name", name))
 
     @command(
@@ -349,22 +349,21 @@ class ClusterLevel(Level):
 
         return send_test_alert(self.session, call.words[0] if call.words else "")
 
-    @command("wait-for-startup [SECONDS]", "wait until this node has joined the cluster", completes=("seconds",))
+    @command(
+        "wait-for-startup [SECONDS]",
+        "wait until this node has joined, and the cluster is idle",
+        completes=("seconds",),
+    )
     def do_wait_for_startup(self, call: CommandCall) -> bool:
-        """Wait until this node has joined the cluster. Fail after SECONDS, which defaults to 60."""
-        from standfast.shell.hosts.cluster_members import is_local_node_active
+        """Wait until this node has joined the cluster and the cluster is idle, for at most SECONDS (60 by default).
 
-        seconds = call.words[0] if call.words else "60"
+        Fail only if the node has not joined by then. If actions are still in progress, print a warning.
+        """
+        seconds = call.words[0] if call.words else str(STARTUP_WAIT_S)
         if len(call.words) > 1 or not seconds.isdecimal() or not 0 < int(seconds) <= STARTUP_WAIT_S_MAX:
             raise usage_error("wait-for-startup [SECONDS]", f"{' '.join(call.words)!r} is not a number of seconds")
-        until = time.monotonic() + int(seconds)
-        while time.monotonic() < until:
-            with contextlib.suppress(Refused):
-                if is_local_node_active(self.session):
-                    return True
-            time.sleep(0.5)
-        what = f"this node did not join the cluster within {seconds} s"
-        raise Refused(error("shell.not-started", what, "", "crm cluster status"), exit_code=EXIT_TIMEOUT)
+        wait_for_startup(self.session, int(seconds))
+        return True
 
     @command(
         "run COMMAND [NODE...]",
