@@ -9,7 +9,6 @@ from __future__ import annotations
 import gc
 import json
 import os
-import subprocess
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -34,6 +33,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if file := config.getoption("--except-listed"):
         listed = set(Path(file).read_text().splitlines())
         items[:] = [item for item in items if item.nodeid not in listed]
+    if folders := tuple(config.getoption("--except-thorough")):
+        items[:] = [item for item in items if not (item.nodeid.startswith(folders) and is_thorough_logic(item))]
+
+
+def is_thorough_logic(item: pytest.Item) -> bool:
+    return bool(item.get_closest_marker("thorough")) and not item.get_closest_marker("live")
 
 
 @pytest.hookimpl(trylast=True)
@@ -58,20 +63,9 @@ def fail_unaccepted_skip(report: pytest.TestReport | pytest.CollectReport) -> No
         report.longrepr = f"E  skipped for a reason that tests/skips.py does not accept on this machine: {reason}"
 
 
-def is_timeout(error: BaseException) -> bool:
-    """Return True if a test gave up waiting. A timeout during the cleanup after a failed assertion does not count."""
-    cause: BaseException | None = error
-    while cause is not None:
-        if isinstance(cause, AssertionError | pytest.fail.Exception):
-            return False
-        cause = cause.__context__
-    return isinstance(error, TimeoutError | subprocess.TimeoutExpired)
-
-
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
-    report.timed_out = call.excinfo is not None and is_timeout(call.excinfo.value)
     fail_unaccepted_skip(report)
     return report
 
@@ -84,7 +78,7 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Report results to `.ci/run`, and timeouts and skips to tests/parallel_run.py. Without that runner, print the skips."""
+    """Report the results to `.ci/run` and to tests/parallel_run.py. Without that runner, print the skips."""
     failed = [*terminalreporter.stats.get("failed", ()), *terminalreporter.stats.get("error", ())]
     reasons = [skip_reason(report) for report in terminalreporter.stats.get("skipped", ())]
     if "FAILURES" in os.environ:
@@ -102,8 +96,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         return
     outcome = {
         "passed": len(terminalreporter.stats.get("passed", ())),
-        "failed": [report.nodeid for report in failed if not getattr(report, "timed_out", False)],
-        "timed_out": [report.nodeid for report in failed if getattr(report, "timed_out", False)],
+        "failed": [report.nodeid for report in failed],
         "skip_reasons": reasons,
     }
     with open(outcome_file, "w") as file:
@@ -111,8 +104,9 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--outcome-file", help="write what passed, failed, timed out and was skipped to this file, as JSON")
+    parser.addoption("--outcome-file", help="write what passed, failed and was skipped to this file, as JSON")
     parser.addoption("--except-listed", help="leave out the tests that this file lists, one id on each line")
+    parser.addoption("--except-thorough", action="append", default=[], help="leave out this folder's thorough logic tests")
 
 
 @pytest.fixture(scope="module")

@@ -2,12 +2,12 @@
 
 | group | tests | runs |
 |---|---|---|
-| logic | everything that only computes | at low priority, one process for each core |
-| live hosts | real processes and networks, which mostly wait | beside the logic, several at a time |
-| timed | the tests marked `timed`, which assert how long something took | afterwards, one at a time, with nothing beside them |
+| system | unit tests that use real sockets, processes or clocks | first, one process for each core |
+| live hosts | real daemons and networks, which mostly wait | beside the system tests |
+| logic | tests that only compute, which no delay can fail | after the system tests, on the processor time that is left over |
+| timed | the tests marked `timed`, which assert how long something took | last, one at a time, with only the logic beside them |
 
-A failed assertion is never repeated. A test that timed out while it waited for something is repeated once, alone, and is named
-in the result, because the other tests may have taken the processor from its hosts.
+No test is repeated.
 
 `--all` adds the tests marked `slow` or `thorough`. Files and folders limit the run to their tests. All other options are
 passed to pytest.
@@ -15,6 +15,7 @@ passed to pytest.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -31,15 +32,22 @@ from pathlib import Path
 from tests import skips
 
 CORES = len(os.sched_getaffinity(0))
-LOGIC_FOLDERS = tuple(f"tests/{name}" for name in ("sim", "unit", "texts", "suite", "differential", "fuzz"))
+LIVE_WORKERS = CORES + 1
+FOLDERS = tuple(f"tests/{name}" for name in ("sim", "unit", "texts", "suite", "differential", "fuzz", "live"))
 LIVE_FOLDER = "tests/live"
+LOGIC_FOLDERS = (
+    *(f"tests/{name}" for name in ("sim", "texts", "suite", "differential", "fuzz")),
+    *(f"tests/unit/{name}" for name in ("base", "cib", "config", "controller", "engine", "executor", "history", "scheduler")),
+)
+"""The tests that may be kept waiting for the processor for seconds, because they have no deadline on a real clock."""
+LOGIC_TIMEOUT_S = 600
+"""When a logic test counts as hung. It must allow for the little processor time that such a test may get."""
+LOWEST_PRIORITY = 19
 QUICK = "not slow and not thorough"
 PYTEST_FINISHED = (0, 1, 5)
 """The exit statuses of a pytest that ran to its end: all passed, some failed, or no test was selected."""
 NO_TESTS = 5
 PROGRESS_INTERVAL_S = 30.0
-REPEATS_MAX = 3
-"""If more tests than this time out, a busy machine does not explain it, and none is repeated."""
 RESULT_LINE = re.compile(r"^\[gw\d+\] \[ *\d+%\] (PASSED|FAILED|ERROR|SKIPPED|XFAIL|XPASS) +(.*)$")
 CLOSING_LINE = re.compile(r"^=+ .+ in [\d.]+s.* =+$")
 
@@ -50,13 +58,11 @@ class Outcome:
 
     passed: int = 0
     failed: list[str] = field(default_factory=list)
-    timed_out: list[str] = field(default_factory=list)
     skip_reasons: list[str] = field(default_factory=list)
 
     def add(self, other: Outcome) -> None:
         self.passed += other.passed
         self.failed += other.failed
-        self.timed_out += other.timed_out
         self.skip_reasons += other.skip_reasons
 
 
@@ -70,6 +76,9 @@ class Group:
     workers: int
     options: tuple[str, ...] = ()
     niceness: int = 0
+    after: tuple[Group, ...] = ()
+    """The groups that must finish before this one starts."""
+    finished: threading.Event = field(default_factory=threading.Event)
     total: int = 0
     done: int = 0
     failures: int = 0
@@ -79,14 +88,34 @@ class Group:
     process: subprocess.Popen[str] | None = None
 
     def run(self, arguments: list[str]) -> None:
-        """Run the group's tests and wait for them. If pytest itself aborts, record that as an extra failure."""
+        """Wait for the group's turn, and run its tests."""
+        try:
+            for earlier in self.after:
+                earlier.finished.wait()
+            if self.paths:
+                self._run_pytest(arguments)
+        finally:
+            self.finished.set()
+
+    def stop(self) -> None:
+        """End the group's pytest, or keep it from starting."""
+        self.paths = []
+        if self.process is not None and self.process.poll() is None:
+            self.process.terminate()
+
+    def _run_pytest(self, arguments: list[str]) -> None:
+        """Run pytest and wait for it. If pytest itself aborts, record that as an extra failure."""
+        has_own_session = self.niceness == LOWEST_PRIORITY
         with tempfile.NamedTemporaryFile("r") as outcome_file:
             command = ["nice", "-n", str(self.niceness), sys.executable, "-m", "pytest", "-vv", "--no-header", "-rfE"]
             command += ["-n", str(self.workers), "-m", self.marks, f"--outcome-file={outcome_file.name}"]
             command += [*self.options, *self.paths, *arguments]
             pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-            with subprocess.Popen(command, text=True, errors="replace", **pipes) as self.process:
-                for line in self.process.stdout:
+            with subprocess.Popen(command, text=True, errors="replace", start_new_session=has_own_session, **pipes) as process:
+                self.process = process
+                if has_own_session:
+                    lower_session_priority(process.pid)
+                for line in process.stdout:
                     self._on_line(line)
             written = outcome_file.read()
         if written:
@@ -107,11 +136,23 @@ class Group:
             self.report.append(line)
 
     def progress(self) -> str:
-        if not self.total:
+        if self.process is None:
+            return f"{self.name}: waiting"
+        if not self.total and not self.finished.is_set():
             return f"{self.name}: collecting"
         if self.failures:
             return f"{self.name}: {self.done} of {self.total}, {self.failures} FAILED"
         return f"{self.name}: {self.done} of {self.total}"
+
+
+def lower_session_priority(pid: int) -> None:
+    """Give the session of a process the lowest priority.
+
+    The kernel may divide the processor among sessions first (autogroup in sched(7)). A nice value then counts for nothing
+    against the daemons of a live host, which have sessions of their own.
+    """
+    with contextlib.suppress(OSError):
+        Path(f"/proc/{pid}/autogroup").write_text(str(LOWEST_PRIORITY))
 
 
 def say(line: str) -> None:
@@ -119,8 +160,8 @@ def say(line: str) -> None:
     print(f"\r\033[K{line}" if sys.stdout.isatty() else line, flush=True)
 
 
-def run_side_by_side(groups: list[Group], arguments: list[str], start_s: float) -> None:
-    """Run the groups at the same time and show their progress: in place on a terminal, and otherwise twice a minute."""
+def run_groups(groups: list[Group], arguments: list[str], start_s: float) -> None:
+    """Run each group in its turn, and show their progress: in place on a terminal, and otherwise twice a minute."""
     threads = [threading.Thread(target=group.run, args=(arguments,), daemon=True) for group in groups]
     for thread in threads:
         thread.start()
@@ -129,7 +170,7 @@ def run_side_by_side(groups: list[Group], arguments: list[str], start_s: float) 
         running[0].join(0.5)
         now_s = time.monotonic()
         minutes, seconds = divmod(int(now_s - start_s), 60)
-        line = f"{minutes}:{seconds:02}  " + ";  ".join(group.progress() for group in groups)
+        line = f"{minutes}:{seconds:02}  " + ";  ".join(group.progress() for group in groups if group.paths)
         if sys.stdout.isatty():
             print(f"\r\033[K{line[: os.get_terminal_size().columns - 1]}", end="", flush=True)
         elif now_s - printed_s >= PROGRESS_INTERVAL_S:
@@ -140,35 +181,11 @@ def run_side_by_side(groups: list[Group], arguments: list[str], start_s: float) 
             say(report)
 
 
-def tests_to_repeat(outcome: Outcome) -> list[str]:
-    """Return the tests that timed out and failed in no other way. Return none if there are more than REPEATS_MAX."""
-    tests = [test for test in dict.fromkeys(outcome.timed_out) if test not in outcome.failed]
-    if len(tests) > REPEATS_MAX:
-        return []
-    return tests
-
-
-def repeat_timeouts(outcome: Outcome) -> list[str]:
-    """Run each test that timed out once more, alone. Return those that pass now, and count them as passed in `outcome`."""
-    passed = []
-    for test in tests_to_repeat(outcome):
-        say(f"timed out beside other tests, so it runs once more, alone: {test}")
-        alone = Group("alone", [test], "", workers=1)
-        run_side_by_side([alone], [], time.monotonic())
-        if alone.outcome == Outcome(passed=1):
-            passed.append(test)
-    outcome.timed_out = [test for test in outcome.timed_out if test not in passed]
-    outcome.passed += len(passed)
-    return passed
-
-
-def print_result(outcome: Outcome, repeated: list[str], seconds: float) -> int:
+def print_result(outcome: Outcome, seconds: float) -> int:
     """Print the skips, the failures and one closing line in pytest's format. Return the exit status."""
-    failed = list(dict.fromkeys([*outcome.failed, *outcome.timed_out]))
+    failed = list(dict.fromkeys(outcome.failed))
     for line in skips.summary(outcome.skip_reasons):
         say(line)
-    for test in repeated:
-        say(f"TIMED OUT beside other tests, and passed alone: {test}")
     for test in failed:
         say(f"FAILED {test}")
     if failed:
@@ -198,23 +215,29 @@ def files_with_timed_tests(paths: list[str]) -> list[str]:
     return found
 
 
-def stages_for(paths: list[str], marks: str, ignored: Collection[str] = ()) -> list[list[Group]]:
-    """Return the groups for the tests below `paths` that match `marks`. The groups of one stage run at the same time."""
-    live = [path for path in paths if os.path.relpath(path).startswith(LIVE_FOLDER)]
-    logic = [path for path in paths if path not in live]
-    # pytest does not apply --ignore to a file that it is given by name.
-    timed = [path for path in files_with_timed_tests(paths) if path not in ignored]
+def is_within(path: str, *folders: str) -> bool:
+    return any(Path(os.path.relpath(path.partition("::")[0])).is_relative_to(os.path.relpath(folder)) for folder in folders)
+
+
+def groups_for(paths: list[str], marks: str, ignored: Collection[str] = ()) -> list[Group]:
+    """Return the system, live, logic and timed groups for the tests below `paths` that match `marks`."""
+    live_paths = [path for path in paths if is_within(path, LIVE_FOLDER)]
+    system_paths = [path for path in paths if not is_within(path, LIVE_FOLDER, *LOGIC_FOLDERS)]
+    logic_below = [folder for folder in LOGIC_FOLDERS if is_within(folder, *system_paths)]
+    # pytest does not apply --ignore to a path that it is given by name.
+    logic_paths = [path for path in (*logic_below, *paths) if is_within(path, *LOGIC_FOLDERS) and not is_within(path, *ignored)]
+    timed_paths = [path for path in files_with_timed_tests(paths) if not is_within(path, *ignored)]
+
     also = f" and ({marks})" if marks else ""
-    # The logic tests use --assert=plain, because pytest needs 30 s to rewrite their assertions.
-    # They are deterministic, so running a failed one again shows the compared values.
-    stages = [
-        [
-            Group("logic", logic, f"not timed{also}", CORES, ("--assert=plain", "--dist=worksteal"), niceness=10),
-            Group("live hosts", live, f"not timed{also}", CORES + 1, ("--maxschedchunk=1",)),
-        ],
-        [Group("timed", timed, f"timed{also}", workers=1)],
-    ]
-    return [[group for group in stage if group.paths] for stage in stages]
+    untimed = f"not timed{also}"
+    # pytest needs 30 s to rewrite the assertions. Running a failed test by itself shows the compared values.
+    plain = ("--assert=plain", "--dist=worksteal")
+    without_logic = tuple(f"--ignore={folder}" for folder in logic_below)
+    system = Group("system", system_paths, untimed, CORES, (*plain, *without_logic), niceness=10)
+    live = Group("live hosts", live_paths, untimed, LIVE_WORKERS, ("--maxschedchunk=1",))
+    logic = Group("logic", logic_paths, untimed, CORES, (*plain, f"--timeout={LOGIC_TIMEOUT_S}"), LOWEST_PRIORITY, (system,))
+    timed = Group("timed", timed_paths, f"timed{also}", workers=1, after=(system, live))
+    return [system, live, logic, timed]
 
 
 def main(arguments: list[str]) -> int:
@@ -229,29 +252,24 @@ def main(arguments: list[str]) -> int:
         del arguments[position : position + 2]
     if marks == QUICK:
         say("running the quick tests; ./run test --all adds the slow ones")
-    paths = [word for word in arguments if is_path(word)] or [*LOGIC_FOLDERS, LIVE_FOLDER]
+    paths = [word for word in arguments if is_path(word)] or list(FOLDERS)
     options = [word for word in arguments if not is_path(word)]
     ignored = [word.removeprefix("--ignore=") for word in options if word.startswith("--ignore=")]
-    side_by_side, timed = stages_for(paths, marks, ignored)
+    groups = groups_for(paths, marks, ignored)
 
     start_s = time.monotonic()
-    outcome = Outcome()
     try:
-        run_side_by_side(side_by_side, options, start_s)
-        for group in side_by_side:
-            outcome.add(group.outcome)
-        repeated = repeat_timeouts(outcome)
-        run_side_by_side(timed, options, start_s)
-        for group in timed:
-            outcome.add(group.outcome)
+        run_groups(groups, options, start_s)
     except KeyboardInterrupt:
         say("interrupted")
         return 130
     finally:
-        for group in (*side_by_side, *timed):
-            if group.process is not None and group.process.poll() is None:
-                group.process.terminate()
-    return print_result(outcome, repeated, time.monotonic() - start_s)
+        for group in reversed(groups):
+            group.stop()
+    outcome = Outcome()
+    for group in groups:
+        outcome.add(group.outcome)
+    return print_result(outcome, time.monotonic() - start_s)
 
 
 if __name__ == "__main__":

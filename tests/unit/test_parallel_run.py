@@ -1,4 +1,4 @@
-"""Tests that `./run test` groups the tests, retries only those that timed out, and reports every skip."""
+"""Tests that `./run test` groups the tests, repeats none, and reports every skip."""
 
 import os
 import shutil
@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import skips
-from tests.parallel_run import REPEATS_MAX, Outcome, is_path, stages_for
-from tests.parallel_run import tests_to_repeat as chosen_for_repeat
+from tests.parallel_run import FOLDERS, LOGIC_FOLDERS, groups_for, is_path
 
 ROOT = Path(__file__).parents[2]
 FAILS_ONCE = """
@@ -35,20 +34,12 @@ def run_tests(folder: Path, source: str, machine: str = "") -> subprocess.Comple
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("failure", ["assert False", "try: assert False\n        finally: raise TimeoutError"])
-def test_failed_assertion_fails_the_run_even_if_a_second_try_would_pass(tmp_path: Path, failure: str) -> None:
+@pytest.mark.parametrize("failure", ["assert False", "raise TimeoutError"])
+def test_failure_or_timeout_fails_the_run_even_if_a_second_try_would_pass(tmp_path: Path, failure: str) -> None:
     done = run_tests(tmp_path, FAILS_ONCE.format(failure=failure))
 
     assert done.returncode == 1
     assert done.stdout.splitlines()[-1].startswith("1 failed in ")
-
-
-@pytest.mark.slow
-def test_test_runner_retries_a_timed_out_test_once_and_names_it_in_the_output(tmp_path: Path) -> None:
-    done = run_tests(tmp_path, FAILS_ONCE.format(failure="raise TimeoutError"))
-
-    assert done.returncode == 0
-    assert "TIMED OUT beside other tests, and passed alone: test_sample.py::test_it" in done.stdout
 
 
 @pytest.mark.slow
@@ -81,23 +72,24 @@ def test_skipped_tests_that_need_the_same_package_are_summarized_in_one_line() -
     ]
 
 
-def test_test_runner_does_not_retry_timed_out_tests_if_there_are_too_many() -> None:
-    tests = [f"test_{number}" for number in range(REPEATS_MAX + 1)]
-
-    assert chosen_for_repeat(Outcome(timed_out=tests[1:])) == tests[1:]
-    assert chosen_for_repeat(Outcome(timed_out=tests)) == []
-
-
-def test_timing_sensitive_tests_run_serially_after_the_parallel_tests() -> None:
+def test_timed_tests_run_one_at_a_time_with_only_the_logic_beside_them() -> None:
     faults = "tests/live/faults/test_live_faults.py"
 
-    side_by_side, (timed,) = stages_for(["tests/sim", faults], "thorough")
+    system, live, logic, timed = groups_for(["tests/sim", "tests/unit/web", faults], "thorough")
 
-    assert [(group.paths, group.marks) for group in side_by_side] == [
-        (["tests/sim"], "not timed and (thorough)"),
-        ([faults], "not timed and (thorough)"),
-    ]
-    assert (timed.paths, timed.marks, timed.workers) == ([faults], "timed and (thorough)", 1)
+    assert (system.paths, live.paths, logic.paths) == (["tests/unit/web"], [faults], ["tests/sim"])
+    assert {system.marks, live.marks, logic.marks} == {"not timed and (thorough)"}
+    assert (faults in timed.paths, timed.marks, timed.workers) == (True, "timed and (thorough)", 1)
+    assert timed.after == (system, live)
+
+
+def test_each_folder_of_tests_is_in_exactly_one_group() -> None:
+    system, live, logic, _ = groups_for(list(FOLDERS), "")
+
+    assert (system.paths, live.paths, sorted(logic.paths)) == (["tests/unit"], ["tests/live"], sorted(LOGIC_FOLDERS))
+    ignored = {option.removeprefix("--ignore=") for option in system.options if option.startswith("--ignore=")}
+    assert ignored == {folder for folder in LOGIC_FOLDERS if folder.startswith("tests/unit/")}
+    assert all((ROOT / folder).is_dir() for folder in LOGIC_FOLDERS)
 
 
 def test_test_runner_does_not_treat_options_or_marker_expressions_as_paths() -> None:
@@ -130,6 +122,6 @@ def test_run_script_lists_missing_packages_under_the_distributions_package_names
 def test_ignore_option_also_excludes_a_file_of_timing_sensitive_tests() -> None:
     faults = "tests/live/faults/test_live_faults.py"
 
-    _, (timed,) = stages_for(["tests/live"], "", [faults])
+    *_, timed = groups_for(["tests/live"], "", [faults])
 
     assert faults not in timed.paths
