@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import shutil
+import time
 from collections.abc import Generator, Iterator
 
 import pytest
 
 from standfast.lab import lab_network
-from standfast.lab.cluster_stacks import Standfast
+from standfast.lab.cluster_stacks import Patient, Standfast
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.failure_evidence import Evidence
 
-REPORTED_LOG_LINES = 40
+EVIDENCE = pytest.StashKey[Evidence]()
 NEEDED_PROGRAMS = ("nft", "ping", "mkfs.ext4", "/usr/lib/ocf/resource.d/heartbeat/Dummy")
 """`./run test` installs these, but a plain `pytest` does not."""
 
@@ -26,31 +28,51 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
             pytest.skip(f"live hosts need {program}")
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add the end of each daemon's log to the report of a failed test, because a lab deletes its logs when it closes.
+@pytest.fixture(scope="package", autouse=True)
+def _evidence(request: pytest.FixtureRequest) -> Iterator[None]:
+    with Evidence.collected() as request.config.stash[EVIDENCE]:
+        yield
+    del request.config.stash[EVIDENCE]
 
-    This covers the labs of the test's fixtures. A lab that the test opens itself has already been closed.
-    """
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add what explains a failure to the test's report, because a lab's logs disappear when it closes."""
     report = yield
-    if report.failed:
-        labs = [getattr(fixture, "lab", fixture) for fixture in getattr(item, "funcargs", {}).values()]
-        logs = {log for lab in labs if isinstance(lab, lab_network.Lab) for log in lab.folder.glob("*.out")}
-        for log in sorted(logs):
-            lines = log.read_text(errors="replace").splitlines()
-            report.sections.append((f"end of {log.name}", "\n".join(lines[-REPORTED_LOG_LINES:])))
+    if evidence := item.config.stash.get(EVIDENCE, None):
+        if call.when == "setup":
+            evidence.test_began_s = time.monotonic() - call.duration
+        if report.failed:
+            report.sections += evidence.sections(item.nodeid)
+        evidence.forget_closed_labs()
     return report
 
 
 @pytest.fixture
 def rig() -> Iterator[Rig]:
-    """Yield two hosts that have corosync.conf, authkey and the crm text, but run nothing yet."""
+    """Yield two hosts that have corosync.conf, authkey and the crm text, but run nothing yet. Their timeout is 375 ms."""
     with Rig(Standfast) as made:
         yield made
 
 
 @pytest.fixture
 def cluster(rig: Rig) -> Rig:
-    """Return the rig with both nodes online and the failover IP served."""
-    assert rig.cold() is not None
+    """Return the rig with the cluster ready and the failover IP served."""
+    rig.start()
     return rig
+
+
+@pytest.fixture
+def patient_rig() -> Iterator[Rig]:
+    """Like `rig`, with a timeout that load cannot reach. Use it unless a node has to be declared down."""
+    with Rig(Patient) as made:
+        yield made
+
+
+@pytest.fixture
+def patient_cluster(patient_rig: Rig) -> Rig:
+    """Like `cluster`, with a timeout that load cannot reach."""
+    patient_rig.start()
+    return patient_rig

@@ -11,9 +11,11 @@ import os
 import shutil
 import signal
 import time
+from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from standfast.base.report import Refused
+from standfast.base.status_reply import StatusReply
 from standfast.client.daemon_connection import Connection
 from standfast.lab import engine_clusters
 from standfast.lab.engine_clusters import SYSTEM_PATH
@@ -74,6 +76,10 @@ class Stack:
         """Return True if every node sees all nodes online."""
         return True
 
+    def wait_until_ready(self) -> None:
+        """Wait until all nodes are in the cluster and, as far as the stack shows it, have nothing left to do."""
+        wait_until("all nodes online", self.is_settled, ONLINE_S, 0.1)
+
     def move(self, source: str, target: str) -> None:
         """Move the failover IP from `source` to `target` as an administrator would."""
         raise NotImplementedError
@@ -90,7 +96,7 @@ class Stack:
 
     def kill_all(self, host: Host) -> None:
         """Kill every process on the host with SIGKILL, so that nothing is left to restart them."""
-        host.signal_all(signal.SIGKILL)
+        host.kill_all()
 
     def log(self, host: Host) -> Path:
         """Return the file that receives the output of the host's daemons."""
@@ -151,11 +157,20 @@ class Standfast(_CorosyncConfStack):
                 raise RuntimeError(f"{host.name}: standfast node ended with exit code {code}:\n{words}")
         return False
 
+    def wait_until_ready(self) -> None:
+        wait_for_cluster(self.lab.hosts.values())
+
     def move(self, source: str, target: str) -> None:
         self.lab.hosts[source].type(f"crm resource migrate ha-vip {target}")
 
     def unmove(self) -> None:
         self._first_host().type("crm resource unmigrate ha-vip")
+
+
+class Patient(Standfast):
+    """Standfast with a timeout that load cannot reach, for tests in which no node has to be declared down."""
+
+    totem_settings = ("token: 10000",)
 
 
 class FromBareHosts(Standfast):
@@ -351,11 +366,56 @@ def online(host: Host) -> list[str]:
     The manager is asked through its socket, without starting a command-line tool.
     """
     try:
-        with Connection("manager", run_dir=f"/proc/{host.pid}/root/run/standfast", timeout_s=2.0) as manager:
+        with _connect_to_manager(host, 2.0) as manager:
             nodes = manager.status()["situation"]["nodes"]
     except (Refused, OSError, ValueError):
         return []
     return sorted(node["name"] for node in nodes if node["online"])
+
+
+def wait_for_cluster(hosts: Iterable[Host], timeout_s: float = ONLINE_S) -> None:
+    """Wait until exactly these hosts form a cluster, and it has nothing left to do. Raise TimeoutError with what is missing.
+
+    All of them then have the same members, coordinator and configuration. Every probe is answered, the plan is carried out,
+    and each manager has passed the outcome on to its engine and its address keeper. The hosts are asked as by `crm wait`.
+    """
+    nodes = list(hosts)
+    end_s = time.monotonic() + timeout_s
+    while obstacle := _why_cluster_is_not_ready(nodes, max(end_s - time.monotonic(), 1.0)):
+        if time.monotonic() > end_s:
+            raise TimeoutError(f"the cluster is not ready within {timeout_s:g} s: {obstacle}")
+        time.sleep(0.05)
+
+
+def _why_cluster_is_not_ready(hosts: Collection[Host], idle_within_s: float) -> str:
+    """Return why the hosts are not one idle cluster, or "" if they are. Wait up to `idle_within_s` for actions in progress."""
+    statuses: list[StatusReply] = []
+    for host in hosts:
+        try:
+            with _connect_to_manager(host, idle_within_s + 5) as manager:
+                # Look at the members before and after the wait, because a node that joins meanwhile brings new work.
+                statuses.append(manager.status())
+                members = _online_members(statuses[-1])
+                if len(members) != len(hosts):
+                    return f"{host.name} sees these nodes online: {members}"
+                if not manager.call("wait", timeout_s=idle_within_s)["stable"]:
+                    return f"{host.name} has actions in progress"
+                statuses.append(manager.status())
+        except (Refused, OSError, ValueError) as fault:
+            return f"{host.name} does not answer: {fault}"
+    # The version's last number is left out. It counts changes of the status, which may never end.
+    opinions = {(_online_members(status), status["dc"], status["version"].rpartition(".")[0]) for status in statuses}
+    if len(opinions) > 1:
+        return f"the members, the coordinator or the configuration's version differ: {sorted(opinions)}"
+    return ""
+
+
+def _online_members(status: StatusReply) -> tuple[str, ...]:
+    return tuple(sorted(node["name"] for node in status["situation"]["nodes"] if node["online"] and node["kind"] == "member"))
+
+
+def _connect_to_manager(host: Host, timeout_s: float) -> Connection:
+    return Connection("manager", run_dir=f"/proc/{host.pid}/root/run/standfast", timeout_s=timeout_s)
 
 
 def _is_installed(command: str) -> bool:

@@ -57,6 +57,11 @@ for folder in $covered; do mount -t tmpfs -o mode=755 tmpfs /$folder; done
 mount --bind lab/shared "$0"
 [ ! -d /sys/class/dmi/id ] || mount -t tmpfs tmpfs /sys/class/dmi/id || true # A lab host is no rented server, even on one.
 """
+# This script removes what a host loses with its power: the failover IPs, and the daemons' and agents' files in memory.
+_FORGET_SCRIPT = f"""
+ip address flush scope global dynamic; ip address flush to {VIP}
+rm -rf /run/standfast/* /run/resource-agents/* /dev/shm/*
+"""
 
 
 @contextlib.contextmanager
@@ -222,6 +227,25 @@ class Lab:
         """Make the switch of network `link` drop all traffic from and to the host. `healed` undoes that."""
         port, bridge = switch_port_name(name, link), f"br{link}"
         self.switch.run(["ip", "link", "set", port, *(("master", bridge) if healed else ("nomaster",))])
+
+    def cut_power(self, name: str) -> None:
+        """Switch the host off: its processes and all its links end at the same moment, and only its disk keeps anything.
+
+        The processes are frozen first, so that none of them sees a link go down or says goodbye to its peers.
+        """
+        host = (self.hosts | self.others)[name]
+        host.freeze_all()
+        self._set_switch_ports(host, "down")
+        host.kill_all()
+        host.run(["sh", "-c", _FORGET_SCRIPT])
+
+    def restore_power(self, name: str) -> None:
+        """Bring the host's links up again after `cut_power`. The caller starts its daemons."""
+        self._set_switch_ports((self.hosts | self.others)[name], "up")
+
+    def _set_switch_ports(self, host: Host, state: str) -> None:
+        ports = [switch_port_name(host.name, link) for link in range(1 + len(host.further))]
+        self.switch.run(["ip", "-batch", "-"], stdin="".join(f"link set {port} {state}\n" for port in ports))
 
     def close(self) -> None:
         """Stop the probes and watches, then destroy all hosts and the switch."""

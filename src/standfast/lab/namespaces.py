@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
+
+from standfast.host import system_calls
 
 START_S = 10.0
 END_S = 5.0
@@ -22,10 +25,11 @@ AS_ROOT_OF_USER_NAMESPACE = ("unshare", "--user", "--map-root-user", "--mount", 
 # The program of the process that keeps the namespaces alive.
 # As pid 1 of a lab host, that process also reaps orphans, like any init.
 _NAMESPACE_INIT_SCRIPT = """
-import os, time
+import os, signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])
 while True:
     try: os.wait()
-    except ChildProcessError: time.sleep(0.2)
+    except ChildProcessError: signal.sigwait([signal.SIGCHLD])
 """
 
 
@@ -45,15 +49,42 @@ def _read_process_status(pid: int) -> _ProcessStatus:
     return _ProcessStatus(name, state, int(parent_pid))
 
 
-def _count_stopped_ancestors(pid: int) -> int:
-    """Return how many ancestors of a process are stopped, from its parent up to the first one that is not."""
+def _count_ancestors_among(pid: int, pids: Collection[int]) -> int:
+    """Return how many ancestors of a process are in `pids`, from its parent up to the first one that is not."""
     count = 0
     with contextlib.suppress(OSError):
-        ancestor = _read_process_status(_read_process_status(pid).parent_pid)
-        while ancestor.state == "T":
+        while (pid := _read_process_status(pid).parent_pid) in pids:
             count += 1
-            ancestor = _read_process_status(ancestor.parent_pid)
     return count
+
+
+def _send_signal(pids: Sequence[int], sign: int) -> None:
+    with _without_preemption():
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, sign)
+
+
+def _kill_and_wait(pids: Collection[int]) -> None:
+    """Kill the processes, and wait up to END_S until they have released their ports and files.
+
+    kill(2) returns before that, so a daemon that is started at once may fail with "address already in use". The state in /proc
+    is no guide either: it shows a zombie as soon as the main thread has exited. A pidfd becomes readable after the last thread.
+    """
+    with contextlib.ExitStack() as opened:
+        pidfds = []
+        for pid in pids:
+            with contextlib.suppress(OSError):
+                pidfds.append(system_calls.pidfd_open(pid))
+                opened.callback(os.close, pidfds[-1])
+        # Kill children before their parents. The kernel resumes a stopped process group that loses its parent (setpgid(2)),
+        # and a daemon would use that moment to announce a clean shutdown.
+        _send_signal(sorted(pids, key=lambda pid: _count_ancestors_among(pid, pids), reverse=True), signal.SIGKILL)
+        end_s = time.monotonic() + END_S
+        for pidfd in pidfds:
+            exits = select.poll()
+            exits.register(pidfd, select.POLLIN)
+            exits.poll(max(0.0, end_s - time.monotonic()) * 1000)
 
 
 @contextlib.contextmanager
@@ -135,8 +166,7 @@ class Space:
     def named(self, comm: str) -> list[int]:
         """Return the pids of the live processes in these namespaces that have the name `comm`.
 
-        Zombies are skipped, because they can linger. When a process gets SIGSTOP, its parent nsenter stops too, and cannot
-        reap the process if it is then killed.
+        Zombies are skipped, because they linger while their parent is frozen.
         """
         found = []
         for pid in self.processes():
@@ -149,27 +179,49 @@ class Space:
     def signal_all(self, sign: int, comm: str = "") -> None:
         """Send a signal to every process inside or, if `comm` is given, to those with that name.
 
-        A process that was frozen by SIGSTOP and then gets SIGKILL runs no more code, as in a power failure.
+        SIGKILL returns when the processes have exited. Without `comm`, it is the same as `kill_all`.
         """
-        pids = self.named(comm) if comm else self.processes()
-        if sign == signal.SIGKILL:
-            # Kill frozen children before their parents. The kernel resumes a stopped process group that loses its parent
-            # (setpgid(2)), and a daemon would use that moment to announce a clean shutdown.
-            pids.sort(key=_count_stopped_ancestors, reverse=True)
-        with _without_preemption():
-            for pid in pids:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, sign)
+        if sign != signal.SIGKILL:
+            _send_signal(self.named(comm) if comm else self.processes(), sign)
+        elif comm:
+            _kill_and_wait(self.named(comm))
+        else:
+            self.kill_all()
+
+    def freeze_all(self) -> set[int]:
+        """Stop every process inside, including those that are forked meanwhile. Return their pids."""
+        frozen: set[int] = set()
+        end_s = time.monotonic() + END_S
+        while (running := sorted(set(self.processes()) - frozen)) and time.monotonic() < end_s:
+            _send_signal(running, signal.SIGSTOP)
+            frozen.update(running)
+        return frozen
+
+    def kill_all(self) -> None:
+        """Kill every process inside, so that none of them notices the end of another. Return when they have exited."""
+        pids = self.freeze_all()
+        _kill_and_wait(pids)
+        end_s = time.monotonic() + END_S
+        for pid in pids:
+            self._wait_until_reaped(pid, end_s)
 
     def close(self) -> None:
         """Kill all processes inside, which destroys the namespaces."""
         if self._own == "net" and self._process.poll() is None:  # Without a pid namespace, kill the processes one by one.
-            end_s = time.monotonic() + END_S
-            while self.processes() and time.monotonic() < end_s:  # Repeat, to catch processes that were just starting.
-                self.signal_all(signal.SIGKILL)
-                time.sleep(0.005)
+            self.kill_all()
         self._process.send_signal(signal.SIGKILL)
         self._process.wait()
+
+    def _wait_until_reaped(self, killed_pid: int, end_s: float) -> None:
+        """Wait until the host's init, or the nsenter that started it, has reaped a killed process."""
+        with contextlib.suppress(OSError):
+            while time.monotonic() < end_s:
+                parent_pid = _read_process_status(killed_pid).parent_pid
+                if _read_process_status(parent_pid).name == "nsenter":
+                    os.kill(parent_pid, signal.SIGCONT)  # nsenter stops whenever its child does.
+                elif parent_pid != self.pid:
+                    return
+                time.sleep(0.002)
 
     def _wait_for_namespace_holder_pid(self, host: bool) -> int:
         end_s = time.monotonic() + START_S

@@ -169,6 +169,13 @@ class Rig:
     def __exit__(self, *_: object) -> None:
         self.lab.close()
 
+    def start(self) -> str:
+        """Boot and configure both nodes, and wait until the cluster is ready. Return the host that serves the failover IP."""
+        self.stack.boot()
+        self.stack.configure()
+        self.stack.wait_until_ready()
+        return self.wait_until_served()
+
     def cold(self) -> float | None:
         """Measure a cold start: boot both nodes and configure the cluster. Return the seconds until the failover IP answers."""
         start_s = time.monotonic()

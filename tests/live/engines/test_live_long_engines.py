@@ -17,7 +17,6 @@ from standfast.lab import engine_clusters, lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.runtime.other_engines.etcd_connection import RETRY_INTERVAL_S
 from tests.live.rigs.engine_hosts import ETCD, EngineHosts
-from tests.live.rigs.killed_daemons import kill_and_wait
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 TAKEN_OVER_S = {"embedded": 5, "corosync": 14, "etcd": 12}
@@ -154,7 +153,7 @@ def test_killing_and_restarting_the_engine_daemon_moves_nothing(hosts: EngineHos
     hosts.fault()
     for host, process, start in hosts.daemons():
         if host.name in before or hosts.engine == ETCD:
-            kill_and_wait(host, process)
+            host.signal_all(signal.SIGKILL, process)
             time.sleep(0.3)
             start()
             if hosts.engine != ETCD:
@@ -169,7 +168,7 @@ def test_rolling_restart_of_the_engine_daemons_moves_nothing(hosts: EngineHosts)
     before = hosts.settle()
     hosts.fault()
     for host, process, start in hosts.daemons():
-        kill_and_wait(host, process)
+        host.signal_all(signal.SIGKILL, process)
         start()
         hosts.is_whole(host)
     assert hosts.settle() == before
@@ -304,7 +303,7 @@ def test_restoring_etcd_from_a_backup_keeps_services_and_configuration(hosts: En
     )
     hosts.fault()
     for name in hosts.stores:
-        kill_and_wait(hosts.lab.others[name], "etcd")
+        hosts.lab.others[name].signal_all(signal.SIGKILL, "etcd")
     store.type("cd /var/lib/standfast && rm -rf etcd && mv restored etcd")
     hosts.stores = ["s1"]
     hosts.start_store("s1")

@@ -1,13 +1,17 @@
 """Check that the hosts of the lab behave as other tests expect."""
 
+import contextlib
 import os
-import signal
 import sys
 import time
+from pathlib import Path
 
 import pytest
 
+from standfast.lab.cluster_stacks import Standfast, wait_for_cluster
+from standfast.lab.engine_clusters import LOG_PATH, NAMES
 from standfast.lab.lab_network import Lab, is_possible, wait_until
+from tests.live.rigs import failure_evidence
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.skipif(not is_possible(), reason="network namespaces need root")]
 
@@ -22,7 +26,7 @@ signal.pause()
 """Like each of Standfast's daemons, the child has its own process group."""
 
 
-def test_frozen_host_runs_no_more_code_while_its_processes_are_killed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_host_runs_no_more_code_while_its_processes_are_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     kill = os.kill
 
     def kill_on_a_busy_machine(pid: int, sign: int) -> None:
@@ -36,8 +40,7 @@ def test_frozen_host_runs_no_more_code_while_its_processes_are_killed(monkeypatc
 
         with monkeypatch.context() as patch:
             patch.setattr(os, "kill", kill_on_a_busy_machine)
-            host.signal_all(signal.SIGSTOP)
-            host.signal_all(signal.SIGKILL)
+            host.kill_all()
 
         assert log.read_text() == "ready\n"
 
@@ -51,3 +54,43 @@ def test_writing_a_file_on_a_host_does_not_follow_a_link_to_the_real_machine() -
         host.write("/etc/modprobe", b"stand-in")
 
         assert (host.read("/etc/modprobe"), real_file.read_text()) == ("stand-in", "real")
+
+
+def test_host_without_power_loses_its_processes_links_and_address_and_says_no_goodbye() -> None:
+    with Lab(list(NAMES), links=2) as lab:
+        stack = Standfast(lab)
+        stack.prepare()
+        stack.boot()
+        stack.configure()
+        wait_for_cluster(lab.hosts.values())
+        (holder,) = lab.holders()
+        lost, survivor = sorted(lab.hosts.values(), key=lambda host: host.name != holder)
+
+        lab.cut_power(lost.name)
+
+        assert (lost.processes(), lost.holds()) == ([], False)
+        assert lost.type("ip -o link").count("NO-CARRIER") == 2
+        with pytest.raises(TimeoutError, match=f"{lost.name} does not answer"):
+            wait_for_cluster([lost, survivor], timeout_s=0)
+        wait_for_cluster([survivor])
+        assert survivor.holds()
+        assert "[engine.silent]" in stack.log(survivor).read_text()
+
+        lab.restore_power(lost.name)
+        stack.boot_host(lost)
+        wait_for_cluster(lab.hosts.values())
+        assert lab.holders() == [survivor.name]
+
+
+def test_lab_that_a_failure_closes_leaves_its_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(failure_evidence, "FOLDER", tmp_path)
+    with failure_evidence.Evidence.collected() as evidence:
+        with contextlib.suppress(TimeoutError), Lab(["one"]) as lab:
+            lab.hosts["one"].write(LOG_PATH, b"last words\n")
+            raise TimeoutError
+
+        sections = dict(evidence.sections("test_example"))
+
+    assert sections["end of one.log"] == "last words"
+    assert "the longest stall of this machine" in sections["evidence"]
+    assert (tmp_path / "test_example" / "one.log").read_text() == "last words\n"

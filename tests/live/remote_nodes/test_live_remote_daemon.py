@@ -15,7 +15,6 @@ from standfast.lab.engine_clusters import NAMES
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs import remote_hosts
-from tests.live.rigs.killed_daemons import kill_and_wait
 
 pytestmark = [
     pytest.mark.live,
@@ -74,7 +73,7 @@ def test_service_on_a_remote_node_survives_a_kill_of_the_remote_daemon() -> None
         assert first.type("crm_attribute -N far -n size -l forever -G -q") == "5\n"
 
         since = began(far)
-        kill_and_wait(far, "sf-remote")
+        far.signal_all(signal.SIGKILL, "sf-remote")
         assert is_up(far)
         start_daemon(rig.lab)
         wait_until("it is connected again", lambda: "RemoteOnline: [ far ]" in first.type("crm_mon -1"), 30, 0.2)
@@ -124,7 +123,7 @@ def test_real_pacemaker_can_use_the_standfast_remote_daemon(pacemaker: tuple[Lab
     wait_until("it comes back", partial(is_up, far), 30, 0.3)
 
     since = began(far)
-    kill_and_wait(far, "sf-remote")
+    far.signal_all(signal.SIGKILL, "sf-remote")
     start_daemon(lab)
     wait_until("Pacemaker is connected again", lambda: "RemoteOnline: [ far ]" in first.type("crm_mon -1"), 60, 0.3)
     wait_until("the service is found there", partial(runs_on_far, first), 60, 0.3)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -12,7 +13,6 @@ from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs import remote_hosts
-from tests.live.rigs.killed_daemons import kill_and_wait
 
 pytestmark = pytest.mark.live
 
@@ -64,7 +64,7 @@ def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remo
     names = list(rig.lab.hosts)
     since = began(far)
 
-    kill_and_wait(far, "pacemaker-remot")
+    far.signal_all(signal.SIGKILL, "pacemaker-remot")
     daemon = remote_hosts.unpacked(rig.lab.folder)
     assert daemon is not None
     remote_hosts.start_daemon(rig.lab, daemon)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import threading
 import time
 from pathlib import Path
@@ -34,7 +33,7 @@ MOUNT = (
 
 
 class Switch:
-    """A simulated power switch. Its thread kills and disconnects each host for which the fence agent writes a request file."""
+    """A simulated power switch. Its thread cuts the power of each host for which the fence agent writes a request file."""
 
     def __init__(self, rig: Rig, folder: Path) -> None:
         self.rig, self.folder = rig, folder
@@ -48,8 +47,7 @@ class Switch:
             for asked in self.folder.glob("*.asked"):
                 name = asked.stem
                 asked.unlink()
-                (self.rig.lab.hosts | self.rig.lab.others)[name].signal_all(signal.SIGKILL)
-                self.rig.lab.cut(name)
+                self.rig.lab.cut_power(name)
                 self.thrown_s[name] = time.monotonic()
                 (self.folder / f"{name}.off").touch()
 
