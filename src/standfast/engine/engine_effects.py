@@ -319,13 +319,14 @@ class RequestThirdVote(Struct, frozen=True):
 
     `view` identifies the current membership. `free_us` is the time by which the lost node will have stopped its services, or
     None if that is unknown. `nodes` lists all configured nodes. `peer_acked_us` is when this node sent the latest heartbeat
-    that the peer acknowledged in a shared view, or 0.
+    that the peer acknowledged in a shared view, or 0. The runtime adds `serving`, the keeper's latest report.
     """
 
     free_us: int | None
     view: ViewId
     nodes: tuple[NodeId, ...]
     peer_acked_us: int
+    serving: ServingState = ServingState()
 
 
 class ReleaseThirdVote(Struct, frozen=True):

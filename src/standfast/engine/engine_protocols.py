@@ -31,6 +31,7 @@ from standfast.engine.engine_contract import (
     StepDownTerms,
     ViewInstalled,
 )
+from standfast.engine.serving_state import ServingState
 
 
 class ConfirmedMembership(Struct, frozen=True):
@@ -53,6 +54,7 @@ class ConfirmedMembership(Struct, frozen=True):
     - `links_digest` identifies the key, addresses and ports by which the engine reaches its peers. It too is for a new engine.
     - `has_left` tells a new engine that its predecessor left the cluster on purpose, and did not crash.
     - `has_witness` is True if the nodelist has a witness. A lone manager's starts then wait for a round trip to it.
+    - `wants_serving_state` is set in the first message of a connection. An engine of 0.7.0 cannot decode a ServingState.
     """
 
     until_us: int = 0
@@ -74,10 +76,14 @@ class ConfirmedMembership(Struct, frozen=True):
     has_left: bool = False
     has_witness: bool = False
     lost_memberships: LostMemberships | None = None
+    wants_serving_state: bool = False
 
 
-MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership,), 64 * 1024)
-"""The message framing of membership.sock. The engine sends each client its ConfirmedMembership, and then every update."""
+MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership, ServingState), 64 * 1024)
+"""The message framing of membership.sock. The engine sends each client its ConfirmedMembership, and then every update.
+
+The keeper sends its ServingState in the same way. The engine keeps the latest one, so it never waits for the keeper.
+"""
 
 
 FRAME_BYTES_MAX = PAYLOAD_BYTES_MAX + 64 * 1024

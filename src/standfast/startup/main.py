@@ -733,7 +733,7 @@ def _qnetd_device_factory(startup: StartupConfig, device: DeviceConfig) -> Quoru
     family = {"4": socket.AF_INET, "6": socket.AF_INET6}.get(given.get("force_ip_version", "0"), socket.AF_UNSPEC)
     connect_ms = int(given.get("connect_timeout", 3_000))
     server = QnetdServerSettings(given["host"], int(given.get("port", 5403)), family, connect_ms, device.timeout_ms)
-    return partial(QnetdConnection, identity, server, startup.paths.run_dir)
+    return partial(QnetdConnection, identity, server)
 
 
 def _run_daemon_in_child(run: Callable[[StartupConfig], int], startup: StartupConfig) -> int:

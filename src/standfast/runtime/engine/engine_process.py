@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 import msgspec
+from msgspec import structs
 
 from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.api_message import ApiMessage
@@ -79,7 +80,6 @@ from standfast.runtime.engine.own_address_conflicts import AddressWatch
 from standfast.runtime.engine.own_interfaces import read_interfaces
 from standfast.runtime.engine.reachable_hosts import PING_COOKIE_BYTES, PingSocket, enable_freebind
 from standfast.runtime.engine.state_files import WRITE_WAIT_AT_EXIT_S_MAX, StateFiles
-from standfast.runtime.keeper.serving_files import read_serving_state
 from standfast.runtime.manager.engine_connection import HangDetectingWriter, kill_peer_process, peer_pid
 from standfast.runtime.supervisor import has_restart_marker
 
@@ -172,11 +172,11 @@ class EngineProcessRunner:
         self._client: asyncio.StreamWriter | None = None
         self._client_wants_reports = False
         self._membership = ConfirmedMembership()
+        self._serving = ServingState()
         self._keepers: set[HangDetectingWriter] = set()
         self._halted: asyncio.Future[HaltEngine] | None = None
 
         self._stopping_manager: asyncio.Task[None] | None = None
-        self._run_dir = run_dir
         self._ring_path = run_dir / "ring.sock"
         self._membership_path = run_dir / "membership.sock"
         self._tools = JsonLineServer(
@@ -349,11 +349,10 @@ class EngineProcessRunner:
                     self._halt(effect)
 
     def _inspect_host(self, request: CheckLinks | ReadServingState) -> LinkCheckResult | ServingState:
-        state = read_serving_state(self._run_dir)
         if isinstance(request, ReadServingState):
-            return state
+            return self._serving
         interfaces = read_interfaces([ip for ip, _ in self._binds])
-        return LinkCheckResult(isolation_reason(interfaces, len(self._binds), is_failover_ip_dark=state.has_dark_link))
+        return LinkCheckResult(isolation_reason(interfaces, len(self._binds), is_failover_ip_dark=self._serving.has_dark_link))
 
     def _perform_reload_effect(self, effect: ReadAndValidateConfFile | ReloadEnded | ConfChangeSettled) -> None:
         self._reloading.perform(effect, self._step_engine, self._log_and_forward_report)
@@ -377,6 +376,8 @@ class EngineProcessRunner:
                 await removed.close()
 
     def _send_to_quorum_device(self, request: RequestThirdVote | ReleaseThirdVote) -> None:
+        if isinstance(request, RequestThirdVote):
+            request = structs.replace(request, serving=self._serving)
         # A reload of corosync.conf may be adding a quorum device that is not connected yet.
         # Keep the latest vote request, so that `_open_quorum_device` can send it to the new device.
         self._last_device_request = request
@@ -535,17 +536,23 @@ class EngineProcessRunner:
 
     async def _serve_address_keeper(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._keepers.add(line := HangDetectingWriter(writer, self._log_and_forward_report))
-        writer.write(MEMBERSHIP_CODEC.encode(self._membership))
+        writer.write(MEMBERSHIP_CODEC.encode(structs.replace(self._membership, wants_serving_state=True)))
         buffer = FrameBuffer(MEMBERSHIP_CODEC.frame_bytes_max)
         try:
             while data := await reader.read(1 << 12):
                 for body in buffer.feed(data):
-                    self._step_engine(MEMBERSHIP_CODEC.decode(body))
+                    self._on_keeper_message(MEMBERSHIP_CODEC.decode(body))
         except (ConnectionError, Malformed, asyncio.CancelledError):
             return
         finally:
             self._keepers.discard(line)
             writer.close()
+
+    def _on_keeper_message(self, message: ServingState | ConfirmedMembership) -> None:
+        if isinstance(message, ServingState):
+            self._serving = message
+        else:
+            self._step_engine(message)
 
     def _send_to_address_keepers(self, membership: ConfirmedMembership) -> None:
         self._membership = membership

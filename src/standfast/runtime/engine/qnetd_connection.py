@@ -33,7 +33,6 @@ from standfast.engine.quorum.qnetd_client import QnetdClient
 from standfast.engine.quorum.qnetd_messages import QnetdRingId
 from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership
 from standfast.host import system_calls
-from standfast.runtime.keeper.serving_files import read_serving_state
 
 UNSENT_BYTES_MAX = 1 << 16
 TCP_THIN_LINEAR_TIMEOUTS = 16  # From linux/tcp.h. Python has it only since 3.12.
@@ -62,15 +61,12 @@ class QnetdConnection:
         self,
         identity: ClientIdentity,
         server: QnetdServerSettings,
-        run_dir: Path,
         loop: asyncio.AbstractEventLoop,
         on_vote: Callable[[QuorumDeviceAnswer], None],
         on_report: Callable[[Report], None],
     ) -> None:
-        """Set up the connection. `run_dir` contains the list of failover IPs that this node holds."""
         self._identity, self._server = identity, server
         self._client = QnetdClient(identity, f"corosync-qnetd at {server.host}", server.hold_ms)
-        self._run_dir = run_dir
         self._loop = loop
         self._on_vote = on_vote
         self._log = on_report
@@ -85,7 +81,7 @@ class QnetdConnection:
         ring = QnetdRingId(effect.view.coordinator, effect.view.seq)
         event: qnetd.ClientInput
         if isinstance(effect, RequestThirdVote):
-            state = read_serving_state(self._run_dir)
+            state = effect.serving
             alone = Membership(ring, (self._identity.node,), effect.nodes)
             event = qnetd.PeerLost(alone, effect.free_us, state.is_serving, effect.peer_acked_us, state.has_dark_link)
         else:

@@ -41,7 +41,6 @@ from standfast.engine.engine_contract import EngineReportLogged
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.host.atomic_file import write_file
 from standfast.runtime.keeper import kernel_dumps
-from standfast.runtime.keeper.serving_files import HELD_ADDRESSES_FILE_NAME
 from standfast.runtime.manager.engine_connection import HangDetectingWriter
 
 KEEPER_SOCKET_NAME = "keeper.sock"
@@ -181,6 +180,7 @@ class KeeperConnection:
 
 Parameters = tuple[tuple[str, str], ...]
 HeldAddresses = tuple[tuple[str, Parameters], ...]
+HELD_ADDRESSES_FILE_NAME = "holdings.json"
 HELD_ADDRESSES_BYTES_MAX = 16 << 20
 
 
@@ -195,6 +195,10 @@ class HeldAddressesFile:
     def __init__(self, run_dir: Path) -> None:
         self._path = run_dir / HELD_ADDRESSES_FILE_NAME
         self._records = {held[0]: msgspec.json.encode(held) for held in self.read()}
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._records
 
     def read(self) -> HeldAddresses:
         """Return (resource id, parameters) for each failover IP in the file."""

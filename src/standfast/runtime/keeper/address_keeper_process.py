@@ -34,7 +34,8 @@ from standfast.base.message_frames import FrameBuffer
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport, Report, error
 from standfast.engine.engine_contract import EngineReportLogged
-from standfast.engine.engine_protocols import MEMBERSHIP_CODEC
+from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
+from standfast.engine.serving_state import ServingState
 from standfast.processes.keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.runtime.keeper.address_keeper_connection import (
     ANSWER_FRAMING,
@@ -43,7 +44,6 @@ from standfast.runtime.keeper.address_keeper_connection import (
     REQUEST_FRAMING,
     HeldAddressesFile,
 )
-from standfast.runtime.keeper.dark_link_flag import DarkLinkFlag
 from standfast.runtime.keeper.netlink import KernelNetworkIo
 from standfast.runtime.keeper.network_cache import SourcedRoutes
 from standfast.runtime.keeper.probe_ports import ProbePorts
@@ -89,7 +89,6 @@ class AddressKeeperProcessRunner:
         self._listens_to_engine = hears_engine
         self._ends_when_idle = ends_when_idle
         self._holdings = HeldAddressesFile(run_dir)
-        self._dark_link = DarkLinkFlag(run_dir)
         self._probe_ports = ProbePorts(self._log_and_forward_report)
         self._probe_ports.on_holdings_changed(dict(self._holdings.read()))
         self._routes: SourcedRoutes = ()
@@ -107,7 +106,9 @@ class AddressKeeperProcessRunner:
 
         It is None unless a connected manager has subscribed to this counter and to log reports.
         """
-        self._had_engine = False
+        self._engine: asyncio.StreamWriter | None = None
+        self._engine_wants_serving_state = False
+        self._reported_serving_state: ServingState | None = None
         self._network: KernelNetworkIo | None = None
         self._ended = asyncio.Event()
         self._is_unneeded = False
@@ -131,9 +132,8 @@ class AddressKeeperProcessRunner:
 
         tasks = []
         if self._listens_to_engine:
-            tasks.append(
-                asyncio.create_task(receive_membership_confirmations(self._run_dir, self._on_engine_connected, self._step_keeper))
-            )
+            confirmations = receive_membership_confirmations(self._run_dir, self._on_engine_connected, self._on_membership)
+            tasks.append(asyncio.create_task(confirmations))
         if self._ends_when_idle:
             tasks.append(asyncio.create_task(self._exit_when_idle()))
 
@@ -160,7 +160,7 @@ class AddressKeeperProcessRunner:
             what = "the address keeper hit an internal error and is restarting; it keeps the addresses that are up"
             self._log_and_forward_report(error("keeper.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
-        self._dark_link.write_if_changed(is_set=self._keeper.has_dark_link)
+        self._report_serving_state_if_changed()
         for event in events:
             self._save_and_report_after(event)
         if (cpu_s := time.thread_time()) >= self._next_rest_cpu_s:
@@ -223,9 +223,21 @@ class AddressKeeperProcessRunner:
 
     def _on_engine_connected(self, engine: asyncio.StreamWriter) -> None:
         """If the membership engine has restarted, send it the last cluster membership that its predecessor confirmed."""
-        if self._had_engine:
+        if self._engine is not None:
             engine.write(MEMBERSHIP_CODEC.encode(self._keeper.membership))
-        self._had_engine = True
+        self._engine, self._engine_wants_serving_state, self._reported_serving_state = engine, False, None
+
+    def _on_membership(self, membership: ConfirmedMembership) -> None:
+        self._engine_wants_serving_state |= membership.wants_serving_state
+        self._step_keeper(membership)
+
+    def _report_serving_state_if_changed(self) -> None:
+        if self._engine is None or self._engine.is_closing() or not self._engine_wants_serving_state:
+            return
+        state = ServingState(is_serving=not self._holdings.is_empty, has_dark_link=self._keeper.has_dark_link)
+        if state != self._reported_serving_state:
+            self._reported_serving_state = state
+            self._engine.write(MEMBERSHIP_CODEC.encode(state))
 
     async def _serve_manager(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         assert self._network is not None
