@@ -129,7 +129,7 @@ class PeerArpProbeSeries:
 
 
 def duplicate_address_release_delay_us(
-    precedence: HolderPrecedence, *, is_split_possible: bool, was_isolated: bool, has_witnesses: bool, has_higher_mac: bool
+    precedence: HolderPrecedence, *, is_split_possible: bool, was_isolated: bool, expects_neighbours: bool, has_higher_mac: bool
 ) -> int | None:
     """Return how long this node keeps a failover IP after it finds that another node holds the address too.
 
@@ -139,7 +139,7 @@ def duplicate_address_release_delay_us(
     if was_isolated and has_higher_mac:
         return 0
     if is_split_possible and was_isolated:
-        return 0 if has_witnesses else RELEASE_DELAY_IF_ISOLATED_US
+        return 0 if expects_neighbours else RELEASE_DELAY_IF_ISOLATED_US
     if is_split_possible:
         return RELEASE_DELAY_IF_NOT_ISOLATED_US if has_higher_mac else None
     if was_isolated:

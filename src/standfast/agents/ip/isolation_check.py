@@ -2,26 +2,26 @@
 
 A node without a majority cannot tell whether its peers have failed or its own network has. Only other hosts can show that, so
 each interface with an address is surveyed by ARP and neighbour solicitation. Every host answers these, whatever its firewall does
-with pings. A *witness* is a host outside the cluster that was recently there and should therefore answer.
+with pings. An *expected neighbour* is a host outside the cluster that was recently there and should therefore answer.
 
 * If any host answers, the interface is CONNECTED.
-* If no host answers although there are witnesses, the interface is CUT_OFF. An address is useless there, and would cause a
+* If no host answers although some are expected, the interface is CUT_OFF. An address is useless there, and would cause a
   conflict when the split heals.
-* If no host answers and there are no witnesses, the interface is EMPTY, which proves nothing. The address stays up, and is probed
+* If no host answers and none is expected, the interface is EMPTY, which proves nothing. The address stays up, and is probed
   again as soon as any host answers.
 * If the link has just come back, the switch may not be forwarding yet, and the kernel has forgotten its neighbours. Such a link
   is *settling*. It is surveyed until a host answers, even while no split is possible, so that it does not delay a later takeover.
 
 A standby may never have talked to a client, so it *overhears* which hosts ask for a failover IP, and includes them in its
-surveys. They are no witnesses, because they may be guests of the holder and die with it. Their silence delays a takeover by one
+surveys. They are not expected, because they may be guests of the holder and die with it. Their silence delays a takeover by one
 survey, which is enough for a short cut, and never prevents it. The nodes tell each other nothing about their neighbours.
 
-On a network that corosync.conf does not name, only its MAC tells another node from a witness. A dead node cannot be asked for
+On a network that corosync.conf does not name, only its MAC tells another node from a neighbour. A dead node cannot be asked for
 it, so the nodes are asked there in advance: when the first failover IP belongs on that network, and whenever a node joins.
 
 A hypervisor's virtual switch (OVN) answers ARP for every port, even without an uplink. It reveals itself by mirroring the request
 for another node, which that node's kernel would not do. Behind such a switch, only echoes and clients' packets count. Security
-groups drop most pings, so only a host that has answered one before is a witness. A *census* finds these hosts while no split is
+groups drop most pings, so only a host that has answered one before is expected. A *census* finds these hosts while no split is
 possible. It runs once on every link that has other nodes, and is repeated only behind a virtual switch.
 """
 
@@ -94,11 +94,11 @@ The pings find out which hosts normally answer. A host that misses one round of 
 hosts miss a round, they get one more round.
 """
 
-WITNESS_AGE_S_MAX = 600
-"""How long after its last packet a neighbouring host is still expected to answer ARP. Such a host is called a witness.
+EXPECTED_NEIGHBOUR_AGE_S_MAX = 600
+"""How long after its last packet a neighbouring host is still expected to answer ARP.
 
-If no witness answers, this node concludes that it is cut off from the network. The conclusion is wrong if all witnesses have
-left the network. It then stays wrong until a new host asks for the failover IP.
+If no expected neighbour answers, this node concludes that it is cut off from the network. The conclusion is wrong if
+they have all left the network. It then stays wrong until a new host asks for the failover IP.
 """
 
 LASTING_ONE_WAY_CUT_US_MIN = 3 * US_PER_S
@@ -111,7 +111,7 @@ OVERHEARD_CLIENTS_MAX = PROBED_NEIGHBOURS_PER_INTERFACE_MAX // 2
 """How many overheard clients are remembered for each interface. The limit leaves room in a survey for the node's neighbours."""
 
 MACS_PER_PEER_MAX = 8
-WITNESS_IPS_IN_MESSAGE_MAX = 4
+NEIGHBOURS_IN_MESSAGE_MAX = 4
 
 
 class ReachabilityResult(Enum):
@@ -139,7 +139,7 @@ class _ReachabilitySurveyState:
     due_us: int
     result: ReachabilityResult = ReachabilityResult.UNKNOWN
     is_running: bool = False
-    witnesses: tuple[str, ...] = ()
+    expected: tuple[str, ...] = ()
     answered: tuple[str, ...] = ()
 
 
@@ -148,14 +148,14 @@ class _PeriodicPingCheck:
     """Which neighbouring hosts on one interface normally answer pings, and when to ping them again.
 
     A hypervisor's virtual switch (`is_virtual`) answers ARP even without an uplink, so only pings can test the network behind
-    it. If the hosts in `witnesses` stop answering during a cluster split, this node is cut off.
+    it. If the hosts in `expected` stop answering during a cluster split, this node is cut off.
 
     `was_empty` is True if no host answered the last pings. That can be the start of a split that is not detected yet.
     """
 
     due_us: int | None
     is_virtual: bool = False
-    witnesses: tuple[str, ...] = ()
+    expected: tuple[str, ...] = ()
     was_empty: bool = False
 
 
@@ -165,7 +165,7 @@ class IsolationCheck:
     One such series of requests is called a survey. `peers` are the other nodes' addresses.
 
     Invariants (`check`): while no cluster split is possible, only links that have just come up and have had no answer yet are
-    surveyed. A cluster node is never a witness (a host whose silence shows that this node is cut off). All tables are bounded.
+    surveyed. A cluster node is never an expected neighbour. All tables are bounded.
     """
 
     def __init__(self, peers: tuple[str, ...] = ()) -> None:
@@ -207,13 +207,13 @@ class IsolationCheck:
         assert self.is_split_possible or self._surveys.keys() <= self._settling_since_us.keys(), self._surveys
         assert len(self._peer_macs) <= MACS_PER_PEER_MAX * len(self.peers), self._peer_macs
         for census in self._censuses.values():
-            assert len(census.witnesses) <= (PROBED_NEIGHBOURS_PER_INTERFACE_MAX if census.is_virtual else 0), census
+            assert len(census.expected) <= (PROBED_NEIGHBOURS_PER_INTERFACE_MAX if census.is_virtual else 0), census
         for clients in self._overheard.values():
             assert len(clients) <= OVERHEARD_CLIENTS_MAX, clients
         for survey in self._surveys.values():
-            assert len(survey.witnesses) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX, survey
-            assert not set(survey.witnesses) & set(self.peers), survey
-            assert survey.result is not ReachabilityResult.CUT_OFF or survey.witnesses, survey
+            assert len(survey.expected) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX, survey
+            assert not set(survey.expected) & set(self.peers), survey
+            assert survey.result is not ReachabilityResult.CUT_OFF or survey.expected, survey
 
     # ---- Queries ----
 
@@ -235,10 +235,8 @@ class IsolationCheck:
         )
 
     def cut_off_reason(self, interface: str) -> ExitReason:
-        witnesses = self._surveys[interface].witnesses
-        names = ", ".join(witnesses[:WITNESS_IPS_IN_MESSAGE_MAX]) + (
-            ", ..." if len(witnesses) > WITNESS_IPS_IN_MESSAGE_MAX else ""
-        )
+        expected = self._surveys[interface].expected
+        names = ", ".join(expected[:NEIGHBOURS_IN_MESSAGE_MAX]) + (", ..." if len(expected) > NEIGHBOURS_IN_MESSAGE_MAX else "")
         return no_host_answers_reason(interface, names)
 
     def is_network_silent(self, now_us: int, interface: str) -> bool:
@@ -275,7 +273,7 @@ class IsolationCheck:
     def _expects_arp_reply(self, interface: str) -> bool:
         if not self.is_split_possible or self.is_behind_virtual_switch(interface):
             return False
-        if self.has_witnesses(interface):
+        if self.expects_neighbours(interface):
             return True
         return bool(self._overheard.get(interface)) and self.result(interface) is ReachabilityResult.UNKNOWN
 
@@ -291,11 +289,13 @@ class IsolationCheck:
         return silent_us is not None and now_us - silent_us < RECENT_ISOLATION_WINDOW_US
 
     def is_network_empty(self, now_us: int) -> bool:
-        """Return True if this node may be cut off on every surveyed interface, and has no witness that could prove it."""
+        """Return True if this node may be cut off on every surveyed interface, and expects no neighbour that could prove it."""
         if not self.is_split_possible or not self._surveys:
             return False
         return all(
-            self.was_recently_isolated(now_us, name) and not self.has_witnesses(name) and not self.is_behind_virtual_switch(name)
+            self.was_recently_isolated(now_us, name)
+            and not self.expects_neighbours(name)
+            and not self.is_behind_virtual_switch(name)
             for name in self._surveys
         )
 
@@ -329,8 +329,8 @@ class IsolationCheck:
     def is_any_peer_ip_among(self, ips: tuple[str, ...]) -> bool:
         return any(ip in self.peers for ip in ips)
 
-    def has_witnesses(self, interface: str) -> bool:
-        return interface in self._surveys and bool(self._surveys[interface].witnesses)
+    def expects_neighbours(self, interface: str) -> bool:
+        return interface in self._surveys and bool(self._surveys[interface].expected)
 
     # ---- Changes of the cluster and the network ----
 
@@ -361,8 +361,8 @@ class IsolationCheck:
         self._censuses.clear()
         self._are_censuses_current = False
         for survey in self._surveys.values():
-            survey.witnesses = tuple(ip for ip in survey.witnesses if ip not in peers)
-            if not survey.witnesses and survey.result is ReachabilityResult.CUT_OFF:
+            survey.expected = tuple(ip for ip in survey.expected if ip not in peers)
+            if not survey.expected and survey.result is ReachabilityResult.CUT_OFF:
                 survey.result = ReachabilityResult.EMPTY
 
     def on_network_changed(self, now_us: int, before: NetworkState, after: NetworkState) -> None:
@@ -382,7 +382,7 @@ class IsolationCheck:
             if before.interfaces:
                 self._note_link_change(now_us, old, link)
             if link.name in self._surveys:
-                self._surveys[link.name] = _ReachabilitySurveyState(now_us, witnesses=self._surveys[link.name].witnesses)
+                self._surveys[link.name] = _ReachabilitySurveyState(now_us, expected=self._surveys[link.name].expected)
         for name in {link.name for link in before.interfaces} - {link.name for link in after.interfaces}:
             self._end_link_settling(name)
             self._settled_by_answer_us.pop(name, None)
@@ -454,7 +454,7 @@ class IsolationCheck:
 
     def _recent_non_cluster_hosts(self, neighbours: tuple[Neighbour, ...]) -> list[str]:
         """Return the recently seen neighbours that are not cluster nodes, with the most recent first."""
-        recent = sorted((seen for seen in neighbours if seen.age_s <= WITNESS_AGE_S_MAX), key=lambda seen: seen.age_s)
+        recent = sorted((seen for seen in neighbours if seen.age_s <= EXPECTED_NEIGHBOUR_AGE_S_MAX), key=lambda seen: seen.age_s)
         return [seen.ip for seen in recent if seen.ip not in self.peers and not self.is_peer_mac(seen.mac)]
 
     # ---- Starting surveys ----
@@ -512,12 +512,12 @@ class IsolationCheck:
         peers = (*self._peer_ips_on_interface(interface, network), *(ip for ip in self.peers if ":" not in ip))
         if self.is_split_possible and self.is_behind_virtual_switch(interface):
             window_ms = SURVEY_TIMEOUT_WHILE_CUT_OFF_MS if survey.result is ReachabilityResult.CUT_OFF else SURVEY_TIMEOUT_MS
-            ips = _unique_ips_up_to_neighbour_limit(*self._censuses[interface].witnesses, *peers)
+            ips = _unique_ips_up_to_neighbour_limit(*self._censuses[interface].expected, *peers)
             return SurveyReachability(interface, ips, window_ms, is_strict=True, served=tuple(failover_ips))
         window_ms = _SURVEY_TIMEOUT_MS_BY_RESULT.get(self.result(interface), SURVEY_TIMEOUT_MS)
         return SurveyReachability(
             interface,
-            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._overheard.get(interface, ())),
+            _unique_ips_up_to_neighbour_limit(*survey.expected, *peers, *self._overheard.get(interface, ())),
             window_ms,
         )
 
@@ -541,7 +541,7 @@ class IsolationCheck:
                 census.due_us = now_us + NEIGHBOUR_PING_INTERVAL_US if census.is_virtual else None
                 yield SurveyReachability(
                     name,
-                    _unique_ips_up_to_neighbour_limit(*self._peer_ips_on_interface(name, network), *census.witnesses),
+                    _unique_ips_up_to_neighbour_limit(*self._peer_ips_on_interface(name, network), *census.expected),
                     SURVEY_TIMEOUT_MS,
                     is_strict=True,
                 )
@@ -579,9 +579,9 @@ class IsolationCheck:
         self._record_peer_macs(event.known)
         self._forget_overheard_peers(event.interface, event.known)
         survey = self._surveys.get(event.interface)
-        if survey is not None and not survey.witnesses and not self.is_behind_virtual_switch(event.interface):
+        if survey is not None and not survey.expected and not self.is_behind_virtual_switch(event.interface):
             hosts = (ip for ip in self._recent_non_cluster_hosts(event.known) if ip not in failover_ips)
-            survey.witnesses = _unique_ips_up_to_neighbour_limit(*hosts)
+            survey.expected = _unique_ips_up_to_neighbour_limit(*hosts)
 
     def on_reachability_result(
         self, now_us: int, event: ReachabilitySurveyDone, failover_ips: Collection[str]
@@ -609,12 +609,12 @@ class IsolationCheck:
         survey.is_running = False
         survey.answered = event.answered
         if census is None:
-            seen = (*event.answered, *survey.witnesses, *self._recent_non_cluster_hosts(event.known))
-            survey.witnesses = _unique_ips_up_to_neighbour_limit(
+            seen = (*event.answered, *survey.expected, *self._recent_non_cluster_hosts(event.known))
+            survey.expected = _unique_ips_up_to_neighbour_limit(
                 *(ip for ip in seen if ip not in self.peers and ip not in failover_ips)
             )
         else:
-            survey.witnesses = census.witnesses
+            survey.expected = census.expected
         if event.was_silent or not event.answered:
             self._silent_until_us[name] = now_us
 
@@ -622,7 +622,7 @@ class IsolationCheck:
             survey.result = ReachabilityResult.CONNECTED
             survey.due_us = now_us + SURVEY_INTERVAL_WHILE_CONNECTED_US
         else:
-            survey.result = ReachabilityResult.CUT_OFF if survey.witnesses else ReachabilityResult.EMPTY
+            survey.result = ReachabilityResult.CUT_OFF if survey.expected else ReachabilityResult.EMPTY
             survey.due_us = now_us
         if name in self._settling_since_us and not set(event.answered) <= set(event.mirrored):
             self._settled_by_answer_us[name] = now_us
@@ -653,7 +653,7 @@ class IsolationCheck:
             return census
         if event.answered or (census.was_empty and not self.is_split_possible):
             cluster_ips = (*self.peers, *failover_ips, *(seen.ip for seen in event.known if self.is_peer_mac(seen.mac)))
-            census.witnesses = _unique_ips_up_to_neighbour_limit(*(ip for ip in event.answered if ip not in cluster_ips))
+            census.expected = _unique_ips_up_to_neighbour_limit(*(ip for ip in event.answered if ip not in cluster_ips))
         census.was_empty = not event.answered
         return census
 

@@ -133,7 +133,7 @@ def _on_claim_of_peer(
         phase.assignment.precedence,
         is_split_possible=isolation.is_split_possible,
         was_isolated=was_isolated,
-        has_witnesses=isolation.has_witnesses(link.name),
+        expects_neighbours=isolation.expects_neighbours(link.name),
         has_higher_mac=claim.mac < link.mac,
     )
     if delay_us is None:
@@ -146,7 +146,7 @@ def _on_claim_of_peer(
     if not was_isolated and dispute.announcer != claim.mac:
         return _defend(step, phase, claim)
     reason = ExitReason(f"{peer} holds {place.ip} too and takes precedence")
-    if was_isolated:  # Without witnesses, nothing else tells the merge which node was cut off.
+    if was_isolated:  # Without expected neighbours, nothing else tells the merge which node was cut off.
         reason = exit_reasons.was_cut_off_reason(link.name, reason.text)
     return transitions.yield_to_peer(step, phase, claim.mac, reason)
 
