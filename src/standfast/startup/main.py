@@ -15,6 +15,7 @@ import argparse
 import asyncio
 import contextlib
 import fcntl
+import gc
 import os
 import signal
 import socket
@@ -83,10 +84,12 @@ if TYPE_CHECKING:
     from standfast.executor.agent_environment import Settings
     from standfast.executor.executor_effects import InheritedOperation
     from standfast.processes.manager import ManagerStartupSettings
+    from standfast.runtime.agents.agent_runner import AgentRunner
     from standfast.runtime.engine.corosync_conf_reload import CorosyncConfFile
     from standfast.runtime.engine.engine_process import EngineProcessRunner, QuorumDeviceFactory
     from standfast.runtime.engine.join_host import AuthkeyFiles
     from standfast.runtime.manager.cib_file_copy import CibFileCopy
+    from standfast.runtime.manager.scheduler_process import SchedulerConnection
 
 UDP_HEADERS_BYTES = 48  # The size of the IPv6 and UDP headers. IPv4 needs 20 bytes less.
 ENGINE_STATE_BYTES_MAX = 1 << 20
@@ -406,20 +409,18 @@ def _run_manager(startup: StartupConfig) -> int:
     place = (
         connect_to_engine_before_imports(startup.paths.run_dir) if supervisor.has_restart_marker(startup.paths.run_dir) else None
     )
+    # Raise the manager's priority early. The helper processes forked below still start with normal priority.
+    raise_process_priority()
+    left, runner, planner = _fork_helpers_of_manager(startup.paths)
+
     from standfast.processes.manager import ManagerEventRouter
-    from standfast.runtime.agents.agent_runner import FOLDER, fork_agent_runner, read_orphaned_operations
+    from standfast.runtime.agents.agent_runner import read_orphaned_operations
     from standfast.runtime.engine.orderly_restart import take_manager_returns_marker
     from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
     from standfast.runtime.manager.manager_process import ManagerProcessRunner, read_journal
-    from standfast.runtime.manager.scheduler_process import fork_scheduler_process
 
+    gc.freeze()  # The modules live forever, so the garbage collector need not scan them again.
     take_manager_returns_marker(startup.paths.run_dir)  # Remove a stale marker that a crashed manager may have left.
-    # Raise the manager's priority early. The helper processes forked below still start with normal priority.
-    raise_process_priority()
-    prepare_memory_for_fork()
-    left = startup.paths.run_dir / FOLDER
-    runner = fork_agent_runner(left)
-    planner = fork_scheduler_process(startup.paths.state_dir / "pengine")
     boot = uuid.uuid4()
     log = SubsystemLogger(startup.config.logging, "CRM")
     settings = _node_settings(startup, str(boot), read_orphaned_operations(left), log.report)
@@ -462,6 +463,23 @@ def _run_manager(startup: StartupConfig) -> int:
         place.close()
     # The unit starts the manager again only after a failure.
     return EXIT_TEMPORARY_FAILURE if take_manager_returns_marker(startup.paths.run_dir) else last.exit_code
+
+
+def _fork_helpers_of_manager(paths: NodePaths) -> tuple[Path, AgentRunner, SchedulerConnection]:
+    """Fork the processes for agents and for plans. Return the folder of orphaned operations, and the connection to each.
+
+    Each is forked as soon as its own modules are loaded. A helper would otherwise keep the original of every page that the
+    manager writes to, also of modules that the helper never uses.
+    """
+    from standfast.runtime.agents.agent_runner import FOLDER, fork_agent_runner
+
+    prepare_memory_for_fork()
+    runner = fork_agent_runner(paths.run_dir / FOLDER)
+
+    from standfast.runtime.manager.scheduler_process import fork_scheduler_process
+
+    prepare_memory_for_fork()
+    return paths.run_dir / FOLDER, runner, fork_scheduler_process(paths.state_dir / "pengine")
 
 
 def _cluster_identity_digest_file(startup: StartupConfig) -> ClusterIdentityFile | None:
