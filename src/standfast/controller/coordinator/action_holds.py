@@ -27,6 +27,7 @@ from standfast.controller.manager_messages import ActionsHeld
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import QuorumChanged, ViewInstalled
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.scheduler.plan_result import FENCING_OPERATION, Action
 
 HELD_ACTIONS_SHOWN_MAX = 256
@@ -61,7 +62,8 @@ class ActionHolds:
         was_quorate, self._is_quorate = self._is_quorate, event.quorum.quorate
         if self._is_quorate:
             self._clones_run_until_us = 0
-        elif was_quorate and event.stopping_until_us:  # Nodes that have left gracefully will not be back in a moment.
+        elif was_quorate and (event.stopping_until_us or NO_CLUSTER_LAYER_FLAG in event.quorum.flags):
+            # Lost nodes or a crashed engine may be back in a moment, unlike nodes that have left gracefully.
             self._clones_run_until_us = self._out.now.us + CLONE_STOP_DELAY_US
 
     def find_hold(self, action: Action) -> Hold | None:
