@@ -32,7 +32,7 @@ from standfast.base.agent_names import (
 )
 from standfast.base.cib_values import is_true
 from standfast.base.durations import interval_ms, parse_ms
-from standfast.base.fencing_configuration import FenceDevice
+from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.posix_regex import compile_posix_regex
 from standfast.base.primitive_settings import agent_of, fencing_devices, uses_builtin_ipaddr2
 from standfast.base.primitive_settings import parameters_of as device_parameters_of
@@ -58,7 +58,9 @@ from standfast.crm_language.option_names import check_meta_attributes, check_ope
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.fencing.fencing_delay import random_fencing_delay_ms
 from standfast.fencing.fencing_devices import can_fence
+from standfast.fencing.fencing_topology import fencing_alternatives, fencing_levels_for_target
 from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS, option_value
+from standfast.scheduler.unpack.unpack_fence_devices import parse_fencing_levels
 
 Metadata = AgentMetadata
 AgentMetadataLookup = Callable[[str, str, str], AgentMetadata | None]
@@ -637,25 +639,49 @@ def fence_race_warning(root: Element) -> Report | None:
         return None
 
     found = fencing_devices(configuration)
-    devices = [FenceDevice(device.get("id") or "", "", tuple(device_parameters_of(device).items()), ()) for device in found]
-    waits = [_fencing_delay_ms(devices, node) for node in nodes]
+    devices = tuple(
+        FenceDevice(device.get("id") or "", agent_of(device)[2], tuple(device_parameters_of(device).items()), ())
+        for device in found
+    )
+    fencing = FencingConfiguration(devices, parse_fencing_levels(configuration.iterfind("fencing-topology/fencing-level")))
+    first_devices = [_devices_that_fence_first(fencing, node) for node in nodes]
+    waits = [_fencing_delay_ms(chains, node) for chains, node in zip(first_devices, nodes, strict=True)]
     if any(wait is None for wait in waits) or waits[0] != waits[1]:
         return None
 
-    return warning(
-        "crm.fence-race",
-        "if the two nodes lose contact, each may fence the other, and then both are down",
-        "quorum.two_node lets both keep running, and no fencing device gives one of them a head start",
-        f"pcmk_delay_base=5s on the device that fences {nodes[0]} (then {nodes[0]} wins), pcmk_delay_max=5s on all devices, "
-        "or property priority-fencing-delay=5s",
+    what = "if the two nodes lose contact, each may fence the other, and then both are down"
+    if fencing_levels_for_target(fencing, nodes[0]):
+        first = first_devices[0][0][0].id
+        why = "quorum.two_node lets both keep running, and the first fencing level gives neither a head start"
+        where = f"pcmk_delay_base={nodes[0]}:5s on {first}"
+    else:
+        why = "quorum.two_node lets both keep running, and no fencing device gives one of them a head start"
+        where = f"pcmk_delay_base=5s on the device that fences {nodes[0]}"
+    remedy = f"{where} (then {nodes[0]} wins), pcmk_delay_max=5s on all devices, or property priority-fencing-delay=5s"
+    return warning("crm.fence-race", what, why, remedy)
+
+
+def _devices_that_fence_first(fencing: FencingConfiguration, target: str) -> list[tuple[FenceDevice, ...]]:
+    """Return the devices of the first level that can turn off a running `target`. Without levels, return each device alone.
+
+    Agents such as fence_kdump succeed only if the host has crashed, so their levels cannot decide a race.
+    """
+    if fencing_levels_for_target(fencing, target):
+        chains = [tuple(device for device, _ in chain) for chain in fencing_alternatives(fencing, target, "off")]
+        chains_wanted = 1
+    else:
+        chains = [(device,) for device in fencing.devices if can_fence(device, target) is not False]
+        chains_wanted = len(chains)
+    return [chain for chain in chains if not any("dump" in device.agent for device in chain)][:chains_wanted]
+
+
+def _fencing_delay_ms(chains: list[tuple[FenceDevice, ...]], target: str) -> int | None:
+    """Return the minimum delay before one of the chains has fenced `target`, or None if it is random or there is no chain."""
+    least, other = (
+        [sum(random_fencing_delay_ms(device.parameters, target, chance) for device in chain) for chain in chains]
+        for chance in (0, 1)
     )
-
-
-def _fencing_delay_ms(devices: list[FenceDevice], target: str) -> int | None:
-    """Return the minimum delay before `target` is fenced, or None if the delay is random or no device can fence it."""
-    fit = [device.parameters for device in devices if can_fence(device, target) is not False]
-    least, other = ([random_fencing_delay_ms(given, target, chance) for given in fit] for chance in (0, 1))
-    return min(least) if fit and least == other else None
+    return min(least) if chains and least == other else None
 
 
 def set_advised_timeouts(element: etree._Element, metadata: AgentMetadata, *, is_promotable: bool = False) -> bool:

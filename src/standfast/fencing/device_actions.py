@@ -1,8 +1,10 @@
 """Runs a fencing job on this node: one action of one device, with its delay, retries and verification.
 
 A job has these stages: fetch the agent's meta-data (once per agent), check that the device can fence the target (dynamic-list
-or status), wait for the delay, and run the action. After an `off`, the status is checked if the agent supports that. The job
-succeeds only if the agent does. It fails if the device still reports the target as on.
+or status), wait for the delay, and run the action. The job succeeds only if the agent does.
+
+After an `off`, the status is checked if the agent supports that. The agent's exit code is its contract, so a device that still
+reports the target as on only causes a warning. With pcmk_off_verify=true, that report fails the job.
 
 If an agent has no reboot action, like most storage fencing agents, the target is turned off and stays off, as in Pacemaker.
 The target may still be running, and regains access when it rejoins (unfencing).
@@ -45,7 +47,7 @@ AGENT_METADATA_BYTES_MAX = 1024 * 1024
 FENCE_AGENT_DIR = "/usr/sbin"
 _AGENT_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}", re.ASCII)
 _CLUSTER_PARAMETER_PATTERN = re.compile(
-    r"pcmk_(host_(map|list|check|argument)|delay_(base|max)|action_limit"
+    r"pcmk_(host_(map|list|check|argument)|delay_(base|max)|action_limit|off_verify"
     r"|(on|off|reboot|list|status|monitor|metadata)_(action|timeout|retries)|external_ip)|priority|provides|stonith-timeout"
 )
 """Matches the device parameters that the cluster interprets itself and does not pass to the agent."""
@@ -150,7 +152,7 @@ After that the job tries anyway, because the monitor may hang. The wait does not
 extra time that the coordinator allows (fencing_requests.py).
 """
 STATUS_CHECKS_AFTER_OFF_MAX = 5
-"""After an `off`, the status is checked up to this many times, a second apart. If the target is still on, the job fails."""
+"""After an `off`, the status is checked up to this many times, a second apart, because some devices act after they answer."""
 POWER_ON_EXIT_CODE = 0
 POWER_OFF_EXIT_CODE = 2
 """The exit code with which a fence agent's `status` action reports that the target is off (FenceAgentAPI)."""
@@ -328,7 +330,12 @@ class FencingJobRunner:
     def _start_queued_jobs(self) -> None:
         busy = Counter(work.job.device for work in self._works.values() if work.stage is not FencingJobStage.QUEUED)
         for work in list(self._works.values()):
-            if work.stage is not FencingJobStage.QUEUED or self._secrets.delays(work.job.parameters):
+            if work.stage is not FencingJobStage.QUEUED:
+                continue
+            if work.job.only_if_automatic and not self._agent_capabilities(work).unfences:
+                self._fetch_agent_metadata(work)  # Most devices only have to say no, which needs neither secrets nor a session.
+                continue
+            if self._secrets.delays(work.job.parameters):
                 continue
             device = work.job.device
             free_sessions = fencing_devices.concurrent_action_limit(work.job.parameters) - busy[device]
@@ -370,10 +377,12 @@ class FencingJobRunner:
         if active_job.job.action == "on" and "on" not in able.actions:
             self._finish_job(active_job, ok=False, reason=f"{active_job.job.agent} has no action on", unfit=True)
             return
+        if active_job.job.only_if_automatic and not able.unfences:
+            self._finish_job(active_job, ok=False, reason=f"{active_job.job.agent} does not unfence automatically", unfit=True)
+            return
         if active_job.job.action in able.on_target and not fencing_devices.is_host_in_list(self._node, (active_job.job.target,)):
-            self._finish_job(
-                active_job, ok=False, reason=f"{active_job.job.agent} does that on {active_job.job.target} itself only"
-            )
+            reason = failure_reasons.only_on_target_reason(active_job.job.agent, active_job.job.target)
+            self._finish_job(active_job, ok=False, reason=reason)
             return
 
         active_job.check_action = fencing_devices.host_check_action(active_job.job.parameters, able.actions)
@@ -463,7 +472,7 @@ class FencingJobRunner:
 
     def _on_metadata(self, active_job: _ActiveJob, event: AgentExited) -> None:
         if event.rc is None:
-            self._finish_job(active_job, ok=False, reason=_agent_failure_reason(event))
+            self._finish_job(active_job, ok=False, reason=_agent_failure_reason(event), unfit=active_job.job.only_if_automatic)
             return
         able = parse_capabilities(event.stdout) if event.rc == 0 else None
         if able is None:
@@ -477,7 +486,10 @@ class FencingJobRunner:
             )
             able = AgentCapabilities()
         self._abilities[active_job.job.agent] = able
-        self._check_device_can_fence(active_job)
+        if active_job.job.only_if_automatic:
+            active_job.stage = FencingJobStage.QUEUED  # The job has not waited for its turn yet.
+        else:
+            self._check_device_can_fence(active_job)
 
     def _on_host_check_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
         names: tuple[str, ...] = ()
@@ -523,14 +535,25 @@ class FencingJobRunner:
             active_job.stage = FencingJobStage.PAUSE
             active_job.wake_us = self._now_us + RETRY_PAUSE_US
         elif event.rc == POWER_ON_EXIT_CODE:
-            reason = f"{active_job.job.agent} said that {active_job.job.target} is off, but its status says that it is on"
-            self._finish_job(active_job, ok=False, reason=reason)
+            self._finish_unconfirmed_off(active_job, "its status says that it is on")
         else:
             what = f"cannot verify that {active_job.job.target} is off; trusting the agent"
             self._out.append(
                 LogReport(warning("fencing.unproved", what, _agent_failure_reason(event), where=active_job.job.device))
             )
             self._finish_job(active_job, ok=True)
+
+    def _finish_unconfirmed_off(self, active_job: _ActiveJob, objection: str) -> None:
+        """End a job whose agent has reported a successful `off`, although its status has not confirmed that."""
+        job = active_job.job
+        reason = f"{job.agent} said that {job.target} is off, but {objection}"
+        if fencing_devices.requires_off_status(job.parameters):
+            self._finish_job(active_job, ok=False, reason=reason)
+            return
+        what = f"{job.target} may still be on; trusting the agent"
+        remedy = f"check that {job.target} is off. To let such a fencing fail, set pcmk_off_verify=true on {job.device}"
+        self._out.append(LogReport(warning("fencing.unproved", what, reason, remedy, where=job.device)))
+        self._finish_job(active_job, ok=True)
 
     # ---- time ----------------------------------------------------------------------------------------------------
 
@@ -555,6 +578,9 @@ class FencingJobRunner:
     def _fail_job_with_timeout(self, active_job: _ActiveJob) -> None:
         stage = active_job.stage
         self._terminate_agent(active_job)
+        if active_job.proofs and not fencing_devices.requires_off_status(active_job.job.parameters):
+            self._finish_unconfirmed_off(active_job, "its status has not confirmed that in time")
+            return
         within = (self._now_us - active_job.stage_began_us) // 1000
         questions = {
             FencingJobStage.ABILITIES: "its meta-data",

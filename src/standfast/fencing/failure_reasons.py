@@ -1,4 +1,4 @@
-"""Formats and parses the messages that say why a fencing operation timed out.
+"""Formats and parses the messages that say that a fencing operation timed out, or that no device could perform it.
 
 Fencing records are sent between nodes of different releases and carry their reason only as text: the last few failures of the
 request, joined by semicolons. No other module may look inside that text.
@@ -12,6 +12,8 @@ REQUEST_TIMEOUT_REASON = "fencing timed out"
 _TIMEOUT_REASON_PATTERN = re.compile(
     rf"(?:{REQUEST_TIMEOUT_REASON}|Fence agent did not complete within \d+ ms|no answer in time to [^;]*)$"
 )
+NO_DEVICE_REASON = "No fence device"
+_NO_DEVICE_REASON_PATTERN = re.compile(rf"{NO_DEVICE_REASON}|(?:.*; )?\S+: \S+ does that on \S+ itself only")
 
 
 def agent_timeout_reason(timeout_ms: int) -> str:
@@ -22,6 +24,16 @@ def agent_timeout_reason(timeout_ms: int) -> str:
 def agent_query_timeout_reason(step: str) -> str:
     """Return the failure message for a fence agent that did not return its meta-data, host list or status in time."""
     return f"no answer in time to {step}"
+
+
+def only_on_target_reason(agent: str, target: str) -> str:
+    """Return the failure message for an action that the fence agent can perform only on the node to be fenced."""
+    return f"{agent} does that on {target} itself only"
+
+
+def is_lack_of_device(reason: str) -> bool:
+    """Return True if the fencing failed because no device is configured for the target, or its device runs only there."""
+    return _NO_DEVICE_REASON_PATTERN.fullmatch(reason) is not None
 
 
 def is_timeout(reason: str) -> bool:

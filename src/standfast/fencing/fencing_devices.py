@@ -8,11 +8,14 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
+from standfast.base.cib_values import is_true
 from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, ParameterPairs
 
 HOST_LIST_ENTRIES_MAX = 4096
 DEFAULT_ACTION_ATTEMPTS = 2
+FENCING_ANSWER_TIMEOUT_S = 900
+"""How long a command waits for a fencing result. The coordinator gives up by itself once each level has had its time."""
 
 
 def can_fence(device: FenceDevice, target: str) -> bool | None:
@@ -108,6 +111,11 @@ def action_attempts_max(parameters: ParameterPairs, action: str) -> int:
     if text.isascii() and text.isdigit() and len(text) < 4:
         return max(1, int(text))
     return DEFAULT_ACTION_ATTEMPTS
+
+
+def requires_off_status(parameters: ParameterPairs) -> bool:
+    """Return True if an `off` fails when the device's status contradicts it (pcmk_off_verify, which Pacemaker lacks)."""
+    return is_true(dict(parameters).get("pcmk_off_verify", ""))
 
 
 def concurrent_action_limit(parameters: ParameterPairs) -> int:

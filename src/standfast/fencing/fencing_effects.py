@@ -33,6 +33,7 @@ class FencingJob:
     - `id` is new each time the job is assigned to a node.
     - `delay_ms` is added to the device's configured delay. A value of -1 means no delay at all.
     - `start` is the id of the cluster manager process on the target. The id changes when that process restarts.
+    - `only_if_automatic` limits an `on` to agents whose meta-data marks that action as automatic. Other agents are unfit.
     """
 
     id: str
@@ -44,6 +45,7 @@ class FencingJob:
     timeout_ms: int
     delay_ms: int
     start: str = ""
+    only_if_automatic: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,10 @@
 A target can have several ways to be fenced, such as fencing levels, which are tried in order. Each way consists of device
 actions that must all succeed. A job is the attempt of one node to run one such action. If the job fails, the next node tries.
 
+As in Pacemaker, each device waits for its own delay (pcmk_delay_base and pcmk_delay_max) at whichever level it is. The delay
+of the request itself (priority-fencing-delay) passes only once. Unfencing ends with every other device whose agent marks `on`
+as automatic, because each of those may have cut off the target.
+
 A reboot succeeds even if the target cannot be powered on again, because the target is fenced and its absence is visible. A
 reboot skips `on` for devices that cut off access, for example to storage, because the target may still be running. The target
 regains access when it rejoins (unfencing).
@@ -22,7 +26,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.report import LogReport, Report, notice, warning
-from standfast.fencing import failure_reasons, fencing_delay, fencing_devices, fencing_topology
+from standfast.fencing import failure_reasons, fencing_devices, fencing_topology
 from standfast.fencing.fencing_effects import (
     AssignFencingJob,
     CancelFencingJob,
@@ -56,6 +60,9 @@ class _FencingRequestState:
 
     - `alternatives` are the ways to fence the target that are left, the current one first. Each is a list of device actions.
     - `step` is the index of the current device action, and `nodes` lists the nodes that have not tried to run it yet.
+    - `delay_ms` is the request's own delay until a job has waited for it, and then 0. A value of -1 disables all delays.
+    - `succeeded_devices` lists the devices that have done their action, at any level.
+    - `is_completing_unfencing` is set once only the devices with automatic unfencing are left.
     - `is_done` is set once a device action of the current alternative has succeeded.
     - `was_away` means that the target has been absent at some time since the request was made.
     - `took_access` lists the devices that have cut off the target, for example from its storage, until it is unfenced.
@@ -70,12 +77,15 @@ class _FencingRequestState:
     nodes: list[str] = field(default_factory=list)
     node: str = ""
     job: FencingJob | None = None
+    assigned_us: int = 0
     answer_by_us: int = 0
-    delayed: bool = False
+    delay_ms: int = 0
     was_away: bool = False
     may_lapse: bool = False
     is_cancelling: bool = False
     is_done: bool = False
+    is_completing_unfencing: bool = False
+    succeeded_devices: set[str] = field(default_factory=set)
     took_access: set[str] = field(default_factory=set)
     reasons: list[str] = field(default_factory=list)
 
@@ -174,29 +184,20 @@ class Requests:
         alternatives = fencing_topology.fencing_alternatives(self.configuration, fence_request.target, fence_request.action)
         if not alternatives:
             self._out += [FencingOperationBegan(name, fence_request), LogReport(no_device_warning(fence_request.target))]
+            reason = failure_reasons.NO_DEVICE_REASON
             self._out.append(
                 FencingOperationEnded(
-                    name, fence_request, (fence_request.who,), ok=False, delegate="", reason="No fence device", is_final=True
+                    name, fence_request, (fence_request.who,), ok=False, delegate="", reason=reason, is_final=True
                 )
             )
             return
 
-        total_ms = 0
-        delays_ms = []
-        for chain in alternatives:
-            for device, action in chain:
-                total_ms += self._device_action_timeout_ms((device, action), fence_request)
-                delays_ms.append(
-                    fencing_delay.random_fencing_delay_ms(device.parameters, fence_request.target, 0)
-                    + self._longest_fencing_delay_ms(device)
-                )
-        most_ms = max(delays_ms)
-        deadline_us = (
-            self._now_us + (total_ms * 12 // 10 + fence_request.delay_ms + most_ms + JOB_RESULT_TIMEOUT_MARGIN_MS) * 1000
-        )
+        steps_ms = self._time_for_steps_ms([step for chain in alternatives for step in chain], fence_request)
+        deadline_us = self._now_us + (steps_ms + fence_request.delay_ms + JOB_RESULT_TIMEOUT_MARGIN_MS) * 1000
         request = _FencingRequestState(
             name, fence_request, [fence_request.who], list(alternatives), deadline_us, may_lapse=fence_request.may_lapse
         )
+        request.delay_ms = fence_request.delay_ms
         request.was_away = fence_request.target not in self._present
         self._requests[fence_request.target] = request
         under_way = self.ordered.latest_job_for_target(fence_request.target, fence_request.start)
@@ -210,7 +211,7 @@ class Requests:
         Return False if the job's node is gone, or if the job does not match any device action that `request` needs.
         """
         job = assigned_job.job
-        if assigned_job.node not in self._present:
+        if assigned_job.node not in self._present or job.only_if_automatic:
             return False
         for place, chain in enumerate(request.alternatives):
             steps = [(device.id, action) for device, action in chain]
@@ -227,21 +228,25 @@ class Requests:
 
     def _on_job_result(self, node: str, result: FencingJobResult) -> None:
         found = next((r for r in self._requests.values() if r.job is not None and r.job.id == result.job), None)
-        if found is None or found.node != node:
+        if found is None or found.job is None or found.node != node:
             return
+        # A job can fail before its delay, for example if its agent is missing. The next job then gives the head start.
+        has_waited = not result.unfit and self._now_us - found.assigned_us >= found.job.delay_ms * 1000
+        if result.ok or (has_waited and not result.recalled):
+            found.delay_ms = min(0, found.delay_ms)
         if result.ok:
             found.is_cancelling = False
             # A device has acted on the target, so the fencing can no longer be cancelled if the target rejoins.
             found.may_lapse = False
             found.is_done = True
-            if result.unfences and found.job is not None:
+            found.succeeded_devices.add(found.job.device)
+            if result.unfences:
                 found.took_access.add(found.job.device)
             self._on_device_action_done(found)
         elif result.recalled and not found.is_cancelling:
             # The job was cancelled before the device acted, but a new request wants the same fencing.
             # Give the node a new job, with the full fencing delay.
             found.nodes.insert(0, node)
-            found.delayed = False
             self._assign_device_action_to_node(found)
         else:
             reason = result.reason if result.recalled else f"{found.node}: {result.reason}"
@@ -308,6 +313,9 @@ class Requests:
 
     def _assign_device_action_to_node(self, request: _FencingRequestState) -> None:
         device, action = request.alternatives[0][request.step]
+        if not request.nodes and request.is_completing_unfencing:
+            self._on_device_action_done(request)  # No node can even ask whether this device unfences.
+            return
         if not request.nodes:
             request.reasons.append(f"no online node may run {device.id}")
             self._try_next_fencing_alternative(request)
@@ -317,14 +325,19 @@ class Requests:
         name = f"{request.id}.{self._entropy[:8]}-{self._count}"
         parameters = device.parameters_on(node)
         timeout_ms = self._device_action_timeout_ms((device, action), request.want)
-        delay_ms = request.want.delay_ms
-        if request.delayed or delay_ms < 0:
-            delay_ms = -1
-        target = request.want.target
-        start = request.want.start
-        self._send_job(
-            request, node, FencingJob(name, device.id, device.agent, parameters, target, action, timeout_ms, delay_ms, start)
+        job = FencingJob(
+            name,
+            device.id,
+            device.agent,
+            parameters,
+            request.want.target,
+            action,
+            timeout_ms,
+            request.delay_ms,
+            request.want.start,
+            only_if_automatic=request.is_completing_unfencing,
         )
+        self._send_job(request, node, job)
 
     def _send_job(self, request: _FencingRequestState, node: str, job: FencingJob) -> None:
         device, _ = request.alternatives[0][request.step]
@@ -336,18 +349,32 @@ class Requests:
             + self._longest_fencing_delay_ms(device)
             + JOB_RESULT_TIMEOUT_MARGIN_MS
         )
+        request.assigned_us = self._now_us
         request.answer_by_us = self._now_us + patience_ms * 1000
-        request.delayed = True
         self._out.append(AssignFencingJob(node, job))
 
     def _on_device_action_done(self, request: _FencingRequestState) -> None:
         request.step += 1
         if request.step < len(request.alternatives[0]):
             self._begin_device_action(request)
-        elif request.is_done:
-            self._finish_request(request, ok=True)
-        else:
+        elif not request.is_done:
             self._try_next_fencing_alternative(request)
+        elif steps := self._remaining_unfencing_steps(request):
+            request.alternatives = [steps]
+            request.step = 0
+            request.is_completing_unfencing = True
+            request.deadline_us += self._time_for_steps_ms(steps, request.want) * 1000
+            self._begin_device_action(request)
+        else:
+            self._finish_request(request, ok=True)
+
+    def _remaining_unfencing_steps(self, request: _FencingRequestState) -> tuple[DeviceAndAction, ...]:
+        """Return an `on` for each device that may still have to unfence the target. Only its agent's meta-data can tell."""
+        if request.want.action != "on" or request.is_completing_unfencing:
+            return ()
+        devices = fencing_devices.usable_devices(self.configuration, request.want.target)
+        left = [device for device in devices if device.id not in request.succeeded_devices]
+        return tuple((device, "on") for device in left if device.agent != fencing_devices.WATCHDOG_AGENT)
 
     def _on_device_action_failed(self, request: _FencingRequestState, reason: str, *, unfit: bool = False) -> None:
         if request.is_cancelling:
@@ -382,6 +409,12 @@ class Requests:
         who = tuple(request.who)
         delegate = request.node if ok else ""
         self._out.append(FencingOperationEnded(request.id, request.want, who, ok, delegate, reason, lapsed=lapsed))
+
+    def _time_for_steps_ms(self, steps: Collection[DeviceAndAction], fence_request: FenceRequested) -> int:
+        """Return the time allowed for the device actions. Each node that tries a device waits for its delay anew."""
+        timeouts_ms = sum(self._device_action_timeout_ms(step, fence_request) for step in steps)
+        delays_ms = sum(self._longest_fencing_delay_ms(device) * len(device.nodes) for device, action in steps if action != "on")
+        return timeouts_ms * 12 // 10 + delays_ms
 
     def _device_action_timeout_ms(self, step: DeviceAndAction, fence_request: FenceRequested) -> int:
         device, action = step

@@ -131,6 +131,7 @@ def test_durations_are_parsed_to_milliseconds() -> None:
 
 TWO = "node 1: n1\nnode 2: n2\n"
 BOTH = "primitive f1 stonith:fence_x params pcmk_host_list=n1{0}\nprimitive f2 stonith:fence_x params pcmk_host_list=n2{1}\n"
+KDUMP_FIRST = "primitive first stonith:fence_kdump\nfencing_topology n1: first f1 n2: first f2\n"
 RACE = (
     "warning if the two nodes lose contact, each may fence the other, and then both are down: quorum.two_node lets "
     "both keep running, and no fencing device gives one of them a head start (pcmk_delay_base=5s on the device that fences n1 "
@@ -156,6 +157,7 @@ RACE = (
         (TWO + "node 3: n3\n" + BOTH.format("", ""), False),
         (TWO + "primitive f1 stonith:fence_x params pcmk_host_list=n1\n", False),  # no device can fence n2
         (TWO + GOOD, False),
+        (TWO + BOTH.format(" pcmk_delay_base=5s", "") + KDUMP_FIRST, False),
     ],
 )
 def test_two_node_cluster_without_fencing_delay_gets_a_fence_race_warning(text: str, is_told: bool) -> None:
@@ -164,6 +166,17 @@ def test_two_node_cluster_without_fencing_delay_gets_a_fence_race_warning(text: 
         reports = check(configuration, lambda *agent: KNOWN.get(agent), is_two_node=lambda: is_two_node)  # noqa: B023
         told = [f"{report.severity.value} {report.as_one_line()}" for report in reports if report.code == "crm.fence-race"]
         assert told == ([RACE] if is_told and is_two_node else [])
+
+
+@pytest.mark.parametrize(
+    ("delay", "agent", "device"), [("", "fence_kdump", "f1"), (" pcmk_delay_base=5s", "fence_ipmilan", "first")]
+)
+def test_fence_race_warning_names_the_device_that_lacks_the_delay(delay: str, agent: str, device: str) -> None:
+    text = TWO + BOTH.format(delay, "") + KDUMP_FIRST.replace("fence_kdump", agent)
+    configuration = load(Configuration(etree.fromstring(EMPTY)), parse_text(text), LoadMethod.UPDATE)[0]
+    reports = check(configuration, lambda *agent: KNOWN.get(agent), is_two_node=lambda: True)
+    (race,) = (report for report in reports if report.code == "crm.fence-race")
+    assert race.remedy.startswith(f"pcmk_delay_base=n1:5s on {device} (then n1 wins)")
 
 
 @pytest.mark.parametrize(("nodes", "policy", "is_told"), [(2, "ignore", True), (2, "stop", False), (1, "ignore", False)])

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId, RunOwner, SecretsAwaited
+from standfast.base.report import LogReport
 from standfast.fencing.device_actions import FencingJobRunner
 from standfast.fencing.fencing_effects import (
     FENCING_RECORDS_MAX,
@@ -47,6 +48,7 @@ class Bench:
         self.read = b""
         """The standard input of the most recent agent."""
         self.ran: list[FencingJobResult] = []
+        self.logged: list[str] = []
         self.running: dict[int, str] = {}
         self.timer_us: int | None = None
 
@@ -72,6 +74,8 @@ class Bench:
                 return [AgentExited(run, -9, b"", b"")]
             case FencingJobFinished(ran):
                 self.ran.append(ran)
+            case LogReport(report):
+                self.logged.append(report.code)
             case SetTimer(at_us):
                 self.timer_us = at_us
             case _:
@@ -156,12 +160,18 @@ def test_failing_agent_is_retried_and_its_error_is_reported() -> None:
     assert bench.ran == [FencingJobResult("j1", ok=False, reason="no")]
 
 
-def test_job_fails_if_status_still_says_on_after_five_checks() -> None:
-    bench = Bench("off", "status", status=(0, b""))
-    bench.feed(RunFencingJob(job()))
+@pytest.mark.parametrize(("status", "checks"), [((0, b""), 5), (None, 1)], ids=["on", "hangs"])
+@pytest.mark.parametrize(("verify", "is_fenced"), [("false", True), ("true", False)])
+def test_off_that_the_status_does_not_confirm_fails_only_with_pcmk_off_verify(
+    status: tuple[int, bytes] | None, checks: int, verify: str, is_fenced: bool
+) -> None:
+    bench = Bench("off", "status", status=status)
+    bench.feed(RunFencingJob(job(pcmk_off_verify=verify)))
     bench.run()
-    assert bench.asked.count("status") == 5
-    assert not bench.ran[0].ok
+    assert bench.asked.count("status") == checks
+    assert [ran.ok for ran in bench.ran] == [is_fenced]
+    assert ("fencing.unproved" in bench.logged) == is_fenced
+    assert b"pcmk_off_verify" not in bench.read
 
 
 def test_missing_fence_agent_fails_the_job() -> None:

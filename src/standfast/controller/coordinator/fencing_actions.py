@@ -26,6 +26,7 @@ from standfast.base.unknown_names import no_such_node
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
+from standfast.controller.coordinator.manual_fencing import ManualRequest, ManualRequests
 from standfast.controller.coordinator.planning_loop import CoordinatorFeedback, FencingFailed, PlanAgain
 from standfast.controller.manager_messages import (
     CancelFencing,
@@ -91,23 +92,30 @@ class FencingActions:
         self._failures: dict[str, int] = {}
         self._against_this_node: set[str] = set()
         self._open_requests: dict[int, FencingRequested] = {}
+        self._manual = ManualRequests()
+        self._has_planned_as_coordinator = False
         self._first_plan_us: int | None = None
         self._last_coordinator: NodeId | None = None
         self._is_blocked_by_other_fencing = False
+        self._blocking_operation_id = ""
         self._feedback: list[CoordinatorFeedback] = []
 
     # ---- Plans and changes of coordinator ----
 
     def on_plan_made(self, plan: Plan | None) -> None:
-        """Take the fencing configuration from a new scheduler result (`plan`).
+        """Take the fencing configuration from a new scheduler result (`plan`), and begin the requests that waited for it.
 
         Also add to the fencing history the successful jobs that a previous coordinator node assigned but did not record.
         """
         if self._first_plan_us is None:
             self._first_plan_us = self._out.now.us
-        if plan is None:
+        if plan is not None:
+            self._requests.configuration = effective_fencing_config(plan.fencing, self._replica.cib.root, self._managers.settings)
+        if not self._managers.is_coordinator:
             return
-        self._requests.configuration = effective_fencing_config(plan.fencing, self._replica.cib.root, self._managers.settings)
+        self._has_planned_as_coordinator = True
+        for manual in self._manual.take_deferred():
+            self._begin_manual_fencing(manual)
         for ordered in self._requests.ordered.succeeded_jobs():
             if ordered.fencing_operation_id not in self._requests.pending_request_ids and ordered.ran is not None:
                 self._on_job_result_for_former_coordinator(ordered.node, ordered.ran)
@@ -149,11 +157,25 @@ class FencingActions:
         self._drop_unstarted_jobs()
         self._mark_abandoned_fencing_failed()
         self._broadcast_history()
+        if not self._has_planned_as_coordinator:
+            self._adopt_manual_fencing_under_way()
         late_members = tuple(map(self._managers.name, self._members_awaiting_manager_start()))
         self._step_fencing_requests(
             fencing_effects.FencingExecutorNodesChanged(self._names_of_nodes_with_manager(), late_members)
         )
         return self._drain_feedback_for_planning_loop()
+
+    def _adopt_manual_fencing_under_way(self) -> None:
+        """Continue the clients' requests for which a job has been assigned, without waiting until they are sent again.
+
+        The first plan would otherwise come first, and reboot a lost node that an administrator has just turned off.
+        """
+        for manual in self._manual.open_requests():
+            target = manual.request.target
+            is_sender_present = manual.sender in self._managers.present_node_ids
+            is_awaited = is_sender_present and self._managers.incarnations.get(manual.sender) == manual.sender_process_id
+            if is_awaited and self._requests.ordered.latest_job_for_target(target, self._managers.manager_process_id_of(target)):
+                self._manual.defer(manual)
 
     def resend_pending_to_new_coordinator(self) -> None:
         """Send a new coordinator node the unrecorded fencing results and the clients' unanswered fencing requests.
@@ -178,6 +200,8 @@ class FencingActions:
         self._drop_unstarted_jobs()
         self._requests.drop_all_requests()
         self._planned.clear()
+        self._manual.take_deferred()  # Their nodes send them to the new coordinator.
+        self._has_planned_as_coordinator = False
 
     def _mark_abandoned_fencing_failed(self) -> None:
         """Mark pending fencing records from a previous coordinator as failed, unless a present node is still running the job."""
@@ -294,8 +318,14 @@ class FencingActions:
                 self._requests.ordered.on_job_result(ran)
                 if coordinates:
                     self._on_job_result(self._managers.name(sender), ran)
-            case FencingRequested() if coordinates:
-                self._on_fencing_requested(sender, event)
+            case FencingRequested(action="confirm"):
+                if coordinates:
+                    self._on_node_confirmed_down(sender, event)
+            case FencingRequested():
+                manual = ManualRequest(sender, self._managers.incarnations.get(sender, ""), event)
+                self._manual.on_request(manual)
+                if coordinates:
+                    self._begin_manual_fencing(manual)
             case FencingRecorded(record, replies):
                 self._on_fencing_recorded(record, replies)
             case FencingHistoryShared(records):
@@ -338,8 +368,12 @@ class FencingActions:
 
     def _on_fencing_recorded(self, record: fencing_effects.FencingRecord, replies: tuple[tuple[NodeId, int], ...]) -> None:
         self.history.add_or_update_record(record)
+        self._manual.on_recorded(record, replies)
         if record.phase is not FencingPhase.PENDING:
             self._requests.ordered.forget(record.id)
+        if record.id == self._blocking_operation_id and self._managers.is_coordinator:
+            # A plan from before the result was recorded would fence the node again.
+            self._feedback.append(PlanAgain("a fencing action that blocked another has finished"))
         self._managers.mark_fenced(self.history.last_fenced_manager_ids())
         self._out.publish(
             FencingChanged(record.target, record.action, record.phase.value, record.client, record.delegate, record.reason)
@@ -373,20 +407,28 @@ class FencingActions:
         self._open_requests[token] = numbered
         self._out.propose(event=numbered)
 
-    def _on_fencing_requested(self, sender: NodeId, request: FencingRequested) -> None:
-        target = request.target
-        who = f"{CLIENT}:{sender}:{request.token}"
-        now_s = self._out.now.wall_s
-        asked = (who, request.client, self._managers.name(sender), request.delay_ms, request.timeout_ms)
-        if request.action != "confirm":
-            self._step_fencing_requests(
-                fencing_effects.FenceRequested(target, request.action, *asked, start=self._managers.manager_process_id_of(target))
-            )
-            return
+    def _begin_manual_fencing(self, manual: ManualRequest) -> None:
+        request = manual.request
+        if not self._has_planned_as_coordinator:
+            self._manual.defer(manual)
+        elif (record := self._manual.result_of(manual)) is not None:
+            self._out.propose(event=FencingRecorded(record, ((manual.sender, request.token),)))
+        else:
+            start = self._managers.manager_process_id_of(request.target)
+            self._step_fencing_requests(replace(self._fence_request_of_client(manual.sender, request), start=start))
 
-        record = self._new_history_record(
-            f"{self._boot}-{sender}-{request.token}-{now_s}", fencing_effects.FenceRequested(target, "off", *asked)
+    def _fence_request_of_client(self, sender: NodeId, request: FencingRequested) -> fencing_effects.FenceRequested:
+        who = f"{CLIENT}:{sender}:{request.token}"
+        origin = self._managers.name(sender)
+        return fencing_effects.FenceRequested(
+            request.target, request.action, who, request.client, origin, request.delay_ms, request.timeout_ms
         )
+
+    def _on_node_confirmed_down(self, sender: NodeId, request: FencingRequested) -> None:
+        target = request.target
+        now_s = self._out.now.wall_s
+        as_fencing = replace(self._fence_request_of_client(sender, request), action="off")
+        record = self._new_history_record(f"{self._boot}-{sender}-{request.token}-{now_s}", as_fencing)
         record = replace(record, phase=FencingPhase.SUCCESS, delegate=MANUAL_CONFIRMATION_DELEGATE, completed_s=now_s)
         if target in map(self._managers.name, self._managers.members):
             record = replace(record, phase=FencingPhase.FAILED, reason="it is in the cluster again: it is not down")
@@ -434,7 +476,7 @@ class FencingActions:
             self._is_blocked_by_other_fencing = True
         elif self._is_blocked_by_other_fencing:
             self._is_blocked_by_other_fencing = False
-            self._feedback.append(PlanAgain("a fencing action that blocked another has finished"))
+            self._blocking_operation_id = ended.id
 
         want = ended.want
         record = self._new_history_record(ended.id, want)
@@ -526,6 +568,7 @@ class FencingActions:
 
     def check(self) -> None:
         self._requests.check()
+        self._manual.check()
         self.history.check()
 
 

@@ -7,6 +7,10 @@ daemons/fenced/fenced_scheduler.c, register_if_fencing_device).
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from lxml.etree import _Element as Element
+
 from standfast.base.cib_values import parse_int_or_default
 from standfast.base.durations import interval_ms
 from standfast.base.fencing_configuration import FENCING_LEVEL_INDEX_MAX, FenceDevice, FenceLevel, FencingConfiguration
@@ -24,7 +28,7 @@ FENCING_LEVELS_MAX = 1024
 def fencing_configuration(cluster: Cluster) -> FencingConfiguration:
     """Return the fencing devices and levels. Call this after constraints are unpacked and before resources are assigned."""
     devices = [d for top in cluster.resources for rsc in primitives(top) if (d := _fence_device_config(cluster, rsc)) is not None]
-    levels = _fencing_levels(cluster)
+    levels = parse_fencing_levels(cluster.root.iterfind("configuration/fencing-topology/fencing-level"))
     wanted = any(level.kind == "target-attribute" for level in levels)
     attributes = tuple((node.name, tuple(sorted(node.attrs.items()))) for node in cluster.nodes) if wanted else ()
     return FencingConfiguration(tuple(devices), levels, attributes, interval_ms(cluster.option("fencing-timeout")) or 60_000)
@@ -60,9 +64,10 @@ def _parameter_pairs(params: dict[str, str]) -> tuple[tuple[str, str], ...]:
     return tuple(sorted(params.items()))
 
 
-def _fencing_levels(cluster: Cluster) -> tuple[FenceLevel, ...]:
+def parse_fencing_levels(elements: Iterable[Element]) -> tuple[FenceLevel, ...]:
+    """Return the levels that the <fencing-level> elements define. Invalid ones are skipped."""
     found = []
-    for element in list(cluster.root.iterfind("configuration/fencing-topology/fencing-level"))[:FENCING_LEVELS_MAX]:
+    for element in list(elements)[:FENCING_LEVELS_MAX]:
         index = parse_int_or_default(element.get("index", ""), 0)
         kind = next((k for k in ("target", "target-pattern", "target-attribute") if element.get(k) is not None), "")
         if not kind or not 1 <= index <= FENCING_LEVEL_INDEX_MAX:

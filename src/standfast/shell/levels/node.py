@@ -108,7 +108,9 @@ class NodeLevel(Level):
     )
     def do_fence(self, call: CommandCall) -> bool:
         """Reboot a node through its fence device, and wait until the device confirms it."""
-        done = self.cluster.call("fence", node=call.words[0], action="reboot", client="crm")
+        from standfast.fencing.fencing_devices import FENCING_ANSWER_TIMEOUT_S
+
+        done = self.cluster.call("fence", FENCING_ANSWER_TIMEOUT_S, node=call.words[0], action="reboot", client="crm")
         self.output.info(f"node {call.words[0]} was fenced by {done.get('delegate', '')}")
         return True
 

@@ -17,7 +17,8 @@ from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, op
 from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.date_text import ctime_text, iso_text
 from standfast.compat.status_sections import describe_fencing_record, fence_event_attributes, newest_fencing_records
-from standfast.fencing.fencing_devices import parse_host_list
+from standfast.fencing import failure_reasons
+from standfast.fencing.fencing_devices import FENCING_ANSWER_TIMEOUT_S, parse_host_list
 from standfast.host import fence_agents
 from standfast.host.secret_files import parameters_for_manual_run
 
@@ -47,7 +48,7 @@ _ADDITIONAL_OPTIONS = (
     option("environment", "e", "env-option", value="NAME", text="with -K: the parameter from the variable OCF_RESKEY_NAME"),
     option("tag", "T", "tag", value="TAG", text="the name under which the history has this request"),
     option("device", "v", "device", takes="maybe", value="DEVICE", text="with -K: the device that the parameters are for"),
-    option("timeout", "t", "timeout", value="SECONDS", text=f"how long it may take (default {DEFAULT_TIMEOUT_S})"),
+    option("timeout", "t", "timeout", value="SECONDS", text=f"how long each device may take (default {DEFAULT_TIMEOUT_S})"),
     option("delay", "y", "delay", value="SECONDS", text="wait before fencing"),
     option("as-id", "n", "as-node-id", text="with -h: the node is given by its id"),
     option("tolerance", "tolerance", value="SECONDS", text="do nothing if the same action succeeded within this time"),
@@ -92,7 +93,10 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
         if not options.value("agent"):
             raise _usage_error("Please specify an agent to query using -a,--agent [value]", "")
         return (_print_agent_metadata if action == "metadata" else _validate_device_parameters)(options, output)
-    manager = ManagerClient("stonith_admin", timeout_s=_numeric_option(options, "timeout", DEFAULT_TIMEOUT_S) + 10)
+    wait_s = _numeric_option(options, "timeout", DEFAULT_TIMEOUT_S) + 10
+    if action in _FENCE_ACTION_BY_OPTION:
+        wait_s += _numeric_option(options, "delay", 0) + FENCING_ANSWER_TIMEOUT_S
+    manager = ManagerClient("stonith_admin", timeout_s=wait_s)
     try:
         return _HANDLERS[action](manager, options, output, options.value(action))
     except Refused as refused:
@@ -109,7 +113,12 @@ def _fence_node(manager: ManagerClient, options: ParsedOptions, output: ToolOutp
     if _was_recently_fenced(manager, options, node, action):
         return 0
     delay_s, timeout_s = _numeric_option(options, "delay", 0), _numeric_option(options, "timeout", DEFAULT_TIMEOUT_S)
-    manager.call("fence", node=node, action=action, client=_client_name(options), delay_s=delay_s, timeout_s=timeout_s)
+    try:
+        manager.call("fence", node=node, action=action, client=_client_name(options), delay_s=delay_s, timeout_s=timeout_s)
+    except Refused as refused:
+        if any(failure_reasons.is_lack_of_device(report.why) for report in refused.reports):
+            raise Refused(*refused.reports, exit_code=EXIT_NO_SUCH_OBJECT) from None
+        raise
     return 0
 
 
