@@ -100,3 +100,17 @@ def test_delayed_start_is_dropped_when_the_membership_changes() -> None:
     rig.run(12)
     assert starts_and_stops(rig) == []
     assert rig.where()["dummy"] == "n3"
+
+
+@pytest.mark.parametrize("does_announce_itself", [True, False])
+def test_wait_request_is_not_answered_while_a_late_member_may_still_announce_itself(does_announce_itself: bool) -> None:
+    rig = cluster_without_fencing("n1")
+    install_view_while_disk_stalls(rig, "n3", 1, 2, 3)
+    rig.run(3)
+
+    assert rig.ask("n2", "wait") == {}
+    if does_announce_itself:
+        rig.disk_done("n3")
+    rig.run(0.5 if does_announce_itself else 8)
+
+    assert rig.host("n2").answers[rig.requests][0]["stable"]

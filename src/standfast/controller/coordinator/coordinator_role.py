@@ -321,10 +321,16 @@ class CoordinatorRole:
         self.fencing.on_view_installed()
 
     def _notify_idle_waiters(self) -> None:
-        if self._managers.is_coordinator and self._coordinator.is_cluster_idle:
-            for asker, token in self._settled_waiters:
-                self._out.propose(event=manager_messages.ClusterSettled(asker, token))
-            self._settled_waiters.clear()
+        managers = self._managers
+        if not self._settled_waiters or not managers.is_coordinator or not self._coordinator.is_cluster_idle:
+            return
+        # A member that has yet to announce itself brings more work: its probes, and whatever moves there.
+        if managers.members_still_awaited(self._out.now.us, self._replica.members_without_manager):
+            self._out.add(SetTimer(managers.join_announcement_deadline_us, ControllerTimer.LATE_MEMBER))
+            return
+        for asker, token in self._settled_waiters:
+            self._out.propose(event=manager_messages.ClusterSettled(asker, token))
+        self._settled_waiters.clear()
 
     # ---- Performing the coordinator's decisions ----
 
