@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.cib_values import INFINITY
 from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
 from standfast.controller.coordinator.running_transition import RunningTransition, TransitionState, target_rc
@@ -57,6 +58,37 @@ def test_aborted_transition_ends_only_after_its_running_actions_finish() -> None
     run.abort("the configuration changed")
     assert state(run) is TransitionState.ENDING
     assert run.on_action_succeeded(1) == ()
+    assert state(run) is TransitionState.ABORTED
+
+
+ADDRESS_MOVE = Graph(tuple(each if each.id == 2 else replace(each, agent=FAILOVER_IP) for each in MOVE.actions))
+
+
+@pytest.mark.parametrize(("graph", "started"), [(ADDRESS_MOVE, ["start on n2"]), (MOVE, [])])
+def test_change_of_the_status_spares_only_the_start_of_an_address_whose_stop_has_begun(graph: Graph, started: list[str]) -> None:
+    run = RunningTransition(graph, 0, "u")
+    run.start_ready_actions()
+    for _ in range(2):
+        run.abort("the status changed", spares_moving_addresses=True)
+    assert names(run.on_action_succeeded(1)) == started
+    run.check()
+
+
+def test_spared_start_is_cancelled_by_a_change_of_the_configuration() -> None:
+    run = RunningTransition(ADDRESS_MOVE, 0, "u")
+    run.start_ready_actions()
+    run.abort("the status changed", spares_moving_addresses=True)
+    run.abort("the configuration changed")
+    assert run.on_action_succeeded(1) == ()
+    assert state(run) is TransitionState.ABORTED
+
+
+def test_spared_start_does_not_follow_a_failed_stop() -> None:
+    run = RunningTransition(ADDRESS_MOVE, 0, "u")
+    run.start_ready_actions()
+    run.abort("the status changed", spares_moving_addresses=True)
+    run.on_unexpected_result(1, "stop failed")
+    assert run.start_ready_actions() == ()
     assert state(run) is TransitionState.ABORTED
 
 

@@ -216,7 +216,7 @@ class Coordinator:
                         return self._pause_and_replan(reason)
                     self._was_aborted_by_status = True
                 self._replan_reason = self._replan_reason or reason
-                self._run.abort(reason)
+                self._run.abort(reason, spares_moving_addresses=is_status)
                 return self._continue_transition(now_us)
             case CoordinatorState.PLANNING | CoordinatorState.DELAYING:
                 self._replan_reason = self._replan_reason or reason
@@ -467,6 +467,7 @@ class Coordinator:
     # ---- Abandoned transitions ----
 
     def _abandon(self, run: RunningTransition) -> None:
+        run.abort(run.abort_reason, priority=0)  # The next plan also decides about the starts that the abort has spared.
         self._abandoned.append(run)
         self._forget_ended_transitions()
 

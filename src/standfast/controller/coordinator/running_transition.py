@@ -62,6 +62,9 @@ class RunningTransition:
     Pacemaker also starts a resource of priority INFINITY after the preceding stop has failed. In Standfast, only notifications
     can follow a failure.
 
+    An abort may spare the start of a failover IP whose stop has begun. The keepers may already have handed that address over
+    (agents/ip/direct_handover.py), and a next plan that chose another node would take it from its clients a second time.
+
     Invariants (`check`):
     - An action starts at most once, and only after all its inputs have succeeded. For a post notification, they
       need only have ended.
@@ -92,6 +95,7 @@ class RunningTransition:
     _starts_after: dict[int, dict[str, Action]] = field(default_factory=dict)
     """A cache for `find_start_waiting_only_for`, by the id of a stop or of the end of its step."""
     _after_failure: set[int] = field(default_factory=set)
+    _spared_starts: frozenset[int] = frozenset()
 
     def __post_init__(self) -> None:
         self.graph.check()
@@ -176,12 +180,24 @@ class RunningTransition:
         """
         if self.state is not TransitionState.RUNNING:
             return None
+        return self._starts_waiting_only_for(stop).get(stop.resource)
+
+    def _starts_waiting_only_for(self, stop: Action) -> dict[str, Action]:
         followers = (self._by_id[each] for each in self._followers.get(stop.id, ()))
         last = next((each for each in followers if each.operation == STEP_END_OPERATION), stop)
         if last.id not in self._starts_after:
             has_begun = self._started.issuperset(last.inputs)
             self._starts_after[last.id] = self._starts_unblocked_by(last) if has_begun else {}
-        return self._starts_after[last.id].get(stop.resource)
+        return self._starts_after[last.id]
+
+    def _starts_of_moving_addresses(self) -> frozenset[int]:
+        stops = [each for each in self._in_flight.values() if each.operation == "stop" and each.uses_builtin_ipaddr2]
+        starts: dict[str, Action] = {}
+        for stop in stops:
+            if stop.resource not in starts:  # Adjacent addresses share their answer.
+                starts |= self._starts_waiting_only_for(stop)
+        stopped = {each.resource for each in self.graph.actions if each.operation == "stop" and each.id in self._started}
+        return frozenset(start.id for name, start in starts.items() if start.uses_builtin_ipaddr2 and name in stopped)
 
     def _starts_unblocked_by(self, action: Action) -> dict[str, Action]:
         starts = {}
@@ -220,16 +236,19 @@ class RunningTransition:
         """Abort the transition because the action was not executed, or its result is unknown."""
         self._fail_action(action_id, reason, INFINITY)
 
-    def abort(self, reason: str, priority: int = INFINITY) -> None:
+    def abort(self, reason: str, priority: int = INFINITY, *, spares_moving_addresses: bool = False) -> None:
         """Cancel the unstarted actions whose priority is below `priority`. The transition ends when the others have finished."""
         self.is_paused = False
+        if not spares_moving_addresses:
+            self._spared_starts = frozenset()
+        elif self.state is TransitionState.RUNNING:
+            self._spared_starts = self._starts_of_moving_addresses()
         if self.state is TransitionState.RUNNING:
             self.state = TransitionState.ENDING
             self.abort_reason = reason
-        if priority > self._abort_priority:
-            self._abort_priority = priority
-            self._ready = [action_id for action_id in self._ready if not self._is_cancelled(action_id)]
-            self._throttled = [action_id for action_id in self._throttled if not self._is_cancelled(action_id)]
+        self._abort_priority = max(self._abort_priority, priority)
+        self._ready = [action_id for action_id in self._ready if not self._is_cancelled(action_id)]
+        self._throttled = [action_id for action_id in self._throttled if not self._is_cancelled(action_id)]
         self._held.clear()
 
     @property
@@ -314,7 +333,11 @@ class RunningTransition:
         action = self._by_id[action_id]
         if action.kind is ActionKind.PSEUDO or action.is_post_notification:
             return False
-        return action_id in self._after_failure or action.priority < self._abort_priority or self._abort_priority >= INFINITY
+        if action_id in self._after_failure:
+            return True
+        if action_id in self._spared_starts:
+            return False
+        return action.priority < self._abort_priority or self._abort_priority >= INFINITY
 
     def _finish_if_nothing_can_run(self) -> None:
         if self.is_over or self._in_flight or self._held:
