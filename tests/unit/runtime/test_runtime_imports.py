@@ -2,25 +2,48 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
+from functools import cache
+from pathlib import Path
 
 import pytest
 
 UNUSED = ("http.client", "email", "urllib.request", "tempfile", "lzma", "xml.sax", "sqlite3", "rich", "prompt_toolkit", "yaml")
 """Modules that no daemon may import. Each of them pulls in many more."""
 
+NODE_PACKAGES = {"agents", "api", "base", "client", "compat", "config", "engine", "host", "runtime", "startup", "version"}
+MANAGER_PACKAGES = {"cib", "clouds", "controller", "crm_language", "diagnosis", "executor", "fencing", "history", "openstack"}
+MANAGER_PACKAGES |= {"processes", "remote", "scheduler", "sharing"}
 
-@pytest.mark.slow
+pytestmark = pytest.mark.slow
+
+
+@cache
+def loaded_modules(daemon: str) -> dict[str, str]:
+    """Return the file of each module that the daemon imports."""
+    script = f"""import json, sys
+from standfast.startup import main
+main._import_{daemon}()
+print(json.dumps({{name: getattr(module, "__file__", "") for name, module in sys.modules.items()}}))"""
+    return json.loads(subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True).stdout)
+
+
 @pytest.mark.parametrize(
-    ("loads", "unused"),
-    [
-        ("_import_engine", UNUSED),
-        ("_import_keeper", (*UNUSED, "cryptography", "lxml")),
-        ("_import_manager", (*UNUSED, "cryptography")),
-    ],
+    ("daemon", "unused"),
+    [("engine", UNUSED), ("keeper", (*UNUSED, "cryptography", "lxml")), ("manager", (*UNUSED, "cryptography"))],
 )
-def test_daemons_do_not_import_modules_they_do_not_need(loads: str, unused: tuple[str, ...]) -> None:
-    script = f"import sys; from standfast.startup import main as daemon; daemon.{loads}(); print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True).stdout.split()
-    assert [name for name in unused if name in loaded] == []
+def test_daemons_do_not_import_modules_they_do_not_need(daemon: str, unused: tuple[str, ...]) -> None:
+    assert [name for name in unused if name in loaded_modules(daemon)] == []
+
+
+@pytest.mark.parametrize(
+    ("daemon", "packages", "recorded_kib"),
+    [("engine", {"history", "joining"}, 1295), ("keeper", {"processes"}, 996), ("manager", MANAGER_PACKAGES, 4050)],
+)
+def test_source_that_a_daemon_loads_grows_by_at_most_a_tenth(daemon: str, packages: set[str], recorded_kib: int) -> None:
+    """Every node keeps this code in memory. Before you raise a figure, see whether the daemon needs the new imports."""
+    own = {name: file for name, file in loaded_modules(daemon).items() if name.startswith("standfast.")}
+    assert {name.split(".")[1] for name in own} <= NODE_PACKAGES | packages
+    assert sum(Path(file).stat().st_size for file in own.values()) / 1024 <= 1.1 * recorded_kib
