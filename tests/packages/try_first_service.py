@@ -83,6 +83,17 @@ class FirstService:
         self.first.must(typed("crm drill --probe 172.16.0.100:80").replace("crm", "crm -F"))
         return ""
 
+    def keep_it_in_a_file(self) -> str:
+        """the page's file matches the cluster, and builds it again after nginx and the check were taken out"""
+        lines = re.findall(r"(?m)^script .*\n", (systems.PACKAGING.parent / PAGE).read_text())
+        self.first.write("/root/cluster.crm", "".join(lines).encode())
+        self.first.write("/root/address.crm", lines[0].encode())
+        said = self.first.must("cd /root; " + typed("crm configure apply --check cluster.crm"))
+        self.first.must("crm -w configure apply /root/address.crm && ! systemctl is-active nginx")
+        self.first.must("cd /root; " + typed("crm configure apply cluster.crm") + " && crm wait 60")
+        self._wait_for_page_from(self.first)
+        return "" if "already matches" in said else said
+
     def add_service_that_runs_once(self) -> str:
         """a unit is refused until both nodes have it, and then runs only with the address"""
         self.first.write("/etc/systemd/system/shop.service", SHOP_UNIT.encode())
@@ -120,6 +131,7 @@ def try_first_service(release: str) -> int:
                 steps.break_nginx,
                 steps.add_health_check,
                 steps.drill,
+                steps.keep_it_in_a_file,
                 steps.add_service_that_runs_once,
                 steps.cut_power,
             )

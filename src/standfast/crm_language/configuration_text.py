@@ -42,11 +42,22 @@ def show(
     providers: OcfProviderLookup = assume_heartbeat_provider,
 ) -> str:
     """Return the statements for `objects` (default: all), without a trailing newline."""
-    chosen = configuration.objects() if objects is None else list(objects)
-    plain = FormatContext(referenced_ids(configuration.root), (), len(configuration.node_names()), providers)
-    masked = FormatContext(plain.referenced, tuple(masked_patterns), plain.nodes, providers)
-    used: set[str] = set()  # All XML ids of the CIB. The set is filled on first use, because few objects need it.
-    return "\n".join(_format_as_crm_or_xml(configuration, item, plain, masked, used) for item in chosen)
+    formatter = StatementFormatter(configuration, providers)
+    chosen = configuration.objects() if objects is None else objects
+    return "\n".join(formatter.statement(item, masked_patterns) for item in chosen)
+
+
+class StatementFormatter:
+    """Formats any number of objects with one scan of their configuration, which must not change meanwhile."""
+
+    def __init__(self, configuration: Configuration, providers: OcfProviderLookup) -> None:
+        self._configuration = configuration
+        self._plain = FormatContext(referenced_ids(configuration.root), (), len(configuration.node_names()), providers)
+        self._ids_in_use: set[str] = set()  # The set is filled on first use, because few objects need it.
+
+    def statement(self, item: ConfigObject, masked_patterns: Sequence[str] = ()) -> str:
+        masked = FormatContext(self._plain.referenced, tuple(masked_patterns), self._plain.nodes, self._plain.providers)
+        return _format_as_crm_or_xml(self._configuration, item, self._plain, masked, self._ids_in_use)
 
 
 def format_as_xml(

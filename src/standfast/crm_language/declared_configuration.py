@@ -1,6 +1,7 @@
 """Computes the configuration that `crm configure apply` commits for a crm text, and the difference to the present one.
 
-The text replaces the configuration, as in `load replace`. What a text cannot know is carried over from the running cluster:
+The text replaces the whole configuration, as in `load replace`, or only the objects that its source owns. What it cannot
+know is carried over from the running cluster:
 
 - What operators do from day to day: standby, maintenance, stopped and unmanaged resources, moves, bans, drills and secrets.
 - What the cluster and its agents write: node attributes, and properties that are not options for users.
@@ -15,7 +16,7 @@ from __future__ import annotations
 
 import copy
 import difflib
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from lxml import etree
@@ -28,18 +29,19 @@ from standfast.base.report import Report, notice
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.crm_language import configuration_edit, configuration_text, grammar_tables
 from standfast.crm_language.configuration import (
-    RESOURCE_REFERENCE_ATTRIBUTES,
     ConfigObject,
     Configuration,
+    WorkingCopy,
     assign_unique_ids,
     referenced_resource_ids,
     remove_from_parent,
     used_ids,
 )
 from standfast.crm_language.configuration_changes import NVPAIR_NAMES_WRITTEN_BY_CLUSTER
-from standfast.crm_language.declaration_record import erase_declaration_record
+from standfast.crm_language.declaration_record import BOOKKEEPING_SET_IDS, erase_declaration_record
 from standfast.crm_language.move_constraints import BAN, PREFER
 from standfast.crm_language.parse_objects import OcfProviderLookup
+from standfast.crm_language.remove_objects import remove
 from standfast.crm_language.statement_parser import Definition
 from standfast.history.history_entries import DRILL_CONSTRAINT_ID_PREFIX
 
@@ -67,11 +69,18 @@ class ObjectChange:
 
 
 def configuration_declared_by(
-    definitions: Sequence[Definition], present: Configuration
+    definitions: Sequence[Definition], present: Configuration, owned: Collection[str] | None = None
 ) -> tuple[Configuration, tuple[Report, ...]]:
-    """Return the configuration that the statements declare for a cluster that has `present`, and notices for the user."""
+    """Return the configuration that the statements declare for a cluster that has `present`, and notices for the user.
+
+    `owned` lists the objects and options that are deleted if the statements lack them, as `ownership_keys` names them. None
+    stands for the whole configuration.
+    """
     statements = _with_option_sets_joined([replace(definition, comments=()) for definition in definitions])
-    wanted, reports = configuration_edit.load(present, statements, configuration_edit.LoadMethod.REPLACE)
+    if owned is None:
+        wanted, reports = configuration_edit.load(present, statements, configuration_edit.LoadMethod.REPLACE)
+    else:
+        wanted, reports = _with_owned_part_replaced(present, statements, owned)
     for pair in wanted.configuration.findall("crm_config/*/nvpair"):
         if pair.get("name") in NVPAIR_NAMES_WRITTEN_BY_CLUSTER:
             remove_from_parent(pair)
@@ -87,6 +96,52 @@ def configuration_declared_by(
             notices += _carry_values(item, wanted, ids_in_use)
     wanted.drop_index()
     return wanted, tuple(notices)
+
+
+def ownership_keys(definitions: Sequence[Definition]) -> frozenset[str]:
+    """Return the id of each object that the statements define, and SET/NAME for each option, because others share its set."""
+    keys = set()
+    for definition in definitions:
+        if _is_shared_option_set(definition):
+            keys |= {f"{definition.ident}/{pair.get('name')}" for pair in definition.element.iterfind("nvpair[@name]")}
+        elif definition.keyword not in ("node", "monitor"):
+            nested = definition.element.iterdescendants(*grammar_tables.CONTAINER_MEMBER_TAGS)
+            keys |= {definition.ident, *(each.get("id", "") for each in nested)}
+    return frozenset(keys)
+
+
+def _is_shared_option_set(definition: Definition) -> bool:
+    return definition.keyword in grammar_tables.PROPERTY_SET_KEYWORDS and definition.element.find("rule") is None
+
+
+def _with_owned_part_replaced(
+    present: Configuration, statements: Sequence[Definition], owned: Collection[str]
+) -> tuple[Configuration, tuple[Report, ...]]:
+    """Replace the `owned` objects and options, and those that the statements name, with the statements."""
+    shared = [each for each in statements if each.keyword == "node" or _is_shared_option_set(each)]
+    objects = [each for each in statements if each.keyword != "node" and not _is_shared_option_set(each)]
+    keyword_by_id = {each.ident: each.keyword for each in objects if each.keyword != "monitor"}
+    stated = ownership_keys(statements)
+    replaced = stated.union(owned)
+
+    draft = WorkingCopy(present.copy())
+    for item in draft.document.objects():
+        if item.keyword in grammar_tables.PROPERTY_SET_KEYWORDS:
+            for pair in item.element.findall("nvpair"):
+                if (key := f"{item.ident}/{pair.get('name')}") in replaced and key not in stated:
+                    remove_from_parent(pair)
+    # An old constraint would follow its resource into a new group, and an id cannot pass to another kind of object.
+    outdated = [
+        item
+        for item in draft.document.objects()
+        if item.keyword != "node" and item.ident in replaced
+        if item.keyword in grammar_tables.CONSTRAINT_KEYWORDS or keyword_by_id.get(item.ident, item.keyword) != item.keyword
+    ]
+    remove(draft, outdated, quietly=True)
+    rest, reports = configuration_edit.load(draft.finish(), shared, configuration_edit.LoadMethod.UPDATE)
+    selected = [item for item in rest.objects() if item.keyword != "node" and item.ident in replaced]
+    wanted, more = configuration_edit.load(rest, objects, configuration_edit.LoadMethod.EDIT, selected)
+    return wanted, (*reports, *more)
 
 
 def _with_option_sets_joined(definitions: Sequence[Definition]) -> list[Definition]:
@@ -193,12 +248,14 @@ class _Statements:
     """The objects of a configuration by keyword and name, with the values of each set in alphabetical order."""
 
     def __init__(self, configuration: Configuration, providers: OcfProviderLookup) -> None:
-        self._configuration, self._providers = configuration.copy(), providers
+        self._configuration = configuration.copy()
         for attribute_set in dict.fromkeys(map(_parent, self._configuration.configuration.iter("nvpair"))):
             attribute_set.extend(sorted(attribute_set.findall("nvpair"), key=lambda pair: pair.get("name", "")))
         for empty in self._configuration.configuration.xpath(_EMPTY_SETS_XPATH):
             remove_from_parent(empty)
-        self.objects = {(item.keyword, item.name): item for item in self._configuration.objects()}
+        shown = (item for item in self._configuration.objects() if item.ident not in BOOKKEEPING_SET_IDS)
+        self.objects = {(item.keyword, item.name): item for item in shown}
+        self._formatter = configuration_text.StatementFormatter(self._configuration, providers)
 
     def is_identical(self, key: tuple[str, str], other: _Statements) -> bool:
         """Return True if the object has the same XML in both configurations, which is much cheaper to test than its text."""
@@ -209,108 +266,8 @@ class _Statements:
     def text(self, key: tuple[str, str], masked_patterns: Sequence[str] = ()) -> str:
         if key not in self.objects:
             return ""
-        return configuration_text.show(self._configuration, [self.objects[key]], masked_patterns, self._providers)
+        return self._formatter.statement(self.objects[key], masked_patterns)
 
 
 _EMPTY_SETS_XPATH = "(.//meta_attributes | .//instance_attributes | .//cluster_property_set | .//operations)[not(* or @id-ref)]"
 """Matches the sets that commands leave behind when they delete a last value."""
-
-
-def stoppable_before_deletion(present: Configuration, is_deleted: Callable[[str], bool]) -> list[str]:
-    """Return the deleted primitives that can be stopped without stopping a later member of their group that stays."""
-    found = []
-    for element in present.configuration.iterfind("resources//primitive"):
-        later = element.itersiblings("primitive") if _parent(element).tag == "group" else ()
-        if all(is_deleted(each.get("id", "")) for each in (element, *later)):
-            found.append(element.get("id", ""))
-    return found
-
-
-def untie_from_remaining_resources(configuration: Configuration, stopping: Collection[str]) -> None:
-    """Change `configuration` so that stopping the primitives in `stopping` stops no other resource.
-
-    Remove or split the constraints between stopping and remaining resources. Also split each group that has members of both
-    kinds, because a resource that depends on a group stops when any member stops.
-    """
-    for resource in configuration.configuration.findall("resources/*"):
-        if {each.get("id") in stopping for each in resource.iter("primitive")} == {True, False}:
-            _split_off_members(configuration, resource, stopping)
-
-    def stops_entirely(name: str) -> bool:
-        resource = configuration.find_resource(name)
-        return resource is not None and {each.get("id") in stopping for each in resource.iter("primitive")} == {True}
-
-    for name, members in _members_by_tag_or_template(configuration).items():
-        if any(map(stops_entirely, members)):
-            _name_members_in_ties(configuration, name, members)
-
-    for constraint in configuration.constraints():
-        names = set(referenced_resource_ids(constraint.element))
-        leaving = set(filter(stops_entirely, names))
-        if not leaving or leaving == names:
-            continue
-        if constraint.element.find("resource_set") is None:
-            remove_from_parent(constraint.element)
-        else:
-            _split_off_references(configuration, constraint.element, leaving)
-
-
-def _members_by_tag_or_template(configuration: Configuration) -> dict[str, list[str]]:
-    """Return the resources that each tag and each template stands for in a constraint."""
-    found: dict[str, list[str]] = {}
-    for primitive in configuration.configuration.iterfind("resources//primitive[@template]"):
-        found.setdefault(primitive.get("template", ""), []).append(primitive.get("id", ""))
-    for reference in configuration.configuration.iterfind("tags/tag/obj_ref"):
-        if configuration.find_resource(member := reference.get("id", "")) is not None:
-            found.setdefault(_parent(reference).get("id", ""), []).append(member)
-    return found
-
-
-def _name_members_in_ties(configuration: Configuration, name: str, members: Sequence[str]) -> None:
-    """Replace a tag or template with its members in all orders and colocations, which keep their meaning.
-
-    A resource set lists the members in its place. A constraint between two resources is repeated for each member.
-    """
-    for reference in configuration.configuration.xpath(f"{_TIES_XPATH}/resource_set/resource_ref[@id=$name]", name=name):
-        for member in members:
-            reference.addprevious(etree.Element("resource_ref", {"id": member}))
-        remove_from_parent(reference)
-    for end in RESOURCE_REFERENCE_ATTRIBUTES:
-        for constraint in configuration.configuration.xpath(f"{_TIES_XPATH}[@{end}=$name]", name=name):
-            for member in members:
-                twin = etree.Element(str(constraint.tag), {key: value for key, value in constraint.items() if key != "id"})
-                twin.set(end, member)
-                constraint.addprevious(twin)
-                assign_unique_ids(twin, used_ids(configuration.root))
-            remove_from_parent(constraint)
-
-
-_TIES_XPATH = "constraints/*[self::rsc_order or self::rsc_colocation]"
-
-
-def _split_off_references(configuration: Configuration, constraint: etree._Element, names: Collection[str]) -> None:
-    """Move the resources in `names` from the constraint's resource sets into a copy of the constraint.
-
-    The moved resources stay constrained among themselves, and so do the remaining ones.
-    """
-    twin = copy.deepcopy(constraint)
-    for original, copied in zip(constraint.findall("*/resource_ref"), twin.findall("*/resource_ref"), strict=True):
-        remove_from_parent(original if original.get("id") in names else copied)
-    for each in (*constraint.findall("resource_set[@id]"), *twin.findall("resource_set[@id]")):
-        if not len(each):
-            remove_from_parent(each)
-    for element in twin.xpath("descendant-or-self::*[not(self::resource_ref)]"):
-        element.attrib.pop("id", None)
-    constraint.addnext(twin)
-    assign_unique_ids(twin, used_ids(configuration.root))
-
-
-def _split_off_members(configuration: Configuration, resource: etree._Element, names: Collection[str]) -> None:
-    """Move the named members of a group, or of a cloned one, into a twin of it. There they keep their order and settings."""
-    twin = copy.deepcopy(resource)
-    for original, copied in zip(resource.findall(".//primitive"), twin.findall(".//primitive"), strict=True):
-        remove_from_parent(original if original.get("id") in names else copied)
-    for element in twin.xpath("descendant-or-self::*[not(ancestor-or-self::primitive)]"):
-        element.attrib.pop("id", None)
-    resource.addnext(twin)
-    assign_unique_ids(twin, used_ids(configuration.root))

@@ -9,45 +9,15 @@ import pytest
 
 from standfast.cib.change_format import Operation, OpKind
 from standfast.crm_language.configuration import referenced_resource_ids
+from tests.unit.shell.applying_shell import TEXT, UNCHANGED, WITHOUT_DATA, Cluster
 from tests.unit.shell.circumstances import Restricted
 from tests.unit.shell.shell_rig import SESSION, Shell
 
 pytestmark = pytest.mark.not_repeated("restricted", "apply refuses a user who cannot see the whole configuration")
 
-TEXT = """\
-# The cluster stores no comments.
-primitive vip IPaddr2 params ip=172.16.0.100 cidr_netmask=24 op monitor interval=10s
-primitive disk Dummy params fake=1
-primitive db Dummy
-group data disk db
-colocation vip-with-data inf: vip data
-property stonith-enabled=false
-property no-quorum-policy=ignore
-rsc_defaults resource-stickiness=1000
-"""
-WITHOUT_DATA = "".join(line for line in TEXT.splitlines(keepends=True) if "Dummy" not in line and "data" not in line)
-UNCHANGED = "The cluster already matches the text.\n"
-
-
-class Cluster(Shell):
-    def __init__(self, file: Path) -> None:
-        super().__init__(None, ())
-        self.path = file
-
-    def apply(self, text: str, *options: str) -> tuple[bool, str, str]:
-        self.path.write_text(text)
-        self.manager.requests.clear()
-        return self.run("configure", "apply", *options, str(self.path))
-
-    def commits(self) -> list[str]:
-        return [str(request["operations"]) for request in self.manager.requests if request["verb"] == "cib.apply"]
-
-    def shown(self) -> str:
-        return self.run("configure", "show")[1]
-
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Cluster:
+def cluster(tmp_path: Path) -> Shell:
     made = Cluster(tmp_path / "cluster.crm")
     is_good, _, errors = made.apply(TEXT)
     assert is_good, errors

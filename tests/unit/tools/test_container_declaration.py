@@ -10,14 +10,20 @@ import pytest
 import yaml
 
 from standfast.base.report import Refused
-from standfast.crm_language.declaration_record import EARLIER_DECLARATIONS_MAX, erase_declaration_record, read_declaration_record
+from standfast.crm_language.declaration_record import (
+    EARLIER_DECLARATIONS_MAX,
+    erase_declaration_record,
+    read_declaration_record,
+    record_declaration,
+)
+from standfast.crm_language.unfinished_apply import begin_stop
 from standfast.executor.agent_metadata import AgentMetadata
 from standfast.scheduler.cluster_options import option_value
-from standfast.shell.hosts.create_cluster import INITIAL_CRM_CONFIGURATION
 from standfast.shell.hosts.declaration_checks import declaration_findings
 from standfast.shell.levels.corosync import parse_conf_without_dns
 from standfast.tools.container import reconcile
-from standfast.tools.container.declaration import Declaration, parse_declaration, unknown_variable_warnings
+from standfast.tools.container.declaration import Declaration, parse_declaration
+from standfast.tools.container.variables import unknown_variable_errors
 from tests.unit.shell.shell_rig import INSTALLED, Shell
 
 EXAMPLES = Path(__file__).parents[3] / "packaging/container"
@@ -71,12 +77,6 @@ def test_driver_is_declared_like_any_option_and_gets_its_token_from_a_file() -> 
         parse_declaration(variables)
 
 
-def test_ansible_role_keeps_what_init_configures() -> None:
-    template = (EXAMPLES.parent / "ansible/roles/standfast/templates/cluster.crm.j2").read_text()
-    assert re.findall(r"(?m)^property ([\w-]+)=", template) == list(declared().initial_properties)
-    assert re.sub(r"property .*\n", "", INITIAL_CRM_CONFIGURATION) in template
-
-
 def test_check_variables_are_the_options_of_init() -> None:
     definitions = {each.ident: each.element for each in declared(CHECK="-x y", FALL="3", STRICT="yes").definitions}
     assert {pair.get("name"): pair.get("value") for pair in definitions["ha-vip-check"].iter("nvpair")} == {
@@ -100,11 +100,23 @@ def test_statement_of_the_text_replaces_the_generated_one() -> None:
         ({"NODES": "10.0.0.1/24,10.0.0.2/24"}, "is not the address of a node"),
         ({"NODES": "10.0.0.1,10.0.0.1"}, "already has a node with the address"),
         ({"NODES": "10.0.0.1,10.0.0.256"}, "10.0.0.256"),
+        ({"NODES": "10.0.0.1;10.0.0.2"}, "is not the address of a node"),
+        ({"NODES": "['10.0.0.1', '10.0.0.2']"}, "is not the address of a node"),
+        ({"NODES": "10.0.0.1,10.0.0.2 # the pair"}, "is not the address of a node"),
         ({"NODES": "10.0.0.1+10.1.0.1,10.0.0.2"}, "different numbers of links"),
+        ({"WITNESS": "true"}, "is not the address of a node"),
+        ({"WITNESS": "172.16.0.20"}, "already has a node with the address"),
         ({"VIP": "172.16.0.20/24"}, "own address"),
         ({"VIP": "172.16.0.100"}, "no prefix length"),
-        ({"VIP": "", "CHECK": "true"}, "a check without an address"),
+        ({"VIP": "${VIP}"}, "STANDFAST_VIP=172.16.0.100/24"),
+        ({"CHECK": "true", "VIP": ""}, "a check without an address"),
+        ({"CHECK": "off"}, "would fail on every node"),
+        ({"CHECK": "http://127.0.0.1/ # nginx"}, "one word"),
+        ({"CHECK": '"http://127.0.0.1/'}, "not closed"),
+        ({"CHECK": "htp://127.0.0.1/"}, "is not a URL"),
+        ({"FALL": "three", "CHECK": "true"}, "three"),
         ({"STRICT": "maybe"}, "true or false"),
+        ({"FORCE": "please"}, "true or false"),
         ({"SBD_DEVICE": "/dev/sdb"}, "cannot be used in a container"),
         ({"NAME": "a b"}, "cannot be called"),
     ],
@@ -112,13 +124,29 @@ def test_statement_of_the_text_replaces_the_generated_one() -> None:
 def test_faulty_variable_is_refused(variables: dict[str, str], message: str) -> None:
     with pytest.raises(Refused) as refusal:
         declared(**variables).corosync_conf()
-    assert message in refusal.value.reports[0].as_one_line()
+    line = refusal.value.reports[0].as_one_line()
+    assert message in line
+    assert f"STANDFAST_{next(iter(variables))}" in line
+    assert "corosync.conf" not in line
 
 
-def test_mistyped_variable_gets_a_warning_but_those_of_kubernetes_do_not() -> None:
-    (report,) = unknown_variable_warnings(
-        dict.fromkeys(("STANDFAST_CHEK", "STANDFAST_PORT_80_TCP", "STANDFAST_CONFIG", "HOME"), "x")
-    )
+@pytest.mark.parametrize("form", ['"{}"', "'{}'", "{} ", " {}", "{}\n", "{}\r", '"{}"\r\n', "\ufeff{}", "\u201c{}\u201d"])
+def test_quotes_spaces_and_line_ends_do_not_change_what_a_variable_means(form: str) -> None:
+    plain = {"NODES": "10.0.0.1,10.0.0.2", "WITNESS": "10.0.0.3", "VIP": "10.0.0.9/24", "CHECK": "pidof x", "STRICT": "true"}
+    one, other = declared(**plain), declared(**{name: form.format(value) for name, value in plain.items()})
+    assert (one.digest, one.corosync_conf()) == (other.digest, other.corosync_conf())
+
+
+def test_witness_that_is_turned_off_is_no_host() -> None:
+    assert declared(WITNESS="false").digest == declared().digest
+
+
+@pytest.mark.parametrize(
+    "name", ["STANDFAST_CHEK", "STANDFST_CHECK", "standfast_check", "STANDFAST-CHECK", "\ufeffSTANDFAST_CHECK", "STANDFASTCHECK"]
+)
+def test_mistyped_variable_is_an_error_but_those_of_kubernetes_are_not(name: str) -> None:
+    others = ("STANDFAST_PORT_80_TCP", "STANDFAST_WEB_SERVICE_HOST", "STANDFAST_CONFIG", "HOME", "STANDARD_OUTPUT", "_")
+    (report,) = unknown_variable_errors(dict.fromkeys((name, *others), "x"))
     assert "STANDFAST_CHECK" in report.remedy
 
 
@@ -126,7 +154,7 @@ def test_examples_for_compose_and_kubernetes_are_valid_declarations() -> None:
     compose = yaml.safe_load((EXAMPLES / "compose.yml").read_text())["services"]["standfast"]["environment"]
     pod = yaml.safe_load((EXAMPLES / "static-pod.yml").read_text())["spec"]["containers"][0]["env"]
     for variables in (compose, {each["name"]: each["value"] for each in pod}):
-        assert list(unknown_variable_warnings(variables)) == []
+        assert list(unknown_variable_errors(variables)) == []
         assert parse_declaration(variables).corosync_conf()
 
 
@@ -135,9 +163,9 @@ class Cluster(Shell):
 
     status: Mapping[str, object] = {"local_state": "active", "quorate": True}
 
-    def start(self, node: str, version: int | str) -> str:
+    def start(self, node: str, version: int | str, **variables: str) -> str:
         """Start a node with this version of the declaration, or with this text. Return the resources of the cluster."""
-        declaration = declared(f"primitive v{version} Dummy" if isinstance(version, int) else version)
+        declaration = declared(f"primitive v{version} Dummy" if isinstance(version, int) else version, **variables)
         reconcile.reconcile(self.session, declaration, self.session.cluster.status() | {"local_node": node} | self.status)
         return " ".join(re.findall(r"primitive (v\d+|manual)", self.run("configure", "show")[1]))
 
@@ -258,6 +286,57 @@ def test_fencing_stays_on_if_the_hosts_meet_while_a_declaration_is_applied(
     early_reads = [read().copy()]
     turn_fencing_on(cluster)
     monkeypatch.setattr(cluster.session.cluster, "configuration", lambda: early_reads.pop() if early_reads else read())
-    with pytest.raises(reconcile.NotNow):
+    with pytest.raises(Refused, match="nothing was changed"):
         cluster.start(TWO, 2)
     assert cluster.option("fencing-enabled") == "true"
+
+
+@pytest.mark.parametrize(
+    ("text", "variables", "message"),
+    [
+        ("# Ansible managed\n", {}, "only comments"),
+        ("primitive v2 Dummy", {"VIPS": "172.16.0.100/24"}, "STANDFAST_VIPS is not known"),
+        ("primitive v1 Dummy", {"VIP": ""}, "STANDFAST_VIP is empty"),
+        ("property batch-limit=3", {"VIP": ""}, "every running resource"),
+    ],
+)
+def test_standby_with_a_slip_changes_nothing_and_doctor_does_not_spread_it(
+    cluster: Cluster, text: str, variables: dict[str, str], message: str
+) -> None:
+    before = cluster.run("configure", "show")[1]
+    with pytest.raises(Refused) as refusal:
+        cluster.start(TWO, text, **variables)
+    assert message in refusal.value.reports[0].as_one_line()
+    assert (cluster.run("configure", "show")[1], cluster.lagging()) == (before, [])
+
+
+def test_deleting_everything_needs_force_even_before_anything_runs(cluster: Cluster) -> None:
+    assert all(cluster.run("node", "standby", node)[0] for node in (ONE, TWO))
+    with pytest.raises(Refused) as refusal:
+        cluster.start(TWO, "", VIP="")
+    assert "STANDFAST_FORCE=true" in refusal.value.reports[0].remedy
+    assert cluster.start(TWO, "", VIP="", FORCE="true") == ""
+
+
+def test_quoted_variable_of_an_older_image_is_no_new_declaration(cluster: Cluster) -> None:
+    digest_in_release_0_7_0 = "ac366ebf82f8"
+    cluster.session.change(lambda present: record_declaration(present, ONE, digest_in_release_0_7_0, is_applied=True))
+    assert cluster.start(ONE, 2, CHECK='"true"') == "v1"
+    assert cluster.start(ONE, 2, CHECK="true") == "v2"
+
+
+def test_container_that_goes_back_after_an_unfinished_change_starts_what_that_had_stopped(cluster: Cluster) -> None:
+    cluster.session.change(lambda present: begin_stop(present, ["v1"], ONE))
+    cluster.start(TWO, 1)
+    assert "v1" not in cluster.session.cluster.running_resource_ids()
+    cluster.start(ONE, 1)
+    assert "v1" in cluster.session.cluster.running_resource_ids()
+
+
+def test_script_line_uses_the_address_of_the_variables_or_replaces_it(cluster: Cluster) -> None:
+    cluster.start(ONE, "script followed-ip id=web check=http://127.0.0.1/")
+    assert "location web-where-web-check ha-vip" in cluster.run("configure", "show")[1]
+    cluster.start(ONE, "script virtual-ip id=ha-vip ip=172.16.0.7/24")
+    shown = cluster.run("configure", "show")[1]
+    assert "ip=172.16.0.7 " in shown
+    assert "web-check" not in shown

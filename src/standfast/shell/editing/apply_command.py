@@ -1,95 +1,186 @@
-"""`crm configure apply` makes the cluster match a crm text. crm_language/declared_configuration.py defines what that means."""
+"""`crm configure apply` makes the cluster match a crm text. crm_language/declaration_plan.py defines what that means.
+
+Every kind of declaration comes through `show_plan` and `carry_out`, and so has the same checks and needs the same consent.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import contextlib
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 
-from standfast.base.report import Refused, Report, Severity, error
+from standfast.base.cib_values import is_false
+from standfast.base.report import Refused, Report, Severity, error, warning
+from standfast.cli.option_parser import option, parse_options
+from standfast.client.local_files import selected_cib_file
 from standfast.crm_language.configuration import Configuration
-from standfast.crm_language.declared_configuration import (
-    ObjectChange,
-    changes_between,
-    configuration_declared_by,
-    stoppable_before_deletion,
-    untie_from_remaining_resources,
-)
-from standfast.crm_language.statement_parser import Definition
+from standfast.crm_language.declaration_plan import Consent, DeclaredObjects, Plan, abridged_list, needed_consent, plan_change
+from standfast.crm_language.declared_configuration import ObjectChange
+from standfast.crm_language.removed_resources import removed_resources
+from standfast.crm_language.unfinished_apply import begin_stop, undo_stop, unfinished_apply
+from standfast.crm_language.untie_resources import stoppable_before_deletion
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
+from standfast.shell.command_table import usage_error
 from standfast.shell.editing import commit_checks
-from standfast.shell.editing.configuration_attributes import META_ATTRIBUTES_TAG, require_resource, set_attribute
 from standfast.shell.editing.configuration_faults import problems_after_change
+from standfast.shell.editing.configuration_files import APPLY_USAGE, empty_file_error
 from standfast.shell.editing.configure_session import EditState
+from standfast.shell.editing.declared_text import read_declared_statements, with_initial_address, with_statements
 from standfast.shell.simulate_command import new_errors_that_disable_resources
 from standfast.shell.why_and_what_if import current_scheduler_input
 
 EXIT_WOULD_CHANGE = 2
 """The exit code of `apply --check` if the cluster differs from the text, as in `terraform plan -detailed-exitcode`."""
+DELETES_ALL_CODE = "crm.deletes-all"
+"""The code of the error for a change that needs --force. Each entrance names its own equal of that option."""
+
+_OPTIONS = (
+    option("check", "check"),
+    option("force", "F", "force"),
+    option("exclusive", "exclusive"),
+    *(option(name, name, takes="value") for name in ("source", "vip")),
+)
+_SOURCE_NAME_PATTERN = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,62}")
 
 
-def apply_definitions(session: CommandContext, definitions: Sequence[Definition], *, is_check: bool) -> bool:
-    """Print how the cluster differs from the statements, and commit them unless `is_check` is set. Return False on failure."""
-    edit = show_changes(session, definitions)
-    if not is_check:
-        return commit_changes(session, definitions, edit)
-    session.custom_exit_code = EXIT_WOULD_CHANGE if edit.has_changes else 0
-    return not edit.has_changes
+def apply_file(session: CommandContext, words: Sequence[str]) -> bool:
+    """Run `crm configure apply` with these arguments. Return False on failure."""
+    given = parse_options(words, _OPTIONS)
+    source, is_agreed = given.value("source"), "force" in given
+    needs_source = any(name in given for name in ("source", "exclusive", "vip"))
+    if len(given.rest) != 1 or (needs_source and not _SOURCE_NAME_PATTERN.fullmatch(source)):
+        raise usage_error(APPLY_USAGE)
+    statements = read_declared_statements(given.rest[0], session.output)
+    if not statements and not (source and is_agreed):
+        raise empty_file_error(given.rest[0], "apply")
+
+    present = session.cluster.configuration()
+    declared = DeclaredObjects((), source, is_exclusive="exclusive" in given)
+    if "vip" in given:
+        declared, warnings = with_initial_address(declared, given.value("vip"), present)
+        session.output.print_reports(warnings)
+    declared = with_statements(declared, statements, present)
+    return apply_declared(session, declared, is_check="check" in given, is_agreed=is_agreed)
 
 
-def show_changes(session: CommandContext, definitions: Sequence[Definition]) -> EditState:
-    """Print how the cluster differs from the statements, and return that as an edit. Raise Refused if they have errors."""
+def apply_declared(session: CommandContext, declared: DeclaredObjects, *, is_check: bool, is_agreed: bool = False) -> bool:
+    """Print how the cluster differs from the declaration, and change it unless `is_check` is set. Return False on failure.
+
+    `is_agreed` is the consent to delete any running resource.
+    """
+    plan = show_plan(session, declared, is_agreed=is_agreed)
+    if is_check:
+        session.custom_exit_code = EXIT_WOULD_CHANGE if plan.changes else 0
+        return not plan.changes
+    if not is_confirmed(session, plan, is_agreed=is_agreed):
+        session.output.info("nothing was changed")
+        return False
+    return carry_out(session, declared, plan)
+
+
+def is_confirmed(session: CommandContext, plan: Plan, *, is_agreed: bool) -> bool:
+    """Return False if the plan deletes running resources, and a user at a terminal declines that."""
+    if is_agreed or session.options.is_forced or not session.output.is_interactive:
+        return True
+    running = sorted(plan.deleted_resources & _running_resources(session))
+    return not running or session.output.ask(f"Do you want to stop and delete {abridged_list(running)}")
+
+
+def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_agreed: bool) -> Plan:
+    """Print and return how the cluster differs from the declaration. Raise Refused if that has errors, or lacks consent."""
     present = session.cluster.configuration()
     if session.cluster.is_cib_partial:
         raise Refused(error("crm.partial", "apply needs the whole configuration", "ACLs hide a part of it", "run it as root"))
-    wanted, notices = configuration_declared_by(definitions, present)
-    session.output.print_reports(notices)
-    changes = changes_between(present, wanted, providers)
-    edit = EditState(present, wanted if changes else present.copy())
-    if changes:
-        _refuse_errors(session, edit)
-    _print_changes(session, changes, _forecast(session, wanted) if changes else [])
-    return edit
+    plan = plan_change(declared, present, providers)
+    session.output.print_reports(plan.notices)
+    if not plan.changes:
+        _print_changes(session, (), ())
+        return plan
+
+    is_agreed = is_agreed or session.options.is_forced
+    _refuse_errors(session, declared, plan, is_agreed=is_agreed)
+    _print_changes(session, plan.changes, _forecast(session, plan.wanted))
+    if not is_agreed and plan.deleted_resources:
+        refuse_deletion_of_all(plan, _running_resources(session))
+    return plan
 
 
-def commit_changes(
-    session: CommandContext,
-    definitions: Sequence[Definition],
-    edit: EditState,
-    amend: Callable[[Configuration], None] = lambda _wanted: None,
+def refuse_deletion_of_all(plan: Plan, running: Collection[str]) -> None:
+    """Raise Refused if the plan deletes all the resources in `running`."""
+    if needed_consent(plan, running) is Consent.FORCE:
+        why = "every running resource would be deleted, as if the text had been cut short"
+        raise Refused(error(DELETES_ALL_CODE, "nothing was changed", why, "if you mean that, add --force"))
+
+
+def carry_out(
+    session: CommandContext, declared: DeclaredObjects, plan: Plan, amend: Callable[[Configuration], None] = lambda _wanted: None
 ) -> bool:
-    """Commit the edit that `show_changes` has made of the statements. `amend` may add to it, in the same commit."""
-    present, removed = edit.base, commit_checks.removed_resources(edit)
-    if _stop_in_order(session, present, frozenset(removed)):
-        stopped = session.cluster.configuration()
-        edit = EditState(stopped, configuration_declared_by(definitions, stopped)[0])
-    amend(edit.now)
-    is_done = session.run_and_wait(lambda: edit.commit(session.cluster, is_forced=session.options.is_forced))
+    """Commit the plan that `show_plan` has made of the declaration. `amend` may add to it, in the same commit."""
+    present, removed = plan.present, removed_resources(plan.present, plan.wanted)
+    stopping = _resources_to_stop(session, plan)
+    with _stopped_in_order(session, stopping):
+        if stopping:
+            plan = replan(session, declared, plan)
+        amend(plan.wanted)
+        edit = EditState(plan.present, plan.wanted)
+        is_done = session.run_and_wait(lambda: edit.commit(session.cluster, is_forced=session.options.is_forced))
     commit_checks.warn_of_running_orphans(session, removed)
     commit_checks.report_changed_patience(session, present, edit.base)
     return is_done
 
 
-def _refuse_errors(session: CommandContext, edit: EditState) -> None:
-    """Print the problems of the new configuration. Raise Refused if there is an error, unless the user forces the change."""
-    from standfast.diagnosis.cluster_summary import lacks_fence_device
+def _running_resources(session: CommandContext) -> frozenset[str]:
+    return frozenset() if selected_cib_file() else session.cluster.running_resource_ids()
 
-    changed, now_s = edit.changed_ids, int(session.now_s())
-    reports = list(problems_after_change(edit.base, edit.now, changed))
-    reports += new_errors_that_disable_resources(session, edit.base, edit.now, changed)
-    if lacks_fence_device(edit.now.root, now_s) and not lacks_fence_device(edit.base.root, now_s):
-        what, why = "the cluster would start and move nothing", "the text has no fence device, and does not turn fencing off"
-        reports.append(error("shell.no-fence-device", what, why, "add a device, or: property stonith-enabled=false"))
-    reports += _errors_for_deleting_unmanaged(session, edit)
+
+def _refuse_errors(session: CommandContext, declared: DeclaredObjects, plan: Plan, *, is_agreed: bool) -> None:
+    """Print the problems of the new configuration. Raise Refused if there is an error, unless the user forces the change."""
+    changed = EditState(plan.present, plan.wanted).changed_ids
+    reports = list(problems_after_change(plan.present, plan.wanted, changed, is_declared=True))
+    reports += new_errors_that_disable_resources(session, plan.present, plan.wanted, changed)
+    reports += _problems_of_script_lines(session, declared, plan)
+    reports += _fencing_problems(session, plan)
+    if not is_agreed:
+        reports += _errors_for_deleting_unmanaged(session, plan)
     session.output.print_reports(reports, "configure")
     if any(report.severity is Severity.ERROR for report in reports) and not session.options.is_forced:
         raise Refused(error("crm.not-committed", "nothing was changed", "the errors above", "fix them, or crm --force"))
 
 
-def _errors_for_deleting_unmanaged(session: CommandContext, edit: EditState) -> list[Report]:
-    """Return an error for each resource that the edit deletes while it runs unmanaged or in maintenance."""
-    removed = commit_checks.removed_resources(edit).keys()
+def _problems_of_script_lines(session: CommandContext, declared: DeclaredObjects, plan: Plan) -> Iterator[Report]:
+    """Yield what `crm script run` would report for each line that changes something."""
+    from standfast.shell.editing.service_steps import unit_problems
+
+    changed = {change.name for change in plan.changes}
+    for line in declared.script_lines:
+        if changed.isdisjoint(each.ident for each in line.definitions):
+            continue
+        yield from line.warnings
+        for words in line.unit_checks if not selected_cib_file() else ():
+            problems = (each for each in unit_problems(session, *words.split()) if each.severity is not Severity.INFO)
+            yield from (each._replace(where=line.where) for each in problems)
+
+
+def _fencing_problems(session: CommandContext, plan: Plan) -> Iterator[Report]:
+    from standfast.base.primitive_settings import fencing_devices
+    from standfast.compat.sbd_times import options_by_pacemaker2_name
+    from standfast.diagnosis.cluster_summary import lacks_fence_device
+
+    now_s = int(session.now_s())
+    if lacks_fence_device(plan.wanted.root, now_s) and not lacks_fence_device(plan.present.root, now_s):
+        what, why = "the cluster would start and move nothing", "the text has no fence device, and does not turn fencing off"
+        yield error("shell.no-fence-device", what, why, "add a device, or: property stonith-enabled=false")
+    had_device, has_device = (bool(list(fencing_devices(each.configuration))) for each in (plan.present, plan.wanted))
+    if has_device and not had_device and is_false(options_by_pacemaker2_name(plan.wanted.root).get("stonith-enabled", "")):
+        yield warning("crm.fencing-off", "the fence device is not used", "fencing is off", "add: property stonith-enabled=true")
+
+
+def _errors_for_deleting_unmanaged(session: CommandContext, plan: Plan) -> list[Report]:
+    """Return an error for each resource that the plan deletes while it runs unmanaged or in maintenance."""
+    removed = removed_resources(plan.present, plan.wanted).keys()
     names = removed & session.cluster.running_unmanaged_resources() if removed else set()
     why, remedy = "it is unmanaged or in maintenance, and deleting it would stop it", "end that first, or keep it in the text"
     return [error("crm.running", f"{name} is not deleted", why, remedy) for name in sorted(names)]
@@ -104,9 +195,10 @@ def _forecast(session: CommandContext, wanted: Configuration) -> list[str]:
     if not forecast.steps and not forecast.nodes:
         return ["Nothing starts, stops or moves."]
     # The scheduler's own reason for stopping a deleted resource is that no node may run it, which would mislead.
+    remaining = frozenset(wanted.resource_names())
     steps = (
         replace(step, sentence=f"{step.resource} is deleted, and no longer runs on {english_list(list(step.before))}")
-        if step.before and wanted.find_resource(step.resource.partition(":")[0]) is None
+        if step.before and step.resource.partition(":")[0] not in remaining
         else step
         for step in forecast.steps
     )
@@ -123,27 +215,60 @@ def _print_changes(session: CommandContext, changes: Sequence[ObjectChange], for
         session.output.write("The cluster already matches the text.")
 
 
-def _stop_in_order(session: CommandContext, present: Configuration, removed: frozenset[str]) -> bool:
-    """Stop the running resources that are about to be deleted. Return True if that changed the configuration.
+def _resources_to_stop(session: CommandContext, plan: Plan) -> list[str]:
+    """Return the primitives to stop before the plan is committed, or [] if none of those that it deletes is running."""
+    if not plan.deleted_resources:
+        return []
+    running = session.cluster.running_managed_resources() - session.cluster.running_unmanaged_resources()
+    settled, earlier = plan.present.copy(), unfinished_apply(plan.present)
+    undo_stop(settled)
+    stoppable = stoppable_before_deletion(settled, plan.deleted_resources.__contains__)
+    if running.isdisjoint(stoppable):
+        return []
+    # The new stop replaces that of an interrupted command, whose resources must not start again in between.
+    affected = running.union(earlier.resources if earlier else ())
+    return [name for name in stoppable if name in affected]
+
+
+@contextlib.contextmanager
+def _stopped_in_order(session: CommandContext, stopping: Sequence[str]) -> Iterator[None]:
+    """Stop the resources that the `with` block deletes. Start them again if it fails, or if the user presses Ctrl-C.
 
     The cluster would stop deleted resources by itself, but all at once, because their groups and constraints are gone too.
     A file system could then be unmounted under its database. Raise Refused if a resource does not stop.
     """
-    if not removed:
-        return False
-    running = session.cluster.running_managed_resources() - session.cluster.running_unmanaged_resources()
-    stopping = [name for name in stoppable_before_deletion(present, removed.__contains__) if name in running]
     if not stopping:
-        return False
+        yield
+        return
+    node = session.cluster.status()["local_node"]
 
     def stop(configuration: Configuration) -> None:
-        untie_from_remaining_resources(configuration, stopping)
-        for name in stopping:
-            set_attribute(configuration, require_resource(configuration, name), META_ATTRIBUTES_TAG, "target-role", "Stopped")
+        undo_stop(configuration)
+        begin_stop(configuration, stopping, node)
 
-    session.change(stop)
-    session.cluster.wait()
-    if left := sorted(session.cluster.running_resource_ids().intersection(stopping)):
+    try:
+        session.change(stop)
+        session.cluster.wait()
+        left = sorted(session.cluster.running_resource_ids().intersection(stopping))
+        if not left:
+            yield
+    except (KeyboardInterrupt, Refused):
+        with contextlib.suppress(Refused):  # If the cluster cannot be reached, the next apply undoes the stop.
+            if unfinished_apply(session.cluster.configuration()) is not None:
+                without_waiting = CommandContext(session.output, session.cluster, replace(session.options, waits=False))
+                without_waiting.change(undo_stop)
+                session.output.info(f"nothing was deleted, and the cluster starts again: {abridged_list(stopping)}")
+        raise
+    if left:
         why = "resources are stopped before they are deleted, and the rest of the text is not applied yet"
-        raise Refused(error("crm.running", f"{', '.join(left)} did not stop", why, "crm doctor; then apply the text again"))
-    return True
+        remedy = "crm doctor; then apply this text to finish, or the earlier one to go back"
+        raise Refused(error("crm.running", f"{abridged_list(left)} did not stop", why, remedy))
+
+
+def replan(session: CommandContext, declared: DeclaredObjects, agreed: Plan) -> Plan:
+    """Plan again, for the configuration as it is now. Raise Refused if that deletes more than the user has seen."""
+    plan = plan_change(declared, session.cluster.configuration(), providers)
+    if more := sorted(plan.deleted_resources - agreed.deleted_resources):
+        what, why = "nothing was changed", f"somebody has added {abridged_list(more)} meanwhile, which the text would delete"
+        raise Refused(error("crm.conflict", what, why, "apply the text again"))
+    return plan

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error, warning
 from standfast.client.daemon_connection import engine_status
@@ -70,27 +69,6 @@ def stop_resources_before_deletion(session: CommandContext, edit: EditState, run
         raise Refused(error("crm.running", f"{', '.join(sorted(still))} did not stop", "", "crm status"))
     alter(edit.base)
     alter(edit.now)
-
-
-def removed_resources(edit: EditState) -> dict[str, ConfigObject]:
-    """Return the resources that the edit deletes or renames, by id.
-
-    A renamed failover IP is omitted, because unlike other resources it keeps running under its new name.
-    """
-    before, after = (
-        {item.ident: item for item in configuration.objects() if item.keyword in RESOURCE_KEYWORDS}
-        for configuration in (edit.base, edit.now)
-    )
-    kept = {_failover_ip_address_of(item) for item in after.values()} - {""}
-    return {ident: item for ident, item in before.items() if ident not in after and _failover_ip_address_of(item) not in kept}
-
-
-def _failover_ip_address_of(item: ConfigObject) -> str:
-    """Return the resource's IP address if it is a failover IP, otherwise ""."""
-    if item.element.get("type") != FAILOVER_IP[2]:
-        return ""
-    pairs = item.element.iterfind("instance_attributes/nvpair[@name='ip']")
-    return next((pair.get("value") or "" for pair in pairs), "")
 
 
 def warn_of_running_orphans(session: CommandContext, removed: Mapping[str, ConfigObject]) -> None:

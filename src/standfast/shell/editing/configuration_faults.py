@@ -14,9 +14,11 @@ from standfast.base.text_input import decode_text_file
 from standfast.compat.sbd_times import watchdog_fencing_errors
 from standfast.crm_language.configuration import Configuration, remove_references_to_hidden_objects
 from standfast.crm_language.configuration_check import check, check_new_definition
+from standfast.crm_language.rule_attributes import misspelt_attribute_warnings
 from standfast.host.sbd_host import is_watcher_running
 from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
+from standfast.shell.hosts.changed_address_checks import changed_address_problems
 from standfast.shell.hosts.own_networks import primary_ipv4_addresses
 from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_two_node, read_cluster_config
 
@@ -36,6 +38,8 @@ def faults(configuration: Configuration, only_ids: Collection[str] | None = None
         is_watched=is_watcher_running,
         is_ipv6_router=is_ipv6_router,
     )
+    if only_ids is None:
+        found = (*found, *misspelt_attribute_warnings(configuration))
     options = [item.ident for item in configuration.objects() if item.keyword == "property"]
     if only_ids is not None and not set(options) & set(only_ids):
         return found
@@ -60,16 +64,27 @@ def problems_of_new_object(configuration: Configuration, ident: str) -> tuple[Re
     return check_new_definition(configuration, cached_metadata, ident, host_addresses=addresses, is_ipv6_router=is_ipv6_router)
 
 
-def problems_after_change(before: Configuration, after: Configuration, only_ids: Collection[str]) -> tuple[Report, ...]:
+def problems_after_change(
+    before: Configuration, after: Configuration, only_ids: Collection[str], *, is_declared: bool = False
+) -> tuple[Report, ...]:
     """Return the errors and warnings of the configuration `after`, for the objects whose ids are in `only_ids`.
 
     An error that `before` already had is reported as a warning, so that an old mistake does not block the change.
+    `is_declared` is True if the change comes from a declaration, and not from a command of crmsh.
     """
     found = faults(after, only_ids)
-    if not any(report.severity is Severity.ERROR for report in found):
-        return found
-    known = frozenset(faults(before, only_ids))
-    return tuple(report._replace(severity=Severity.WARNING) if report in known else report for report in found)
+    if any(report.severity is Severity.ERROR for report in found):
+        known = frozenset(faults(before, only_ids))
+        found = tuple(report._replace(severity=Severity.WARNING) if report in known else report for report in found)
+    return (*found, *_probable_slips(before, after, is_declared=is_declared))
+
+
+def _probable_slips(before: Configuration, after: Configuration, *, is_declared: bool) -> Iterator[Report]:
+    """Yield the typos in addresses and in rules that the change brings."""
+    yield from changed_address_problems(before, after, is_declared=is_declared)
+    if misspelt := list(misspelt_attribute_warnings(after)):
+        known = frozenset(misspelt_attribute_warnings(before))
+        yield from (report for report in misspelt if report not in known)
 
 
 def refuse_new_configuration_errors(session: CommandContext, before: Configuration, after: Configuration, ident: str) -> None:
@@ -83,6 +98,7 @@ def refuse_new_configuration_errors(session: CommandContext, before: Configurati
         for report in faults(after, (ident,))
         if report not in known
     ]
+    new += _probable_slips(before, after, is_declared=False)
     errors = [report for report in new if report.severity is Severity.ERROR]
     if errors and not session.options.is_forced:
         raise Refused(*errors)

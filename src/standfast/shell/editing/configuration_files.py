@@ -17,6 +17,7 @@ from standfast.cib.schema_upgrade import upgrade_to_current_schema, upgraded_cib
 from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language import configuration_text
 from standfast.crm_language.configuration import ConfigObject, Configuration
+from standfast.crm_language.declaration_record import BOOKKEEPING_SET_IDS
 from standfast.crm_language.format_objects import value_masked_by_patterns
 from standfast.crm_language.statement_parser import Definition, parse_text
 from standfast.shell.agent_lookup import providers
@@ -26,9 +27,15 @@ from standfast.shell.preferences import Preferences
 from standfast.shell.shell_output import Output, coloured_configuration
 
 FILTER_COMMAND_TIMEOUT_S = 60
+APPLY_USAGE = "apply [--check] [--force] [--source NAME [--exclusive] [--vip ADDRESS/PREFIX]] FILE|-"
 
 
 _KEYWORD_BY_SET_TAG = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}
+
+
+def empty_file_error(file_name: str, verb: str) -> Refused:
+    what = f"{file_name} defines no object, and {verb} would delete every other one"
+    return Refused(error("crm.empty", what, "an export that failed leaves such a file", "crm configure erase deletes all"))
 
 
 def read_definitions_from_file(file_name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
@@ -118,7 +125,10 @@ def print_configuration(
 
     When a network split heals, conflicting changes that lost the merge are recorded in a special property set. If the whole
     configuration is shown (`is_whole`), those records are printed as warnings instead of as a property set.
+    The records that `apply` keeps are left out.
     """
+    if is_whole:
+        objects = [item for item in objects if item.ident not in BOOKKEEPING_SET_IDS]
     if is_whole and configuration.find(configuration_text.MERGE_CONFLICTS_SET_ID) is not None:
         from standfast.cib.merge_conflicts import read_conflict_records
 

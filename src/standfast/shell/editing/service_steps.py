@@ -30,6 +30,15 @@ def check_unit(session: CommandContext, unit: str, *words: str) -> None:
 
     `words` are the nodes to ask, by default all, and `runs=everywhere` if the unit is to be cloned.
     """
+    reports = unit_problems(session, unit, *words)
+    errors = [report for report in reports if report.severity is Severity.ERROR]
+    if errors and not session.options.is_forced:
+        raise Refused(*errors, error("script.unit", "nothing was configured"))
+    session.output.print_reports(reports)
+
+
+def unit_problems(session: CommandContext, unit: str, *words: str) -> list[Report]:
+    """Return what `check_unit` reports. Raise Refused if `words` names an unknown node."""
     named_nodes = [word for word in words if not word.startswith("runs=")]
     status = session.cluster.status()
     known = [node["name"] for node in status["situation"]["nodes"]]
@@ -40,14 +49,9 @@ def check_unit(session: CommandContext, unit: str, *words: str) -> None:
     try:
         states = unit_state_by_node(session, unit, [node for node in online_members(status) if node in nodes])
     except Refused as refused:  # ACLs may let a user add resources, but not ask the nodes.
-        session.output.say(warning("script.unit-unchecked", f"{unit} was not checked", refused.reports[0].what))
-        return
+        return [warning("script.unit-unchecked", f"{unit} was not checked", refused.reports[0].what)]
     use = UnitUse(unit, "runs=everywhere" in words, configured_units=configured_unit_names(session.cluster.cib()))
-    reports = list(_unit_reports(use, nodes, states))
-    errors = [report for report in reports if report.severity is Severity.ERROR]
-    if errors and not session.options.is_forced:
-        raise Refused(*errors, error("script.unit", "nothing was configured"))
-    session.output.print_reports(reports)
+    return list(_unit_reports(use, nodes, states))
 
 
 def _unit_reports(use: UnitUse, nodes: Sequence[str], states: Mapping[str, UnitState]) -> Iterator[Report]:

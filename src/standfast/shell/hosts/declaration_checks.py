@@ -1,4 +1,4 @@
-"""Finds containers whose declaration is not the one in force. crm_language/declaration_record.py explains the terms."""
+"""Finds an unfinished `apply`, and containers whose declaration is not in force (crm_language/declaration_record.py)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from pathlib import Path
 
 from standfast.client.local_files import RUN_DIR
 from standfast.crm_language.configuration import Configuration
+from standfast.crm_language.declaration_plan import abridged_list
 from standfast.crm_language.declaration_record import read_declaration_record
+from standfast.crm_language.unfinished_apply import unfinished_apply
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.finding import Finding
@@ -22,6 +24,12 @@ def declaration_findings(configuration: Configuration, local_node: str, run_dir:
         cause = Path(run_dir, DECLARATION_FAULT_FILE).read_text(errors="replace")
         advice = Advice("correct its variables or its crm text, and start the container again; its log has the details")
         yield Finding("declaration.refused", f"the declaration of {local_node} is not applied", advice, cause, node=local_node)
+
+    if unfinished := unfinished_apply(configuration):
+        state = f"an unfinished apply keeps {abridged_list(unfinished.resources)} stopped"
+        cause = f"crm configure apply on {unfinished.node} was interrupted, or is still waiting"
+        advice = Advice("apply the earlier file to go back, or the new one to finish")
+        yield Finding("declaration.unfinished", state, advice, detail=cause)
 
     record = read_declaration_record(configuration)
     current = [node for node, digest in record.by_node.items() if digest == record.in_force]

@@ -48,6 +48,11 @@ def doubts_about_failover_ip(vip: Interface, networks: Sequence[Interface]) -> I
         return
     if doubt := prefix_warning(vip.ip, vip.network.prefixlen, near, f"--vip {vip.ip}/{near.network.prefixlen}"):
         yield doubt
+    yield from warning_if_in_use(vip)
+
+
+def warning_if_in_use(vip: Interface) -> Iterator[Report]:
+    """Yield a warning if another host on the local network answers for `vip`."""
     if mac := _mac_that_answers_for(vip):
         why = "the failover IP does not start while another host has it"
         remedy = _CHOOSE_ANOTHER

@@ -24,6 +24,7 @@ from standfast.crm_language.format_objects import name_that_decides_masking
 from standfast.crm_language.grammar_tables import DEFAULT_ID_BY_KEYWORD, PROPERTY_SET_KEYWORDS
 from standfast.crm_language.lexer import statement_from_words
 from standfast.crm_language.option_names import closest_option_name
+from standfast.crm_language.removed_resources import removed_resources
 from standfast.crm_language.statement_parser import KEYWORDS, Definition, canonical_keyword, parse, parse_text
 from standfast.shell.agent_lookup import most_similar_agent_type, providers
 from standfast.shell.command_files import read_commands
@@ -41,6 +42,8 @@ from standfast.shell.command_table import (
 )
 from standfast.shell.editing import commit_checks
 from standfast.shell.editing.configuration_files import (
+    APPLY_USAGE,
+    empty_file_error,
     object_json,
     parse_xml_definitions,
     pipe_through_command,
@@ -62,11 +65,6 @@ from standfast.shell.shell_output import write_file
 OPTION_NAME_PATTERN = re.compile(r"[A-Za-z][\w-]*")
 MASKED_PARAMETER_PATTERNS = configuration_text.DEFAULT_MASK_PATTERNS
 LOAD_METHODS = ("update", "replace", "push")
-
-
-def _empty_file_error(file_name: str, verb: str) -> Refused:
-    what = f"{file_name} defines no object, and {verb} would delete every other one"
-    return Refused(error("crm.empty", what, "an export that failed leaves such a file", "crm configure erase deletes all"))
 
 
 class ConfigureLevel(Level):
@@ -353,7 +351,7 @@ class ConfigureLevel(Level):
         definitions = read_definitions_from_file(words[1], self.output, is_xml=True if "xml" in call.words else None)
         method = editing.LoadMethod(words[0])
         if not definitions and method is not editing.LoadMethod.UPDATE:
-            raise _empty_file_error(words[1], method.value)
+            raise empty_file_error(words[1], method.value)
         if not definitions:
             self.output.warn(f"{words[1]} defines no object: nothing was loaded")
         is_guarded = method is not editing.LoadMethod.UPDATE and not self.is_forced
@@ -361,21 +359,22 @@ class ConfigureLevel(Level):
         self.output.print_reports(self.edit.replace(editing.load(self.edit.now, definitions, method, (), running)))
         return True
 
-    @command("apply [--check] FILE|-", "make the cluster match a file, and show what changes", completes=("file",))
+    @command(APPLY_USAGE, "make the cluster match a file, and show what changes", completes=("file",))
     def do_apply(self, call: CommandCall) -> bool:
-        """Make the cluster match a file at once. Standby, maintenance and moves stay. With --check, change nothing."""
-        from standfast.shell.editing.apply_command import apply_definitions
+        """Make the cluster match a file at once. Standby, maintenance and moves stay. With --check, change nothing.
 
-        files = [word for word in call.words if word != "--check"]
-        if len(files) != 1 or files[0].startswith("--"):
-            raise usage_error("apply [--check] FILE|-")
+        A line `script NAME PARAMETER=VALUE...` stands for the objects that `crm script run` makes. On a terminal, deleting a
+        running resource needs an answer. Deleting every running resource needs --force.
+
+        With --source, delete only what the last file of that NAME declared, or with --exclusive all else too.
+        --vip sets ha-vip whenever its value changes.
+        """
+        from standfast.shell.editing.apply_command import apply_file
+
         if self.session.edit is not None and self.session.edit.has_changes:
             raise Refused(error("shell.pending", "there are changes pending", "", "commit or refresh first"))
-        definitions = read_definitions_from_file(files[0], self.output)
-        if not definitions:
-            raise _empty_file_error(files[0], "apply")
         self.session.edit = None
-        return apply_definitions(self.session, definitions, is_check="--check" in call.words)
+        return apply_file(self.session, call.words)
 
     @command("edit [xml] [ID|changed|...]...", "edit the configuration with $EDITOR", completes=("object",))
     def do_edit(self, call: CommandCall) -> bool:
@@ -589,7 +588,7 @@ class ConfigureLevel(Level):
             return False
         if not (has_errors or is_forced or was_planned or commit_checks.confirm_if_resilience_drops(self.session, edit)):
             return False
-        gone = commit_checks.removed_resources(edit)
+        gone = removed_resources(edit.base, edit.now)
         before = edit.base
         done = self.session.run_and_wait(lambda: edit.commit(self.cluster, is_forced=is_forced))
         commit_checks.warn_of_running_orphans(self.session, gone)

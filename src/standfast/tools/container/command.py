@@ -40,6 +40,7 @@ Runs a node of the cluster that these variables declare. Give every host the sam
   STANDFAST_OPTION     any other --option of `crm cluster init --help`, such as STANDFAST_NAME or STANDFAST_STRICT=true
   STANDFAST_CRM_FILE   a crm text with everything else (default {DEFAULT_CRM_FILE}, if it exists)
   STANDFAST_KEY_FILE   the cluster's key (default {DEFAULT_KEY_FILE})
+  STANDFAST_FORCE      true lets the declaration delete every running resource
 
 Or, in place of all these:
 
@@ -106,17 +107,17 @@ def _declare_node(pipe: int) -> int:
     from standfast.shell.command_context import CommandContext
     from standfast.shell.hosts.node_services import is_this_host_a_witness
     from standfast.shell.shell_output import Output
-    from standfast.tools.container.declaration import TOKEN_VARIABLE, unknown_variable_warnings
+    from standfast.tools.container.variables import TOKEN_VARIABLE, unknown_variable_errors, value_of
 
     output = Output(is_interactive=False)
-    output.print_reports(unknown_variable_warnings(os.environ))
+    output.print_reports(unknown_variable_errors(os.environ))
     try:
-        if token := os.environ.get(TOKEN_VARIABLE):
+        if token := value_of(os.environ, TOKEN_VARIABLE):
             declaration = None
             _join_by_invitation(output, token)
         else:
             declaration = _read_declaration()
-            _write_node_files(declaration.corosync_conf(), _read_key())
+            _write_node_files(declaration.corosync_conf(), _read_key(), is_in_doubt=bool(declaration.doubts))
     except Refused as refused:
         output.print_reports(refused.reports)
         return EXIT_CONFIG
@@ -138,13 +139,13 @@ def _declare_node(pipe: int) -> int:
 def _read_declaration() -> Declaration:
     from standfast.base.text_input import decode_text_file
     from standfast.shell.command_files import read_file
-    from standfast.tools.container.declaration import CRM_FILE_VARIABLE, parse_declaration
+    from standfast.tools.container.declaration import empty_crm_file_error, parse_declaration
+    from standfast.tools.container.variables import CRM_FILE_VARIABLE, value_of
 
-    file = os.environ.get(CRM_FILE_VARIABLE) or (DEFAULT_CRM_FILE if os.path.exists(DEFAULT_CRM_FILE) else "")
+    file = value_of(os.environ, CRM_FILE_VARIABLE) or (DEFAULT_CRM_FILE if os.path.exists(DEFAULT_CRM_FILE) else "")
     text = decode_text_file(read_file(file), file).text if file else ""
-    if file and not text.strip():
-        why = "an export that failed leaves such a file, and it would delete every resource that it had"
-        raise Refused(error("crm.empty", f"{file} is empty", why, "to delete them, start without the file"))
+    if file and not text:
+        raise empty_crm_file_error(file)
     return parse_declaration(os.environ, text, file, _read_secret)
 
 
@@ -152,18 +153,18 @@ def _read_secret(file: str) -> str:
     """Return the content of a mounted file without its final newline, or "" if it is not mounted."""
     from standfast.shell.command_files import read_file
 
-    return os.fsdecode(read_file(file)).removesuffix("\n") if os.path.isfile(file) else ""
+    return os.fsdecode(read_file(file)).removesuffix("\n").removesuffix("\r") if os.path.isfile(file) else ""
 
 
 def _read_key() -> bytes:
     """Return the mounted key. Its mode and owner do not count, because the runtime chooses them and the node uses a copy."""
     from standfast.config.authkey_check import KEY_BYTES_DEFAULT, KEY_BYTES_MAX, check_authkey
-    from standfast.tools.container.declaration import KEY_FILE_VARIABLE
+    from standfast.tools.container.variables import KEY_FILE_VARIABLE, value_of
 
-    file = os.environ.get(KEY_FILE_VARIABLE) or DEFAULT_KEY_FILE
+    file = value_of(os.environ, KEY_FILE_VARIABLE) or DEFAULT_KEY_FILE
     remedy = (
         f"make one with (umask 077; head -c {KEY_BYTES_DEFAULT} /dev/urandom > key), copy it to every host,"
-        f" and mount it with -v ./key:{file}:ro"
+        f' and mount it with -v "$PWD/key:{file}:ro"'
     )
     try:
         with open(file, "rb") as source:
@@ -202,12 +203,15 @@ def _join_by_invitation(output: Output, token: str) -> None:
         join_unless_member(output, token)
 
 
-def _write_node_files(declared_conf: str, key: bytes) -> None:
+def _write_node_files(declared_conf: str, key: bytes, *, is_in_doubt: bool) -> None:
+    """Write the key and corosync.conf. A member may start with variables that are in doubt, but they make no new node."""
     from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH
     from standfast.host.atomic_file import write_file
 
     files = [(DEFAULT_AUTHKEY_PATH, key, 0o400)]
     if not _can_join_with_stored_conf(declared_conf):
+        if is_in_doubt:
+            raise Refused(error("container.variable", "the node was not started", "the errors above", "correct the variables"))
         files.append((CONFIG_FILE, declared_conf.encode(), 0o644))
     with _preparing_first_start():
         for name, data, mode in files:

@@ -15,19 +15,23 @@ import time
 from pathlib import Path
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED
-from standfast.base.report import Refused, warning
+from standfast.base.report import Refused, error, warning
 from standfast.base.status_reply import StatusReply
 from standfast.client.local_files import RUN_DIR
 from standfast.config.corosync_conf_edit import without_node
 from standfast.crm_language.configuration import Configuration
+from standfast.crm_language.declaration_plan import DeclaredObjects, Plan
 from standfast.crm_language.declaration_record import read_declaration_record, record_declaration
+from standfast.crm_language.unfinished_apply import undo_stop, unfinished_apply
 from standfast.shell.command_context import CommandContext
-from standfast.shell.editing.apply_command import commit_changes, show_changes
+from standfast.shell.editing.apply_command import DELETES_ALL_CODE, carry_out, refuse_deletion_of_all, show_plan
+from standfast.shell.editing.declared_text import INITIAL_ADDRESS_ID
 from standfast.shell.editing.resource_secrets import ResourceSecrets
 from standfast.shell.hosts.declaration_checks import DECLARATION_FAULT_FILE
 from standfast.shell.hosts.other_nodes import replace_corosync_conf_on_members
 from standfast.shell.levels.corosync import parse_conf_without_dns, read_corosync_conf
 from standfast.tools.container.declaration import Declaration, with_declared_node
+from standfast.tools.container.variables import FORCE_VARIABLE, VIP_VARIABLE
 
 STARTUP_POLL_S, STARTUP_S = 0.02, 10.0
 """Poll a starting node every STARTUP_POLL_S for at most STARTUP_S, because no failover IP starts until it is configured."""
@@ -35,6 +39,8 @@ POLL_S = 1.0
 RETRY_DELAYS_S = (0.1, 1, 2, 5, 10, *(30,) * 20)
 """The pauses after a refusal, such as that of removing a node that still runs. After the last one, only a restart tries again."""
 ESTABLISHED_ADMIN_EPOCH = 1
+_FINAL_REFUSAL_CODES = (DELETES_ALL_CODE, "container.unknown-variable", "container.variable")
+"""The refusals that only a corrected declaration ends."""
 
 
 class NotNow(Exception):
@@ -60,7 +66,7 @@ def reconcile_until_established(session: CommandContext, declaration: Declaratio
                 session.output.print_reports(refused.reports)
                 with contextlib.suppress(OSError):
                     fault_file.write_text(refused.reports[0].as_one_line())
-                if not delays_s:
+                if not delays_s or refused.reports[0].code in _FINAL_REFUSAL_CODES:
                     return False
                 pause_s = delays_s.pop(0)
         time.sleep(pause_s)
@@ -73,8 +79,10 @@ def reconcile(session: CommandContext, declaration: Declaration, status: StatusR
     """
     if status["local_state"] != "active":
         raise NotNow
-    configuration, node, digest = session.cluster.configuration(), status["local_node"], declaration.digest
+    configuration, node = session.cluster.configuration(), status["local_node"]
     record = read_declaration_record(configuration)
+    is_from_older_image = declaration.verbatim_digest in (record.by_node.get(node), record.in_force)
+    digest = declaration.verbatim_digest if is_from_older_image else declaration.digest
     is_news, is_established = record.is_news(node, digest), _is_established(configuration)
     # Without quorum, the CIB could be out of date. One that has never had a declaration has nothing to lose.
     if not status["quorate"] and (record.in_force or _listed_ids() != {each.id for each in declaration.nodes}):
@@ -91,18 +99,21 @@ def reconcile(session: CommandContext, declaration: Declaration, status: StatusR
     confirm_decision(configuration)
     if is_news:
         session.output.info(f"applying the declaration {digest}")
-        definitions = declaration.definitions_for(configuration)
-        edit = show_changes(session, definitions)
-        if declaration.implied_properties(edit.base) != declaration.implied_properties(configuration):
+        objects = declaration.objects_for(configuration)
+        plan = _approved_plan(session, declaration, objects)
+        if declaration.implied_properties(plan.present) != declaration.implied_properties(configuration):
             raise NotNow
         confirm_decision(session.cluster.configuration())  # No commit guards the nodelist and the secrets.
         _change_nodelist(session, declaration, status)
         secrets = ResourceSecrets(session, uses_cib=False, are_provisional=not is_established)
         for (resource, parameter), value in declaration.secrets.items():
             secrets.set(resource, parameter, value)
-        commit_changes(session, definitions, edit, add_record)
-    elif record.by_node.get(node) != digest:
-        session.change(add_record)
+        carry_out(session, objects, plan, add_record)
+    else:
+        if (unfinished := unfinished_apply(configuration)) and unfinished.node == node:
+            session.change(undo_stop)  # This container was stopped in the middle of a change that it no longer declares.
+        if record.by_node.get(node) != digest:
+            session.change(add_record)
 
     if not is_established:
         online = {each["id"] for each in status["situation"]["nodes"] if each["online"]}
@@ -113,6 +124,25 @@ def reconcile(session: CommandContext, declaration: Declaration, status: StatusR
         what, remedy = "this node's declaration is out of date, and is not applied", "copy the newer one from another host"
         session.output.say(warning("declaration.differs", what, "", remedy))
     return True
+
+
+def _approved_plan(session: CommandContext, declaration: Declaration, objects: DeclaredObjects) -> Plan:
+    """Print and return the plan. Raise Refused if the declaration is in doubt, or deletes too much without consent."""
+    if declaration.doubts:
+        raise Refused(*declaration.doubts)
+    consent = f"if you mean that, add {FORCE_VARIABLE}=true"
+    try:
+        plan = show_plan(session, objects, is_agreed=declaration.is_forced)
+        if not declaration.is_forced:  # After a restart of all hosts, nothing runs yet.
+            refuse_deletion_of_all(plan, frozenset(plan.present.resource_names()))
+    except Refused as refused:
+        if refused.reports[0].code == DELETES_ALL_CODE:
+            raise Refused(refused.reports[0]._replace(remedy=consent)) from None
+        raise
+    if declaration.is_vip_empty and INITIAL_ADDRESS_ID in plan.deleted_resources and not declaration.is_forced:
+        what, why = "nothing was changed", f"{VIP_VARIABLE} is empty, which would delete {INITIAL_ADDRESS_ID}"
+        raise Refused(error("container.variable", what, why, "give it a value; if you mean that, remove it"))
+    return plan
 
 
 def _is_established(configuration: Configuration) -> bool:

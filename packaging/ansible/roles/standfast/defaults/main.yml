@@ -9,15 +9,20 @@ standfast_package_manager: "{{ ansible_facts.pkg_mgr }}"
 standfast_cluster_name: hacluster
 standfast_interfaces: [] # of the first host, one for each link; the default is the one in the network of the failover IP
 
-# ADDRESS/PREFIX of the failover IP, the resource ha-vip. If standfast_configuration is set and does not define ha-vip,
-# each run uses this value: a new address replaces the old one, and an empty value DELETES ha-vip.
-standfast_vip: ""
+# ADDRESS/PREFIX of the failover IP, the resource ha-vip. A new cluster gets it. While standfast_configuration is set and does not
+# define ha-vip, a changed value replaces the address, and a change to "" deletes it. Without a value, ha-vip is left alone.
+standfast_vip:
 
-# The whole configuration in the syntax of `crm configure`, beside ha-vip and the settings of `crm cluster init`. Unless this is empty,
-# each run makes the cluster match it, and DELETES every other resource and constraint. Standby, maintenance and moves stay.
-# If fencing is on, write its devices here, or the run fails. It stays on unless you write `property stonith-enabled=false`.
-# The property lone-boot also keeps its value unless you write it.
+# Resources, constraints, properties and `script` lines, as in a file for `crm configure apply`. Each run makes these objects
+# match, and deletes those that the last run had here and that you have taken out. Other objects are left alone, and so are
+# standby, maintenance and moves. Fencing and lone-boot keep their values unless you write them. An empty text changes nothing.
 standfast_configuration: ""
+
+# Also DELETE every resource, constraint and option that neither standfast_configuration nor standfast_vip declares.
+standfast_exclusive: false
+
+# Allow a run to delete every running resource, or one in maintenance. Pass it for one run: -e standfast_force=true
+standfast_force: false
 
 # Let a reinstalled host take the place of the dead node that has its name (`crm cluster join --replace`).
 standfast_replace: false

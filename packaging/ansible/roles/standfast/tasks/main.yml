@@ -7,4 +7,3 @@
 
 - name: Apply the configuration
   ansible.builtin.import_tasks: configure.yml
-  when: standfast_configuration | length > 0

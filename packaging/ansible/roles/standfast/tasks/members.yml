@@ -46,7 +46,7 @@
   ansible.builtin.command:
     argv: >-
       {{ ['crm', 'cluster', 'init', '--yes', '--name', standfast_cluster_name]
-         + (['--vip', standfast_vip] if standfast_vip else [])
+         + (['--vip', standfast_vip | trim] if standfast_vip else [])
          + ['--interface'] | product(standfast_interfaces) | flatten }}
   when: standfast_state == 'new' and inventory_hostname == standfast_member
   register: standfast_created

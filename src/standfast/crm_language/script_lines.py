@@ -1,0 +1,147 @@
+"""Reads a declared text, whose `script` lines stand for the objects that `crm script run` makes of the same words.
+
+    script virtual-ip id=ha-vip ip=172.16.0.100/24
+    script service unit=nginx runs=everywhere
+
+A line that names no address uses the only one above it. If there is none, it uses the only one in the rest of the text, and
+failing that the only one that the cluster keeps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from standfast.base.report import Refused, Report, Severity, error
+from standfast.crm_language.cluster_script import Script
+from standfast.crm_language.configuration import Configuration
+from standfast.crm_language.grammar_tables import PROPERTY_SET_KEYWORDS
+from standfast.crm_language.lexer import Statement, split_into_statements
+from standfast.crm_language.parse_objects import OcfProviderLookup
+from standfast.crm_language.script_addresses import ADDRESS_SCRIPT, AddressBook, plan_script_with
+from standfast.crm_language.statement_parser import Definition, parse, parse_text
+
+SCRIPT_KEYWORD = "script"
+_DECLARABLE_STEP_KINDS = ("cib", "check_unit", "wait_for")
+"""A declaration has no use for `wait_for`, because `crm --wait` waits for the whole change."""
+_USAGE = "script NAME PARAMETER=VALUE ...; crm script list shows the names"
+
+
+class ScriptLine(NamedTuple):
+    """A `script` line, with its position in the text."""
+
+    name: str
+    values: Mapping[str, str]
+    where: str
+
+
+class ExpandedLine(NamedTuple):
+    """What a `script` line defines, the arguments of its `check_unit` steps, and its warnings."""
+
+    where: str
+    definitions: tuple[Definition, ...]
+    unit_checks: tuple[str, ...]
+    warnings: tuple[Report, ...]
+
+
+class ExpandedText(NamedTuple):
+    """The definitions of a text in order, and those of the implied definitions that the text does not replace."""
+
+    definitions: tuple[Definition, ...]
+    implied: tuple[Definition, ...]
+    script_lines: tuple[ExpandedLine, ...]
+
+
+def parse_declared_text(text: str, source: str, providers: OcfProviderLookup) -> tuple[Definition | ScriptLine, ...]:
+    """Parse all statements and `script` lines of a text. Raise Refused at the first error."""
+    return tuple(
+        _parse_script_line(each) if each.tokens[0].text.lower() == SCRIPT_KEYWORD else parse(each, providers)
+        for each in split_into_statements(text, source)
+    )
+
+
+def _parse_script_line(statement: Statement) -> ScriptLine:
+    words = statement.tokens[1:]
+    if words and words[0].text == "run":  # The line was copied from `crm script run`.
+        words = words[1:]
+    if not words or "=" in words[0].text:
+        raise Refused(error("crm.syntax", "the line names no script", "", _USAGE, statement.where))
+    values: dict[str, str] = {}
+    for word in words[1:]:
+        name, _, value = word.text.partition("=")
+        where = f"{statement.source}:{word.line}:{word.column}"
+        if name.startswith("#"):
+            raise Refused(error("crm.syntax", "a comment needs a line of its own", "", "", where))
+        if not name or not value.strip():
+            remedy = 'write PARAMETER=VALUE, or PARAMETER="SEVERAL WORDS"'
+            raise Refused(error("crm.syntax", f"{word.text[:60]!r} is not a parameter with a value", "", remedy, where))
+        if name in values:
+            raise Refused(error("crm.syntax", f"{name} is given twice", "", "", where))
+        values[name] = value.strip()
+    return ScriptLine(words[0].text, values, statement.where)
+
+
+def expand_script_lines(
+    statements: Sequence[Definition | ScriptLine],
+    load_script: Callable[[str], Script],
+    providers: OcfProviderLookup,
+    implied: Sequence[Definition] = (),
+    kept: Configuration | None = None,
+) -> ExpandedText:
+    """Replace each `script` line with its definitions. Raise Refused, with the line's position, if one has an error.
+
+    `implied` are definitions that stand above the text unless it has their ids. `kept` holds the cluster's objects that stay
+    whatever the text says.
+    """
+
+    def expand(line: ScriptLine, book: AddressBook) -> ExpandedLine:
+        try:
+            return _expand_line(line, load_script(line.name), book, providers)
+        except Refused as refused:
+            raise Refused(*(report._replace(where=line.where) for report in refused.reports)) from None
+
+    # Addresses come first, because a line may use one that is defined further down.
+    partly = [
+        expand(each, AddressBook()) if isinstance(each, ScriptLine) and each.name == ADDRESS_SCRIPT else each
+        for each in statements
+    ]
+    known = [definition for each in partly for definition in _definitions_of(each)]
+    stated = {each.ident for each in known if each.keyword not in (*PROPERTY_SET_KEYWORDS, "monitor", "node")}
+    implied = tuple(each for each in implied if each.ident not in stated)
+    if not any(isinstance(each, ScriptLine) for each in statements):
+        return ExpandedText(tuple(known), implied, ())
+
+    book = AddressBook.of(kept) if kept is not None else AddressBook()
+    book.add((*implied, *known))
+    book.mark_as_above(implied)
+    expanded: list[Definition | ExpandedLine] = []
+    for each in partly:
+        if isinstance(each, ScriptLine):
+            expanded.append(expand(each, book))
+            book.add(_definitions_of(expanded[-1]))
+        else:
+            expanded.append(each)
+        book.mark_as_above(_definitions_of(expanded[-1]))
+    definitions = tuple(definition for each in expanded for definition in _definitions_of(each))
+    return ExpandedText(definitions, implied, tuple(each for each in expanded if isinstance(each, ExpandedLine)))
+
+
+def _definitions_of(statement: Definition | ScriptLine | ExpandedLine) -> tuple[Definition, ...]:
+    if isinstance(statement, ScriptLine):
+        return ()
+    return statement.definitions if isinstance(statement, ExpandedLine) else (statement,)
+
+
+def _expand_line(line: ScriptLine, script: Script, book: AddressBook, providers: OcfProviderLookup) -> ExpandedLine:
+    plan = plan_script_with(script, line.values, book)
+    if other := next((step for step in plan.steps if step.kind not in _DECLARABLE_STEP_KINDS), None):
+        why = f"its step `{other.kind}` is an action, and no part of the configuration"
+        raise Refused(error("script.not-declarable", f"{script.name} cannot be used in a file", why, "use crm script run"))
+    text = "\n".join(step.text for step in plan.steps if step.kind == "cib")
+    return ExpandedLine(
+        line.where,
+        tuple(replace(each, where=line.where) for each in parse_text(text, script.name, providers)),
+        tuple(step.text for step in plan.steps if step.kind == "check_unit"),
+        tuple(report._replace(where=line.where) for report in plan.reports if report.severity is Severity.WARNING),
+    )

@@ -1,0 +1,152 @@
+"""Tests the `script` lines of a file for `crm configure apply`."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from standfast.diagnosis.readiness_report import UnitState
+from standfast.executor.agent_metadata import AgentMetadata, Parameter
+from standfast.shell import agent_lookup
+from standfast.shell.editing import run_script, service_steps
+from standfast.shell.hosts.create_cluster import FAILOVER_IP_CRM_TEMPLATE, INITIAL_CRM_CONFIGURATION
+from tests.unit.shell import shell_rig
+from tests.unit.shell.applying_shell import UNCHANGED, Cluster
+
+ROOT = Path(__file__).parents[3]
+ADDRESS = "script virtual-ip id=ha-vip ip=172.16.0.100/24\n"
+DISK = "device=/dev/sdb directory=/srv fstype=xfs"
+NODES = "nodes='test-node-1 test-node-2'"
+WORDS_BY_SCRIPT = {
+    "apache": "id=x",
+    "database": f"id=x ip=172.16.0.7/24 {DISK}",
+    "filesystem": f"id=x {DISK}",
+    "followed-ip": "id=x check='killall -0 haproxy' strict=yes",
+    "galera": f"id=x {NODES}",
+    "haproxy": "id=x runs=everywhere",
+    "mariadb": "id=x password='a b'",
+    "nfsserver": f"id=x clientspec=10.0.0.0/8 {DISK}",
+    "nginx": "id=x",
+    "postgresql": f"id=x {NODES}",
+    "rabbitmq": "id=x",
+    "redis": "id=x ip=172.16.0.100",
+    "service": "unit=shop nodes=test-node-1",
+    "virtual-ip": "id=x ip=172.16.0.7 nic=eth0",
+}
+PARAMETERS_BY_AGENT = {
+    "apache": "configfile statusurl",
+    "Filesystem": "device directory fstype options",
+    "galera": "wsrep_cluster_address binary config datadir user pid socket log",
+    "mysql": "binary config datadir user pid socket log test_table max_slave_lag reader_attribute replication_user"
+    " replication_passwd",
+    "nfsserver": "nfs_shared_infodir",
+    "exportfs": "clientspec directory options fsid",
+    "pgsql": "pgctl psql pgdata config socketdir tmpdir logfile rep_mode node_list master_ip restart_on_promote"
+    " primary_conninfo_opt",
+    "rabbitmq-cluster": "set_policy",
+    "redis": "",
+}
+
+
+@pytest.fixture(autouse=True)
+def _agents_and_units(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    for agent, names in PARAMETERS_BY_AGENT.items():
+        metadata = AgentMetadata(agent, parameters=tuple(map(Parameter, names.split())))
+        monkeypatch.setitem(shell_rig.INSTALLED, ("ocf", "heartbeat", agent), metadata)
+    for unit in ("shop", "nginx", "ngnix", "haproxy", "mariadb"):
+        monkeypatch.setitem(shell_rig.INSTALLED, ("systemd", "", unit), AgentMetadata(unit))
+
+    def states(_session: object, unit: str, nodes: list[str]) -> dict[str, UnitState]:
+        return dict.fromkeys(nodes, UnitState("not-found" if unit == "ngnix" else "loaded"))
+
+    monkeypatch.setattr(service_steps, "unit_state_by_node", states)
+    monkeypatch.setattr(service_steps, "EARLY_CRASH_WAIT_S", 0)
+    agent_lookup.cached_metadata.cache_clear()
+    yield
+    agent_lookup.cached_metadata.cache_clear()
+
+
+def initialised(folder: Path) -> Cluster:
+    made = Cluster(folder / "cluster.crm")
+    assert made.apply(INITIAL_CRM_CONFIGURATION + FAILOVER_IP_CRM_TEMPLATE.format(parameters="ip=172.16.0.100 cidr_netmask=24"))[
+        0
+    ]
+    return made
+
+
+@pytest.mark.parametrize("script", sorted(path.stem for path in Path(run_script.BUILTIN_SCRIPTS_DIR).glob("*.yml")))
+@pytest.mark.parametrize("options", [(), ("--source=ansible", "--vip=172.16.0.100/24")])
+def test_line_makes_what_script_run_makes_and_removing_it_removes_that(
+    tmp_path: Path, script: str, options: tuple[str, ...]
+) -> None:
+    typed, declared = initialised(tmp_path), initialised(tmp_path)
+    rest, before = "primitive other Dummy\n" + ("" if options else ADDRESS), declared.shown()
+    text = f"{rest}script {script} {WORDS_BY_SCRIPT[script]}\n"
+    assert typed.run("configure", "primitive", "other", "Dummy")[0]
+    without_line = typed.shown()
+    is_good, _, errors = typed.run("script", "run", script, *shlex.split(WORDS_BY_SCRIPT[script]))
+    assert is_good, errors
+    assert typed.apply(text, *options)[:2] == (True, UNCHANGED)
+
+    assert not declared.apply(text, "--check", *options)[0]
+    assert (declared.session.custom_exit_code, declared.shown()) == (2, before)
+    assert declared.apply(text, *options)[0]
+    assert sorted(declared.shown().split()) == sorted(typed.shown().split())
+    assert declared.apply(text, *options) == (True, UNCHANGED, "")
+    assert declared.apply(rest, *options)[0]
+    assert sorted(declared.shown().split()) == sorted(without_line.split())
+
+
+def short_file_of(page: str) -> str:
+    return "".join(re.findall(r"(?m)^script .*\n", (ROOT / page).read_text()))
+
+
+def test_file_of_the_guide_changes_nothing_in_the_cluster_that_the_guide_has_built(tmp_path: Path) -> None:
+    cluster, text = initialised(tmp_path), short_file_of("docs/getting-started.md")
+    for words in re.findall(r"(?m)^    crm (script run .*)", (ROOT / "docs/getting-started.md").read_text()):
+        assert cluster.run(*shlex.split(words))[0]
+    assert 0 < len(text.splitlines()) <= 5
+    for written in (text, "".join(reversed(text.splitlines(keepends=True))), "\ufeff" + text.replace("\n", " \r\n")):
+        assert cluster.apply(written) == (True, UNCHANGED, "")
+        assert cluster.commits() == []
+
+
+def test_line_without_an_address_keeps_the_one_above_it_when_another_is_added(tmp_path: Path) -> None:
+    cluster, second = initialised(tmp_path), "script virtual-ip id=second ip=172.16.0.7\n"
+    assert cluster.apply(f"{ADDRESS}script service unit=shop\n{second}script service unit=nginx ip=172.16.0.7\n")[0]
+    assert {"group g-shop ha-vip shop", "group g-nginx second nginx"} <= set(cluster.shown().splitlines())
+    assert "ip=172.16.0.100 or ip=172.16.0.7" in cluster.apply(f"{ADDRESS}{second}script service unit=shop\n")[2]
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("script", "names no script"),
+        ("script servce unit=nginx", "did you mean service?"),
+        ("script serv unit=nginx", "there is no script serv"),
+        ("scirpt service unit=nginx", "unknown keyword"),
+        ("script service", "unit is missing"),
+        ("script service nginx", "not a parameter with a value"),
+        ("script service unit=", "not a parameter with a value"),
+        ("script service unit = nginx", "not a parameter with a value"),
+        ("script service unit=nginx unit=shop", "given twice"),
+        ("script service unit=nginx run=everywhere", "did you mean runs?"),
+        ("script service unit=nginx runs=every", "one of once, everywhere"),
+        ("script service unit=nginx # the site", "a line of its own"),
+        ("script service unit=ngnix", "there is no unit ngnix"),
+        ("script followed-ip id=web check=killall -0 nginx", "not a parameter with a value"),
+        ("script virtual-ip id=ha-vip ip=172.16.0.7", "defined twice"),
+        ("script virtual-ip id=x ip=172.16.0.7/24 cidr_netmask=16", "contradicts"),
+        ("script virtual-ip id=x ip=172.16.0.7/", "cidr_netmask"),
+    ],
+)
+def test_faulty_line_changes_nothing_and_is_named(tmp_path: Path, line: str, message: str) -> None:
+    cluster = initialised(tmp_path)
+    is_good, _, errors = cluster.apply(f"{ADDRESS}{line}\n")
+    assert (is_good, cluster.commits()) == (False, [])
+    assert message in errors
+    assert "cluster.crm:2:" in errors
