@@ -48,6 +48,7 @@ ROOMS = (
     "runtime",
     "sbd",
     "secret",
+    "service",
     "supervisor",
     "tickle",
 )

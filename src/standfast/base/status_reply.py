@@ -120,6 +120,16 @@ class RouteJson(TypedDict):
     stray_ports: Sequence[str]  # The nodes whose probe port is open although they do not hold the address.
 
 
+class LapseJson(TypedDict):
+    """Why `node`, which has the failover IP `resource`, does not serve. diagnosis/served_services.py explains the fields."""
+
+    resource: str
+    node: str
+    kind: str
+    subject: str
+    text: str
+
+
 class StatusReply(TypedDict):
     """The whole reply. The fields up to `situation` can be derived from a CIB alone."""
 
@@ -146,6 +156,7 @@ class StatusReply(TypedDict):
     without_engine: NotRequired[bool]  # The replying node has stopped waiting for its engine, and acts as a lone node.
     without_manager: NotRequired[Sequence[str]]  # The members whose manager is hung or not running.
     routes: NotRequired[Sequence[RouteJson]]
+    unserved: NotRequired[Sequence[LapseJson]]
     proof: NotRequired[dict[str, Any] | None]
     """What the next failure would do. It is None until it is first computed, and for users restricted by ACLs.
 

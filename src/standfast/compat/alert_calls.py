@@ -6,7 +6,8 @@ Every node reports node and fencing events. An operation is reported on the node
 expected result. Attribute changes are reported only if `<select_attributes>` asks for them.
 
 Alerts of the kind `proof` are a Standfast extension. They carry the prediction of what the next failure would do to the
-services. Every node sends them to the agents that receive node events.
+services. Every node sends them to the agents that receive node events. Those of the kind `service` say that the holder of a
+failover IP does not serve, or serves again. The holder sends them to the agents that receive resource events.
 
 Owns: the choice of calls. Does not own: running the agents (runtime/manager/alert_delivery.py).
 """
@@ -41,6 +42,7 @@ _EVENT_KIND_BY_SELECT_TAG = {
     "select_resources": "resource",
     "select_attributes": "attribute",
 }
+_SELECTED_KIND_BY_OWN_KIND = {"proof": "node", "service": "resource"}
 _SECOND_FRACTION_PATTERN = re.compile(r"%(\d*)N")
 _TEXT_AND_RC_BY_FENCING_STATE = {"success": ("OK", "0"), "failed": ("No data available", "-61")}
 
@@ -72,7 +74,7 @@ class AlertAgent:
     def selects_event(self, event: AlertEvent) -> bool:
         """Return True if the alert's `<select>` settings ask for this event."""
         is_named = not self.attributes or event.facts.get("attribute_name") in self.attributes
-        kind = "node" if event.kind == "proof" else event.kind
+        kind = _SELECTED_KIND_BY_OWN_KIND.get(event.kind, event.kind)
         return kind in self.kinds and (kind != "attribute" or is_named)
 
     def environment(self, event: AlertEvent, at_us: int, sequence: int) -> Environment:
@@ -253,7 +255,7 @@ def describe_alert(environment: Mapping[str, str]) -> str:
             return f"node {fact.get('node')} is {'lost' if fact.get('desc') == 'lost' else 'a member of the cluster'}"
         case "fencing":
             return f"fencing: {fact.get('desc')}"
-        case "proof":
+        case "proof" | "service":
             return str(fact.get("desc"))
         case "resource":
             interval = fact.get("interval", "0")

@@ -11,7 +11,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.findings import network, nodes, replicas, routes
 from standfast.diagnosis.findings.facts import Facts, format_time_of_day
 from standfast.diagnosis.findings.finding import Finding
-from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX, NOWHERE, unavailable_services
+from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX, NOWHERE, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.witness import witness_status_lines
 
 if TYPE_CHECKING:
@@ -35,6 +35,9 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
         return f"{_service_names_with_is_or_are(misrouted)} running, but routed elsewhere"
     if found:
         return english_list([f"{lack.resource} {lack.what}" for lack in found[:LISTED_NAMES_MAX]])
+    if lapses := unserved_addresses(status, situation):
+        names = [*dict.fromkeys(lapse["resource"] for lapse in lapses)]
+        return f"{_service_names_with_is_or_are(names)} not served on {lapses[0]['node']}: {lapses[0]['text']}"
     if off := resources_with_restricting_target_role(situation):
         word = "held back" if any(leaf.nodes for leaf in all_primitives(off)) else "stopped"
         runs = f"{_service_names_with_is_or_are([each.id for each in off])} {word} by an administrator"

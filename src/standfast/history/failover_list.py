@@ -1,7 +1,8 @@
 """Derives failovers, outages and their metrics from the stored history entries of all members.
 
-An outage lasts from when a resource last ran anywhere until it runs again. The history, the drill, the web page and the exporter
-all take that figure from `outages`. A promotable clone counts as running only while an instance is promoted.
+An outage lasts from when a resource last ran anywhere until it runs again. That of a failover IP also includes the times in which
+its holder did not serve (service_outages.py). The history, the drill, the web page and the exporter all take that figure from
+`outages`. A promotable clone counts as running only while an instance is promoted.
 
 The results depend only on the history, so they are the same on every member and after a restart. history_observer.py records
 each member's own measurements, and history_text.py formats the results.
@@ -17,16 +18,20 @@ from typing import Any
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import (
-    ADDRESS_RELEASED_REPORT_CODES,
+    CHECKED,
+    DARK,
     FAILED,
     HEALED,
     LOST,
     MOVED,
     OUTAGE_MEASUREMENT_TEXT_BY_CAUSE,
     PARTED,
+    UNROUTED,
     Entry,
     removed_object_ids,
+    shows_resource_stopped,
 )
+from standfast.history.service_outages import with_service_outages
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""
@@ -90,7 +95,7 @@ def outages(entries: Iterable[Entry] | PlacementReconstructor) -> tuple[Failover
 
     This includes outages that no single node recorded, and that show only when the entries of several nodes are combined.
     """
-    starts = (entry for entry in replay_placements(entries).entries if entry.kind in ("taken", "promoted"))
+    starts = (entry for entry in replay_placements(entries).entries if entry.kind in ("taken", "promoted", "served"))
     return tuple(_failover_from_entry(entry) for entry in starts if _has_measured_outage(entry.facts))
 
 
@@ -186,8 +191,9 @@ def downtime_of_addresses(
     entries = where.entries
     first_us = max(since_us, entries[0].at_us if entries else until_us)
     found = [failover for failover in outages(where) if since_us <= failover.entry.at_us < until_us]
-    ends = {name: served for name, served in where.resources.items() if served.cause != MOVED}
-    names = {str(e.facts["resource"]): str(e.facts["address"]) for e in entries if e.kind == "taken" and e.facts.get("address")}
+    names = {
+        str(e.facts["resource"]): str(e.facts["address"]) for e in entries if "resource" in e.facts and e.facts.get("address")
+    }
     result = []
     for resource, address in sorted(names.items()):
         causes: dict[str, list[float]] = {}
@@ -195,14 +201,13 @@ def downtime_of_addresses(
             if failover.resource == resource and failover.unserved_ms:
                 count = failover.entry.repeats
                 causes.setdefault(failover.cause, []).extend([failover.entry.total_unserved_ms / 1000 / count] * count)
-        ended = ends[resource].ended if resource in ends else None
-        if ended is not None and ended.at_us < until_us:
-            causes.setdefault(ends[resource].cause, []).append((until_us - max(since_us, ended.at_us)) / US_PER_S)
+        down_us, cause = where.current_outage(resource)
+        if 0 < down_us < until_us:
+            causes.setdefault(cause, []).append((until_us - max(since_us, down_us)) / US_PER_S)
         planned_s = sum(causes.get(MOVED, []))
         all_s = sum(sum(seconds) for seconds in causes.values())
         listed = tuple((cause, len(seconds), sum(seconds)) for cause, seconds in sorted(causes.items()))
         span_s = (until_us - first_us) / US_PER_S
-        down_us = ended.at_us if ended is not None else 0
         result.append(Downtime(resource, address, span_s, planned_s, all_s - planned_s, listed, down_us))
 
     return tuple(result)
@@ -262,7 +267,7 @@ class PlacementReconstructor:
             elif entry.kind == "view":
                 for lost in _node_names_in_membership_entry(entry, "left"):
                     self._losses.setdefault((entry.node, lost), []).append(entry.at_us)
-            elif _shows_resource_stopped(entry):
+            elif shows_resource_stopped(entry):
                 self._ends.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry.at_us)
         self._merged_us = -SIMULTANEOUS_EVENTS_GAP_US_MAX
         self._removed: dict[str, None] = {}  # Resources that were deleted from the configuration and have not started since.
@@ -271,7 +276,15 @@ class PlacementReconstructor:
         self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
         self.resources: dict[str, ReplayedResourceState] = {}
         self.primaries: dict[str, ReplayedResourceState] = {}  # The same for the promoted role of each clone.
-        self.entries = tuple(told for entry in entries for told in self._replay_entry(entry))
+        self.entries, self._lapses = with_service_outages(told for entry in entries for told in self._replay_entry(entry))
+
+    def current_outage(self, resource: str) -> tuple[int, str]:
+        """Return since when the resource has not been served and why, or (0, "") if it is served or was stopped on purpose."""
+        state, lapse = self.resources.get(resource, ReplayedResourceState()), self._lapses.get(resource)
+        is_down = state.ended is not None and state.cause != MOVED
+        if lapse is not None and (is_down or lapse.cause != MOVED):
+            return lapse.earliest_us, state.cause if lapse.cause == MOVED else lapse.cause
+        return (state.ended.at_us, state.cause) if state.ended is not None and is_down else (0, "")
 
     def _replay_entry(self, entry: Entry) -> Iterator[Entry]:
         resource = entry.facts.get("resource")
@@ -285,7 +298,7 @@ class PlacementReconstructor:
             return
 
         yield self._follow_primary(entry, resource) if isinstance(resource, str) else entry
-        if served is not None and (entry.kind == "failed" or _shows_resource_stopped(entry)):
+        if served is not None and (entry.kind == "failed" or shows_resource_stopped(entry)):
             yield from _on_resource_stopped_or_failed(entry, served, is_clean_stop=self._is_stop_for_node_shutdown(entry))
         elif entry.kind == "view":
             self._on_membership_change(entry)
@@ -316,7 +329,7 @@ class PlacementReconstructor:
             self.primaries[resource] = ReplayedResourceState({**others, entry.node: None})
             # The demotion before a folded promotion may have been folded away, so its outage is unknown.
             return entry if entry.repeats > 1 else replace(entry, facts={**entry.facts, **outage})
-        if entry.node in state.on and (entry.kind == "demoted" or _shows_resource_stopped(entry)):
+        if entry.node in state.on and (entry.kind == "demoted" or shows_resource_stopped(entry)):
             del state.on[entry.node]
             state.loss = None
             if not state.on:
@@ -375,7 +388,9 @@ class PlacementReconstructor:
         if not whole or (own_ms is not None and own_ms >= whole["unserved_ms"]):
             return start
         return replace(
-            start, facts={name: value for name, value in start.facts.items() if name not in ("phases", "reason")} | whole
+            start,
+            facts={name: value for name, value in start.facts.items() if name not in ("phases", "reason", "uncertain_ms")}
+            | whole,
         )
 
     def _outage_in_merged_record(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
@@ -459,21 +474,14 @@ def _is_any_time_near(times_us: Sequence[int], at_us: int) -> bool:
     )
 
 
-def _shows_resource_stopped(entry: Entry) -> bool:
-    """Return True if the entry shows that the resource has stopped running on the entry's node."""
-    if entry.kind == "failed":
-        return entry.facts.get("operation") == "monitor" or entry.is_about_suspended_ip
-    return entry.kind == "released" or entry.facts.get("code") in ADDRESS_RELEASED_REPORT_CODES
-
-
 def _on_resource_stopped_or_failed(entry: Entry, state: ReplayedResourceState, *, is_clean_stop: bool) -> Iterator[Entry]:
     if state.ended is not None and state.cause == MOVED and entry.kind == "failed":
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         why = {"reason": entry.facts.get("reason", "")}
         state.ended, state.cause = replace(state.ended, facts={**state.ended.facts, **why}), FAILED
-    if state.ended is not None and not _shows_resource_stopped(entry):
+    if state.ended is not None and not shows_resource_stopped(entry):
         state.has_failed_to_recover = True
-    if entry.node not in state.on or not _shows_resource_stopped(entry):
+    if entry.node not in state.on or not shows_resource_stopped(entry):
         return
     state.loss = None
     del state.on[entry.node]
@@ -541,7 +549,7 @@ def history_metrics(history: Sequence[Entry] | PlacementReconstructor, now_us: i
     for days in METRIC_PERIODS_DAYS:
         for item in downtime_of_addresses(where, now_us - days * 86_400 * US_PER_S, now_us):
             causes = {cause: seconds for cause, _, seconds in item.causes}
-            for cause in ("node-lost", "failed", "check-failed", "moved", "healed"):
+            for cause in (LOST, FAILED, CHECKED, MOVED, HEALED, DARK, UNROUTED):
                 labels = {"resource": item.resource, "address": item.address, "cause": cause, "days": str(days)}
-                help_text = "Seconds within the last days in which the address was not served"
+                help_text = "Seconds within the last days in which the service behind the address was not served"
                 yield "address_unserved_seconds", help_text, labels, causes.get(cause, 0.0)

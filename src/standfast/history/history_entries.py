@@ -11,6 +11,8 @@ kinds from later releases.
 |---|---|
 | view | members, joined, left, quorate, reason, silent_ms {node: ms}: how long each lost node had been silent |
 | taken | resource, on?, address?, from?, cause, reason?, after_failure_of?, unserved_ms?, basis?, phases [[name, ms]] |
+| unserved | resource, address, cause, reason, uncertain_ms?, from_start?: the node has the address, but does not serve |
+| served | resource, address, from, cause, reason, unserved_ms, uncertain_ms?: it serves again |
 | released | resource, on?, reason? |
 | promoted, demoted | resource, on? |
 | failed | resource, on?, operation, interval_ms, rc, reason?, output? |
@@ -24,6 +26,9 @@ kinds from later releases.
 | drill | drill, result, reason, began_s, ended_s, seen_from, moved, longest_ms?, away {service: node}, left_out {service: why} |
 
 Both kinds of a drill's entries may have `outage {resource, unserved_ms}`, the longest outage that the moves have caused.
+
+`unserved_ms` counts from the last sign of health. The outage may have begun up to `uncertain_ms` later, which a `taken` entry
+can have too. An `unserved` entry is made that long after the last sign of health.
 
 `on` names the remote node on which the event happened. Such an entry is recorded by the member that holds its connection.
 
@@ -76,6 +81,9 @@ LOST, FAILED, MOVED, CHECKED, PARTED, HEALED = "node-lost", "failed", "moved", "
 PARTED and HEALED are not outages: they mark the beginning and the end of a network partition. failover_list.py derives these
 two from the entries of all members.
 """
+
+DARK, UNROUTED = "dark-link", "unrouted"
+"""Two more causes of an outage: the holder's link carried no traffic, or the provider did not route the address there."""
 
 MANAGER_UNRESPONSIVE_REASON = "its manager did not answer"
 """The reason recorded for an outage if a node stayed a cluster member but its manager process was gone or hung.
@@ -147,6 +155,11 @@ class Entry:
         """Return the sum of the outages of the entries that this one stands for."""
         return self._number("repeats_unserved_ms", self._number("unserved_ms", 0))
 
+    @property
+    def uncertain_ms(self) -> float:
+        """Return how much later than its last sign of health the entry's outage may have begun."""
+        return self._number("uncertain_ms", 0)
+
     def _number(self, name: str, default: float) -> float:
         value = self.facts.get(name)
         return value if isinstance(value, int | float) else default
@@ -167,6 +180,13 @@ class Entry:
     def as_json(self) -> dict[str, Any]:
         """Return the entry in the format of the local API and of `-o json`."""
         return {"node": self.node, "number": self.number, "at_us": self.at_us, "kind": self.kind, "facts": dict(self.facts)}
+
+
+def shows_resource_stopped(entry: Entry) -> bool:
+    """Return True if the entry shows that the resource has stopped running on the entry's node."""
+    if entry.kind == "failed":
+        return entry.facts.get("operation") == "monitor" or entry.is_about_suspended_ip
+    return entry.kind == "released" or entry.facts.get("code") in ADDRESS_RELEASED_REPORT_CODES
 
 
 def exit_reason_in(facts: Mapping[str, Any]) -> ExitReason:
@@ -236,7 +256,7 @@ class OutageOnset:
     command to stop the service.
 
     `check` describes a health check that was failing on that node at the time. `failed` names the resource whose failure
-    has caused the stop.
+    has caused the stop. `unnoticed_us` is how long before `began_us` the last sign of health was.
     """
 
     began_us: int
@@ -245,6 +265,7 @@ class OutageOnset:
     reason: str = ""
     check: str = ""
     failed: str = ""
+    unnoticed_us: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,7 +310,7 @@ class TakeoverTimeline:
         known = loss_times.get(self.outage.node, NodeLossTimestamps()) if self.outage.cause == LOST else NodeLossTimestamps()
         # Date the outage from the lost node's last heartbeat, unless that heartbeat came later because the node returned.
         is_known = 0 < known.heard_us <= self.outage.began_us
-        began_us = known.heard_us if is_known else self.outage.began_us
+        began_us = known.heard_us if is_known else self.outage.began_us - self.outage.unnoticed_us
         facts |= {"from": self.outage.node, "cause": self.outage.cause}
         if self.outage.reason:
             facts["reason"] = self.outage.reason
@@ -300,12 +321,15 @@ class TakeoverTimeline:
             return facts | {"unserved_ms": 0.0, "basis": f"assuming that it kept running on {self.outage.node} without a manager"}
         if self.outage.reason == MANAGER_UNRESPONSIVE_REASON:
             basis = f"from the moment when the manager of {self.outage.node} was declared lost to the service here"
+        elif self.outage.unnoticed_us:
+            basis = f"from the last monitor that succeeded on {self.outage.node} to the service here"
+            facts["uncertain_ms"] = _us_to_rounded_ms(self.outage.unnoticed_us)
         elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
         ended_us = max(self.served_us, self.routed_us, self.unrouted_until_us)
         facts |= {"unserved_ms": _us_to_rounded_ms(ended_us - began_us), "basis": basis}
         # The engine keeps no time for a peer whose port has closed. The view without that peer follows within milliseconds.
-        lost_us = (known.lost_us or self.outage.began_us) if is_known else 0
+        lost_us = (known.lost_us or self.outage.began_us) if is_known or self.outage.unnoticed_us else 0
         facts["phases"] = [[name, _us_to_rounded_ms(us)] for name, us in self._phase_durations(began_us, lost_us)]
         return facts
 

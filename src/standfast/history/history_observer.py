@@ -24,7 +24,7 @@ from standfast.base.cluster_events import (
 )
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode
-from standfast.base.ids import US_PER_S
+from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.primitive_settings import agent_of, parameters_of, uses_builtin_ipaddr2
 from standfast.base.report import Report, Severity
 from standfast.base.routed_by import ROUTED_BY_PARAMETER
@@ -99,6 +99,7 @@ class ResourceFacts:
     - `against` has a (node, reason) pair for each node on which a health check of the resource is failing.
     - `unmanaged_on` lists the members whose manager process is not running or is hung.
     - `is_routed` means that clients reach the failover IP only when its provider routes it to the holder.
+    - `failed_run_ms` is how long the last failed operation ran, which is long if the service hung.
     """
 
     address: str = ""
@@ -106,6 +107,7 @@ class ResourceFacts:
     against: tuple[tuple[str, str], ...] = ()
     unmanaged_on: tuple[str, ...] = ()
     is_routed: bool = False
+    failed_run_ms: int = 0
 
 
 class ResourceFactsIndex:
@@ -132,7 +134,16 @@ class ResourceFactsIndex:
             primitive is not None and uses_builtin_ipaddr2(primitive) and bool(parameters_of(primitive).get(ROUTED_BY_PARAMETER))
         )
         checks = node_attributes.failing_checks_by_node(self._root, resource, self._failing_checks)
-        return ResourceFacts(address, active_on, tuple(checks.items()), self._unmanaged_on, is_routed)
+        entries = (entry for _, by_id in records for entry in by_id.get(resource, ()))
+        failures = [entry for entry in entries if entry.get("id") == f"{resource}_last_failure_0"]
+        last = max(failures, key=lambda entry: _whole_number(entry, "last-rc-change"), default=None)
+        run_ms = 0 if last is None else _whole_number(last, "exec-time")
+        return ResourceFacts(address, active_on, tuple(checks.items()), self._unmanaged_on, is_routed, run_ms)
+
+
+def _whole_number(element: etree._Element, name: str) -> int:
+    text = element.get(name, "")
+    return int(text) if text.isdecimal() else 0
 
 
 def failover_ips_by_resource(root: etree._Element) -> dict[str, str]:
@@ -199,6 +210,8 @@ class HistoryObserver:
         self._lost: dict[str, int] = {}
         self._outages: dict[str, OutageOnset] = {}
         self._asked: dict[str, int] = {}
+        self._succeeded_us: dict[tuple[str, str], int] = {}
+        """When an operation of a resource was last reported as a success on a node. A monitor reports only its changes."""
         self._sources: dict[str, str] = {}
         """The node from which each resource is being live-migrated. Stopping the resource there is not an outage."""
         self._outputs: dict[tuple[str, str], str] = {}
@@ -381,6 +394,7 @@ class HistoryObserver:
             self._sources.pop(resource, None)
             store_in_bounded_cache(self._recoveries, node, (now_us, resource, truncate_for_entry(event.reason.text)))
             return self._on_failure(now_us, event, resource_facts)
+        store_in_bounded_cache(self._succeeded_us, (resource, node), now_us)
         self._extend_recovery_window(now_us, resource, node)
         if operation == "start":
             return self._on_resource_started(now_us, event, resource_facts)
@@ -469,7 +483,10 @@ class HistoryObserver:
         resource, operation, node = event.resource, event.operation, event.node
         reason, outage = truncate_for_entry(event.reason.text), self._outages.get(resource)
         if operation == "monitor" and outage is None and not self._runs_on_other_member(resource_facts, node):
-            store_in_bounded_cache(self._outages, resource, OutageOnset(now_us, FAILED, node, reason))
+            # The keeper reports the loss of an address at once. Anything else may have been down since its last monitor.
+            period_us = 0 if resource_facts.address else (event.interval_ms + resource_facts.failed_run_ms) * US_PER_MS
+            unnoticed_us = min(period_us, now_us - self._succeeded_us.get((resource, node), 0))
+            store_in_bounded_cache(self._outages, resource, OutageOnset(now_us, FAILED, node, reason, unnoticed_us=unnoticed_us))
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         elif operation == "start" and outage is not None and outage.cause == MOVED:
             self._outages[resource] = replace(outage, cause=FAILED, reason=reason)

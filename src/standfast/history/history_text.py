@@ -21,12 +21,14 @@ from standfast.history.failover_list import Downtime, Failover, PlacementReconst
 from standfast.history.history_entries import (
     ADDRESS_RELEASED_REPORT_CODES,
     CHECKED,
+    DARK,
     FAILED,
     HEALED,
     LOST,
     MANAGER_UNRESPONSIVE_REASON,
     MOVED,
     PARTED,
+    UNROUTED,
     Entry,
     exit_reason_in,
 )
@@ -40,6 +42,8 @@ CAUSE_LABELS = {
     FAILED: "failure",
     MOVED: "planned",
     CHECKED: "check failed",
+    DARK: "dark link",
+    UNROUTED: "not routed",
     PARTED: "cut in two",
     HEALED: "cut healed",
 }
@@ -47,16 +51,22 @@ DUPLICATE_VIEW_WINDOW_US = 10_000_000
 _NODE_ID_PATTERN = re.compile(r"\bnode (\d+)\b")
 
 
-def format_downtime(ms: float) -> str:
+def format_outage_length(ms: float, uncertain_ms: float = 0) -> str:
+    """Format the length of an outage that may have been up to `uncertain_ms` shorter, as "38 s" or "28 s to 38 s"."""
+    shortest, longest = format_duration(max(0, ms - uncertain_ms)), format_duration(ms)
+    return longest if shortest == longest else f"{shortest} to {longest}"
+
+
+def format_downtime(ms: float, uncertain_ms: float = 0) -> str:
     """Format a downtime for the failover table.
 
     Zero is shown as "served all along". It means that the previous node kept the resource running, as during a partition.
     """
-    return format_duration(ms) if ms else "served all along"
+    return format_outage_length(ms, uncertain_ms) if ms else "served all along"
 
 
-def format_outage_phrase(ms: float) -> str:
-    return f"not served for {format_duration(ms)}" if ms else "served all along"
+def format_outage_phrase(ms: float, uncertain_ms: float = 0) -> str:
+    return f"not served for {format_outage_length(ms, uncertain_ms)}" if ms else "served all along"
 
 
 def describe_entry(entry: Entry) -> str:
@@ -92,8 +102,19 @@ def _describe_membership_change(node: str, facts: EntryFacts) -> str:
     return "; ".join([*parts, here]) + quorum
 
 
+def _resource_with_address(facts: EntryFacts) -> str:
+    return f"{facts['resource']} ({facts['address']})" if facts.get("address") else str(facts["resource"])
+
+
+def _describe_end_of_lapse(node: str, facts: EntryFacts) -> str:
+    resource, outage = _resource_with_address(facts), format_outage_phrase(facts["unserved_ms"], facts.get("uncertain_ms", 0))
+    if facts.get("is_cut_short"):
+        return f"{resource} had been {outage} when the manager of {node} started again"
+    return f"{resource} is served again on {node}: {outage}"
+
+
 def _describe_start(node: str, facts: EntryFacts) -> str:
-    resource = f"{facts['resource']} ({facts['address']})" if facts.get("address") else facts["resource"]
+    resource = _resource_with_address(facts)
     if "from" not in facts:
         return f"{resource} was started on {node}"
     if "unrouted_ms" not in facts or facts["cause"] == PARTED:
@@ -104,7 +125,7 @@ def _describe_start(node: str, facts: EntryFacts) -> str:
 
 
 def _describe_takeover(node: str, resource: str, facts: EntryFacts) -> str:
-    source, gap = facts["from"], format_duration(facts["unserved_ms"])
+    source, gap = facts["from"], format_outage_length(facts["unserved_ms"], facts.get("uncertain_ms", 0))
     why = f" ({facts['reason']})" if facts.get("reason") else ""
     match facts["cause"], source == node:
         case "parted", _:
@@ -128,9 +149,9 @@ def _describe_takeover(node: str, resource: str, facts: EntryFacts) -> str:
             return f"{resource} is served again on {node} after a failure{why}: not served for {gap}"
         case "failed", False:
             return f"{node} took over {resource} after it failed on {source}{why}: not served for {gap}"
-        case "check-failed", True:
+        case "check-failed" | "dark-link" | "unrouted", True:
             return f"{resource} was stopped on {node} because {facts['reason']}, and started there again; not served for {gap}"
-        case "check-failed", False:
+        case "check-failed" | "dark-link" | "unrouted", False:
             return f"{resource} was moved from {source} to {node} because {facts['reason']}; not served for {gap}"
         case _, True:
             return f"{resource} was stopped on {node} and started there again: not served for {gap}"
@@ -238,6 +259,8 @@ def describe_drill_result(facts: EntryFacts) -> str:
 _SENTENCES: dict[str, Callable[[str, EntryFacts], str]] = {
     "view": _describe_membership_change,
     "taken": _describe_start,
+    "unserved": lambda node, facts: f"{_resource_with_address(facts)} is not served on {node}: {facts['reason']}",
+    "served": _describe_end_of_lapse,
     "released": lambda node, facts: f"{facts['resource']} was stopped on {node}",
     "promoted": _describe_promotion,
     "demoted": lambda node, facts: f"{facts['resource']} was demoted on {node}",
@@ -347,7 +370,7 @@ def failover_table_text(all_failovers: Sequence[Failover], clock: TimeFormatter)
             cause += f", the last of {failover.entry.repeats}"
         what = f"{failover.resource} {failover.address}".strip()
         when = clock(failover.entry.at_us)
-        gap = format_downtime(failover.unserved_ms)
+        gap = format_downtime(failover.unserved_ms, failover.entry.uncertain_ms)
         rows.append((str(failover.number), when, what, cause, gap, failover.source, failover.target))
     return format_table(rows)
 
@@ -371,7 +394,7 @@ def failover_details_text(failover: Failover, nearby_events: str) -> str:
 
 
 PHASE_DESCRIPTIONS = {
-    "noticed": "until the node was declared lost",
+    "noticed": "until the node was declared lost, or the monitor failed",
     "agreed": "until the others had agreed to continue without it",
     "decided": "until the scheduler had placed the resource",
     "released": "until the old node had released it",
@@ -379,6 +402,7 @@ PHASE_DESCRIPTIONS = {
     "served": "until it was up: for an address, this includes probing whether another host still has it",
     "routed": "until the provider had confirmed that it routes the address here",
     "unrouted": "spent waiting in vain for the provider to confirm the route",
+    "service": "before and after these phases, while a node had the address but did not serve",
 }
 
 

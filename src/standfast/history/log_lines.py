@@ -15,6 +15,7 @@ from standfast.history.history_entries import CHECKED, FAILED, MOVED, Entry, wit
 from standfast.history.history_observer import store_in_bounded_cache
 from standfast.history.history_text import describe_entry
 from standfast.history.log_causes import Cause
+from standfast.history.service_outages import OutageJoiner
 
 REPEATS_LOGGED_MAX = 3
 """How often the same failure is logged in full before it is folded."""
@@ -33,6 +34,8 @@ LINES = {
     "resource.demoted": (Severity.NOTICE, "… was demoted on …"),
     "resource.failed": (Severity.WARNING, "… of … failed on …: …"),
     "resource.taken-over": (Severity.WARNING, "… took over … from …: not served for …"),
+    "service.unserved": (Severity.WARNING, "… is not served on …: …"),
+    "service.served": (Severity.NOTICE, "… is served again on …: not served for …"),
     "fencing.pending": (Severity.NOTICE, "fencing of … under way, requested by …"),
     "fencing.succeeded": (Severity.WARNING, "fencing of … done by …, requested by …"),
     "fencing.failed": (Severity.ERROR, "fencing of … FAILED, requested by …: …"),
@@ -42,6 +45,8 @@ LINES = {
 """The severity of each code, and the form of its text for standfast-messages(7)."""
 _CODE_BY_ENTRY_KIND = {
     "released": "resource.stopped",
+    "unserved": "service.unserved",
+    "served": "service.served",
     "promoted": "resource.promoted",
     "demoted": "resource.demoted",
     "failed": "resource.failed",
@@ -51,6 +56,7 @@ _CODE_BY_ENTRY_KIND = {
 _CODE_BY_FENCING_STATE = {"pending": "fencing.pending", "success": "fencing.succeeded", "failed": "fencing.failed"}
 _FAILURE_CODES = ("resource.failed", "fencing.failed")
 _RECOVERY_CODES = ("resource.stopped", "resource.started", "resource.restarted", "resource.promoted", "resource.demoted")
+_LAPSE_CODES = ("service.unserved", "service.served")
 
 
 @dataclass(slots=True)
@@ -96,12 +102,17 @@ class HistoryLog:
     def __init__(self) -> None:
         self._series: dict[str, _FailureSeries] = {}
         self._unreported: dict[str, _FailureSeries] = {}
+        self._outages = OutageJoiner()
         self._silent_ms: dict[str, int] = {}
         """How long each lost node had been silent when it was declared down."""
 
     @property
     def due_us(self) -> int | None:
         return min((series.due_us for series in self._unreported.values()), default=None)
+
+    def on_entry_of_other_node(self, entry: Entry) -> None:
+        """Note whether another node serves, so that a takeover from it is logged with its whole outage."""
+        self._outages.add(entry)
 
     def line_for(self, now_us: int, entry: Entry, cause: Cause) -> Report | None:
         """Return the log line for an entry of this node. Return None if it has no line, or if the line is folded."""
@@ -110,13 +121,18 @@ class HistoryLog:
         if cause.unpromoted_ms is not None:
             unserved_ms = cause.unpromoted_ms + self._silent_ms.get(cause.lost_primary, 0)
             entry = replace(entry, facts={**entry.facts, "unserved_ms": unserved_ms})
+        joined = self._outages.add(entry)
+        if entry.kind == "taken":
+            (entry,) = joined
         code = _code_of(entry)
-        if code is None:
+        if code is None or (code in _LAPSE_CODES and entry.facts["cause"] == MOVED):
             return None
         text = _text_of(entry, code, cause)
         subject = f"the fencing of {entry.facts['node']}" if entry.kind == "fencing" else str(entry.facts.get("resource"))
         if code in _FAILURE_CODES:
             is_folded = self._fold_failure(now_us, subject, text)
+        elif code in _LAPSE_CODES:
+            is_folded = self._fold_lapse(now_us, subject, code, entry, text)
         elif code in _RECOVERY_CODES or code == "fencing.pending":
             failed = subject if entry.kind == "fencing" or entry.facts.get("cause") == FAILED else cause.failed
             is_folded = self._fold_step(now_us, entry.facts.get("after_failure_of", failed), subject, code, text)
@@ -161,6 +177,17 @@ class HistoryLog:
         series.last_failure = text
         return True
 
+    def _fold_lapse(self, now_us: int, resource: str, code: str, entry: Entry, text: str) -> bool:
+        """Return True if the line is suppressed, because the service keeps lapsing. A failed part has a summary of its own."""
+        subject = f"the service of {resource}"
+        if code == "service.served":
+            return self._fold_step(now_us, subject, resource, code, text) or self._series_of(now_us, subject).is_folding
+        if entry.facts["cause"] != FAILED:
+            return self._fold_failure(now_us, subject, text)
+        series = self._series_of(now_us, subject)
+        series.is_folding = series.is_repeat(now_us, text)
+        return series.is_folding
+
     def _fold_step(self, now_us: int, failed: str, subject: str, code: str, text: str) -> bool:
         """Return True if the line `text` is suppressed, because it is part of the recovery from a folded failure of `failed`.
 
@@ -197,7 +224,7 @@ def _code_of(entry: Entry) -> str | None:
 
 def _text_of(entry: Entry, code: str, cause: Cause) -> str:
     text = describe_entry(entry)
-    names_its_cause = code in ("resource.failed", "resource.taken-over", "cib.configured", "api.command")
+    names_its_cause = code in ("resource.failed", "resource.taken-over", "cib.configured", "api.command", *_LAPSE_CODES)
     if not cause.text or names_its_cause or entry.facts.get("cause") in (FAILED, CHECKED):
         return text
     caveat = "; any outage before the move is not counted" if cause.may_hide_outage and code == "resource.moved" else ""

@@ -22,7 +22,7 @@ from standfast.history.history_entries import FAILED, Entry, without_numbers
 FOLDING_PERIOD_US = 3600 * US_PER_S
 FAILURES_PER_PERIOD_MAX = 10
 """The entries about a resource or a report are folded if it has failed or recurred more often than this within one period."""
-_STEPS_OF_RECOVERY = ("failed", "released", "promoted", "demoted")
+_STEPS_OF_RECOVERY = ("failed", "released", "promoted", "demoted", "unserved", "served")
 
 
 def is_part_of_recovery(entry: Entry) -> bool:

@@ -22,6 +22,7 @@ from standfast.diagnosis.explain.english_grammar import english_list, join_cause
 from standfast.history.failover_list import Failover, PlacementReconstructor, entries_around_failover
 from standfast.history.history_entries import (
     CHECKED,
+    DARK,
     DRILL_CONSTRAINT_ID_PREFIX,
     FAILED,
     HEALED,
@@ -29,9 +30,11 @@ from standfast.history.history_entries import (
     MANAGER_UNRESPONSIVE_REASON,
     MOVED,
     PARTED,
+    UNROUTED,
     Entry,
 )
 from standfast.history.history_text import format_table
+from standfast.history.service_outages import LAPSE_BASIS
 from standfast.sim.rehearsal_faults import (
     FREEZE_DURATION_US,
     NODE_FAULT_DESCRIPTIONS,
@@ -444,15 +447,18 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
         for entry in PlacementReconstructor(entries_around_failover(entries, failover)).entries
         if entry.facts.get("address")
     ]
+    lapse_basis = LAPSE_BASIS.format(source=source, target=target)
     # If the old node lost a failover IP because it was declared down, assume that clients could not reach it either.
     is_cut_off = any(facts.get("cause") == LOST and facts.get("from") == source for facts in addresses)
     if failover.cause == HEALED or (failover.cause == PARTED and not is_cut_off):
         return Fault("pair", (source, target), f"{source} and {target} cannot reach each other"), "both kept running"
+    if failover.cause in (DARK, UNROUTED) or (failover.cause == FAILED and failover.entry.facts.get("basis") == lapse_basis):
+        return None, "an outage while the address was up is not played"
     if failover.cause == FAILED:
         fault = Fault("monitor", (name,), f"{name} dies")
         if source != target:
             fault = Fault("start", (name,), f"{name} dies, and does not start again on {source}")
-        return fault, "the record counts from when that was noticed, the replay from when it happened"
+        return fault, "the record counts from the last sign of health, the replay from the failure"
     if failover.entry.facts.get("reason") == MANAGER_UNRESPONSIVE_REASON:
         return None, "a manager that does not answer is not played"
     if failover.cause not in (LOST, PARTED):

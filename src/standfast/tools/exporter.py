@@ -43,7 +43,7 @@ from standfast.compat.ha_cluster_metrics import (
 )
 from standfast.compat.status_xml import render_xml
 from standfast.diagnosis.engine_facts import EngineFacts
-from standfast.diagnosis.findings.outages import unavailable_services
+from standfast.diagnosis.findings.outages import unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.routes import misrouted_addresses
 from standfast.history.failover_list import PlacementReconstructor, failovers, history_metrics, replay_placements
 from standfast.host.sbd_host import readability_by_disk
@@ -255,12 +255,17 @@ def failed_health_check_metric(status: StatusReply) -> MetricFamily:
 
 def unavailable_services_metric(status: StatusReply) -> MetricFamily:
     """Return a metric for services that are unexpectedly down or not promoted, as `crm status` reports them."""
-    found = unavailable_services(cluster_state_from_json(status["situation"]))
+    situation = cluster_state_from_json(status["situation"])
+    found = unavailable_services(situation)
     samples = [Sample({"resource": lack.resource, "fault": lack.what}, 1.0) for lack in found]
     samples += [
         Sample({"resource": each["resource"], "fault": "is routed elsewhere"}, 1.0) for each in misrouted_addresses(status)
     ]
-    text = "A service is down, or not promoted as it should be, and nobody has stopped it; crm status has the reason"
+    unserved = {lapse["resource"] for lapse in unserved_addresses(status, situation)} - {
+        each.labels["resource"] for each in samples
+    }
+    samples += [Sample({"resource": resource, "fault": "is not served"}, 1.0) for resource in sorted(unserved)]
+    text = "A service is down, not served, or not promoted as it should be, and nobody has stopped it; crm status has the reason"
     return MetricFamily("standfast_service_fault", text, samples)
 
 

@@ -9,14 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from standfast.base.dataclass import dataclass
-from standfast.base.durations import format_duration
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.findings.finding import Finding
 from standfast.history.failover_list import Failover
 from standfast.history.folded_events import incidents
-from standfast.history.history_text import CAUSE_LABELS
+from standfast.history.history_text import CAUSE_LABELS, format_outage_length
 from standfast.web.cluster_view import (
     BAD,
     FAILOVERS_MAX,
@@ -266,7 +265,7 @@ def _failover_row(failovers: Sequence[tuple[str, Failover]]) -> tuple[Content, .
         element("a", when, href=page_url("failover", last.id)),
         resources,
         CAUSE_LABELS.get(longest.cause, longest.cause),
-        format_duration(longest.unserved_ms) if longest.unserved_ms else "none",
+        format_outage_length(longest.unserved_ms, longest.entry.uncertain_ms) if longest.unserved_ms else "none",
         f"{longest.source} → {', '.join(dict.fromkeys(each.target for _, each in failovers))}",
     )
 

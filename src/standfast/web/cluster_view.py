@@ -32,7 +32,7 @@ from standfast.diagnosis.fault_reports import seconds_until_rejoin_by_node_id
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
-from standfast.diagnosis.findings.outages import NOWHERE, unavailable_services
+from standfast.diagnosis.findings.outages import NOWHERE, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.routes import misrouted_addresses
 from standfast.history.failover_list import Failover, PlacementReconstructor, ReplayedResourceState, failovers
 from standfast.history.folded_events import fold_events
@@ -192,6 +192,7 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
     situation, found = facts.situation, find_problems(facts)
     services = _build_service_views(situation, sources.cib)
     troubles = tuple(ProblemView(each, clock(each.failed_at_s * US_PER_S) if each.failed_at_s else "") for each in found)
+    lapses = {lapse["resource"]: lapse["text"] for lapse in unserved_addresses(status, situation)}
     entries = sources.entries or ()
     record, now_us = PlacementReconstructor(entries), int(status["now_s"]) * US_PER_S
     # The cluster status gives the time only in whole seconds, so the newest history entry may seem to lie in the future.
@@ -202,9 +203,12 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
         here=str(status["local_node"]),
         now_us=now_us,
         as_of=clock(now_us),
-        addresses=tuple(_with_route(each, status) for each in _address_views(services, situation, sources.cib, record, now_us)),
+        addresses=tuple(
+            _with_lapse(_with_route(each, status), lapses.get(each.id, ""), record)
+            for each in _address_views(services, situation, sources.cib, record, now_us)
+        ),
         headline=cluster_status_headline(status, situation, found),
-        tone=BAD if misrouted_addresses(status) else _overall_status_severity(services, has_troubles=bool(found)),
+        tone=BAD if lapses or misrouted_addresses(status) else _overall_status_severity(services, has_troubles=bool(found)),
         apart=_isolation_notice(status, situation, facts.engine) if is_local_node_isolated(status, situation) else "",
         stopped=_stopped_resources(services, entries, clock),
         troubles=troubles,
@@ -267,17 +271,26 @@ def _with_route(view: FailoverIpView, status: StatusReply) -> FailoverIpView:
     return replace(view, route=route["text"], tone=BAD if route in misrouted_addresses(status) else view.tone)
 
 
+def _with_lapse(view: FailoverIpView, reason: str, replay: PlacementReconstructor) -> FailoverIpView:
+    """Mark an address whose holder does not serve for this `reason`, and end its last period where the outage began."""
+    if not reason:
+        return view
+    since_us, _ = replay.current_outage(view.id)
+    spans = tuple(replace(span, until_us=min(span.until_us, since_us)) for span in view.spans) if since_us else view.spans
+    return replace(view, tone=BAD, spans=spans, route=view.route or f"not served: {reason}")
+
+
 def _periods_on_each_node(replay: PlacementReconstructor, resource: str, now_us: int) -> list[IpHoldingPeriod]:
     """Return the periods during which each node served the resource, oldest first."""
     spans: list[IpHoldingPeriod] = []
     for entry in replay.entries:
-        if entry.facts.get("resource") != resource or entry.kind not in ("taken", "released"):
+        if entry.facts.get("resource") != resource or entry.kind not in ("taken", "served", "released"):
             continue
         node, gap_ms = str(entry.facts.get("on", entry.node)), entry.facts.get("unserved_ms")
-        if spans and (entry.kind == "taken" or spans[-1].node == node):
+        if spans and (entry.kind != "released" or spans[-1].node == node):
             ended_us = entry.at_us - (int(gap_ms * US_PER_MS) if isinstance(gap_ms, int | float) else 0)
             spans[-1] = replace(spans[-1], until_us=min(spans[-1].until_us, ended_us))
-        if entry.kind == "taken":
+        if entry.kind != "released":
             spans.append(IpHoldingPeriod(node, entry.at_us, now_us))
     return spans
 

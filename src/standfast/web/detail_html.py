@@ -215,7 +215,8 @@ def failover_page(failover: Failover, entries: Sequence[Entry], clock: TimeForma
     rows = [(name, format_duration(ms), PHASE_DESCRIPTIONS.get(name, "")) for name, ms in phases]
     basis = failover.entry.facts.get("basis")
     measured = side_note(f"Measured by {failover.target}, {basis}.") if basis else None
-    head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {format_outage_phrase(failover.unserved_ms)}")
+    outage = format_outage_phrase(failover.unserved_ms, failover.entry.uncertain_ms)
+    head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {outage}")
     parts = [
         element("section", head, element("p", f"{clock(failover.entry.at_us)} · {describe_entry(failover.entry)}")),
         section(

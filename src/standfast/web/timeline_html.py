@@ -151,7 +151,7 @@ def _render_failover_marker(when: str, failover: Failover, axis: TimeAxis) -> Ht
     """
     cause = CAUSE_LABELS.get(failover.cause, failover.cause)
     x = f"{axis.position_percent(failover.entry.at_us):.2f}%"
-    outage = format_outage_phrase(failover.unserved_ms)
+    outage = format_outage_phrase(failover.unserved_ms, failover.entry.uncertain_ms)
     tooltip = f"{when} {failover.resource}: {failover.source} → {failover.target} ({cause}), {outage}"
     line = element("line", x1=x, x2=x, y1="30%", y2="100%")
     sign = element("text", "▽" if failover.cause == MOVED else "▼", x=x, y="28%")

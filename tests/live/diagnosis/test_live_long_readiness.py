@@ -132,9 +132,13 @@ def test_drill_history_and_exporter_report_the_outage_that_a_client_felt(hosts: 
     print(f"felt {felt_s}, reported {reported_s}")
     assert felt_s == pytest.approx(reported_s, abs=OUTAGE_TOLERANCE_S)
     history = json.loads(hosts.one.type("crm history failovers -o json"))
-    assert [each["unserved_ms"] / 1000 for each in history if each["resource"] == "web"] == reported_s
-    (exported,) = re.findall(r'last_failover_seconds{.*"all".*"web"} (\S+)', hosts.one.type("standfast-exporter --once"))
-    assert float(exported) == reported_s[-1]
+    of_web, of_address = (
+        [each["unserved_ms"] / 1000 for each in history if each["resource"] == name] for name in ("web", "ha-vip")
+    )
+    assert list(map(max, of_web, of_address)) == reported_s
+    assert felt_s == pytest.approx(of_address, abs=OUTAGE_TOLERANCE_S)
+    (exported,) = re.findall(r'last_failover_seconds{.*"all".*"ha-vip"} (\S+)', hosts.one.type("standfast-exporter --once"))
+    assert float(exported) == of_address[-1]
     assert hosts.forecast()["text"].startswith("Any one node can fail"), "the drill has settled the doubt"
 
 

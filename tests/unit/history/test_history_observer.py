@@ -139,7 +139,7 @@ def test_takeover_from_a_node_whose_manager_is_down_is_recorded_as_a_failover() 
     ]
     node.ended(40_000, "b", "monitor", "db", rc=7, interval_ms=10_000, active_on=("a", "b"))
     node.ended(40_500, "b", "start", "db", active_on=("a",))
-    assert (node.said[-1].facts["cause"], node.said[-1].facts["unserved_ms"]) == ("failed", 500.0)
+    assert (node.said[-1].facts["cause"], node.said[-1].facts["unserved_ms"]) == ("failed", 10_100.0)
 
 
 def test_outage_is_measured_from_the_membership_change_if_the_last_heartbeat_is_unknown() -> None:
@@ -180,7 +180,7 @@ def test_live_migration_adds_no_downtime_to_the_history() -> None:
         node.begun(60_300, "b", "start", "vm")
         node.ended(62_000, "b", "start", "vm")
         if here == "b":
-            assert node.sentences[-1] == "vm is served again on b after a failure (it hangs): not served for 2.00 s"
+            assert node.sentences[-1] == "vm is served again on b after a failure (it hangs): not served for 2.00 s to 12 s"
 
 
 def test_move_after_a_failed_health_check_names_the_check_as_its_cause() -> None:
@@ -226,7 +226,7 @@ def test_failure_and_restart_are_recorded_with_the_agent_output_and_the_downtime
             " (after the repair: crm resource cleanup db)"
         ),
         "db was stopped on a",
-        "db is served again on a after a failure (no answer): not served for 2.00 s",
+        "db is served again on a after a failure (no answer): not served for 2.00 s to 3.00 s",
     ]
 
 

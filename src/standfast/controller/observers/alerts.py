@@ -10,7 +10,7 @@ from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.alert_faults import AlertFault, encode_alert_faults
 from standfast.base.cluster_events import CibChanged, ClusterEvent, ViewChanged
 from standfast.base.effects import TimerFired
-from standfast.base.ids import US_PER_S
+from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.node_attributes import ALERT_FAULTS_ATTRIBUTE
 from standfast.base.report import LogReport, notice, warning
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, masked_value
@@ -27,9 +27,13 @@ from standfast.controller.observers.observer_effects import (
     ManagerStarted,
     ObserverEffect,
     ObserverEvent,
+    ServiceLapsed,
+    ServiceResumed,
 )
 from standfast.controller.requests.pending_answers import Requester
 from standfast.executor.agent_metadata import printable_line
+from standfast.history.history_entries import MOVED
+from standfast.history.history_text import format_outage_phrase
 
 CHECK_DELAY_US = US_PER_S
 """The delay between a change and the next check of the agents. It keeps the attribute's update out of a running failover."""
@@ -64,6 +68,8 @@ class Alerts:
         if isinstance(event, ClusterEvent):
             self._follow_configuration(now.us)
             yield from self._on_cluster_event(event)
+        elif isinstance(event, ServiceLapsed | ServiceResumed):
+            yield from self._call_agents(self._service_alerts(event))
         elif isinstance(event, ManagerStarted):
             self._check_soon(now.us)  # The CIB may still hold the faults that the previous manager has published.
         elif isinstance(event, AlertTestRequested):
@@ -104,7 +110,22 @@ class Alerts:
             found = alert_calls.alert_events(_with_node_names(event, self._controller), self._controller.cib.root, self._local)
         else:
             return
-        for item in found:
+        yield from self._call_agents(found)
+
+    def _service_alerts(self, event: ServiceLapsed | ServiceResumed) -> Iterator[AlertEvent]:
+        """Yield the alert about an unplanned lapse on this node, or about its end."""
+        lapse = event.lapse if isinstance(event, ServiceResumed) else event
+        if lapse.node != self._local or lapse.cause == MOVED:
+            return
+        text = f"{lapse.resource} is not served on {lapse.node}: {lapse.reason}"
+        if isinstance(event, ServiceResumed):
+            outage = format_outage_phrase(event.unserved_us / US_PER_MS, lapse.unnoticed_us / US_PER_MS)
+            text = f"{lapse.resource} is served again on {lapse.node}: {outage}"
+        rc = str(int(event is lapse))
+        yield AlertEvent("service", {"node": lapse.node, "rsc": lapse.resource, "desc": text, "rc": rc})
+
+    def _call_agents(self, events: Iterable[AlertEvent]) -> Iterator[CallAlertAgent]:
+        for item in events:
             self._sequence += 1
             yield from (CallAlertAgent(agent, item, self._sequence) for agent in self._agents if agent.selects_event(item))
 

@@ -120,10 +120,41 @@ class AlertAgentsChecked(Struct, frozen=True):
     faults: Mapping[str, str]
 
 
+class ServiceLapsed(Struct, frozen=True):
+    """`node` has the failover IP `resource`, but does not serve. `cause` is one of the history's causes.
+
+    The last sign of health was `unnoticed_us` ago. With `is_from_start`, the node has not served since it got the address.
+    """
+
+    resource: str
+    address: str
+    node: str
+    cause: str
+    reason: str
+    unnoticed_us: int
+    is_from_start: bool
+
+
+class ServiceResumed(Struct, frozen=True):
+    """The node of `lapse` serves again, `unserved_us` after the last sign of health."""
+
+    lapse: ServiceLapsed
+    unserved_us: int
+
+
 Observation = ClusterEvent | AdminEvent | RunAgent | AgentExited | ExitManager | AnswerFromHost
 """What the observers learn of a step of the manager."""
 ObserverEvent = (
-    Observation | ManagerStarted | ManagerEnding | TimerFired | JobEnded | LossTimesRead | AlertCallEnded | AlertAgentsChecked
+    Observation
+    | ManagerStarted
+    | ManagerEnding
+    | TimerFired
+    | JobEnded
+    | LossTimesRead
+    | AlertCallEnded
+    | AlertAgentsChecked
+    | ServiceLapsed
+    | ServiceResumed
 )
 
 # ---- Effects ----

@@ -14,6 +14,7 @@ from standfast.controller.observers.alerts import Alerts
 from standfast.controller.observers.observer_effects import ObserverEffect, ObserverEvent
 from standfast.controller.observers.readiness_schedule import ReadinessSchedule
 from standfast.controller.observers.recorder import Recorder
+from standfast.controller.observers.service_watch import ServiceWatch
 from standfast.controller.observers.verdict_schedule import VerdictSchedule
 
 
@@ -27,6 +28,7 @@ class Observers:
     def __init__(self, controller: Controller, is_using_fence_device: Callable[[], bool]) -> None:
         self._controller = controller
         self._recorder = Recorder(controller)
+        self._services = ServiceWatch(controller)
         readiness = ReadinessSchedule(controller.identity.name, self._cib_if_synced, is_using_fence_device)
         self._parts: tuple[VerdictSchedule | ReadinessSchedule | Alerts | Recorder, ...] = (
             VerdictSchedule(),
@@ -44,9 +46,13 @@ class Observers:
             self._timer_us = None
         effects: list[ObserverEffect] = []
         dues_us: list[int | None] = []
+        events = [event]
+        with guard():
+            events += self._services.step(now.us, event)
+            dues_us.append(self._services.due_us)
         for part in self._parts:
             with guard():
-                effects += part.step(now, event)
+                effects += (effect for each in events for effect in part.step(now, each))
                 dues_us.append(part.due_us)
         due_us = min((at_us for at_us in dues_us if at_us is not None), default=None)
         if due_us is not None and (self._timer_us is None or due_us < self._timer_us):

@@ -60,6 +60,7 @@ class _WaitingEntry(NamedTuple):
     wall_us: int
     draft: PendingHistoryEntry
     cause: Cause
+    node: str
 
 
 class _ConfigurationCopy(NamedTuple):
@@ -89,6 +90,7 @@ class Recorder:
         self._facts: tuple[etree._Element, Version, ResourceFactsIndex] | None = None
         self._fenced_holders: dict[str, str] = {}
         """For each resource that ran only on the target of a fencing, that node. Fencing erases this from the CIB."""
+        self._has_lapsed: dict[str, None] = {}
         self._lost_nodes: set[str] = set()
         self._runs: dict[RunId, tuple[str, str]] = {}
         self._requested_changes: dict[int, dict[str, Any]] = {}
@@ -138,10 +140,22 @@ class Recorder:
                     why = printable_line(str(facts.get("reason")), AGENT_OUTPUT_CHARS_MAX)
                     yield LogReport(warning("drill.not-passed", "a drill did not pass", why, "crm drill --last"))
             case _:
+                yield from self._follow_services(now, event)
                 for draft in self._drafts_for(now.us, event):
                     yield from self._record(now, draft)
 
     # ---- from events to drafts ----
+
+    def _follow_services(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
+        match event:
+            case fx.ServiceLapsed():
+                store_in_bounded_cache(self._has_lapsed, event.resource, None)
+                yield from self._record(now, _lapse_draft(event), event.node)
+            case fx.ServiceResumed(lapse, unserved_us):
+                yield from self._record(now, _resumption_draft(lapse, unserved_us), lapse.node)
+            case OperationFinished(node, resource, "start", rc=0) if resource in self._has_lapsed:
+                if event.member != self._observer.local:  # That start has ended the outage, which the log must not count again.
+                    yield from self._record(now, PendingHistoryEntry("taken", {"resource": resource}), node)
 
     def _drafts_for(self, now_us: int, event: fx.ObserverEvent) -> Iterable[PendingHistoryEntry]:
         match event:
@@ -236,8 +250,10 @@ class Recorder:
 
     # ---- from drafts to entries and lines ----
 
-    def _record(self, now: Now, draft: PendingHistoryEntry) -> Iterator[fx.ObserverEffect]:
-        entry = _WaitingEntry(now.wall_us, draft, self._causes.cause_of(now.us, draft.kind, draft.known.get("resource")))
+    def _record(self, now: Now, draft: PendingHistoryEntry, node: str = "") -> Iterator[fx.ObserverEffect]:
+        """Store and log `draft`. If another `node` stores it, it only tells the log when the outage before a takeover began."""
+        cause = self._causes.cause_of(now.us, draft.kind, draft.known.get("resource"))
+        entry = _WaitingEntry(now.wall_us, draft, cause, node or self._observer.local)
         if not self._waiting and not draft.about and draft.kind != "view":
             yield from self._finish_entry(now.us, entry, {})
             return
@@ -270,10 +286,27 @@ class Recorder:
         if kind == "view":
             names = self._controller.node_names_by_id()
             facts |= {key: [names.get(node, node) for node in facts[key]] for key in ("members", "joined", "left")}
+        entry = Entry(waiting.node, 0, waiting.wall_us, kind, facts).attributed_to_remote_node()
+        if waiting.node != self._observer.local:
+            self._log.on_entry_of_other_node(entry)
+            return
         yield fx.StoreEntry(waiting.wall_us, kind, facts)
-        entry = Entry(self._observer.local, 0, waiting.wall_us, kind, facts).attributed_to_remote_node()
         if (line := self._log.line_for(now_us, entry, waiting.cause)) is not None:
             yield LogReport(line)
+
+
+def _lapse_facts(lapse: fx.ServiceLapsed) -> dict[str, Any]:
+    known = {"resource": lapse.resource, "address": lapse.address, "cause": lapse.cause, "reason": lapse.reason}
+    return known | ({"uncertain_ms": round(lapse.unnoticed_us / US_PER_MS, 1)} if lapse.unnoticed_us else {})
+
+
+def _lapse_draft(lapse: fx.ServiceLapsed) -> PendingHistoryEntry:
+    return PendingHistoryEntry("unserved", _lapse_facts(lapse) | ({"from_start": True} if lapse.is_from_start else {}))
+
+
+def _resumption_draft(lapse: fx.ServiceLapsed, unserved_us: int) -> PendingHistoryEntry:
+    outage = {"from": lapse.node, "unserved_ms": round(unserved_us / US_PER_MS, 1)}
+    return PendingHistoryEntry("served", _lapse_facts(lapse) | outage)
 
 
 def _author(event: fx.ChangeRequested | fx.CommandAccepted) -> dict[str, str]:

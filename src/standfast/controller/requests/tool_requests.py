@@ -51,6 +51,7 @@ from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.requests.change_preview import ChangePreview
 from standfast.controller.requests.pending_answers import Requester, rejected_change_report
 from standfast.controller.status_records import NodeKey
+from standfast.diagnosis.served_services import configured_services, current_lapses
 from standfast.engine.engine_contract import CongestionChanged
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 
@@ -299,6 +300,7 @@ class ApiRequest:
             "without_manager": [managers.name(node) for node in self._tools.replica.members_without_manager],
             "held": [] if self.is_restricted else [asdict(action) for action in self._tools.role.holds.shown],
             "routes": [] if self.is_restricted else self._routes(),
+            "unserved": [] if self.is_restricted else list(current_lapses(root, configured_services(root).values())),
             "proof": None if self.is_restricted else self._tools.proof,
         }
 

@@ -30,6 +30,7 @@ from standfast.diagnosis.findings.finding import Finding
 CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     outages.service_outages,
     routes.route_outages,
+    outages.lapses,
     nodes.disk_faults,
     network.network_faults,
     network.isolated_host,
@@ -73,7 +74,7 @@ def find_problems(facts: Facts) -> list[Finding]:
 
 def find_outages(facts: Facts) -> list[Finding]:
     """Return which services are down and why. `crm status` reports the engine's faults separately."""
-    found = [*outages.service_outages(facts), *routes.route_outages(facts)]
+    found = [*outages.service_outages(facts), *routes.route_outages(facts), *outages.lapses(facts)]
     for cause in partition_causes(facts.status, EngineFacts()):
         found = network.with_partition_cause_first(facts, cause, found)
     return found

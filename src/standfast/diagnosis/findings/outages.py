@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
+from standfast.base.exit_reasons import ReasonCode, describe_check_failure
 from standfast.base.quoting import quoted
+from standfast.base.routed_by import API_TOKEN_PARAMETER, DriverName
 from standfast.compat.status_text_resources import (
     all_primitives,
     is_disabled,
@@ -17,6 +19,9 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import Advice, OutageHeadline
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+
+if TYPE_CHECKING:
+    from standfast.base.status_reply import LapseJson, StatusReply
 
 PROMOTED_ROLE_NAMES = ("Promoted", "Master")
 LISTED_NAMES_MAX = 3
@@ -96,3 +101,48 @@ def service_outages(facts: Facts) -> Iterator[Finding]:
         outage = Finding("service.down", state, steps, cause.text(), detail, names[0], impact=Impact.OUTAGE)
         output = dict.fromkeys(line for failure in sorted(cause.failures) for line in failure.output)
         yield outage._replace(output=tuple(output), quoted_failures=cause.failures)
+
+
+def unserved_addresses(status: StatusReply, situation: ObservedClusterState) -> list[LapseJson]:
+    """Return the failover IPs that are up but not served (served_services.py), unless an administrator has stopped the cause."""
+    stopped = {
+        leaf.id.partition(":")[0]
+        for top in situation.resources
+        for each in (top, *top.children)
+        for leaf in all_primitives([each])
+        if is_disabled(each) or is_disabled(leaf)
+    }
+    return [lapse for lapse in status.get("unserved", ()) if lapse["subject"] not in stopped]
+
+
+def lapses(facts: Facts) -> Iterator[Finding]:
+    """Yield one finding for the addresses that a node does not serve for the same reason, if no other finding is that outage."""
+    down = {lack.resource for lack in unavailable_services(facts.situation)}
+    tops = (each for top in facts.situation.resources for each in (top, *top.children) if each.id in down)
+    explained = {leaf.id.partition(":")[0] for leaf in all_primitives(tops)}
+    misrouted = {route["resource"] for route in facts.status.get("routes", ()) if route["state"] == "elsewhere"}
+    alike: dict[tuple[str, str], list[LapseJson]] = {}
+    for lapse in unserved_addresses(facts.status, facts.situation):
+        if lapse["kind"] != "dark-link" and lapse["subject"] not in explained and lapse["resource"] not in misrouted:
+            alike.setdefault((lapse["node"], lapse["text"]), []).append(lapse)
+    for (node, _), found in alike.items():
+        names = [lapse["resource"] for lapse in found]
+        subject = f"{english_list(names)} {'is' if len(names) == 1 else 'are'}"
+        state = f"{subject if len(names) <= LISTED_NAMES_MAX else f'{len(names)} addresses are'} not served on {node}"
+        cause, advice = _cause_and_advice(facts, found[0])
+        yield Finding("service.unserved", state, advice, cause, resource=names[0], node=node, impact=Impact.OUTAGE)
+
+
+def _cause_and_advice(facts: Facts, lapse: LapseJson) -> tuple[str, Advice]:
+    resource, node, subject = lapse["resource"], lapse["node"], lapse["subject"]
+    if lapse["kind"] == "check-fails":
+        own = (each for each in facts.situation.failures if (each.resource.partition(":")[0], each.node) == (subject, node))
+        reasons = [each.parsed_exit_reason for each in own if ReasonCode.CHECK_FAILED in each.parsed_exit_reason.codes]
+        cause = describe_check_failure(reasons[0], node) if reasons else lapse["text"]
+        return cause, Advice(f"repair what {subject} checks, on any node; this clears when the check succeeds")
+    if route := next((each for each in facts.status.get("routes", ()) if each["provider"] == subject), None):
+        cause = ": ".join(filter(None, (lapse["text"], route["faults"].get(node))))
+        token = f"; to set a new token, run: cibsecret set {quoted(resource)} {quoted(API_TOKEN_PARAMETER)}"
+        has_token = route["routed_by"] == DriverName.HETZNER
+        return cause, Advice(f"check the credentials, and that {node} reaches the API{token if has_token else ''}")
+    return f"{lapse['text']} on {node}", Advice(f"crm resource why {quoted(subject)}")

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import deque
 from functools import partial
 
+from msgspec.structs import replace
+
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.ids import US_PER_MS
+from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import LogReport, Report
 from standfast.controller.node_effects import ReplyToClient
 from standfast.controller.observers import observer_effects as fx
@@ -41,7 +43,9 @@ class SimulatedObservers:
 
     def feed(self, event: fx.ObserverEvent) -> None:
         if self._host.node is self._node:
-            for effect in self._node.observers.step(self._host.now, event):
+            host = self._host
+            now = replace(host.now, wall_fraction_us=(host.world.wall_us + host.world.now_us + host.wall_us) % US_PER_S)
+            for effect in self._node.observers.step(now, event):
                 self._perform(effect)
 
     def _perform(self, effect: fx.ObserverEffect) -> None:

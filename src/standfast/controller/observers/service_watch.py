@@ -1,0 +1,155 @@
+"""Notices when the holder of a failover IP ceases to serve, and when it serves again (diagnosis/served_services.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from lxml import etree
+from msgspec.structs import replace
+
+from standfast.agents.ip.reach import FAST_CLUSTER_DAMPING_US
+from standfast.base.assumptions import BLIP_US_MAX
+from standfast.base.cluster_events import CibChanged, OperationFinished
+from standfast.base.effects import TimerFired
+from standfast.base.ids import US_PER_MS
+from standfast.base.operations import Rc
+from standfast.clouds.route_reconciler import HOLDER_READ_PERIOD_US
+from standfast.controller.controller import Controller
+from standfast.controller.observers.observer_effects import ObserverEvent, ServiceLapsed, ServiceResumed
+from standfast.diagnosis.served_services import Lapse, LapseKind, Service, Serving, configured_services, present_nodes
+from standfast.history.history_entries import CHECKED, DARK, FAILED, MOVED, UNROUTED
+from standfast.history.history_observer import is_failure, store_in_bounded_cache
+
+PAUSE_PER_RESOURCE_US = 200
+"""The pause between two looks at the status, for each configured resource. A large failover changes it thousands of times."""
+
+_CAUSE_BY_KIND = {
+    LapseKind.DARK_LINK: DARK,
+    LapseKind.PART_FAILED: FAILED,
+    LapseKind.PART_STOPPED: MOVED,
+    LapseKind.CHECK_FAILS: CHECKED,
+    LapseKind.PROVIDER_FAILS: UNROUTED,
+    LapseKind.ROUTED_ELSEWHERE: UNROUTED,
+}
+
+Place = tuple[str, str]
+"""A resource and a node."""
+
+
+class _OpenLapse(NamedTuple):
+    noticed_us: int
+    event: ServiceLapsed
+
+
+class ServiceWatch:
+    """Turns changes of the CIB into ServiceLapsed and ServiceResumed, for the holders on all nodes.
+
+    Invariants: a lapse is announced once, and once more if a planned one turns into a fault. ServiceResumed follows only a
+    ServiceLapsed of the same place. A lapse that ends with its address has no ServiceResumed, because the outage goes on.
+    """
+
+    def __init__(self, controller: Controller) -> None:
+        self.due_us: int | None = None
+        self._controller = controller
+        self._configuration: tuple[etree._Element, str | None, str | None] | None = None
+        self._services: dict[str, Service] = {}
+        self._pause_us = 0
+        self._next_look_us = 0
+        self._lapses: dict[Place, _OpenLapse] = {}
+        self._served_since_us: dict[Place, int] = {}
+        self._started_us: dict[Place, int] = {}
+        self._failed: dict[Place, int] = {}
+        """The last sign of health of each resource that has failed on a node, and has not started there since."""
+
+    def step(self, now_us: int, event: ObserverEvent) -> list[ServiceLapsed | ServiceResumed]:
+        if isinstance(event, OperationFinished):
+            self._on_operation_finished(now_us, event)
+        is_due = isinstance(event, TimerFired) and self.due_us is not None and self.due_us <= now_us
+        if not (is_due or isinstance(event, CibChanged)):
+            return []
+        if now_us < self._next_look_us:
+            self.due_us = self._next_look_us
+            return []
+        self.due_us = None
+        if not self._controller.is_cib_synced:
+            return []
+        self._follow_configuration()
+        self._next_look_us = now_us + self._pause_us
+        return list(self._look(now_us)) if self._services else []
+
+    def _on_operation_finished(self, now_us: int, event: OperationFinished) -> None:
+        place = event.resource.partition(":")[0], event.node
+        if is_failure(event):
+            store_in_bounded_cache(self._failed, place, self._failed.get(place, now_us - event.interval_ms * US_PER_MS))
+        elif event.operation == "monitor" and event.rc != Rc.NOT_RUNNING:
+            self._failed.pop(place, None)
+        elif event.operation in ("start", "promote"):
+            self._failed.pop(place, None)
+            store_in_bounded_cache(self._started_us, place, now_us)
+
+    def _follow_configuration(self) -> None:
+        root = self._controller.cib.root
+        configuration = (root, root.get("admin_epoch"), root.get("epoch"))
+        if configuration != self._configuration:
+            self._configuration = configuration
+            self._services = configured_services(root)
+            count = len(root.findall("configuration/resources//primitive"))
+            self._pause_us = count * PAUSE_PER_RESOURCE_US
+
+    def _look(self, now_us: int) -> Iterator[ServiceLapsed | ServiceResumed]:
+        lapses, self._lapses = self._lapses, {}
+        served_since_us, self._served_since_us = self._served_since_us, {}
+        for node in present_nodes(self._controller.cib.root):
+            for service in self._services.values():
+                place = service.resource, node.node
+                known = lapses.get(place)
+                if known is None and not node.may_lapse(service):
+                    continue
+                answer = node.serving(service)
+                if answer is Serving.YES:
+                    self._served_since_us[place] = served_since_us.get(place, now_us)
+                    if known is not None:
+                        yield ServiceResumed(known.event, now_us - known.noticed_us + known.event.unnoticed_us)
+                elif answer is Serving.UNKNOWN and known is not None:
+                    self._lapses[place] = known
+                elif answer is Serving.UNKNOWN and place in served_since_us:
+                    self._served_since_us[place] = served_since_us[place]
+                elif isinstance(answer, Lapse):
+                    event = self._lapse_event(now_us, service, node.node, answer, served_since_us.get(place))
+                    yield from self._on_lapse(now_us, event, known)
+
+    def _on_lapse(self, now_us: int, event: ServiceLapsed, known: _OpenLapse | None) -> Iterator[ServiceLapsed]:
+        place = event.resource, event.node
+        if known is None:
+            self._lapses[place] = _OpenLapse(now_us, event)
+            yield event
+        elif known.event.cause == MOVED and event.cause != MOVED:
+            self._lapses[place] = known._replace(event=replace(known.event, cause=event.cause, reason=event.reason))
+            yield replace(event, unnoticed_us=0)
+        else:
+            self._lapses[place] = known
+
+    def _lapse_event(self, now_us: int, service: Service, node: str, lapse: Lapse, served_since_us: int | None) -> ServiceLapsed:
+        cause, unnoticed_us = _CAUSE_BY_KIND[lapse.kind], lapse.unnoticed_ms * US_PER_MS
+        if lapse.kind is LapseKind.PART_STOPPED and (lapse.subject, node) in self._failed:
+            cause, unnoticed_us = FAILED, now_us - self._failed[lapse.subject, node]  # Its stop has begun between two looks.
+            lapse = lapse._replace(text=f"{lapse.subject} has failed")
+        elif lapse.kind is LapseKind.ROUTED_ELSEWHERE and served_since_us is None:
+            cause = MOVED  # Every new holder reads the route before it takes it.
+        elif cause == UNROUTED:
+            unnoticed_us = HOLDER_READ_PERIOD_US
+        elif cause == DARK:
+            unnoticed_us = self._link_damping_us
+            # An address that needs nothing else is watched only from now on. It has served since its start.
+            if not (service.parts or service.checks or service.route):
+                served_since_us = self._started_us.get((service.resource, node), 0)
+        unnoticed_us = 0 if served_since_us is None else min(unnoticed_us, now_us - served_since_us)
+        return ServiceLapsed(service.resource, service.address, node, cause, lapse.text, unnoticed_us, served_since_us is None)
+
+    @property
+    def _link_damping_us(self) -> int:
+        """Return how long the keeper rides out a dark link before it reports it (agents/ip/reach.py)."""
+        settings = self._controller.managers.settings
+        patience_us = BLIP_US_MAX if settings.needs_patience else settings.short_patience_ms * US_PER_MS
+        return patience_us or FAST_CLUSTER_DAMPING_US
