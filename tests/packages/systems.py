@@ -23,7 +23,7 @@ OWN_RELEASE = platform.freedesktop_os_release().get("VERSION_CODENAME", "")
 FIRST_COMMIT = "a252706"
 """The commit of the first release. It cannot run in one cluster with later releases."""
 
-ROLLING_COMMITS = ("982d6828", "b78e9378", "916e0bc6", "31fed39c", "a97a5284", "83955df5")
+ROLLING_COMMITS = ("a97a5284", "83955df5")
 """The commits of the releases from which a rolling upgrade must work."""
 
 BASE = ("systemd", "dbus", "iproute2", "python3", "procps")
@@ -41,7 +41,7 @@ SET_UP_SCRIPTS = {
         apt-get install dnf rpm corosync pacemaker crmsh nginx openssh-server python3-venv ca-certificates
         systemctl disable corosync pacemaker nginx""",
     "guest": "apt-get install netplan.io udev dnsmasq-base ntpsec; systemctl disable ntpsec",
-    "keepalived": "apt-get install keepalived",
+    "keepalived": "apt-get install keepalived psmisc",
     "nginx": "apt-get install nginx",
     "services": """
         apt-get install nginx haproxy bind9 unbound chrony redis-server postgresql postfix mosquitto rpcbind

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from standfast.base.agent_names import FAILOVER_IP, FENCE_WATCHDOG
+from standfast.base.agent_names import FAILOVER_IP, FENCE_WATCHDOG, NOTIFY_AGENT
 from standfast.base.byte_reader import Malformed
 from standfast.base.operations import Agent, AgentClass, AgentExited, OperationRequest, OpStatus, Rc
-from standfast.executor.agent_metadata import AgentMetadata, parse
+from standfast.executor.agent_metadata import Action, AgentMetadata, parse
 from standfast.executor.exit_status import Outcome, is_running_exit_code
 
 _ACTIONS_WHOSE_PARAMETERS_ARE_CACHED = frozenset({"start", "monitor", "status", "reload", "reload-agent"})
@@ -98,6 +98,8 @@ METADATA_TIMEOUT_MS = 5_000
 
 _RELOAD_ACTIONS = frozenset({"reload", "reload-agent"})
 _ACTIONS_NEEDING_METADATA = _RELOAD_ACTIONS | {"start", "monitor", "promote", "demote", "migrate_from"}
+_NOTIFY_METADATA = AgentMetadata("notify", ocf_version="1.1", actions=(Action("reload-agent"),))
+"""Says that ocf:standfast:notify reloads every parameter. A built-in agent is no program that could be asked."""
 
 
 class MetadataCache:
@@ -131,7 +133,7 @@ class MetadataCache:
             return  # Do not report invalid meta-data, because a broken agent also fails its operations, which are reported.
 
     def metadata_for(self, request: OperationRequest) -> AgentMetadata | None:
-        return self._known.get(request.agent)
+        return _NOTIFY_METADATA if request.agent.parts == NOTIFY_AGENT else self._known.get(request.agent)
 
     def with_supported_reload_action(self, request: OperationRequest) -> OperationRequest:
         """Return `request`, with a reload action renamed to the one that the agent supports.

@@ -1,4 +1,4 @@
-"""`standfast import` converts keepalived.conf files to crm configuration and prints migration steps. It changes nothing."""
+"""`standfast import` converts keepalived.conf files to crm configuration and prints it or applies it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import re
 import shutil
 import stat
 import sys
+import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -33,11 +34,14 @@ SCRIPT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 TOOL = "standfast import"
 HELP = """\
 usage: standfast import keepalived.conf [HOST=FILE...]
+       standfast import --apply [--force] keepalived.conf [HOST=FILE...]
        standfast import --without-vrrp keepalived.conf
 
 Prints a text for crm, the commands to type, and how Standfast will differ. Give the files of all hosts, this host's first.
 If something that matters cannot be converted, it says so on stderr, prints no commands, and exits with 1.
 
+  --apply          load the text into the cluster, in place of what an earlier import has made
+  --force          with --apply: go on in spite of errors, even if that deletes every running resource
   --without-vrrp   print the keepalived.conf that remains if keepalived must run on, as for virtual_server
 """
 
@@ -53,16 +57,37 @@ def _run_import(argv: Sequence[str]) -> int:
     if "--without-vrrp" in argv:
         return _print_remainder([word for word in argv if word != "--without-vrrp"])
 
+    options = [word for word in argv if word.startswith("--")]
+    files = [word for word in argv if word not in options]
+    if not files or set(options) not in (set(), {"--apply"}, {"--apply", "--force"}):
+        usage = "standfast import [--apply [--force]] keepalived.conf [HOST=FILE...]"
+        raise Refused(error("keepalived.usage", f"cannot use {' '.join(options)} like this", "", usage), exit_code=EXIT_USAGE)
+
     reports: list[Report] = []
-    machine = _ThisHost(_split_argument(argv[0])[1])
+    machine = _ThisHost(_split_argument(files[0])[1])
     hosts: list[Host] = []
-    for argument in argv:
+    for argument in files:
         hosts.append(_read_host(argument, [host.name for host in hosts], machine, reports))
     text = plan_migration(hosts, machine, _mail_agent_path(), reports)
     print_error_reports(f"{TOOL}: error", [report for report in reports if report.severity is Severity.ERROR])
     print_error_reports(f"{TOOL}: warning", [report for report in reports if report.severity is Severity.WARNING])
-    say(text)
-    return int(any(report.severity is Severity.ERROR for report in reports))
+    has_errors = any(report.severity is Severity.ERROR for report in reports)
+    if "--apply" not in options:
+        say(text)
+        return int(has_errors)
+    if has_errors:
+        raise Refused(error("keepalived.incomplete", "nothing was changed", "the errors above"))
+    return _load(text, is_forced="--force" in options)
+
+
+def _load(text: str, *, is_forced: bool) -> int:
+    """Run `crm configure load update` on the text, and return its exit code. Standard input stays free for its questions."""
+    from standfast.shell.crm_command import main as run_crm
+
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="import-", suffix=".crm") as file:
+        file.write(text)
+        file.flush()
+        return run_crm([*(["--force"] if is_forced else []), "configure", "load", "update", file.name])
 
 
 def _print_remainder(arguments: Sequence[str]) -> int:

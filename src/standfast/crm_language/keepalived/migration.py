@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
+from standfast.crm_language.keepalived.markers import marked
 from standfast.crm_language.keepalived.remainder import SOURCE_BESIDE_REMAINDER, conf_without_vrrp, has_load_balancer
 from standfast.crm_language.keepalived.script_review import ThisHost, follow_keepalived, review_scripts
 from standfast.crm_language.keepalived.services import find_services
 from standfast.crm_language.keepalived.settings import Host
+from standfast.crm_language.keepalived.syntax import COMMENTED_NOTIFY_CODE
 from standfast.crm_language.keepalived.translation import Translation
 
 PLACEHOLDER_STATE_FILE = "/run/resource-agents/Dummy-{}.state"
@@ -36,6 +38,7 @@ def plan_migration(hosts: Sequence[Host], machine: ThisHost, mail_agent: str, re
     reports[:] = _without_repeats(reports)
 
     errors = [report for report in reports if report.severity is Severity.ERROR]
+    statements = translation.text
     if errors:
         head = [
             "INCOMPLETE: leave keepalived running, and do not load this text. Mend these, and import again:",
@@ -43,9 +46,10 @@ def plan_migration(hosts: Sequence[Host], machine: ThisHost, mail_agent: str, re
         ]
     else:
         head = list(_steps(hosts, translation.placeholders, keeps_keepalived=keeps_keepalived))
+        statements = marked(statements, has_commented_notify_lines=any(each.code == COMMENTED_NOTIFY_CODE for each in reports))
     notes = ["Notes, and differences from keepalived:", *_listed([report for report in reports if report not in errors])]
     remainders = _remainders(hosts) if keeps_keepalived else ()
-    return "\n".join((_comment(head), translation.text, _comment(notes), *map(_comment, remainders)))
+    return "\n".join((_comment(head), statements, _comment(notes), *map(_comment, remainders)))
 
 
 def _has_scripts(hosts: Sequence[Host]) -> bool:
@@ -77,6 +81,7 @@ def _steps(hosts: Sequence[Host], placeholders: Sequence[str], *, keeps_keepaliv
         steps.append(f"On each host, restore the notify lines in {source}, for a later import or a rollback.")
     yield "While keepalived runs, without an outage:"
     yield from (f"{number}. {step}" for number, step in enumerate(steps, start=1))
+    yield "After a later edit of the files, repeat only the import, with --apply."
 
 
 def _remainders(hosts: Sequence[Host]) -> Iterator[list[str]]:

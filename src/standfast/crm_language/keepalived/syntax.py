@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from standfast.agents.notify.parameters import SCRIPT_NAMES
 from standfast.base.dataclass import dataclass
-from standfast.base.report import Refused, Report, error, warning
+from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.crm_language.keepalived.commands import split_words
 
 NESTING_DEPTH_MAX = 16
@@ -29,6 +29,9 @@ _COMMAND_TOKEN_PATTERN = re.compile(r"""\s*(?![#!])((?:\\.|"(?:\\.|[^"\\])*"|'(?
 Commands need their own pattern, because keepalived allows escapes and inner quotes nowhere else.
 """
 COMMAND_KEYWORDS = frozenset(("script", *SCRIPT_NAMES))
+COMMENTED_NOTIFY_CODE = "keepalived.commented"
+"""The code of the notice for a notify line that is commented out, as the migration asks for one of its steps."""
+_COMMENTED_NOTIFY_PATTERN = re.compile(rf"\s*[#!]+\s*(?:@\S+\s+)?({'|'.join(SCRIPT_NAMES)})\s+[\"'/$]")
 _INCLUDE_LINE_PATTERN = re.compile(r"\s*include[rmwba]?\s+(\S+)")
 _HOST_CONDITION_PATTERN = re.compile(r"\s*@(\^?)(\S+)(.*)")
 _VARIABLE_DEFINITION_PATTERN = re.compile(r"\s*\$([A-Za-z_]\w*)=(.*)", re.DOTALL)
@@ -117,6 +120,9 @@ class _Preprocessor:
         for number, line in lines:
             where = f"{path}:{number}"
             self._count_line_against_limits(len(line), where)
+            if commented := _COMMENTED_NOTIFY_PATTERN.match(line):
+                what = f"a line for {commented[1]} is commented out, and so is left out"
+                self._reports.append(notice(COMMENTED_NOTIFY_CODE, what, where=where))
             while "$" in line and "=" in line and line.endswith("\\"):  # a multi-line variable definition
                 following = next(lines, None)
                 line = line[:-1].rstrip() + "\n" + (following[1] if following is not None else "")  # noqa: PLW2901

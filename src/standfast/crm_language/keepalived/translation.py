@@ -41,6 +41,7 @@ class Translation:
         self._write_checks(services)
         for service, service_id in zip(services, service_ids, strict=True):
             self._write_service(service, service_id)
+        # Users may delete these two statements, so they go to the top. markers.py needs the last statement to stay.
         self._write_mail(hosts, mail_agent)
         self._write_quorum_policy(hosts)
 
@@ -174,7 +175,7 @@ class Translation:
         given = {"smtp_host": mails[0].server, "smtp_port": mails[0].port, "email_sender": mails[0].sender}
         attributes = " ".join(format_name_value(name, value) for name, value in given.items() if value)
         recipients = " ".join(f"to {quote(each)}" for each in dict.fromkeys(to for mail in mails for to in mail.recipients))
-        self._out.lines += ["", f"alert {self._out.reserve_id('mail')} {quote(agent)} attributes {attributes} {recipients}"]
+        self._out.lines[:0] = [f"alert {self._out.reserve_id('mail')} {quote(agent)} attributes {attributes} {recipients}", ""]
         what = f"all hosts send mail through {mails[0].server}, in Standfast's words and about every resource and node"
         self._reports.append(notice("keepalived.mail", what))
 
@@ -182,7 +183,7 @@ class Translation:
         peer_count = max(len(set(each.peers) - {each.source_ip}) for host in hosts for each in host.instances)
         if max(len(hosts), 1 + peer_count) < QUORUM_HOSTS_MIN:
             return
-        self._out.lines += ["", "property no-quorum-policy=ignore"]
+        self._out.lines[:0] = ["property no-quorum-policy=ignore", ""]
         what = "the last host keeps serving without quorum, and so does each side of a split, as under keepalived"
         remedy = "to allow only one holder: crm configure property no-quorum-policy=stop"
         self._reports.append(notice("keepalived.quorum", what, "", remedy))

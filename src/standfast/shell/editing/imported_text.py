@@ -1,0 +1,75 @@
+"""Loads a text of `standfast import` as a declaration, so that it replaces what an earlier import has made."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Sequence
+
+from standfast.base.cib_values import is_true
+from standfast.base.primitive_settings import parameters_of
+from standfast.base.report import Refused, error, warning
+from standfast.client.local_files import selected_cib_file
+from standfast.crm_language.declaration_plan import DeclaredObjects, Plan, plan_change
+from standfast.crm_language.keepalived.markers import ImportedText
+from standfast.crm_language.keepalived.remainder import KEEPALIVED_CHECK_NAME
+from standfast.crm_language.keepalived.replacement import Replacement
+from standfast.crm_language.statement_parser import Definition
+from standfast.scheduler.cluster_options import option_value
+from standfast.shell.agent_lookup import providers
+from standfast.shell.command_context import CommandContext
+from standfast.shell.editing.apply_command import carry_out, is_confirmed, show_plan
+
+
+def apply_imported(session: CommandContext, imported: ImportedText) -> Sequence[Definition]:
+    """Commit the statements of the import, and return the text's other statements. Raise Refused on failure.
+
+    If the user is collecting changes for a later commit, change nothing, and return all statements.
+    """
+    present = session.cluster.configuration()
+    replacement = Replacement(imported.definitions, present)
+    if is_true(option_value(present.root, "maintenance-mode")):
+        what, why = "the cluster is in maintenance mode", "it would not restore the addresses that keepalived removes"
+        session.output.say(warning("keepalived.maintenance", what, why, "crm configure property maintenance-mode=false"))
+    if not session.is_one_line or (session.edit is not None and session.edit.has_changes):
+        if replacement.owned:
+            what, why = "this does not replace the earlier import", "a pending edit can only add and change objects"
+            session.output.say(warning("keepalived.merged", what, why, "standfast import --apply"))
+        return (*imported.definitions, *imported.others)
+
+    session.edit = None
+    final = replacement.final()
+    _review(session, imported, replacement, final)
+    for step in replacement.earlier_steps():
+        if _commit(session, step).changes and not selected_cib_file() and not session.cluster.wait():
+            raise Refused(error("keepalived.busy", "the import is not finished", "the cluster is still busy", "import again"))
+    _commit(session, final)
+    return imported.others
+
+
+def _review(session: CommandContext, imported: ImportedText, replacement: Replacement, final: DeclaredObjects) -> None:
+    """Print what the import changes. Raise Refused if that looks like a slip, or if the user declines."""
+    if imported.has_commented_notify_lines and replacement.dropped_scripts and not session.options.is_forced:
+        what = f"the import would remove the scripts for {', '.join(replacement.dropped_scripts)}"
+        why = "the files have notify lines that are commented out, as during the migration"
+        raise Refused(error("keepalived.commented", what, why, "restore those lines or delete them, and import again"))
+    plan = show_plan(session, final, is_agreed=False)
+    is_guarded = bool(replacement.owned) and not session.options.is_forced and not selected_cib_file()
+    if is_guarded and _begins_to_need_stopped_keepalived(plan):
+        what, why = "nothing was changed", "the new files need keepalived, and a host without it would hold no address"
+        raise Refused(error("keepalived.stopped", what, why, "start it without VRRP on each host: see docs/from-keepalived.md"))
+    if not is_confirmed(session, plan, is_agreed=False):
+        raise Refused(error("crm.not-committed", "nothing was changed"))
+
+
+def _begins_to_need_stopped_keepalived(plan: Plan) -> bool:
+    check = plan.wanted.find_resource(KEEPALIVED_CHECK_NAME)
+    if check is None or plan.present.find_resource(KEEPALIVED_CHECK_NAME) is not None:
+        return False
+    return subprocess.run(["/bin/sh", "-c", parameters_of(check)["check"]], check=False, capture_output=True).returncode != 0
+
+
+def _commit(session: CommandContext, declared: DeclaredObjects) -> Plan:
+    plan = plan_change(declared, session.cluster.configuration(), providers)
+    if not carry_out(session, declared, plan):
+        raise Refused(error("crm.not-committed", "the import is not finished", "the errors above", "fix them, and import again"))
+    return plan
