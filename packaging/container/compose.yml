@@ -1,7 +1,7 @@
 # The same file on every host, beside a copy of the key: docker compose up -d
 services:
   standfast:
-    image: standfast # from ./run image
+    image: localhost/standfast # from ./run image
     pull_policy: never
     restart: unless-stopped
     network_mode: host

@@ -1,5 +1,6 @@
-# A failover IP for the Kubernetes API. Copy this to /etc/kubernetes/manifests/ on every control plane node, and the key to
+# A failover IP for the Kubernetes API. Copy this to /etc/kubernetes/manifests/ on the first control plane node, and the key to
 # /etc/standfast/authkey. A static pod needs no API server, so the address is there before `kubeadm init` asks for it.
+# docs/containers.md says how to add the other nodes.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -11,10 +12,11 @@ spec:
   terminationGracePeriodSeconds: 120
   containers:
     - name: standfast
-      image: localhost/standfast # from ./run image; load it on each node, or name your own registry
-      imagePullPolicy: IfNotPresent
+      image: localhost/standfast # from ./run image; load it on each node
+      imagePullPolicy: Never
       env:
-        - { name: STANDFAST_NODES, value: "10.0.0.1,10.0.0.2,10.0.0.3" }
+        # List only nodes that have joined Kubernetes. With one vote of three, the first pod would never serve.
+        - { name: STANDFAST_NODES, value: "10.0.0.1" }
         - { name: STANDFAST_VIP, value: 10.0.0.100/24 }
         - { name: STANDFAST_CHECK, value: "127.0.0.1:6443" }
       securityContext:

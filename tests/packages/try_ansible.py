@@ -100,13 +100,13 @@ class Playbook:
         return wrong + ("" if is_right else shown)
 
     def fencing(self) -> str:
-        """fencing and lone-boot=wait, set by hand: a text without the device fails, and only a text that says so ends them"""
+        """fencing and lone-boot=wait, set by hand: the role leaves them alone, and only a text that says so ends them"""
         first, second = self.hosts
         for host in self.hosts:
             host.write("/usr/sbin/fence_idle", FENCE_AGENT, 0o755)
         first.must(f"crm configure {FENCE_DEVICE} && crm -w configure property stonith-enabled=true lone-boot=wait")
         before = self._state()
-        wrong = self._expect((), {first.name: "failed", second.name: "ok"}, "the text has no fence device")
+        wrong = self._expect(("-e", "standfast_exclusive=true"), {first.name: "failed", second.name: "ok"}, "has no fence device")
         wrong += "" if self._state() == before else "the failed run has changed the cluster"
         for text, expected in (
             (f"# stonith-enabled=false\n{FENCE_DEVICE}", {"stonith-enabled=true", "lone-boot=wait"}),

@@ -15,6 +15,7 @@ from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 from standfast.lab.rented_servers import FLOATING_IP, HetznerServers
 from tests.packages.systemd_hosts import play
 from tests.packages.systems import PACKAGING, run_quietly, say, slim_system
+from tests.packages.try_container_guide import try_container_guide
 
 IMAGE = "localhost/standfast-test"
 UP_S = 60.0
@@ -325,18 +326,20 @@ class RentedContainers:
         container.start(NODES="172.16.1.10,172.16.1.20", VIP=FLOATING_IP, ROUTED_BY="hetzner")
 
 
-def build_image(release: str) -> None:
+def build_options(release: str) -> tuple[str, ...]:
+    """Return the options with which `./run image` needs no registry."""
     base = f"localhost/standfast-base:{release}"
     if podman("image", "exists", base).returncode:
         run_quietly("sh", "-c", 'tar -C "$0" -c . | podman import - "$1"', slim_system(release), base)
-    options = ("--layers", "--isolation", "chroot", "--pull-never", "--build-arg", f"BASE={base}", "--tag", IMAGE)
-    run_quietly(PACKAGING.parent / "run", "image", *options, CONTAINER_ENGINE="buildah")
+    return "--layers", "--isolation", "chroot", "--pull-never", "--build-arg", f"BASE={base}"
 
 
 def try_image(release: str) -> int:
-    build_image(release)
+    options = build_options(release)
+    run_quietly(PACKAGING.parent / "run", "image", *options, "--tag", IMAGE, CONTAINER_ENGINE="buildah")
+    failed = try_container_guide(IMAGE, options)
     with Lab(["node1", "node2", "node3"]) as lab, containers_of(lab) as containers:
-        failed = play(Containers(lab, containers).steps())
+        failed += play(Containers(lab, containers).steps())
     with HetznerServers(["node1", "node2"]) as servers, containers_of(servers) as containers:
         rented = RentedContainers(servers, containers)
         return failed + play((rented.driver, rented.new_token))
