@@ -22,6 +22,7 @@ from standfast.crm_language.configuration import ConfigObject
 from standfast.crm_language.configuration_check import parameters_of
 from standfast.crm_language.format_objects import name_that_decides_masking
 from standfast.crm_language.grammar_tables import DEFAULT_ID_BY_KEYWORD, PROPERTY_SET_KEYWORDS
+from standfast.crm_language.keepalived.markers import find_imported
 from standfast.crm_language.lexer import statement_from_words
 from standfast.crm_language.option_names import closest_option_name
 from standfast.crm_language.removed_resources import removed_resources
@@ -343,7 +344,7 @@ class ConfigureLevel(Level):
         """Load a configuration file into the pending edit.
 
         `update` merges objects by id. `replace` first erases everything except nodes. `push` merges, then deletes the objects
-        that the file does not contain.
+        that the file does not contain. A text of `standfast import` also replaces what an earlier import has made.
         """
         words = [word for word in call.words if word != "xml"]
         if len(words) != 2 or words[0] not in LOAD_METHODS:
@@ -354,6 +355,10 @@ class ConfigureLevel(Level):
             raise empty_file_error(words[1], method.value)
         if not definitions:
             self.output.warn(f"{words[1]} defines no object: nothing was loaded")
+        if method is editing.LoadMethod.UPDATE and (imported := find_imported(definitions)):
+            from standfast.shell.editing.imported_text import apply_imported
+
+            definitions = tuple(apply_imported(self.session, imported))
         is_guarded = method is not editing.LoadMethod.UPDATE and not self.is_forced
         running = self.cluster.running_managed_resources() if is_guarded else frozenset()
         self.output.print_reports(self.edit.replace(editing.load(self.edit.now, definitions, method, (), running)))
