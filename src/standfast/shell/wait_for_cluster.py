@@ -1,4 +1,4 @@
-"""Waits for the cluster to start or to finish a change, and prints its progress.
+"""Waits for the cluster to finish a change, and prints its progress.
 
 A separate thread reads the event stream, which is opened before the change so that no event is missed. The main thread waits
 for the cluster to become idle. Every wait has a timeout.
@@ -10,16 +10,11 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 from standfast.base.api_message import ApiMessage
-from standfast.base.exit_codes import EXIT_TIMEOUT
-from standfast.base.report import Refused, error
+from standfast.base.report import Refused
 from standfast.shell.running_cluster import WAIT_FOR_IDLE_TIMEOUT_S, RunningCluster
 from standfast.shell.shell_output import Output
-
-if TYPE_CHECKING:
-    from standfast.shell.command_context import CommandContext
 
 _PROBE_RESULTS = {0: "running", 7: "not running", 8: "promoted"}
 
@@ -28,8 +23,6 @@ SLOW_ACTION_REMINDER_INTERVAL_S = 10.0
 """The interval between reminders about actions that are still running."""
 
 LATE_ACTION_RESULTS_WAIT_S = 0.5
-STARTUP_WAIT_S = 60
-JOIN_POLL_INTERVAL_S = 0.2
 
 
 class ActionProgressPrinter:
@@ -128,42 +121,9 @@ def wait_until_idle(cluster: RunningCluster, output: Output, timeout_s: float = 
         output.progress("")
         output.info("no longer waiting; the cluster keeps working on it. crm status shows it")
         return False
-    _warn_that_cluster_is_busy(output, timeout_s)
+    warn_that_cluster_is_busy(output, timeout_s)
     return False
 
 
-def wait_until_joined(session: CommandContext, timeout_s: float = STARTUP_WAIT_S) -> None:
-    """Wait until this node is a member of a cluster that has a coordinator. Raise Refused on timeout."""
-    from standfast.shell.hosts.cluster_members import is_local_node_active
-
-    until_s = time.monotonic() + timeout_s
-    while time.monotonic() < until_s:
-        with contextlib.suppress(Refused):
-            if is_local_node_active(session):
-                return
-        time.sleep(JOIN_POLL_INTERVAL_S)
-    what = f"this node did not join the cluster within {timeout_s:g} s"
-    raise Refused(error("shell.not-started", what, "", "crm cluster status"), exit_code=EXIT_TIMEOUT)
-
-
-def wait_for_startup(session: CommandContext, timeout_s: float) -> None:
-    """Wait until this node has joined, its probes are answered and the plan is carried out. Raise Refused if it does not join.
-
-    A cluster that is still busy after `timeout_s` only causes a warning, because scripts choose that time for the join alone.
-    """
-    from standfast.shell.hosts.node_services import is_this_host_a_witness
-
-    until_s = time.monotonic() + timeout_s
-    wait_until_joined(session, timeout_s)
-    if is_this_host_a_witness():  # A witness has no manager to ask.
-        return
-    while (left_s := until_s - time.monotonic()) > 0:
-        with contextlib.suppress(Refused):  # The manager refuses for a moment when another node joins.
-            if session.cluster.wait(left_s):
-                return
-        time.sleep(JOIN_POLL_INTERVAL_S)
-    _warn_that_cluster_is_busy(session.output, timeout_s)
-
-
-def _warn_that_cluster_is_busy(output: Output, timeout_s: float) -> None:
+def warn_that_cluster_is_busy(output: Output, timeout_s: float) -> None:
     output.warn(f"the cluster has not settled within {timeout_s:g} s", "crm status shows what is in progress")

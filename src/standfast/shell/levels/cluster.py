@@ -28,12 +28,12 @@ from standfast.shell.hosts import node_services, other_nodes
 from standfast.shell.hosts.node_services import control_systemd_unit, run_systemctl, systemd_units
 from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes, selected_nodes_and_local_name
 from standfast.shell.levels.corosync import CorosyncLevel, require_host_in_a_cluster
-from standfast.shell.wait_for_cluster import STARTUP_WAIT_S, wait_for_startup, wait_until_joined
 
 if TYPE_CHECKING:
     from standfast.shell.crmsh_options import SbdArguments
 
 
+STARTUP_WAIT_S = 60
 STARTUP_WAIT_S_MAX = 86_400
 REKEY_PROPAGATION_TIMEOUT_S = 3.0
 DISKLESS_SBD_NODES_MIN = 3
@@ -140,8 +140,10 @@ class ClusterLevel(Level):
 
     def _replace_hung_manager(self) -> None:
         if pid := node_services.hung_manager_pid():
+            from standfast.shell.hosts.startup_wait import wait_until_joined
+
             node_services.kill_hung_manager(pid)
-            wait_until_joined(self.session)
+            wait_until_joined(self.session, STARTUP_WAIT_S)
             self.output.info(f"The manager (process {pid}) hung, and has been replaced")
 
     def _stop_local_node(self) -> bool:
@@ -307,11 +309,12 @@ class ClusterLevel(Level):
     def do_rename(self, call: CommandCall) -> bool:
         from standfast.shell.editing.configuration_attributes import set_cluster_property
         from standfast.shell.hosts.all_nodes import rename_cluster
+        from standfast.shell.hosts.startup_wait import wait_until_joined
 
         name = call.words[0]
         if not rename_cluster(self.session, name):
             return False
-        wait_until_joined(self.session)
+        wait_until_joined(self.session, STARTUP_WAIT_S)
         return self.session.change(lambda configuration: set_cluster_property(configuration, "cluster-name", name))
 
     @command(
@@ -359,6 +362,8 @@ class ClusterLevel(Level):
 
         Fail only if the node has not joined by then. If actions are still in progress, print a warning.
         """
+        from standfast.shell.hosts.startup_wait import wait_for_startup
+
         seconds = call.words[0] if call.words else str(STARTUP_WAIT_S)
         if len(call.words) > 1 or not seconds.isdecimal() or not 0 < int(seconds) <= STARTUP_WAIT_S_MAX:
             raise usage_error("wait-for-startup [SECONDS]", f"{' '.join(call.words)!r} is not a number of seconds")
