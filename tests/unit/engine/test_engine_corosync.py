@@ -2,40 +2,24 @@
 
 from __future__ import annotations
 
-from collections import deque
 from random import Random
-from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.ids import NodeId
 from standfast.base.report import LogReport, Refused
 from standfast.engine.corosync import corosync_effects
 from standfast.engine.corosync.corosync_effects import (
-    CPG_REJOIN_DELAY_MS,
-    CorosyncDisconnected,
-    CorosyncEngineTimeouts,
-    CorosyncInput,
     CpgChangeReason,
-    CpgMember,
-    CpgMembersChanged,
-    LeaveGroup,
     MessageReceived,
-    QueryRingStats,
     QuorumReported,
-    RejoinGroup,
-    RingChanged,
-    RingStatsReported,
     SendFrameToGroup,
     derive_corosync_engine_timeouts,
 )
 from standfast.engine.corosync.corosync_engine import PEER_SHUTDOWN_GRACE_US, CorosyncEngine
 from standfast.engine.engine_contract import (
-    COROSYNC_GUARANTEES,
     Alive,
     Broadcast,
     ClientAbsent,
@@ -47,260 +31,10 @@ from standfast.engine.engine_contract import (
     QuorumChanged,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import PersistStateFile, Requested, ToClient
-from standfast.engine.view_numbers import VIEW_NUMBER_FILE
-from standfast.lab.engine_clusters import Life
-from tests.engine_contract_check import History
+from standfast.engine.engine_effects import Requested, ToClient
 from tests.repeats import examples
-
-A, B, C = NodeId(1), NodeId(2), NodeId(3)
-MS = 1000
-TIMES = CorosyncEngineTimeouts()
-REJOIN_US = CPG_REJOIN_DELAY_MS * MS
-"""How long an excluded manager waits before it rejoins, so that its old messages cannot be mistaken for new ones."""
-
-
-class Host:
-    """A simulated node: the ring that its Corosync is in, its manager process, and the events queued for that process."""
-
-    def __init__(self, world: World, node: NodeId) -> None:
-        self.world, self.node = world, node
-        self.disk: dict[str, bytes] = {}
-        self.ring: tuple[NodeId, ...] = (node,)
-        self.ring_seq = 0
-        self.pid = 0
-        self.logged: list[str] = []
-        self.group: CorosyncEngine | None = None
-        self.life: Life | None = None
-        self.inbox: deque[CorosyncInput] = deque()
-        self.quorum: deque[CorosyncInput] = deque()
-        self.casts: deque[bytes] = deque()
-        self.timer_us: int | None = None
-        self.rejoin_us: int | None = None
-        self.is_joined = self.is_frozen = self.is_daemon_frozen = False
-        self.sent = 0
-
-    @property
-    def told(self) -> Life:
-        assert self.life is not None
-        return self.life
-
-    @property
-    def process(self) -> CpgMember:
-        return (self.node, self.pid)
-
-    def start(self) -> None:
-        self.world.pids += 1
-        self.pid = self.world.pids
-        self.group = CorosyncEngine(self.process, dict.fromkeys(self.world.hosts, 1), TIMES, self.disk.get(VIEW_NUMBER_FILE))
-        self.life = self.world.history.begin(self.node)
-        self.connect()
-
-    def connect(self) -> None:
-        self.rejoin_us = None
-        self.inbox.clear()
-        self.quorum.clear()
-        self.casts.clear()
-        self.timer_us = None
-        self.is_joined = True
-        self.world.group_changed(self.ring, ())
-        self.inbox.append(RingChanged((self.ring[0], self.ring_seq), self.ring))
-        self.world.say_quorum(self)
-
-    def stop(self, reason: CpgChangeReason) -> None:
-        """End the manager process, as a kill or a clean leave does."""
-        process = self.process
-        self.group, self.is_joined, self.is_frozen, self.timer_us, self.rejoin_us = None, False, False, None, None
-        for queue in (self.inbox, self.quorum, self.casts):
-            queue.clear()
-        if self.life is not None:
-            self.life.is_over = True
-        self.life = None
-        self.world.group_changed(self.ring, ((process, reason),))
-
-    def step(self, event: CorosyncInput | Requested | TimerFired) -> None:
-        assert self.group is not None
-        assert self.life is not None
-        effects = self.group.step(self.world.now_us, event)
-        self.group.check()
-        for effect in effects:
-            match effect:
-                case SendFrameToGroup(data):
-                    self.casts.append(data)
-                case QueryRingStats() if not self.is_daemon_frozen:
-                    tokens = 0 if self.world.stands_still else self.world.now_us
-                    self.inbox.append(RingStatsReported(self.world.now_us, (self.ring_seq, tokens)))
-                case QueryRingStats():
-                    pass
-                case ToClient(said):
-                    self.world.now_us += 1  # Give each event a distinct timestamp.
-                    self.life.events.append((self.world.now_us, said))
-                case SetTimer(at_us):
-                    self.timer_us = at_us
-                case PersistStateFile(name, data):
-                    self.disk[name] = data
-                case LeaveGroup():
-                    self.stop(CpgChangeReason.LEAVE)
-                    return
-                case RejoinGroup():
-                    self.life.is_over = True
-                    self.life = self.world.history.begin(self.node)
-                    process = self.process
-                    self.is_joined = False
-                    self.world.group_changed(self.ring, ((process, CpgChangeReason.LEAVE),))
-                    self.group.step(self.world.now_us, CorosyncDisconnected())
-                    self.inbox.clear()
-                    self.casts.clear()
-                    self.rejoin_us = self.world.now_us + REJOIN_US
-                    return
-                case LogReport(report):
-                    self.logged.append(report.code)
-
-    def say(self, text: str = "") -> bytes:
-        assert self.life is not None
-        self.sent += 1
-        payload = f"{self.node}.{self.pid}.{self.sent} {text}".encode()
-        self.life.sent.append(payload)
-        self.step(Requested(Broadcast(payload)))
-        return payload
-
-
-class World:
-    """A simulated Corosync, with total order within each ring and virtual synchrony across ring changes."""
-
-    def __init__(self, nodes: tuple[NodeId, ...], seed: int = 1) -> None:
-        self.chance = Random(seed)
-        self.now_us = 1_000_000
-        self.pids = 100
-        self.ring_seq = 4
-        self.stands_still = False  # True while the ring is stalled because Corosync is re-forming it after a death.
-        self.history = History(COROSYNC_GUARANTEES, TIMES.lease_ms * MS)
-        self.hosts = {node: Host(self, node) for node in nodes}
-        self.part(*((node,) for node in nodes))
-        self.part(nodes)
-
-    def part(self, *rings: tuple[NodeId, ...]) -> None:
-        """Split or merge the nodes into these rings.
-
-        Messages that are already ordered reach the whole old ring first. Messages that are not ordered yet wait for the new ring.
-        """
-        for ring in rings:
-            self.ring_seq += 4
-            here = [process for node in ring if (process := self.joined(node))]
-            for node in ring:
-                host = self.hosts[node]
-                gone = tuple(p for n in host.ring if n not in ring and (p := self.joined(n)))
-                before = tuple(p for p in here if p[0] in host.ring)
-                if host.is_joined:
-                    if gone:
-                        host.inbox.append(CpgMembersChanged(before, tuple((p, CpgChangeReason.NODE_DOWN) for p in gone)))
-                    if len(before) < len(here):
-                        host.inbox.append(CpgMembersChanged(tuple(here), ()))
-                    host.inbox.append(RingChanged((ring[0], self.ring_seq), ring))
-        for ring in rings:
-            for node in ring:
-                self.hosts[node].ring, self.hosts[node].ring_seq = ring, self.ring_seq
-                self.say_quorum(self.hosts[node])
-        # Give each of the new rings a distinct sequence number.
-        for nth, ring in enumerate(rings):
-            for node in ring:
-                self._renumber(self.hosts[node], (ring[0], self.ring_seq), (ring[0], self.ring_seq + 4 * nth))
-        self.ring_seq += 4 * len(rings)
-
-    @staticmethod
-    def _renumber(host: Host, old: tuple[int, int], new: tuple[int, int]) -> None:
-        host.ring_seq = new[1]
-        for queue in (host.inbox, host.quorum):
-            for nth, event in enumerate(queue):
-                if isinstance(event, RingChanged) and nth == len(queue) - 1:
-                    queue[nth] = RingChanged(new, event.nodes)
-                if isinstance(event, QuorumReported) and nth == len(queue) - 1:
-                    queue[nth] = QuorumReported(new, event.quorate, event.votes, event.votes_needed, event.expected_votes)
-
-    def joined(self, node: NodeId) -> CpgMember | None:
-        host = self.hosts[node]
-        return host.process if host.is_joined else None
-
-    def say_quorum(self, host: Host) -> None:
-        if host.is_joined:
-            votes, all_votes = len(host.ring), len(self.hosts)
-            said = QuorumReported((host.ring[0], host.ring_seq), 2 * votes > all_votes, votes, all_votes // 2 + 1, all_votes)
-            host.quorum.append(said)
-
-    def group_changed(self, ring: tuple[NodeId, ...], left: tuple[tuple[CpgMember, CpgChangeReason], ...]) -> None:
-        processes = tuple(p for node in ring if (p := self.joined(node)))
-        for node in ring:
-            if self.joined(node):
-                self.hosts[node].inbox.append(CpgMembersChanged(processes, left))
-
-    # ---- time passes ------------------------------------------------------------------------------------------------
-
-    def moves(self) -> list[tuple[str, Host]]:
-        found = []
-        for host in self.hosts.values():
-            if not host.is_joined:
-                continue
-            if host.casts and not self.stands_still:
-                found.append(("order", host))
-            if not host.is_frozen:
-                found += [(kind, host) for kind, queue in (("hear", host.inbox), ("quorum", host.quorum)) if queue]
-        return found
-
-    def move(self) -> bool:
-        """Process one randomly chosen pending event. Return False if none is pending."""
-        moves = self.moves()
-        if not moves:
-            return False
-        kind, host = self.chance.choice(moves)
-        self.now_us += 10
-        if kind == "order":
-            data = host.casts.popleft()
-            for node in host.ring:
-                if self.hosts[node].is_joined:
-                    self.hosts[node].inbox.append(MessageReceived(host.process, data))
-        elif kind == "hear":
-            host.step(host.inbox.popleft())
-        else:
-            host.step(host.quorum.popleft())
-        return True
-
-    def run(self, span_us: int) -> None:
-        """Advance the time by `span_us`, and process all events and timers that become due."""
-        end_us = self.now_us + span_us
-        while True:
-            while self.move():
-                pass
-            due = [h for h in self.hosts.values() if h.timer_us is not None and not h.is_frozen and h.is_joined]
-            back = [h for h in self.hosts.values() if h.rejoin_us is not None]
-            next_us = min([h.timer_us or 0 for h in due] + [h.rejoin_us or 0 for h in back], default=end_us)
-            if next_us >= end_us:
-                self.now_us = max(self.now_us, end_us)
-                return
-            self.now_us = max(self.now_us, next_us)
-            for host in back:
-                if host.rejoin_us is not None and host.rejoin_us <= self.now_us:
-                    host.connect()
-            for host in due:
-                if host.timer_us is not None and host.timer_us <= self.now_us:
-                    host.timer_us = None
-                    host.step(TimerFired())
-
-    def views(self) -> dict[NodeId, tuple[NodeId, ...]]:
-        return {n: h.life.view.members for n, h in self.hosts.items() if h.life is not None and h.life.view is not None}
-
-
-def cluster(*nodes: NodeId, seed: int = 1) -> World:
-    world = World(nodes or (A, B, C), seed)
-    for host in world.hosts.values():
-        host.start()
-    world.run(1000 * MS)
-    assert world.views() == dict.fromkeys(world.hosts, tuple(world.hosts))
-    return world
-
-
-def told(host: Host, kind: type) -> list[Any]:
-    return [event for _, event in host.told.events if isinstance(event, kind)]
-
+from tests.unit.engine.corosync_world import TIMES, CorosyncHost, CorosyncWorld, cluster
+from tests.unit.engine.engine_world import MS, A, B, C, told
 
 # ---- the engine's guarantees ------------------------------------------------------------------------------------------
 
@@ -347,7 +81,7 @@ def test_membership_is_confirmed_only_while_peers_answer() -> None:
     assert world.hosts[A].told.confirmed_until_us <= frozen_us + TIMES.lease_ms * MS
 
 
-def lapses(world: World, host: Host, span_ms: int) -> bool:
+def lapses(world: CorosyncWorld, host: CorosyncHost, span_ms: int) -> bool:
     """Run for `span_ms`, and return True if the host's membership lease was expired at any point."""
     is_confirmed = True
     for _ in range(span_ms // 50):
@@ -658,7 +392,7 @@ def test_malformed_cpg_messages_are_rate_limited_in_the_log_and_do_not_change_th
     host = world.hosts[A]
     assert host.group is not None
     before = host.group.view
-    told_of = [host.group.step(world.now_us, MessageReceived((B, world.hosts[B].pid), b"\x07nonsense")) for _ in range(5)]
+    told_of = [host.group.step(world.now_us, MessageReceived((B, world.hosts[B].incarnation), b"\x07nonsense")) for _ in range(5)]
     assert [len([e for e in effects if isinstance(e, LogReport)]) for effects in told_of] == [1, 1, 0, 1, 0]
     host.group.check()
     assert host.group.view == before
@@ -668,7 +402,7 @@ def test_malformed_cpg_messages_are_rate_limited_in_the_log_and_do_not_change_th
 @pytest.mark.parametrize("seed", range(60))
 def test_nodes_on_the_corosync_engine_agree_again_after_random_faults(seed: int) -> None:
     """Kills, leaves, freezes, partitions and merges occur between any two events. After healing, all nodes must agree."""
-    world = World((A, B, C), seed)
+    world = CorosyncWorld((A, B, C), seed)
     chance = Random(f"{seed}/faults")
     for host in world.hosts.values():
         host.start()
