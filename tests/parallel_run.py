@@ -31,8 +31,19 @@ from pathlib import Path
 
 from tests import skips
 
-CORES = len(os.sched_getaffinity(0))
-LIVE_WORKERS = CORES + 1
+
+def usable_cores(quota_file: Path = Path("/sys/fs/cgroup/cpu.max")) -> int:
+    """Return how many cores this process may keep busy. A container's quota may allow fewer than it sees (cgroups(7))."""
+    cores = len(os.sched_getaffinity(0))
+    with contextlib.suppress(OSError, ValueError):  # Without a limit, the quota is the word "max".
+        quota_us, period_us = map(int, quota_file.read_text().split())
+        return max(1, min(cores, quota_us // period_us))
+    return cores
+
+
+CORES = usable_cores()
+LIVE_WORKERS = CORES * 3 // 2
+"""A live test needs about a third of a core on average, so this many leave half of the machine for their peaks."""
 FOLDERS = tuple(f"tests/{name}" for name in ("sim", "unit", "texts", "suite", "differential", "fuzz", "live"))
 LIVE_FOLDER = "tests/live"
 LOGIC_FOLDERS = (
@@ -177,7 +188,7 @@ def run_groups(groups: list[Group], arguments: list[str], start_s: float) -> Non
             printed_s = now_s
             say(line)
     for group in groups:
-        if report := "".join(group.report).strip():
+        if (group.total or group.outcome.failed) and (report := "".join(group.report).strip()):
             say(report)
 
 

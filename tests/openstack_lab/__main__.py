@@ -3,6 +3,7 @@
 Keystone, Neutron, Nova and Placement 2026.2 run on 127.0.0.1, without root, a message broker or agents. Nova uses its fake
 hypervisor, and the image service is a stub, so there are APIs but no data plane. Two servers exist, `node-a` and `node-b`. The
 services end with the command, and each run begins with the same resources.
+With `--install` in place of a command, the services are only installed.
 
 The command gets these environment variables:
 OS_CLIENT_CONFIG_FILE  the credentials, of the clouds lab-owner, lab-admin, lab-reader and lab-other
@@ -59,6 +60,8 @@ def main(command: Sequence[str]) -> int:
         if fault := install(venv):
             say(f"skipped: OpenStack could not be installed; is the package index within reach? pip said: {fault}")
             return EXIT_SKIPPED
+    if list(command) == ["--install"]:
+        return 0
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_FAILED))
     try:
         with service_ports.claimed(int(os.environ.get("OPENSTACK_BASE_PORT") or 0)) as ports:

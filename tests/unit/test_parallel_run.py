@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import skips
-from tests.parallel_run import FOLDERS, LOGIC_FOLDERS, groups_for, is_path
+from tests.parallel_run import FOLDERS, LOGIC_FOLDERS, groups_for, is_path, usable_cores
 
 ROOT = Path(__file__).parents[2]
 FAILS_ONCE = """
@@ -90,6 +90,16 @@ def test_each_folder_of_tests_is_in_exactly_one_group() -> None:
     ignored = {option.removeprefix("--ignore=") for option in system.options if option.startswith("--ignore=")}
     assert ignored == {folder for folder in LOGIC_FOLDERS if folder.startswith("tests/unit/")}
     assert all((ROOT / folder).is_dir() for folder in LOGIC_FOLDERS)
+
+
+@pytest.mark.parametrize(("quota", "cores"), [("max 100000", 64), ("200000 100000", 2), ("50000 100000", 1)])
+def test_number_of_workers_follows_the_quota_of_a_container(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, quota: str, cores: int
+) -> None:
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _pid: set(range(64)))
+    (tmp_path / "cpu.max").write_text(f"{quota}\n")
+
+    assert usable_cores(tmp_path / "cpu.max") == cores
 
 
 def test_test_runner_does_not_treat_options_or_marker_expressions_as_paths() -> None:

@@ -6,7 +6,7 @@ Resource agents run such tools in every monitor, and starting Python for each ca
 The manager refuses any call that is not simple. After a refusal or any error, the C program runs the tool's full Python
 implementation, even if the change was already applied. Only idempotent calls may therefore be handled here.
 
-The Python tools in tools/ define the behaviour, and tests/unit/controller/test_tool_calls.py checks that this
+The Python tools in tools/ define the behaviour, and tests/unit/tools/test_tool_calls.py checks that this
 module agrees with them.
 """
 
