@@ -9,6 +9,7 @@ from __future__ import annotations
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_CODE_DESCRIPTIONS
+from standfast.base.releases import CRM_DEBUG_ORIGIN
 from standfast.base.report import error, notice, warning
 from standfast.scheduler.actions.action_table import can_fence, get_or_create_action
 from standfast.scheduler.actions.current_locations import active_node_count
@@ -225,6 +226,9 @@ def _apply_pending_operation(cluster: Cluster, result: _InterpretedOperationResu
         _set_default_active_role(rsc)
     elif entry.task == "promote":
         rsc.role = Role.PROMOTED
+    elif entry.task == "stop" and entry.origin == CRM_DEBUG_ORIGIN and not rsc.failed:
+        # The entry has replaced that of the demotion. Pacemaker does not plan during a stop, so it can ignore that.
+        rsc.role = min(rsc.role, Role.UNPROMOTED)
     elif entry.task == "migrate_to" and result.node.unclean:
         target = cluster.find_node(entry.migrate_target)
         if target is not None:
