@@ -183,11 +183,27 @@ class Cib:
         return pacemaker_digest(self.root)
 
     def xml_without_status(self) -> bytes:
-        """Return the canonical XML with an empty status section, as it is stored on disk."""
+        """Return the canonical XML with an empty status section."""
+        return self.xml_with_status(etree.Element("status"))
+
+    def xml_with_status(self, status: Element) -> bytes:
+        """Return the canonical XML with `status` in place of the status section."""
         shallow = etree.Element("cib", dict(self.root.items()))
-        shallow.append(copy.deepcopy(self.configuration))
-        etree.SubElement(shallow, "status")
+        shallow.extend((copy.deepcopy(self.configuration), status))
         return compact_xml(shallow)
+
+    def lasting_status(self, local_node_id: int) -> Element:
+        """Return a status section with what a restarted manager can neither probe nor ask for.
+
+        That is the history of each other node in maintenance, which keeps its resources running even if it has left. Nothing
+        says whether such a node is up, so it counts as unseen.
+        """
+        status = etree.Element("status")
+        for state in self.status.iterfind("node_state[@node_in_maintenance='1']"):
+            if state.get("id") != str(local_node_id) and state.get("remote_node") != "true":
+                kept = {name: state.get(name, "") for name in ("id", "uname", "node_in_maintenance")}
+                etree.SubElement(status, "node_state", kept).extend(map(copy.deepcopy, state.iterfind("lrm")))
+        return status
 
     def copy(self) -> Cib:
         twin = Cib(copy.deepcopy(self.root))

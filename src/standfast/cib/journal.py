@@ -202,7 +202,7 @@ HEAD = struct.Struct("!4sIQ")
 class JournalPayload(msgspec.Struct, frozen=True):
     """The data that one journal record saves on disk: the CIB, and what is needed to compare it with other nodes' CIBs.
 
-    - `xml`: the CIB, with an empty status section.
+    - `xml`: the CIB. Its status section holds only `Cib.lasting_status`, and is empty in records of 0.7.0 and earlier.
     - `lineage` and `agreed`: the values that rank this CIB against other nodes' CIBs (see cib_effects.Hello).
     - `past`: the configuration's earlier states. It is None in records written before 0.3.0.
     - `shared`: the last configuration that this node had in common with each peer. It too is None in those records.

@@ -157,6 +157,7 @@ class ReplicatedCib:
         self._is_live = False
         self._journal = JournalWritePlanner(recovered)
         self._saved = _journal_change_detection_key(self.cib) if recovered else None
+        self._saved_status = self._lasting_status_xml()
         self._record: JournalRecordId = (self._lineage, self.cib.version) if recovered else NO_RECORD
         self._highest = self.cib.version
 
@@ -702,8 +703,10 @@ class ReplicatedCib:
             self._past = self._past.extended_with_change(
                 ConfigurationStateId(self._agreement, _version_numbers(outcome.after)), text
             )
-        is_due = outcome.has_configuration_changes or num_updates_block_index(outcome.before) != num_updates_block_index(
-            outcome.after
+        is_due = (
+            outcome.has_configuration_changes
+            or num_updates_block_index(outcome.before) != num_updates_block_index(outcome.after)
+            or self._lasting_status_xml() != self._saved_status
         )
         saved = self._save_to_journal() if is_due else ()
         return (*saved, CibChangeProcessed(change.sender, change.number, outcome, sent_s=made.origin.now_s))
@@ -721,16 +724,19 @@ class ReplicatedCib:
         return self._save_to_journal(again=True)
 
     def _save_to_journal(self, *, again: bool = False) -> Effects:
-        """Write the configuration to the journal if it has changed. With `again`, write it even if it has not."""
-        key = _journal_change_detection_key(self.cib)
-        if key == self._saved and not again:
+        """Write the configuration and the lasting status to the journal if they have changed, or if `again` is True."""
+        key, status_xml = _journal_change_detection_key(self.cib), self._lasting_status_xml()
+        if (key, status_xml) == (self._saved, self._saved_status) and not again:
             return ()
-        self._saved = key
+        self._saved, self._saved_status = key, status_xml
         self._record = (self._lineage, self.cib.version)
         self._recorded = self._agreed
         shared, overwritten = self._in_common.merge_data_to_save()
-        saved = JournalPayload(self._lineage, self.cib.xml_without_status(), self._agreed, self._past, shared, overwritten)
-        return (self._journal.write(saved),)
+        xml = self.cib.xml_with_status(self.cib.lasting_status(self._local))
+        return (self._journal.write(JournalPayload(self._lineage, xml, self._agreed, self._past, shared, overwritten)),)
+
+    def _lasting_status_xml(self) -> bytes:
+        return compact_xml(self.cib.lasting_status(self._local))
 
 
 def _has_resources(cib: Cib) -> bool:
