@@ -8,6 +8,7 @@ import pytest
 
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.config.parse_corosync_conf import parse_config
+from standfast.controller.cib_queries import expected_node_state
 from standfast.diagnosis.failure_proof import HOST, MembershipSimulationInput, Partition
 from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.sim.cluster.cluster_world import ClusterWorld
@@ -240,3 +241,52 @@ def test_verdict_counts_the_vote_of_the_witness_only_while_it_is_online(is_onlin
     found = simulate_partitions(config, quorum_settings(config.quorum), state)
     sides = {split.subject: split.sides for split in found if split.kind == HOST}
     assert sides == {"a": (Partition(("b",), is_online),), "b": (Partition(("a",), is_online),)}
+
+
+def pair_whose_second_node_has_missed_the_return_of_the_first() -> Witnessed:
+    world = Witnessed()
+    world.stop(A)
+    world.wait(2000)
+    world.cut(B, A, WITNESS)
+    world.boot(A)
+    world.wait(16_000)
+    assert world.places()[1] == [A]
+    return world
+
+
+def let_witness_change_sides(world: Witnessed) -> None:
+    world.network.heal()
+    world.cut(A, B, WITNESS)
+
+
+def test_node_that_wins_a_rebooted_witness_waits_for_a_peer_that_it_once_saw_shut_down() -> None:
+    world = pair_whose_second_node_has_missed_the_return_of_the_first()
+    world.kill(WITNESS, power=True)
+    let_witness_change_sides(world)
+    world.wait(1000)
+    world.start(WITNESS)
+    world.wait(12_000)
+    assert world.places()[1] == [B]
+
+
+def expected_state_of_first_node(world: Witnessed) -> str:
+    """Return what the second node believes. With fencing, "member" gets a missing node fenced."""
+    return expected_node_state(world.machines[B].node.controller.cib.root, A)
+
+
+def test_node_that_has_served_with_the_witness_no_longer_counts_as_shut_down() -> None:
+    world = pair_whose_second_node_has_missed_the_return_of_the_first()
+    let_witness_change_sides(world)
+    world.wait(15_000)
+    assert (world.places()[1], expected_state_of_first_node(world)) == ([B], "member")
+
+
+def test_node_that_was_shut_down_still_counts_as_such_after_an_outage_of_the_witness() -> None:
+    world = Witnessed()
+    world.stop(A)
+    world.wait(2000)
+    world.cut(B, WITNESS)
+    world.wait(8000)
+    world.network.heal()
+    world.wait(10_000)
+    assert (world.places()[1], expected_state_of_first_node(world)) == ([B], "down")

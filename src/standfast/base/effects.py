@@ -39,6 +39,7 @@ class ControllerTimer(Enum):
     ELECTION = auto()
     FENCING_REQUESTS = auto()
     LATE_MEMBER = auto()
+    LONE_RUN = auto()
     PLANNING = auto()
     PREPARE_PLANS = auto()
     REPLY_DEADLINE = auto()

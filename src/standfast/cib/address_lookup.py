@@ -67,15 +67,28 @@ def resources_running_on(root: Element, node_id: int) -> Iterator[str]:
             yield history.get("id", "")
 
 
+def resources_promoted_on(root: Element, node_id: int) -> Iterator[str]:
+    """Yield the ids of the resources that the CIB's status shows promoted on the node."""
+    for history in root.xpath("status/node_state[@id=$id]/lrm/lrm_resources/lrm_resource", id=str(node_id)):
+        last = _last_finished_entry(history)
+        if last is not None and (last.get("operation"), last.get("rc-code")) in (("promote", "0"), ("monitor", "8")):
+            yield history.get("id", "")
+
+
 def nodes_with_pending_operation(root: Element, resource: str) -> list[str]:
     """Return the members on which the CIB's status shows an operation of the resource that has not ended yet."""
     path = "status/node_state[lrm/lrm_resources/lrm_resource[@id=$id]/lrm_rsc_op[@op-status=$pending]]"
     return [state.get("uname", "") for state in root.xpath(path, id=resource, pending=str(int(OpStatus.PENDING)))]
 
 
-def _history_shows_running(history: Element) -> bool:
+def _last_finished_entry(history: Element) -> Element | None:
     entries = [entry for entry in history.iterfind("lrm_rsc_op") if entry.get("call-id", "").isdigit()]
-    last = max(entries, key=lambda entry: int(entry.get("call-id", "0")), default=None)
+    changes = (entry for entry in entries if entry.get("operation") != "notify")
+    return max(changes, key=lambda entry: int(entry.get("call-id", "0")), default=None)
+
+
+def _history_shows_running(history: Element) -> bool:
+    last = _last_finished_entry(history)
     if last is None or last.get("operation") in ("stop", "migrate_to"):
         return False
     rc = last.get("rc-code", "")

@@ -34,7 +34,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import AddressGate, GateChanged, SetClusterProperty, SetPermanentAttributes
 from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages, status_records
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
-from standfast.controller.coordinator.lone_boot import lone_run_rule
+from standfast.controller.coordinator.lone_boot import LoneRunJudge
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.node.attribute_updates import Dampener
 from standfast.controller.node.keeper_policy import KeeperPolicy
@@ -51,6 +51,7 @@ from standfast.engine.engine_contract import (
     BroadcastDelivered,
     ClientAbsent,
     CongestionChanged,
+    LoneRunRule,
     MembershipConfirmed,
     MessagesBecameStable,
     NodesDeclaredLost,
@@ -94,6 +95,7 @@ class Controller:
         self._out = out
         self._role = CoordinatorRole(identity, managers, replica, out)
         self._node = LocalNode(identity, managers, replica, out, self._role.fencing, self._role.pending)
+        self._lone_run = LoneRunJudge(managers, out)
         self._settings = SettingsCache()
         self._keeper_policy = KeeperPolicy(managers, replica, out)
         self._dampener = Dampener(managers, replica, out)
@@ -178,7 +180,7 @@ class Controller:
         self._renew_settings()
         self._dispatch(event)
         if self.is_cib_synced and not self._node.is_stopped:
-            self._report_changed_patience()
+            self._report_changed_answer()
         self._tools.retry_deferred_requests()
         if not self._node.is_stopped:
             self._node.broadcast_wall_clock_if_due()
@@ -304,20 +306,23 @@ class Controller:
         self._out.add(node_effects.ToEngine(self._last_answer))
 
     def _answer_for_engine(self) -> Alive:
-        settings = self.managers.settings
-        ignores_quorum = settings.starts_resources_without_quorum
-        lone_run = lone_run_rule(self.cib.root, self.managers)
-        if settings.needs_patience:
-            return Alive(ignores_quorum, needs_patience=True, lone_run=lone_run)
+        settings, node = self.managers.settings, self._node
+        needs_patience: bool | None = settings.needs_patience or bool(settings.short_patience_ms)
         # A CIB that is not synchronized may lack a service that the other nodes run, so it never proves that nothing is at stake.
-        if not self.is_cib_synced:
-            return Alive(ignores_quorum, needs_patience=None, lone_run=lone_run)
-        return Alive(ignores_quorum, bool(settings.short_patience_ms), settings.short_patience_ms, lone_run)
+        if not settings.needs_patience and not self.is_cib_synced:
+            needs_patience = None
+        patience_ms = settings.short_patience_ms if needs_patience else 0
+        rule = self._lone_run.rule(self.cib.root, is_stopping=node.is_stopping, is_network_empty=node.rejoining.is_network_empty)
+        lone_run = rule or LoneRunRule.NEVER
+        return Alive(settings.starts_resources_without_quorum, needs_patience, patience_ms, lone_run, keeps_lone_run=rule is None)
 
-    def _report_changed_patience(self) -> None:
-        """Tell the engine at once, so that it is patient before this node reports the probe that precedes a first start."""
+    def _report_changed_answer(self) -> None:
+        """Tell the engine at once if the patience or the rule for a lone run has changed.
+
+        The engine must be patient before this node reports the probe that precedes a first start.
+        """
         old, new = self._last_answer, self._answer_for_engine()
-        if (bool(old.needs_patience), old.patience_ms) != (new.needs_patience, new.patience_ms):
+        if (bool(old.needs_patience), old.patience_ms, old.lone_run) != (new.needs_patience, new.patience_ms, new.lone_run):
             self._answer_engine()
 
     # ---- Membership changes ----
@@ -337,6 +342,7 @@ class Controller:
         self._out.journals.reset()
         self._role.holds.on_membership_event(event)
         self._role.on_view_installed()
+        self._lone_run.on_view_installed(self.cib.root, quorum)
         self._keeper_policy.confirmation.on_view_installed()
         self._node.drop_unconfirmed_commands()
         # Discard the messages whose CIB change was still unapplied when the membership changed.

@@ -139,7 +139,11 @@ class PresentManagers:
     _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
     _present_since_merge: set[NodeId] = field(default_factory=set)
-    """The nodes whose managers have announced themselves since the last merge."""
+    """The nodes whose managers have announced themselves since the last merge, or the last return of quorum."""
+    _quorate_view_seq: int = 0
+    """The number of the last view in which this manager had quorum."""
+    has_witness_served_others: bool = False
+    """True if the witness has had quorum without this node, until a coordinator has recorded what follows from that."""
     clocks: HostClocks = field(default_factory=HostClocks)
     settings: Settings = field(default_factory=Settings.defaults)
     """The settings by which the managers act. The controller renews them when the CIB changes or time passes."""
@@ -150,8 +154,9 @@ class PresentManagers:
     def install(self, now_us: int, view: View, quorum: Quorum) -> None:
         """Record a new cluster membership. No manager counts as present until it announces itself again."""
         self.view = view
-        if merges_partitions(view):
+        if merges_partitions(view) or view.has_witness_joined:
             self._present_since_merge.clear()
+        self.has_witness_served_others |= view.has_witness_joined and view.witness_quorate_seq > self._quorate_view_seq
         self.set_quorum(quorum)
         self.forget_present_managers(now_us)
 
@@ -164,6 +169,10 @@ class PresentManagers:
         return {name: offset_s for name, offset_s in offsets_s.items() if abs(offset_s) >= CLOCK_JUMP_THRESHOLD_S}
 
     def set_quorum(self, quorum: Quorum) -> None:
+        if quorum.quorate and self.quorum is not None and not self.quorum.quorate:
+            self._present_since_merge &= set(self.members)  # A missing node may have had a quorum device's vote meanwhile.
+        if quorum.quorate and self.view is not None:
+            self._quorate_view_seq = self.view.id.seq
         self.quorum = replace(quorum, reason=self.put_node_names_in_text(quorum.reason))
 
     def forget_present_managers(self, now_us: int) -> None:
@@ -203,7 +212,8 @@ class PresentManagers:
         """Return True if the CIB's record of `node` was written since the last merge.
 
         A manager writes that record when it announces itself. The CIB that wins a later merge may come from a host that has
-        rebooted or was cut off, and may then show a running node as down.
+        rebooted or was cut off, and may then show a running node as down. The return of a witness or of quorum counts as a
+        merge, because a node that this one saw shut down may have come back and served meanwhile.
         """
         return node in self._present_since_merge
 
@@ -237,6 +247,7 @@ class PresentManagers:
     def set_coordinator(self, node: NodeId) -> None:
         """Record `node` as the coordinator. If `node` is not present, the cluster has no coordinator."""
         self.coordinator = node if node in self._present else None
+        self.has_witness_served_others = False
 
     @property
     def is_coordinator(self) -> bool:

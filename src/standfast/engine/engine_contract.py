@@ -68,7 +68,10 @@ class View:
     - `level` is the protocol version in use (base/releases.py), or the newest version if the engine has no such versions.
 
     `transitional` and `came_from` are None if the engine cannot determine them. A client's view leaves out the witness, which
-    has no manager. It counts only in the quorum.
+    has no manager. The witness counts in the quorum, and may have given quorum to a node that is missing now:
+
+    - `has_witness_joined` is True if the witness does not come from this node's previous view.
+    - `witness_quorate_seq` is the number of the witness's last earlier view with quorum, or 0 if that is unknown.
     """
 
     id: ViewId
@@ -78,6 +81,8 @@ class View:
     transitional: tuple[NodeId, ...] | None = None
     came_from: tuple[ViewId, ...] | None = None
     level: int = NEWEST_PROTOCOL_LEVEL
+    has_witness_joined: bool = False
+    witness_quorate_seq: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,6 +296,8 @@ class Alive(Struct, frozen=True):
     patience_ms: int = 0
     """The timeout that `needs_patience` asks for. 0 means the full one, for services and fencing."""
     lone_run: LoneRunRule = LoneRunRule.NEVER
+    keeps_lone_run: bool = False
+    """True if the record of a lone run must stay as it is, whatever `lone_run` says."""
 
 
 class LeaveCluster(Struct, frozen=True):

@@ -28,7 +28,7 @@ from standfast.scheduler.skip_unchanged_resources import index_elements_by_id
 from standfast.scheduler.stakes import Stake, find_stake
 from standfast.scheduler.unpack.unpack_cluster_options import unpack_options_and_defaults
 from standfast.scheduler.unpack.unpack_nodes import unpack_tags
-from standfast.scheduler.unpack.unpack_resources import unpack_resources
+from standfast.scheduler.unpack.unpack_resources import target_role, unpack_resources
 
 ROUTED_ADDRESS_PATIENCE_MS = 2000
 """The silence that is tolerated if only addresses would move, but a provider must be told. A needless move costs two calls."""
@@ -115,6 +115,13 @@ class Settings:
         """Return the ids of the primitives that the cluster leaves alone on `node`, or on all nodes if none is given."""
         is_in_maintenance = str(node) in self.nodes_in_maintenance
         return tuple(name for name, rsc in self._primitives.items() if is_in_maintenance or not rsc.managed)
+
+    @cached_property
+    def enabled_resources(self) -> frozenset[str]:
+        """The ids of the primitives that neither `target-role` nor `stop-all-resources` stops."""
+        if self.option("stop-all-resources") == "true":
+            return frozenset()
+        return frozenset(name for name, rsc in self._primitives.items() if target_role(self._cluster, rsc) != Role.STOPPED)
 
     @cached_property
     def addresses(self) -> tuple[str, ...]:

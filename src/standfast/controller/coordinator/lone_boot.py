@@ -6,19 +6,31 @@ runs alone may continue to do so after a reboot (engine/embedded/lone_run.py).
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from lxml.etree import _Element as Element
 
-from standfast.base.ids import NodeId
+from standfast.base.cib_values import is_true
+from standfast.base.effects import ControllerTimer, SetTimer
+from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.node_attributes import BOOTED_ALONE_ATTRIBUTE
+from standfast.cib.address_lookup import resources_promoted_on, resources_running_on
 from standfast.cib.change_format import Operation
+from standfast.cib.element_lookup import nvpair_value
 from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator.lost_host_start_delay import TWO_NODE_QUORUM_FLAG
+from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
-from standfast.engine.engine_contract import LoneRunRule
+from standfast.engine.engine_contract import LoneRunRule, Quorum
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
+from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.lone_boot import has_booted_alone
+
+LONE_RUN_SETTLING_US = 3 * US_PER_S
+"""How long a host that has lost its peer waits before it counts as the last. By then its keeper knows whether it is cut off."""
+
+_Work = frozenset[tuple[str, Role]]
+"""The primitives that run, each with its roles."""
 
 
 def serves_without_peer(root: Element, managers: PresentManagers) -> bool:
@@ -35,26 +47,94 @@ def update_booted_alone_attribute(root: Element, managers: PresentManagers) -> I
             yield status_records.delete_transient_attribute(node, BOOTED_ALONE_ATTRIBUTE)
 
 
-def lone_run_rule(root: Element, managers: PresentManagers) -> LoneRunRule:
-    """Return when the engine may record that this host runs alone.
+class LoneRunJudge:
+    """Decides when the engine may record that this host of a pair was the last to run the resources.
 
-    With fencing, a host that has the record fences its unseen peer after a boot. Two such hosts would fence each other for
-    ever. So a boot uses the record up, and only a clean stop renews it: a host that is fenced comes back without one.
+    A peer that was seen to stop everything, or was fenced, runs nothing. Any other missing peer may be serving. This host then
+    counts as the last only while it runs all that the pair was running. A stop that an operator asks for changes nothing.
     """
-    if managers.settings.option("lone-boot") != "serve":
-        return LoneRunRule.NEVER
-    if managers.settings.option("fencing-enabled") != "true":
-        return LoneRunRule.AT_ONCE
-    peers = _missing_peers(root, managers)
-    if any(cib_queries.expected_node_state(root, peer) != "down" for peer in peers):
-        return LoneRunRule.NEVER
-    return LoneRunRule.AT_CLEAN_STOP if _is_alone_since_boot(root, managers) else LoneRunRule.AT_ONCE
+
+    def __init__(self, managers: PresentManagers, out: OutgoingMessages) -> None:
+        self._managers = managers
+        self._out = out
+        self._has_peer = False
+        self._has_waited_for_peer = False
+        self._work_of_pair: _Work | None = None
+        """What ran on either host when the peer was lost, or None if this manager has not seen that."""
+        self._settled_us = 0
+        self._has_run_everything = False
+
+    def on_view_installed(self, root: Element, quorum: Quorum) -> None:
+        self._has_waited_for_peer |= not quorum.quorate and NO_CLUSTER_LAYER_FLAG not in quorum.flags
+        had_peer, self._has_peer = self._has_peer, len(self._managers.members) > 1
+        if not had_peer or self._has_peer or self._managers.settings.option("lone-boot") != "serve":
+            return
+        self._work_of_pair = _work_on(root, (self._managers.local, *_missing_peers(root, self._managers)))
+        self._has_run_everything = False
+        self._settled_us = self._out.now.us + LONE_RUN_SETTLING_US
+        self._out.add(SetTimer(self._settled_us, ControllerTimer.LONE_RUN))
+
+    def rule(self, root: Element, *, is_stopping: bool, is_network_empty: bool) -> LoneRunRule | None:
+        """Return the rule for the engine, or None if the record must stay as it is.
+
+        `is_stopping` is True once this node has been asked to shut down. `is_network_empty` is True if no host answers it.
+
+        With fencing, a host that has the record fences its unseen peer after a boot. Two such hosts would fence each other for
+        ever. So a boot uses the record up, and only a clean stop renews it: a host that is fenced comes back without one.
+        """
+        managers = self._managers
+        if self._has_peer or managers.settings.option("lone-boot") != "serve":
+            return LoneRunRule.NEVER
+        peers = _missing_peers(root, managers)
+        are_peers_down = all(cib_queries.expected_node_state(root, peer) == "down" for peer in peers)
+        if managers.settings.option("fencing-enabled") == "true":
+            if not are_peers_down:
+                return LoneRunRule.NEVER
+            return LoneRunRule.AT_CLEAN_STOP if _is_alone_since_boot(root, managers) else LoneRunRule.AT_ONCE
+        if are_peers_down and not _work_on(root, peers):
+            return LoneRunRule.AT_ONCE
+        if self._work_of_pair is None:
+            # This manager knows less than the record does. If the host waits for its peer, only an operator can end that.
+            return LoneRunRule.AT_ONCE if self._has_waited_for_peer else None
+        if not is_stopping and self._out.now.us >= self._settled_us:
+            self._compare_work(root, self._work_of_pair)
+        return LoneRunRule.AT_ONCE if self._has_run_everything and not is_network_empty else LoneRunRule.NEVER
+
+    def _compare_work(self, root: Element, expected: _Work) -> None:
+        local = self._managers.local
+        missing = {name for name, _ in expected - _work_on(root, (local,))}
+        if missing:
+            missing -= _banned_resources(root, self._managers.name(local))
+        if not missing:
+            self._has_run_everything = True
+        elif missing <= self._managers.settings.enabled_resources and not _is_on_standby(root, local):
+            self._has_run_everything = False
+
+
+def _work_on(root: Element, nodes: Iterable[NodeId]) -> _Work:
+    work: set[tuple[str, Role]] = set()
+    for node in nodes:
+        work.update((name.partition(":")[0], Role.STARTED) for name in resources_running_on(root, node))
+        work.update((name.partition(":")[0], Role.PROMOTED) for name in resources_promoted_on(root, node))
+    return frozenset(work)
+
+
+def _banned_resources(root: Element, node_name: str) -> set[str]:
+    """Return the resources that a location constraint without a rule keeps off the node, also after a lone boot."""
+    bans = "configuration/constraints/rsc_location[@node=$name and @score='-INFINITY' and (not(@role) or @role='Started')]"
+    banned = root.xpath(f"configuration/resources//*[@id = /cib/{bans}/@rsc]", name=node_name)
+    return {primitive.get("id", "") for resource in banned for primitive in resource.iter("primitive")}
+
+
+def _is_on_standby(root: Element, node: NodeId) -> bool:
+    places = f"configuration/nodes/node[@id='{node}'] | status/node_state[@id='{node}']/transient_attributes"
+    return any(is_true(nvpair_value(place, "standby") or "") for place in root.xpath(places))
 
 
 def _is_alone_since_boot(root: Element, managers: PresentManagers) -> bool:
     """Return True if this host is one of a pair, and has not seen its peer since the manager started.
 
-    The CIB's status is not kept on disk, so a peer without an expected state has not been seen.
+    No expected state is kept on disk, so a peer without one has not been seen.
     """
     flags = () if managers.quorum is None else managers.quorum.flags
     if len(managers.members) != 1 or TWO_NODE_QUORUM_FLAG not in flags or NO_CLUSTER_LAYER_FLAG in flags:

@@ -128,7 +128,7 @@ class LocalNode:
         return self._phase is _Phase.STOPPED
 
     @property
-    def _is_stopping(self) -> bool:
+    def is_stopping(self) -> bool:
         return self._phase in (_Phase.STOPPING_WITH_ENGINE, _Phase.ASKED_TO_STOP)
 
     def check(self) -> None:
@@ -430,7 +430,7 @@ class LocalNode:
         )
         self._out.propose(records, event=present, expected=True)
         # Request the shutdown again: the members may have agreed on a CIB that lacks this node's earlier request.
-        if self._is_stopping:
+        if self.is_stopping:
             self._request_shutdown()
 
     def on_join_announcement_delivered(self) -> None:
@@ -496,7 +496,7 @@ class LocalNode:
 
         Unlike a second call of `terminate`, a second call of this method never forces the node to leave at once.
         """
-        if not self._is_stopping:
+        if not self.is_stopping:
             self._phase = _Phase.STOPPING_WITH_ENGINE
             self._begin_node_shutdown(again=False)
 
@@ -527,7 +527,7 @@ class LocalNode:
 
     def on_shutdown_overdue(self) -> None:
         """Leave without the coordinator's command. The other nodes treat that as the loss of this node."""
-        if self._is_stopping:
+        if self.is_stopping:
             what = "stopping although resources may still run here"
             remedy = "check for their processes before they start elsewhere"
             self._out.log(warning("controller.stopped-regardless", what, "shutdown-escalation has passed", remedy))
@@ -542,7 +542,7 @@ class LocalNode:
         The other nodes still have that request if they have had no coordinator since this node left. A restarted manager
         keeps the request, because its predecessor may have made it.
         """
-        if self._is_stopping or self.identity.is_node_started:
+        if self.is_stopping or self.identity.is_node_started:
             return ()
         if cib_queries.transient_attribute(self._replica.cib.root, self.identity.id, "shutdown") is None:
             return ()
@@ -558,7 +558,7 @@ class LocalNode:
 
     def on_engine_lost(self) -> None:
         """Exit at once on losing the cluster engine, if this manager is shutting down and has never joined the cluster."""
-        if self._is_stopping and not self.rejoining.has_announced:
+        if self.is_stopping and not self.rejoining.has_announced:
             self._release_addresses("this node has left the cluster")
             self._exit(0, notice("controller.stopped", "stopped; the engine exited first"))
 

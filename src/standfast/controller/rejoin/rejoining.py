@@ -84,7 +84,7 @@ class Rejoining:
         self._needs_failback_delay = False
         self._returned_us: int | None = None
         self._had_no_carrier = False
-        self._is_network_empty = False
+        self.is_network_empty = False
         self._working_addresses: set[str] = set()
         self._cut_off_addresses: set[str] = set()
         self._unseen_failures: dict[str, _UnseenFailure] = {}
@@ -196,7 +196,7 @@ class Rejoining:
         An empty network proves no fault, so it excuses no failure. It only makes a copy that clients could reach preferable.
         """
         if self._view is not None and len(self._view.members) == 1:
-            self._is_network_empty = is_empty
+            self.is_network_empty = is_empty
 
     def on_result(self, result: Result, *, has_peers: bool) -> None:
         """Record the result of an operation on this node. `has_peers` is True if the current view has other members."""
@@ -241,11 +241,11 @@ class Rejoining:
         excused: frozenset[str] = frozenset()
         if self.is_returning:
             if have_peers_kept_running:
-                self._standing = self._standing._replace(was_cut_off=self.is_cut_off or self._is_network_empty)
+                self._standing = self._standing._replace(was_cut_off=self.is_cut_off or self.is_network_empty)
                 excused = self._failures_explained_by_absence()
             self._contact = _Contact.ORDINARY
             self._had_no_carrier = False
-            self._is_network_empty = False
+            self.is_network_empty = False
             self._cut_off_addresses.clear()
         self._has_announced = True
         standing = self._standing._replace(was_cut_off=self._standing.was_cut_off and self._merge.is_under_way)

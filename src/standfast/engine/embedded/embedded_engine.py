@@ -395,6 +395,7 @@ class Engine:
         self._advance_patience(now_us)
         if self._detector.has_suspects:
             self._detector.admit_peers_needed_for_quorum(now_us, self._listed.votes, self._votes_needed)
+            self._detector.discount_own_blip(self._listed.votes, self._votes_needed)
         for node, wants_answer in self._detector.run_timers(now_us):
             self._send_heartbeat(now_us, node, wants_answer=wants_answer)
             if wants_answer and self._detector.peers[node].should_ping(now_us):
@@ -725,7 +726,12 @@ class Engine:
         along = shown.transitional_members(self._me)
         joined = tuple(node for node in shown.members if node not in along or not before)
         left = tuple(node for node in before if node not in along and node not in hidden)
-        return View(shown.id, shown.members, joined, left, along, shown.previous_view_ids, self.level.in_use)
+        view = View(shown.id, shown.members, joined, left, along, shown.previous_view_ids, self.level.in_use)
+        for witness in (each for each in installed.origins if each.incarnation.node in hidden):
+            has_joined = witness.incarnation.node not in installed.transitional_members(self._me)
+            quorate_seq = witness.votes.handover.quorate_seq if witness.votes.handover else 0
+            view = replace(view, has_witness_joined=has_joined, witness_quorate_seq=quorate_seq)
+        return view
 
     def _quorate_pair(self, managed: Sequence[NodeId]) -> Sequence[NodeId]:
         """Return `managed`, the members without the witness, if they are two and have a majority, and otherwise ()."""
@@ -823,7 +829,7 @@ class Engine:
                 self._output.has_client = True
                 self._third_vote.on_manager_attached()
                 if (v := self._client_view) is not None:
-                    self._report_view_to_manager(View(v.id, v.members, v.members, (), v.transitional, v.came_from, v.level))
+                    self._report_view_to_manager(replace(v, joined=v.members, left=()))
                     for node in [n for n in self._ordering.absent if n != self._me.node]:
                         self._output.notify_client(ClientAbsent(v.id, 0, node))
                 self._lost.on_manager_attached(self._output, is_wanted=wants_lost)
@@ -844,7 +850,7 @@ class Engine:
                 if needs_patience not in (None, self._patience.is_needed):
                     self._patience.is_needed = needs_patience
                     self._advance_patience(now_us)
-                self._lone_run.on_rule(request.lone_run)
+                self._lone_run.on_rule(request.lone_run, keeps_record=request.keeps_lone_run)
                 self._record_lone_run(now_us)
                 self._ignores_quorum = ignores_quorum
                 self._output.set_quorum_policy(ignores_quorum=ignores_quorum)

@@ -34,6 +34,9 @@ Each member has its own timeout, so the members could disagree about a peer for 
 failure would meanwhile be alone in its view, and this healthy host would lose its address. So once another member has declared
 a peer down, this node uses the minimum timeout for that peer. It does not wait at all if the peer's port is closed, which the
 other member may not know.
+
+A blip of this node's own link does not count against a peer that falls silent during it. Otherwise this node would declare that
+peer down long before the other members do, and would be the one to leave the view.
 """
 
 from __future__ import annotations
@@ -159,6 +162,8 @@ class FailureDetector:
         """The peers that only vote. They may be far away, so their stalls and round trips say nothing about other peers."""
         self.version = 0
         self.hears: tuple[Incarnation, ...] = ()
+        self._own_blip_end_us = 0
+        """When a peer was last heard after all of them had been silent for as long as a blip."""
         self._next_beat_us = 0
         self._ticks = 0
         self._next_log_us: dict[NodeId, int] = {}
@@ -182,6 +187,8 @@ class FailureDetector:
 
         if p.state is PeerState.SUSPECT:
             self._log_blip(now_us, p)
+            if all(now_us - each.heard_us >= BLIP_US_MIN for each in self.peers.values()):
+                self._own_blip_end_us = now_us
         p.on_event(now_us, PeerEvent.HEARD)
         if p.state is old_state and old_boot == boot:
             return
@@ -363,6 +370,13 @@ class FailureDetector:
         if staying < votes_needed <= min(present, staying + sum(votes[p.node] for p in returning)):
             for p in returning:
                 self.end_hold_down(now_us, p.node)
+
+    def discount_own_blip(self, votes: Mapping[NodeId, int], votes_needed: int) -> None:
+        """Count the timeouts of silent peers from the end of this node's own blip, while the other peers renew its lease."""
+        present = votes[self._local] + sum(votes[p.node] for p in self.peers.values() if p.state is PeerState.ALIVE)
+        has_lease = present >= votes_needed and 2 * present > sum(votes.values())
+        for p in self.peers.values():
+            p.timeout_start_us = self._own_blip_end_us if has_lease else 0
 
     def end_hold_down(self, now_us: int, node: NodeId) -> None:
         """Count the returning peer `node` as reachable at once, unless it is silent again or its link is lossy."""
@@ -649,6 +663,8 @@ class Peer:
     ping_answered_us: int = 0
     refused_us: int | None = None
     lost_elsewhere_us: int = 0
+    timeout_start_us: int = 0
+    """The peer's silence before this time does not count, because this node's own link was down."""
 
     def __post_init__(self) -> None:
         self.timeout_us = self.times.bound_us_min
@@ -675,7 +691,7 @@ class Peer:
             if is_missed:
                 return 0
             return self.times.restart_us_max
-        bound_us = self.times.bound_us_min if is_missed else self.timeout_us
+        bound_us = self.times.bound_us_min if is_missed else self.timeout_us + max(0, self.timeout_start_us - self.heard_us)
         if self.state is not PeerState.SUSPECT or self.ping_answered_us <= self.heard_us:
             return bound_us
         answered_us = self.ping_answered_us - self.heard_us + self.times.bound_us_min

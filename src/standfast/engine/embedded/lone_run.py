@@ -1,7 +1,7 @@
-"""Remembers across a reboot that a host of a pair was running alone, so that it need not wait for its peer again.
+"""Remembers across a reboot that a host of a pair was the last to run, so that it need not wait for its peer again.
 
 wait_for_all keeps a host that boots alone from running services, because its peer may have newer data. That cannot be so if
-this host was running alone when it went down: the peer would have waited in turn.
+this host was the last to run them: the peer would have waited in turn. The manager judges that (coordinator/lone_boot.py).
 """
 
 from __future__ import annotations
@@ -62,9 +62,9 @@ class LoneRunRecord:
     def on_view_installed(self) -> None:
         self._rule = LoneRunRule.NEVER  # The manager's rule was meant for the view that has ended.
 
-    def on_rule(self, rule: LoneRunRule) -> None:
+    def on_rule(self, rule: LoneRunRule, *, keeps_record: bool = False) -> None:
         self._rule = rule
-        if rule is not LoneRunRule.AT_ONCE:
+        if rule is not LoneRunRule.AT_ONCE and not keeps_record:
             self._store(exists=False)
 
     def on_running_alone(self, now_us: int, *, is_stopping: bool) -> None:

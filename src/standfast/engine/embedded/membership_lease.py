@@ -180,7 +180,7 @@ class StallRecovery:
         self._listen_us = times.listen_us
         self._timeout_us_min = times.bound_us_min
         self._timeout_us_max = times.bound_us_max
-        self._takeover_us = times.takeover_us
+        self._fatal_stall_us = times.bound_us_min - times.healthy_ack_age_us_max
 
     @property
     def is_waiting_for_peers(self) -> bool:
@@ -191,10 +191,11 @@ class StallRecovery:
     def earliest_step_down_us(self) -> int:
         """Return the time before which this node does not step down, because it must first hear the peers after its stall.
 
-        If the peers have taken over during a long stall, they say so at once. If none says anything, they were probably paused
-        too, and get a whole timeout to resume. A shorter stall gets no such time, because the takeover is then still ahead.
+        If the peers have declared this node down during its stall, they say so at once. If none says anything, they were probably
+        paused too, and get a whole timeout to resume. A stall that they would have ridden out gets no such time. Their silence
+        then proves nothing, and this node must stop its services before they take over.
         """
-        may_peers_be_paused = self.is_waiting_for_peers and self._stalled_us >= self._takeover_us and not self._was_excluded
+        may_peers_be_paused = self.is_waiting_for_peers and self._stalled_us >= self._fatal_stall_us and not self._was_excluded
         return self.woke_us + (self._timeout_us_min if may_peers_be_paused else self._listen_us)
 
     def on_excluded_from_view(self) -> None:

@@ -188,12 +188,12 @@ class VoteQuorum:
         The other members need that history to tell whether nodes outside the new view may still have quorum. `seq` is the
         number of the proposed view. `restarted` lists the members that have restarted since this node's current view began.
         """
+        if self._quorate and self._view_seq:
+            self._history.on_quorate(self._view_record_for_history(self._view_seq, self._members))
         rules = self._rules
         if rules.tie_breaker is None and not rules.last_man_standing and not rules.allow_downscale:
             # With plain majority rules, two partitions can never both have quorum, so earlier views need not be compared.
-            return ViewAndLostNodeHistory()
-        if self._quorate and self._view_seq:
-            self._history.on_quorate(self._view_record_for_history(self._view_seq, self._members))
+            return ViewAndLostNodeHistory(self._history.last_quorate_view_seq)
         votes = {**self._configured, **{node: entry.votes for node, entry in self._nodes.items()}}
         if sum(votes.get(node, 0) for node in members) >= self._fewest_votes_for_quorum():
             self._history.on_view_promised(self._view_record_for_history(seq, members))

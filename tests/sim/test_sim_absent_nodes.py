@@ -1,0 +1,121 @@
+"""What a host concludes about an absent peer stays true through reboots, restarts and a third vote that changes sides."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.ids import NodeId
+from standfast.engine.engine_effects import OperatorCommand
+from tests.sim.service_rig import QUIET, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
+
+pytestmark = pytest.mark.slow
+
+A, B = NodeId(1), NodeId(2)
+SETTLE_MS = 10_000
+DEADTIME_MS = 23_000
+"""Longer than dc-deadtime, for which a host listens for its peer before it starts a service."""
+
+
+def pair(resources: str = "vip+svc", **more: object) -> Cluster:
+    cluster = Cluster(1, QUIET, ClusterSettings(**{"nodes": 2, "two_node": True, "resources": resources, "clients": 1, **more}))
+    cluster.world.is_judged_at_end = True
+    cluster.world.people.set_property(A, "lone-boot", "serve", lambda _answer: None)
+    cluster.play(1000)
+    assert cluster.running() == [A]
+    return cluster
+
+
+def runs_service_after_lone_boot(cluster: Cluster, node: NodeId) -> bool:
+    cluster.play("power 1", "power 2", "mend", f"rejoin {node}", 1000, f"start {node}", DEADTIME_MS)
+    return cluster.running() == [node]
+
+
+@pytest.mark.parametrize("node", [A, B], ids=["holder", "standby"])
+@pytest.mark.parametrize(
+    "later", [(5900,), (SETTLE_MS,), (SETTLE_MS, "stop {}", 2000), (SETTLE_MS, "kill-manager {}", 6000)], ids=str
+)
+def test_host_that_was_cut_off_with_a_carrier_was_not_the_last(node: NodeId, later: tuple[str | int, ...]) -> None:
+    cluster = pair()
+    cluster.play(f"isolate {node}", *(step.format(node) if isinstance(step, str) else step for step in later))
+    assert not runs_service_after_lone_boot(cluster, node)
+
+
+@pytest.mark.parametrize("node", [A, B], ids=["holder", "standby"])
+def test_peer_of_a_host_that_was_cut_off_was_the_last(node: NodeId) -> None:
+    cluster = pair()
+    cluster.play(f"isolate {3 - node}", SETTLE_MS)
+    assert runs_service_after_lone_boot(cluster, node)
+
+
+def test_host_whose_wait_an_operator_has_ended_is_the_last() -> None:
+    cluster = pair()
+    cluster.play("power 1", "power 2", "start 2", 2000)
+    cluster.world.adjust(B, OperatorCommand("cancel_wait_for_all", NodeId(0), 0))
+    cluster.play(DEADTIME_MS)
+    assert runs_service_after_lone_boot(cluster, B)
+
+
+def test_host_whose_service_has_failed_during_a_split_was_not_the_last() -> None:
+    cluster = pair(lan="apart")
+    cluster.play("cut 1 2", SETTLE_MS, "agent 1 fails=9", "crash 1", 15_000)
+    assert A not in cluster.running()
+    cluster.play("agent 1")
+    assert not runs_service_after_lone_boot(cluster, A)
+
+
+def test_host_on_standby_during_a_split_was_not_the_last() -> None:
+    cluster = pair(lan="apart")
+    cluster.play(
+        "standby 1 2 on", 1000, "cut 1 2", SETTLE_MS, "power 1", "power 2", "start 2", 2000, "standby 2 2 off", DEADTIME_MS
+    )
+    assert cluster.running() == []
+
+
+@pytest.mark.parametrize(("stop", "start"), [("standby 1 1 on", "standby 1 1 off"), ("role 1 svc Stopped", "role 1 svc Started")])
+def test_last_host_stays_the_last_if_an_operator_stops_the_service(stop: str, start: str) -> None:
+    cluster = pair()
+    cluster.play("power 2", SETTLE_MS, stop, 2000)
+    assert cluster.running() == []
+    cluster.play("power 1", "start 1", 2000, start, DEADTIME_MS)
+    assert cluster.running() == [A]
+
+
+@pytest.mark.parametrize("restart", [("kill-manager 2",), ("power 2", "start 2"), ("stop 2", 2000, "start 2")], ids=str)
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_service_of_a_node_stopped_in_maintenance_starts_nowhere_else_after_a_restart(
+    restart: tuple[str | int, ...], nodes: int
+) -> None:
+    cluster = pair(nodes=nodes, two_node=nodes == 2)
+    cluster.play("maintenance 1 n1 true", 1000, "stop 1", 4000)
+    third_goes, third_returns = (["power 3"], ["start 3"]) if nodes == 3 else ([], [])
+    cluster.play(*third_goes, *restart, 2000, *third_returns, DEADTIME_MS + 3000)
+    assert cluster.running() == [A]
+
+    cluster.play("start 1", 3000, "maintenance 1 n1 false", 3000)
+    assert cluster.running() == [A]
+
+
+def test_end_of_its_maintenance_releases_the_service_of_a_dead_node_after_a_restart() -> None:
+    cluster = pair()
+    cluster.play("maintenance 1 n1 true", 1000, "power 1", SETTLE_MS, "kill-manager 2", DEADTIME_MS + 3000)
+    assert cluster.running() == []
+    cluster.play("maintenance 2 n1 false", 3000)
+    assert cluster.running() == [B]
+
+
+def test_absent_node_in_maintenance_that_ran_nothing_holds_nothing_up() -> None:
+    cluster = pair()
+    cluster.play("maintenance 1 n2 true", 1000, "stop 2", 4000)
+    assert runs_service_after_lone_boot(cluster, A)
+
+
+def test_node_that_wins_qnetd_waits_for_a_peer_that_it_once_saw_shut_down() -> None:
+    cluster = pair(two_node=False, qnetd=True, lan="apart")
+    cluster.play("stop 1", 3000, "cut 1 2", "qnetd cut 2", 30_000)
+    cluster.play("start 1", DEADTIME_MS)
+    cluster.play("qnetd cut 1", "qnetd mend 2")
+    for _ in range(3000):
+        cluster.play(10)
+        assert len(cluster.running()) <= 1
+    assert cluster.running() == [B]
