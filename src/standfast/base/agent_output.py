@@ -2,6 +2,7 @@
 
 No single line of that output can be trusted to name the cause: nginx's agent prints the error first, and a harmless complaint
 of `ls` last. The exit reason is the only text of a result that reaches every node, so it holds the output, marked as such.
+For a failed systemd unit, the text says how the unit ended, and then holds the unit's own last lines.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ OUTPUT_CHARS_MAX = 900
 """The most characters of output that are kept. With prefix and separators, they fit into an exit reason of 1024 characters."""
 
 _PREFIX = "the agent's output: "
+_UNIT_INFIX = "; the unit's last lines: "
 _SEPARATOR = " | "
 _GAP = "[...]"
 
@@ -32,6 +34,17 @@ def reason_from_output(lines: Sequence[str], chars_max: int = OUTPUT_CHARS_MAX) 
 
 def output_in_reason(reason: str | None) -> tuple[str, ...]:
     """Return the lines of output that an exit reason carries. A real exit reason carries none."""
-    if not reason or not reason.startswith(_PREFIX):
-        return ()
-    return tuple(reason.removeprefix(_PREFIX).split(_SEPARATOR))
+    text = reason or ""
+    output = text.removeprefix(_PREFIX) if text.startswith(_PREFIX) else text.partition(_UNIT_INFIX)[2]
+    return tuple(output.split(_SEPARATOR)) if output else ()
+
+
+def reason_with_unit_output(reason: str, lines: Sequence[str]) -> str:
+    """Return the exit reason of a failed unit, followed by these printable lines if there are any."""
+    output = reason_from_output(lines, max(0, OUTPUT_CHARS_MAX - len(reason))).removeprefix(_PREFIX)
+    return reason + _UNIT_INFIX + output if output else reason
+
+
+def reason_without_output(reason: str) -> str:
+    """Return what an exit reason says besides its lines of output."""
+    return NO_REASON_TEXT if reason.startswith(_PREFIX) else reason.partition(_UNIT_INFIX)[0]

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cib_values import INFINITY, escape_xml
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.node_attributes import resource_of_failure_attribute
 from standfast.compat.date_text import DateFormatter, ctime_text, iso_text
 from standfast.compat.exit_codes import exec_status_text, interval_text, is_probe_failure_treated_as_stopped, ocf_exit_code_text
@@ -351,7 +352,9 @@ def failures_section(situation: ObservedClusterState, view: StatusDisplayOptions
 def _plain_language_failure_line(operation: OperationStatus, date: DateFormatter) -> str:
     interval = f"{interval_text(operation.interval_ms)}-interval " if operation.interval_ms else ""
     text = f"{_operation_resource_name(operation)} {interval}{operation_display_name(operation)} on {operation.node}"
-    if operation.status == 0:
+    if not {ReasonCode.CHECK_FAILED, ReasonCode.NOTIFY_FAILED}.isdisjoint(operation.parsed_exit_reason.codes):
+        text += f" reports that {operation.exit_reason}"  # The exit code "degraded" only carries that reason.
+    elif operation.status == 0:
         text += f" returned '{ocf_exit_code_text(operation.rc)}'" + (
             f" ({operation.exit_reason})" if operation.exit_reason else ""
         )

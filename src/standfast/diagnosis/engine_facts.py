@@ -27,6 +27,10 @@ class EnginePeer(NamedTuple):
     def first_address(self) -> str:
         return self.links[0][0] if self.links else ""
 
+    @property
+    def is_heard(self) -> bool:
+        return any(is_up for _, is_up in self.links)
+
 
 class EngineFault(NamedTuple):
     """A network fault or a notice about the node `node`. The texts are those of a Report."""

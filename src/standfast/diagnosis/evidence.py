@@ -21,7 +21,7 @@ from standfast.diagnosis.findings.forecasts import DRILL_FAILED_CODE, HEALTH_CHE
 from standfast.diagnosis.findings.routes import CALLS_FAIL_ADVICE
 from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRED_CODE, PORT_CLOSED_CODE, obstacle
-from standfast.diagnosis.readiness_report import ProblemCode, ReadinessReport, ResourceResult, decode_report
+from standfast.diagnosis.readiness_report import Listener, ProblemCode, ReadinessReport, ResourceResult, decode_report
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Node, Resource, primitives
 from standfast.scheduler.cluster_options import Role
@@ -359,6 +359,8 @@ class TakeoverEvidence:
             *readiness_faults.routing_faults(result, held, node.name, holder.name),
             *readiness_faults.unbindable_port_faults(result, held, node.name, self._ports_of_related_resources(rsc, node)),
         ]
+        taken = readiness_faults.listener_faults(held.listeners, self._rival_listeners(rsc, node, holder, held), node.name)
+        faults += [fault for fault in taken if fault not in faults]
         yield from faults
         # A fatal fault usually makes the agent's `validate-all` fail too, and should not be reported twice.
         # So compare the two nodes' `validate-all` results only if there is no fatal fault.
@@ -369,8 +371,24 @@ class TakeoverEvidence:
         report = self._reports[node.name]
         return "" if report is None else report.key_id
 
+    def _rival_listeners(self, rsc: Resource, node: Node, holder: Node, held: ResourceResult) -> list[Listener]:
+        """Return the sockets on `node` that would still be there when `rsc` starts, and beside which it does not run now."""
+        standby, active = self._reports[node.name], self._reports[holder.name]
+        if standby is None or active is None:
+            return []
+        harmless = {*active.listeners} - {*held.listeners}
+        # The report of a node that has just stopped the resource may still list its sockets.
+        own = self._readiness_result(rsc, node)
+        harmless.update(own.listeners if own is not None else ())
+        harmless.update(each for result in self._results_of_related_resources(rsc, node) for each in result.listeners)
+        ports = self._ports_of_related_resources(rsc, node)
+        return [each for each in standby.listeners if each not in harmless and each.port not in ports]
+
     def _ports_of_related_resources(self, rsc: Resource, node: Node) -> set[int]:
-        """Return the TCP ports on `node` that belong to resources related to `rsc`.
+        return {port.number for result in self._results_of_related_resources(rsc, node) for port in result.ports}
+
+    def _results_of_related_resources(self, rsc: Resource, node: Node) -> list[ResourceResult]:
+        """Return the results on `node` of the resources related to `rsc`.
 
         Related resources are those that `rsc` depends on, and those that must not run on the same node as `rsc`.
         """
@@ -379,7 +397,7 @@ class TakeoverEvidence:
             if colocation.score < 0:
                 related += [*primitives(colocation.primary), *primitives(colocation.dependent)]
         results = [self._readiness_result(each, node) for each in related if each is not rsc]
-        return {port.number for result in results if result is not None for port in result.ports}
+        return [result for result in results if result is not None]
 
     def _drill_failure_obstacles(self, rsc: Resource, node: Node) -> Iterator[Finding]:
         """Yield an obstacle if the resource failed on `node` in the last failover test (`crm drill`).

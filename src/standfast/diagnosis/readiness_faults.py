@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatch
+from ipaddress import ip_address
 
 from standfast.base.iso8601_dates import datetime_from_epoch
 from standfast.diagnosis import readiness_plan
@@ -19,6 +20,7 @@ from standfast.diagnosis.readiness_report import (
     NO_SUCH_USER,
     FileAccess,
     FileResult,
+    Listener,
     Problem,
     ProblemCode,
     ResourceResult,
@@ -190,6 +192,29 @@ def unbindable_port_faults(
             text = f"{node} lacks the address on which it listens at port {port.number}"
             remedy = "listen on all addresses, or on a failover IP that starts first, or set the sysctl ip_nonlocal_bind there"
             yield obstacle(Impact.WOULD_FAIL, LISTEN_ADDRESS_CODE, text, remedy)
+
+
+def listener_faults(own: Sequence[Listener], rivals: Sequence[Listener], node: str) -> Iterator[Finding]:
+    """Yield a fault for each port of the running service that one of the sockets `rivals` occupies on the standby `node`."""
+    taken = {(rival.port, rival.protocol) for rival in rivals if any(_collide(each, rival, own) for each in own)}
+    for port, protocol in sorted(taken):
+        if protocol == "udp" and (port, "tcp") in taken:
+            continue
+        remedy = f"stop the program that has it; to find it, run on {node}: ss -l{protocol[0]}np sport = :{port}"
+        text = f"{'UDP ' * (protocol == 'udp')}port {port} is in use on {node}"
+        yield obstacle(Impact.WOULD_FAIL, "readiness.port-taken", text, remedy)
+
+
+def _collide(wanted: Listener, rival: Listener, own: Sequence[Listener]) -> bool:
+    """Return True if the socket `wanted` could not be bound beside `rival`. `own` are all sockets of the service."""
+    if (wanted.port, wanted.protocol) != (rival.port, rival.protocol):
+        return False
+    mine, theirs = ip_address(wanted.address), ip_address(rival.address)
+    if mine.version == theirs.version:
+        return mine == theirs or mine.is_unspecified or theirs.is_unspecified
+    # A socket on all IPv6 addresses takes IPv4 too, unless it is IPv6-only (ipv6(7)). Then the service has a second socket.
+    has_ipv4 = any(each[:2] == wanted[:2] and ":" not in each.address for each in own)
+    return mine.version == 6 and mine.is_unspecified and not has_ipv4
 
 
 def agent_validation_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Finding]:

@@ -10,6 +10,7 @@ import base64
 import zlib
 from collections.abc import Mapping
 from enum import StrEnum
+from typing import NamedTuple
 
 import msgspec
 from lxml import etree
@@ -94,6 +95,14 @@ class PortResult(Struct, frozen=True, omit_defaults=True):
     lacks_address: bool = False
 
 
+class Listener(NamedTuple):
+    """A socket that waits for clients. `protocol` is "tcp" or "udp"."""
+
+    port: int
+    protocol: str
+    address: str
+
+
 class Problem(Struct, frozen=True, omit_defaults=True):
     """A failed readiness test. `text` describes the failure and names the node, and `remedy` says what to do on that node.
 
@@ -123,6 +132,7 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     - `has_default_route` and `forwards` say whether the node has a default route and forwards packets. They are set only for a
       failover IP, and not if other software controls these settings.
     - `is_off_link` means that the failover IP is outside the node's connected networks, so something must route it there.
+    - `listeners` are the sockets of the resource's processes, if it runs on the node.
     """
 
     tested: str
@@ -143,6 +153,7 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     has_lost_no_file: bool = False
     has_logged_in: bool = False
     is_off_link: bool = False
+    listeners: tuple[Listener, ...] = ()
 
 
 class UnitKind(StrEnum):
@@ -191,6 +202,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
     - `takes_turns` is False for release 0.5.0, whose nodes answer every request by logging in to all fence devices.
     - `units` describes the systemd units of the resources, and those that the requests have asked about.
+    - `listeners` are the sockets of all programs on the node.
     """
 
     results: Mapping[str, ResourceResult]
@@ -200,6 +212,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     has_own_limit: bool = False
     units: Mapping[str, UnitState] = {}
     takes_turns: bool = False
+    listeners: tuple[Listener, ...] = ()
 
 
 class RequestedStep(StrEnum):

@@ -589,10 +589,12 @@ def _settings_of(item: etree._Element) -> dict[str, str]:
 
 
 def _name_among_siblings(element: etree._Element) -> str:
-    """Return an element's name, or its id if the name is missing or ambiguous, as with the monitors of two roles."""
+    """Return an element's name or tag, or its id if those are ambiguous, as with the monitors of two roles."""
     name, parent = element.get("name"), element.getparent()
     if name and parent is not None and sum(each.get("name") == name for each in parent) == 1:
         return name
+    if element.tag in ("rule", "expression") and len(element.xpath(f"ancestor::*[@id][last()]//{element.tag}")) == 1:
+        return str(element.tag)
     return element.get("id") or name or str(element.tag)
 
 

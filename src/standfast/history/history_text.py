@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from standfast.base import exit_reasons
-from standfast.base.agent_output import output_in_reason
+from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.durations import format_duration
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
 from standfast.base.exit_reasons import ReasonCode
@@ -48,6 +48,8 @@ CAUSE_LABELS = {
     HEALED: "cut healed",
 }
 DUPLICATE_VIEW_WINDOW_US = 10_000_000
+CHANGE_CHARS_MAX = 160
+_ADDED_OBJECT_PATTERN = re.compile(r"\w+ (\S+(?: \([^)]*\))?) was added")
 _NODE_ID_PATTERN = re.compile(r"\bnode (\d+)\b")
 
 
@@ -126,7 +128,7 @@ def _describe_start(node: str, facts: EntryFacts) -> str:
 
 def _describe_takeover(node: str, resource: str, facts: EntryFacts) -> str:
     source, gap = facts["from"], format_outage_length(facts["unserved_ms"], facts.get("uncertain_ms", 0))
-    why = f" ({facts['reason']})" if facts.get("reason") else ""
+    why = f" ({reason_without_output(facts['reason'])})" if facts.get("reason") else ""
     match facts["cause"], source == node:
         case "parted", _:
             return f"{node} also started {resource}: it could not reach {source}, which kept serving it"
@@ -196,8 +198,17 @@ def _describe_fencing(_node: str, facts: EntryFacts) -> str:
     return f"fencing of {facts['node']} ({facts['operation']}) {state}{by}{asked}{reason}"
 
 
+def _summarize_changes(changes: Sequence[str]) -> str:
+    """Join the lines about a change. If they are long, only name the new objects, whose settings the configuration shows."""
+    if len(whole := "; ".join(changes)) <= CHANGE_CHARS_MAX:
+        return whole
+    added = [found[1] for text in changes if (found := _ADDED_OBJECT_PATTERN.match(text))]
+    others = [text for text in changes if not _ADDED_OBJECT_PATTERN.match(text)]
+    return "; ".join([f"added {', '.join(added)}", *others] if added else others)
+
+
 def _describe_config_change(node: str, facts: EntryFacts) -> str:
-    changes = "; ".join(facts.get("changes", ()))
+    changes = _summarize_changes(facts.get("changes", ()))
     return f"{facts['user']} changed the configuration on {node} with {facts['client']}" + (f": {changes}" if changes else "")
 
 

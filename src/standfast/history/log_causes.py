@@ -55,12 +55,17 @@ class CauseTracker:
         self._epoch: tuple[str | None, str | None] | None = None
         self._promoting: dict[str, str] = {}
         """The node of each resource whose promotion is running."""
+        self._failures: dict[tuple[str | None, str], None] = {}
+        """The resources that have failed on a node, and have not run there since."""
         self._primaries: dict[str, str] = {}
         self._unpromoted: dict[str, tuple[int, str]] = {}
         """For each clone without a primary: since when, and the primary's node if that was lost."""
 
-    def cause_of(self, now_us: int, entry_kind: str, resource: str | None) -> Cause:
-        """Return the cause of a history entry that is being made now."""
+    def cause_of(self, now_us: int, entry_kind: str, resource: str | None, node: str = "") -> Cause:
+        """Return the cause of a history entry that is being made now on `node`."""
+        # A failure makes the checks of a service fail too. Whichever event came last, the failure explains the stop.
+        if entry_kind in ("demoted", "released") and (resource, node) in self._failures:
+            return Cause(f"{resource} failed on {node}", str(resource))
         if entry_kind == "promoted" and resource in self._unpromoted:
             since_us, lost = self._unpromoted.pop(resource)
             return self._of_transition._replace(unpromoted_ms=(now_us - since_us) / US_PER_MS, lost_primary=lost)
@@ -128,7 +133,10 @@ class CauseTracker:
     def _on_operation_finished(self, now_us: int, event: OperationFinished) -> None:
         if event.operation == "promote":
             self._promoting.pop(event.resource, None)
+        if event.operation in ("start", "monitor") and not is_failure(event):
+            self._failures.pop((event.resource, event.node), None)
         if is_failure(event):
+            store_in_bounded_cache(self._failures, (event.resource, event.node), None)
             self._latest = now_us + CAUSE_AGE_US_MAX, Cause(f"{event.resource} failed on {event.node}", event.resource)
             if self._primaries.get(event.resource) == event.node:
                 self._on_primary_ended(now_us, event.resource)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
@@ -92,7 +93,12 @@ class RunningCluster:
 
     def cib(self) -> etree._Element:
         """Return the whole CIB, including the status section."""
-        return self._query_cib()[0]
+        root = self._query_cib()[0]
+        if self.is_cib_partial:
+            from standfast.diagnosis.hidden_parameters import match_digests_to_visible_parameters
+
+            match_digests_to_visible_parameters(root, int(time.time()))
+        return root
 
     def configuration(self) -> Configuration:
         """Return the current configuration and its version, without the status section."""

@@ -252,8 +252,9 @@ class Recorder:
 
     def _record(self, now: Now, draft: PendingHistoryEntry, node: str = "") -> Iterator[fx.ObserverEffect]:
         """Store and log `draft`. If another `node` stores it, it only tells the log when the outage before a takeover began."""
-        cause = self._causes.cause_of(now.us, draft.kind, draft.known.get("resource"))
-        entry = _WaitingEntry(now.wall_us, draft, cause, node or self._observer.local)
+        node = node or self._observer.local
+        cause = self._causes.cause_of(now.us, draft.kind, draft.known.get("resource"), draft.known.get("on", node))
+        entry = _WaitingEntry(now.wall_us, draft, cause, node)
         if not self._waiting and not draft.about and draft.kind != "view":
             yield from self._finish_entry(now.us, entry, {})
             return

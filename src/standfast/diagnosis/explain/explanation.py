@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import field, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from standfast.base.agent_output import NO_REASON_TEXT, output_in_reason
+from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
@@ -338,7 +338,7 @@ def failure_text(entry: HistoryEntry, clock: Callable[[int], str]) -> str:
 def short_failure_reason(entry: HistoryEntry, resource: str) -> ShortFailureReason:
     """Return the resource and exit reason of a failed operation, with the reason shortened to fit a one-line summary."""
     if output := output_in_reason(entry.exit_reason):
-        return ShortFailureReason(resource, NO_REASON_TEXT, output)
+        return ShortFailureReason(resource, reason_without_output(entry.exit_reason or ""), output)
     agent_text = first_sentence(entry.exit_reason or "")
     reason = (
         agent_text

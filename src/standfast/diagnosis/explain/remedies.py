@@ -328,6 +328,8 @@ class Advisor:
             log = "" if reason else f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
             if output_in_reason(reason):
                 log = f" (journalctl -g {rsc.xml_id} there may show more than this output)"
+            if rsc.agent[0] == "systemd":
+                log = f" (journalctl -u {quoted(rsc.agent[2])} there shows its log)"
             advice = Advice(f"repair what made {rsc.xml_id} fail on {nodes}{log}", (cleanup,))
         return _RemedyStep(RemedyInvasiveness.BY_HAND, advice, edit)
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import calendar
+import time
 from collections.abc import Iterator, Sequence
 
 from standfast.base import exit_reasons
-from standfast.base.agent_output import NO_REASON_TEXT, output_in_reason
+from standfast.base.agent_names import ADDRESS_AGENTS
+from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.cluster_status import OperationStatus
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.quoting import quoted
@@ -95,10 +98,8 @@ def _failed_operation(facts: Facts, failures: Sequence[OperationStatus]) -> Find
 
 def _failure_reason(failure: OperationStatus) -> str:
     """Return the agent's exit reason, or otherwise a description of the operation's status or exit code."""
-    if output_in_reason(failure.exit_reason):
-        return NO_REASON_TEXT
     if failure.exit_reason:
-        return failure.exit_reason
+        return reason_without_output(failure.exit_reason)
     if failure.status:
         return exec_status_text(failure.status).lower()
     return f"{ocf_exit_code_text(failure.rc)} (exit code {failure.rc})"
@@ -111,7 +112,7 @@ def monitor_results(facts: Facts) -> Iterator[Finding]:
     for op in facts.situation.operations:
         by_node.setdefault(op.node, []).append(op)
     for node, operations in by_node.items():
-        started_at_boot = _running_at_boot_then_stopped(operations)
+        started_at_boot = _running_at_boot_then_stopped(operations, facts.status.get("last_change", ""))
         for op in operations:
             name = op.resource.partition(":")[0]
             if op.task != "monitor" or name not in agents:
@@ -135,8 +136,11 @@ def _address_conflict(resource: str, node: str, rival_mac: str) -> Finding:
     return Finding("address.conflict", f"some clients reach that host instead of {node}", advice, cause, resource=resource)
 
 
-def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus]) -> set[str]:
-    """Return the resources that a node's first probes found running, and that the cluster stopped there soon after."""
+def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_change: str) -> set[str]:
+    """Return the resources that a node's first probes found running, and that the cluster stopped there soon after.
+
+    A probe from before the configuration's `last_change` proves nothing, because an administrator may have caused the stop.
+    """
     first_calls = len({op.resource for op in node_history}) + 1
     probes = {
         op.resource: op
@@ -150,7 +154,16 @@ def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus]) -> se
         and (probe := probes.get(op.resource))
         and op.call > probe.call
         and op.last_rc_change_s - probe.last_rc_change_s <= PROBE_TO_DUPLICATE_STOP_S_MAX
+        and probe.last_rc_change_s >= _seconds_of(last_change)
     }
+
+
+def _seconds_of(ctime: str) -> int:
+    """Return the Unix time of the CIB's `cib-last-written`, which is in UTC, or 0 if it has another form."""
+    try:
+        return calendar.timegm(time.strptime(ctime))
+    except ValueError:
+        return 0
 
 
 def _may_start_at_boot(facts: Facts, agent: str, node: str) -> bool:
@@ -158,6 +171,8 @@ def _may_start_at_boot(facts: Facts, agent: str, node: str) -> bool:
 
     The history cannot tell a start at boot from a unit that already ran when it was added to a small cluster, but systemd can.
     """
+    if agent.rpartition(":")[2] in ADDRESS_AGENTS:
+        return False  # It was taken over from keepalived. The keeper reports any copy that another program adds.
     if facts.advisor and facts.advisor.was_manager_restarted(node):
         return False
     unit = facts.units_by_node.get(node, {}).get(agent.partition(":")[2])

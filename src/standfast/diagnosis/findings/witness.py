@@ -20,14 +20,21 @@ def witness_status_lines(engine: EngineFacts) -> Iterator[str]:
     """Yield a line about each witness for `crm status`."""
     for witness in engine.witnesses:
         state = "online" if witness.member else f"OFFLINE: {_consequence(engine)}"
-        addresses = "".join(f" ({address})" for address, _ in witness.links[:1])
+        if not witness.member and _may_vote_for_others(engine):
+            state = f"{'reachable' if witness.is_heard else 'not reachable'}, and does not vote for this node"
+        addresses = "".join(f" ({address})" for address, _ in witness.links[:1] if address != witness.name)
         yield f"Witness: {witness.name}{addresses} is {state}"
 
 
 def lost_witness(facts: Facts) -> Iterator[Finding]:
     for witness in facts.engine.witnesses:
-        if not witness.member:
-            name = witness.name
+        name = witness.name
+        if not witness.member and _may_vote_for_others(facts.engine):
+            state = f"the witness {name} does not vote for this node"
+            detail = "it answers, and votes for only one side" if witness.is_heard else "it may be voting for the missing nodes"
+            advice = Advice("restore the contact with the missing nodes; crm doctor on the witness shows who has its vote")
+            yield Finding(LOST_WITNESS_CODE, state, advice, detail=detail, node=name)
+        elif not witness.member:
             advice = Advice(f"start the cluster on {name}; if it is gone for good: crm cluster remove {quoted(name)}")
             yield Finding(
                 LOST_WITNESS_CODE, f"the witness {name} is offline", advice, detail=_consequence(facts.engine), node=name
@@ -38,7 +45,7 @@ def nodes_without_vote(engine: EngineFacts) -> Iterator[Finding]:
     """Yield a finding for each node that is not in the view of this host, which is the witness."""
     faults = faults_of_absent_nodes(engine)
     for node in (peer for peer in engine.peers if not peer.member and not peer.is_witness):
-        name, fault = node.name or str(node.node), faults.get(str(node.node))
+        name, fault = node.name or node.first_address or str(node.node), faults.get(str(node.node))
         advice = Advice("run crm doctor on a node; if all is well there, check the network to this host")
         state = f"{name} does not get the vote of this witness"
         yield Finding("quorum.witness-apart", state, advice, detail=fault.what if fault else "", node=name)
@@ -46,7 +53,7 @@ def nodes_without_vote(engine: EngineFacts) -> Iterator[Finding]:
 
 def describe_own_vote(engine: EngineFacts) -> str:
     """Return a sentence about the nodes for which this host, the witness, votes."""
-    names = [peer.name or str(peer.node) for peer in engine.peers if peer.member and not peer.is_witness]
+    names = [peer.name or peer.first_address or str(peer.node) for peer in engine.peers if peer.member and not peer.is_witness]
     return f"this host is the witness of {english_list(names)}, and runs no services"
 
 
@@ -63,6 +70,13 @@ def has_no_vote_to_spare(engine: EngineFacts) -> bool:
     """Return True if the witness is offline, and the loss of any node would now end the quorum."""
     is_lost = any(not witness.member for witness in engine.witnesses)
     return is_lost and engine.quorum.votes <= engine.quorum.votes_needed
+
+
+def _may_vote_for_others(engine: EngineFacts) -> bool:
+    """Return True if this node cannot tell a dead witness from one that has chosen the other side of a split."""
+    return not engine.quorum.quorate and any(
+        not peer.member and not peer.is_witness for peer in engine.peers if peer.node != engine.local
+    )
 
 
 def _consequence(engine: EngineFacts) -> str:

@@ -97,7 +97,8 @@ def _peer_status(
         lost_ms = (now_us - p.lost_us) // US_PER_MS
     return PeerStatus(
         node=node.id,
-        name=node.name,
+        # The managers learn the names of unnamed nodes from each other, but a witness has no manager.
+        name=node.name or (shown[0][0] if node.is_witness and shown else ""),
         votes=votes,
         member=node.id in members,
         reachable=p.is_reachable,

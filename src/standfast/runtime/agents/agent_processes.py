@@ -294,7 +294,11 @@ def errors_in_agent_log(environment: Mapping[str, str], pid: int) -> list[bytes]
             _, *errors = (log.read(_PIPE_READ_CHUNK_BYTES) or b"").split(tag)
     except OSError:
         return []
-    return [_LOG_TIMESTAMP_AND_PID_PATTERN.sub(b"", each.partition(b"\n")[0]).strip() for each in errors]
+    return [without_time_and_pid(each.partition(b"\n")[0]) for each in errors]
+
+
+def without_time_and_pid(line: bytes) -> bytes:
+    return _LOG_TIMESTAMP_AND_PID_PATTERN.sub(b"", line).strip()
 
 
 def _session_pids(session: int) -> list[int]:

@@ -28,6 +28,7 @@ from jeepney.low_level import HeaderFields
 
 from standfast.base.dataclass import dataclass
 from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc, RunId
+from standfast.base.quoting import quoted
 from standfast.executor.executor_effects import RunSystemdJob
 from standfast.host.unit_overrides import (
     NEEDED_BY_PROPERTIES,
@@ -37,6 +38,7 @@ from standfast.host.unit_overrides import (
     remove_drop_ins,
     write_drop_in,
 )
+from standfast.runtime.agents import unit_failure
 
 BUS_PATH = "/run/dbus/system_bus_socket"
 
@@ -307,7 +309,8 @@ class SystemdUnitRunner:
             await self._reload_systemd_if_needed(bus)
         if not is_up:
             self._end_crash_watch(effect.unit)
-            return AgentExited(effect.run, Rc.NOT_RUNNING, b"", b"", str(state))
+            reason = await _explain_failure(bus, effect.unit) if state == "failed" else ""
+            return AgentExited(effect.run, Rc.NOT_RUNNING, b"", b"", reason or str(state))
         watch = self._crash_watch_by_path.get(unit.object_path)
         if watch is None:
             with _ignoring_refusal():
@@ -376,7 +379,10 @@ class SystemdUnitRunner:
         if result == "timeout":
             return _failure_result(effect, f"systemd {effect.verb} job for {effect.unit} timed out", NoExitCodeReason.TIMED_OUT)
 
-        return _failure_result(effect, f"systemd {effect.verb} job for {effect.unit} failed with result '{result}'")
+        reason = await _explain_failure(bus, effect.unit) if result == "failed" else ""
+        if result == "dependency":
+            reason = f"a unit that {effect.unit} requires has failed (systemctl list-dependencies {quoted(effect.unit)})"
+        return _failure_result(effect, reason or f"systemd {effect.verb} job for {effect.unit} failed with result '{result}'")
 
     async def _was_start_skipped(self, bus: Bus, unit: str) -> bool:
         """Return True if systemd skipped the unit's start because of an unmet `Condition...=` setting.
@@ -505,10 +511,29 @@ async def _load_unit(bus: Bus, unit: str) -> DBusAddress:
     return DBusAddress(str(path), "org.freedesktop.systemd1", "org.freedesktop.DBus.Properties")
 
 
-async def _unit_property(bus: Bus, unit: DBusAddress, name: str) -> Any:
-    """Return a property of the interface org.freedesktop.systemd1.Unit. Raises BusError."""
-    ((_signature, value),) = await bus.call(new_method_call(unit, "Get", "ss", ("org.freedesktop.systemd1.Unit", name)))
+async def _unit_property(bus: Bus, unit: DBusAddress, name: str, interface: str = "Unit") -> Any:
+    """Return a property of this interface of org.freedesktop.systemd1. Raises BusError."""
+    ((_signature, value),) = await bus.call(new_method_call(unit, "Get", "ss", (f"org.freedesktop.systemd1.{interface}", name)))
     return value
+
+
+async def _explain_failure(bus: Bus, name: str) -> str:
+    """Return how the unit has ended, with its last lines, or "" if systemd does not say.
+
+    No error escapes, because the operation would then be repeated, and a failed start must not be tried again unnoticed.
+    """
+    kind = name.rpartition(".")[2].capitalize()
+    wanted = unit_failure.FAILURE_PROPERTIES if kind == "Service" else ("Result",)
+    try:
+        unit = await _load_unit(bus, name)
+        properties = {each: await _unit_property(bus, unit, each, kind) for each in wanted}
+        invocation_id = bytes(await _unit_property(bus, unit, "InvocationID"))
+    except BusError:
+        return ""
+    reason = unit_failure.describe_end(name, properties)
+    if not (reason and invocation_id):
+        return reason
+    return unit_failure.reason_with_lines(reason, await unit_failure.last_lines(invocation_id))
 
 
 def _failure_result(effect: RunSystemdJob, text: str, fault: NoExitCodeReason = NoExitCodeReason.OTHER) -> AgentExited:

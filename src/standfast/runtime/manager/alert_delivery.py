@@ -51,14 +51,20 @@ class AlertAgentRunner:
         self._tell = on_report
         self._threads: ThreadPoolExecutor | None = None
         self._under_way: list[Future[None]] = []
+        self._is_full = False
 
     def perform(self, effect: CallAlertAgent | CheckAlertAgents) -> None:
         loop = asyncio.get_running_loop()
         self._under_way = [call for call in self._under_way if not call.done()]
         if len(self._under_way) >= QUEUED_ALERTS_MAX:
             if isinstance(effect, CallAlertAgent):
-                loop.call_soon(self._on_answer, AlertCallEnded(effect, f"{QUEUED_ALERTS_MAX} calls were already queued"))
+                why = f"{QUEUED_ALERTS_MAX} calls were already queued"
+                if not self._is_full:  # One line is enough for a flood of events.
+                    self._tell(warning("alert.full", f"alert {effect.agent.id} missed an event", why))
+                self._is_full = True
+                loop.call_soon(self._on_answer, AlertCallEnded(effect, why))
             return
+        self._is_full = self._is_full and bool(self._under_way)
         if self._threads is None:
             self._threads = ThreadPoolExecutor(CONCURRENT_ALERTS_MAX, "alert", initializer=inherit_main_thread_priority)
         self._under_way.append(self._threads.submit(self._run_in_thread, loop, effect, time.time_ns() // 1000))

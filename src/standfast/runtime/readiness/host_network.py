@@ -6,22 +6,21 @@ import errno
 import json
 import socket
 import subprocess
-import sys
 from functools import cached_property
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 from standfast.diagnosis.firewall_rules import Firewall
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import PortResult, Problem, ProblemCode
 from standfast.host.host_interfaces import COMMAND_TIMEOUT_S, nft_output
+from standfast.runtime.readiness.listening_sockets import ListeningSockets
 
 FORWARDING_SYSCTL_BY_IP_VERSION = {4: "/proc/sys/net/ipv4/ip_forward", 6: "/proc/sys/net/ipv6/conf/all/forwarding"}
 _GUEST_BRIDGE_PREFIXES = ("docker", "podman", "cni", "virbr", "lxcbr", "lxdbr")
 """Name prefixes of the bridges for containers and virtual machines. The software that creates them enables IP forwarding for
 its own guests, so forwarding does not show that the host is a gateway.
 """
-_TCP_LISTEN = "0A"
 
 
 class HostNetworkSnapshot:
@@ -29,6 +28,7 @@ class HostNetworkSnapshot:
 
     def __init__(self, node: str) -> None:
         self._node = node
+        self.sockets = ListeningSockets()
 
     def failover_ip_interface_problem(self, address: str, nic: str) -> Problem | None:
         """Return why the host could not serve a failover IP, or None if it could."""
@@ -56,7 +56,7 @@ class HostNetworkSnapshot:
 
         `bind_address` is the address that the service listens on, or "" for all. The host must have that address too.
         """
-        listeners = [address for address, port in self._listening_tcp_sockets if port == number]
+        listeners = [ip_address(each.address) for each in self.sockets.by_inode.values() if each[:2] == (number, "tcp")]
         is_taken = any(
             not bind_address or bind_address in ("0.0.0.0", "::", str(each)) or each.is_unspecified  # noqa: S104
             for each in listeners
@@ -126,27 +126,6 @@ class HostNetworkSnapshot:
         except (ValueError, LookupError):
             return []
 
-    @cached_property
-    def _listening_tcp_sockets(self) -> list[tuple[IPv4Address | IPv6Address, int]]:
-        """Return the address and port of each listening TCP socket.
-
-        Reading stops at the first socket that is not listening, because the kernel lists the listening ones first
-        (proc_net_tcp in its documentation).
-        """
-        found = []
-        for path in ("/proc/net/tcp", "/proc/net/tcp6"):
-            try:
-                with open(path, encoding="ascii") as table:
-                    next(table)
-                    for line in table:
-                        _, local, _, state, *_ = line.split()
-                        if state != _TCP_LISTEN:
-                            break
-                        found.append(_parse_proc_net_address(local))
-            except OSError:  # IPv6 is turned off.
-                continue
-        return found
-
 
 def _can_bind(address: str) -> bool:
     """Return False if a server could not bind to `address` because this host does not have it. The test socket uses an
@@ -161,12 +140,6 @@ def _can_bind(address: str) -> bool:
     except OSError as fault:
         return fault.errno != errno.EADDRNOTAVAIL
     return True
-
-
-def _parse_proc_net_address(text: str) -> tuple[IPv4Address | IPv6Address, int]:
-    digits, _, port = text.partition(":")
-    words = [int(digits[start : start + 8], 16).to_bytes(4, sys.byteorder) for start in range(0, len(digits), 8)]
-    return ip_address(b"".join(words)), int(port, 16)
 
 
 def _run_ip_command(*words: str) -> list[dict[str, Any]]:

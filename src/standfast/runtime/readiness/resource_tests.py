@@ -26,7 +26,7 @@ from standfast.diagnosis.readiness_plan import (
     ResourceUnderTest,
     fence_targets,
 )
-from standfast.diagnosis.readiness_report import FILE_MISSING, NO_SUCH_USER, Problem, RequestedStep, ResourceResult
+from standfast.diagnosis.readiness_report import FILE_MISSING, NO_SUCH_USER, Listener, Problem, RequestedStep, ResourceResult
 from standfast.executor import agent_environment
 from standfast.host import secret_files
 from standfast.host.installed_agents import LOCAL_AGENT_DIRECTORIES
@@ -207,7 +207,7 @@ class ResourceReadinessTests:
         ports = tuple(self._network.test_tcp_port_usability(number, bound, resource) for number, bound in named.ports.items())
         result = replace(result, ports=ports)
         if resource.agent[2] not in ADDRESS_AGENTS:
-            return result
+            return replace(result, listeners=self._listeners_of(resource))
         address = resource.parameters.get("ip") or resource.parameters.get("ipv6addr", "")
         if problem := self._network.failover_ip_interface_problem(address, resource.parameters.get("nic", "")):
             result = replace(result, problems=(*result.problems, problem))
@@ -219,6 +219,16 @@ class ResourceReadinessTests:
         if not named.is_ignored(FORWARDING_SYSCTL_BY_IP_VERSION[version]):
             result = replace(result, forwards=self._network.forwards(version))
         return result
+
+    def _listeners_of(self, resource: ResourceUnderTest) -> tuple[Listener, ...]:
+        found: list[Listener] = []
+        if resource.started_s is not None and not uses_built_in_agent(resource):
+            is_unit = self._is_started_by_systemd(resource)
+            _finishes_in_time(lambda: found.extend(self._network.sockets.of_resource(resource, is_unit=is_unit)))
+        return tuple(found)
+
+    def listeners_of_host(self) -> tuple[Listener, ...]:
+        return self._network.sockets.of_host()
 
     def _installation_problem(self, resource: ResourceUnderTest, unit_files: Sequence[str]) -> Problem | None:
         """Return a problem if the agent or the unit is missing, or if the unit is masked."""

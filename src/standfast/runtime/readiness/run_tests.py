@@ -63,6 +63,7 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
         settings.has_own_limit,
         takes_turns=True,
         units=unit_states(units),
+        listeners=tests.listeners_of_host(),
     )
 
 

@@ -1,0 +1,85 @@
+"""Says how a systemd service has ended, from its properties (org.freedesktop.systemd1(5)) and its own lines in the journal."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from standfast.base.agent_output import OUTPUT_LINES_MAX, reason_with_unit_output
+from standfast.base.secret_values import masked_text
+from standfast.executor.agent_metadata import printable_line
+from standfast.runtime.agents.agent_processes import without_time_and_pid
+
+COMMAND_PROPERTIES = ("ExecStartPre", "ExecStart", "ExecStartPost")
+FAILURE_PROPERTIES = ("Result", "ExecMainCode", "ExecMainStatus", *COMMAND_PROPERTIES)
+JOURNAL_TIMEOUT_S = 1.0
+"""The recovery of the service waits for its last lines at most this long. They normally take some tens of milliseconds."""
+JOURNAL_RETRY_S = 0.05
+"""journald may not have written the lines yet when systemd reports the failure, so an empty answer is asked for once more."""
+
+_TEXT_BY_RESULT = {
+    "oom-kill": "was killed because memory ran out",
+    "timeout": "ran into systemd's timeout",
+    "watchdog": "stopped feeding its watchdog",
+    "start-limit-hit": "was started too often, and systemd refuses further starts for now",
+    "resources": "could not be run, because something that it needs is missing",
+    "protocol": "did not report its start as its Type= requires",
+}
+
+
+def describe_end(unit: str, properties: Mapping[str, Any]) -> str:
+    """Return how the service has failed, or "" if its `properties` show no failure of its own."""
+    result = properties.get("Result")
+    if not isinstance(result, str) or result == "success":
+        return ""
+    if result in _TEXT_BY_RESULT:
+        return f"{unit} {_TEXT_BY_RESULT[result]}"
+    # A command is (path, argv, ignores failure, four times, pid, code, status). Its arguments may hold secrets.
+    commands = (command for name in COMMAND_PROPERTIES for command in properties.get(name, ()))
+    ends = [(f"{unit}: {os.path.basename(each[0])}", each[-2], each[-1]) for each in commands if not each[2]]
+    ends.insert(0, (unit, properties.get("ExecMainCode"), properties.get("ExecMainStatus")))
+    for subject, code, status in ends:
+        if code == os.CLD_EXITED and status:
+            return f"{subject} exited with status {status}"
+        if code in (os.CLD_KILLED, os.CLD_DUMPED):
+            return f"{subject} was killed by {_signal_name(status)}"
+    return f"{unit} failed with result '{result}'"
+
+
+def _signal_name(number: int) -> str:
+    return next((each.name for each in signal.Signals if each == number), f"signal {number}")
+
+
+def reason_with_lines(reason: str, lines: Iterable[bytes]) -> str:
+    """Return the exit reason with the unit's lines, masked like an agent's output."""
+    texts = (without_time_and_pid(line).decode(errors="replace") for line in lines)
+    return reason_with_unit_output(reason, [printable_line(masked_text(text)) for text in texts])
+
+
+async def last_lines(invocation_id: bytes) -> list[bytes]:
+    """Return the last lines that the processes of one run of a unit have logged, or none if the journal does not tell in time."""
+    lines: list[bytes] = []
+    with contextlib.suppress(OSError, TimeoutError):
+        async with asyncio.timeout(JOURNAL_TIMEOUT_S):
+            if not (lines := await _ask_journal(invocation_id)):
+                await asyncio.sleep(JOURNAL_RETRY_S)
+                lines = await _ask_journal(invocation_id)
+    return lines
+
+
+async def _ask_journal(invocation_id: bytes) -> list[bytes]:
+    arguments = ("--quiet", "--output=cat", f"--lines={OUTPUT_LINES_MAX}", f"_SYSTEMD_INVOCATION_ID={invocation_id.hex()}")
+    silent = asyncio.subprocess.DEVNULL
+    process = await asyncio.create_subprocess_exec(
+        "journalctl", *arguments, stdin=silent, stdout=asyncio.subprocess.PIPE, stderr=silent
+    )
+    try:
+        printed, _ = await process.communicate()
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            process.kill()
+    return printed.splitlines()

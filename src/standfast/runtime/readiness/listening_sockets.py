@@ -1,0 +1,116 @@
+"""Reads from /proc on which TCP and UDP ports this host listens, and which of them belong to a resource (proc(5))."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from ipaddress import ip_address
+from pathlib import Path
+
+from standfast.base.agent_names import full_unit_name
+from standfast.diagnosis.readiness_plan import ResourceUnderTest
+from standfast.diagnosis.readiness_report import Listener
+
+REPORTED_LISTENERS_MAX = 256
+"""The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
+_TCP_LISTEN, _UDP_UNCONNECTED = "0A", "07"
+_PID_FILE_PARAMETERS = ("pid", "pidfile", "pid_file")
+_OCF_INSTANCE_PREFIX = b"OCF_RESOURCE_INSTANCE="
+
+
+class ListeningSockets:
+    """A snapshot of the host's listening sockets and of its processes. Each part is read once, when it is first needed."""
+
+    @cached_property
+    def by_inode(self) -> dict[str, Listener]:
+        tables = (("tcp", "tcp"), ("tcp6", "tcp"), ("udp", "udp"), ("udp6", "udp"))
+        return {inode: listener for table, protocol in tables for inode, listener in _read_table(table, protocol)}
+
+    def of_host(self) -> tuple[Listener, ...]:
+        """Return the sockets that a starting service would find in its way. systemd hands its own over to their services."""
+        of_systemd = set(_socket_inodes(["1"])) if os.path.isdir("/run/systemd/system") else set()
+        return self._reportable(inode for inode in self.by_inode if inode not in of_systemd)
+
+    def of_resource(self, resource: ResourceUnderTest, *, is_unit: bool) -> tuple[Listener, ...]:
+        """Return the sockets of the resource's processes.
+
+        Those are the processes of its unit. Otherwise they are those that have inherited the agent's environment, and the one
+        in its pid file.
+        """
+        if is_unit:
+            pids = self._pids_by_cgroup.get(full_unit_name(resource.agent[2]), [])
+        else:
+            files = (resource.parameters.get(name, "") for name in _PID_FILE_PARAMETERS)
+            named = (word.decode() for path in files for word in _read(path).split()[:1] if word.isdigit())
+            pids = [*self._pids_by_resource.get(resource.id, []), *named]
+        return self._reportable(inode for inode in _socket_inodes(pids) if inode in self.by_inode)
+
+    def _reportable(self, inodes: Iterable[str]) -> tuple[Listener, ...]:
+        """Leave out the ports that the kernel has chosen, such as those of a resolver's queries. They change all the time."""
+        low, high = map(int, _read("/proc/sys/net/ipv4/ip_local_port_range").split() or (b"32768", b"60999"))
+        found = {self.by_inode[inode] for inode in inodes}
+        return tuple(sorted(each for each in found if not low <= each.port <= high))[:REPORTED_LISTENERS_MAX]
+
+    @cached_property
+    def _pids(self) -> list[str]:
+        return [name for name in os.listdir("/proc") if name.isdecimal()]
+
+    @cached_property
+    def _pids_by_cgroup(self) -> dict[str, list[str]]:
+        """The processes by each part of their cgroup's path, one of which is their unit."""
+        found: dict[str, list[str]] = {}
+        for pid in self._pids:
+            for part in set(_read(f"/proc/{pid}/cgroup").decode(errors="replace").replace("\n", "/").split("/")):
+                found.setdefault(part, []).append(pid)
+        return found
+
+    @cached_property
+    def _pids_by_resource(self) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        # Reading the environment of a process blocks while that process hangs, so only those with a socket are asked.
+        for pid in (pid for pid in self._pids if not self.by_inode.keys().isdisjoint(_socket_inodes([pid]))):
+            for variable in _read(f"/proc/{pid}/environ").split(b"\0"):
+                if variable.startswith(_OCF_INSTANCE_PREFIX):
+                    instance = variable.removeprefix(_OCF_INSTANCE_PREFIX).decode(errors="replace")
+                    found.setdefault(instance.partition(":")[0], []).append(pid)
+        return found
+
+
+def _read(path: str) -> bytes:
+    """Return the beginning of a regular file, or nothing if it is gone."""
+    if not os.path.isfile(path):
+        return b""
+    try:
+        with Path(path).open("rb") as file:
+            return file.read(128 * 1024)
+    except OSError:
+        return b""
+
+
+def _socket_inodes(pids: Iterable[str]) -> Iterator[str]:
+    for pid in pids:
+        with contextlib.suppress(OSError):  # The process has ended.
+            for descriptor in os.listdir(f"/proc/{pid}/fd"):
+                with contextlib.suppress(OSError):
+                    target = os.readlink(f"/proc/{pid}/fd/{descriptor}")
+                    if target.startswith("socket:["):
+                        yield target.removeprefix("socket:[").removesuffix("]")
+
+
+def _read_table(table: str, protocol: str) -> Iterator[tuple[str, Listener]]:
+    """Yield the inode of each listening socket in /proc/net/TABLE, and the socket.
+
+    For TCP, reading stops at the first connection, because the kernel lists the listening sockets first (proc_net_tcp).
+    """
+    with contextlib.suppress(OSError), open(f"/proc/net/{table}", encoding="ascii") as lines:  # IPv6 may be turned off.
+        next(lines)
+        for fields in map(str.split, lines):
+            if fields[3] == (_TCP_LISTEN if protocol == "tcp" else _UDP_UNCONNECTED):
+                digits, _, port = fields[1].partition(":")
+                words = [int(digits[start : start + 8], 16).to_bytes(4, sys.byteorder) for start in range(0, len(digits), 8)]
+                yield fields[9], Listener(int(port, 16), protocol, str(ip_address(b"".join(words))))
+            elif protocol == "tcp":
+                break

@@ -1,0 +1,119 @@
+"""A cause that is printed is one that is known: for a failed unit, a split with a witness, a stop, and a port on the standby."""
+
+from __future__ import annotations
+
+import os
+import socket
+from pathlib import Path
+
+import pytest
+
+from standfast.base.agent_output import output_in_reason, reason_without_output
+from standfast.base.cluster_events import OperationFinished, TransitionChanged
+from standfast.base.cluster_status import OperationStatus
+from standfast.diagnosis.findings import operations, witness
+from standfast.diagnosis.findings.facts import Facts
+from standfast.diagnosis.readiness_faults import listener_faults
+from standfast.diagnosis.readiness_plan import ResourceUnderTest
+from standfast.diagnosis.readiness_report import Listener
+from standfast.history.history_entries import Entry
+from standfast.history.history_text import describe_entry
+from standfast.history.log_causes import CauseTracker
+from standfast.runtime.agents.unit_failure import describe_end, reason_with_lines
+from standfast.runtime.readiness.listening_sockets import ListeningSockets
+
+CONFIGURATION_TEST = ("/usr/sbin/nginx", ["nginx", "-t", "--password=MARK"], False, 0, 0, 0, 0, 77, os.CLD_EXITED, 1)
+
+
+@pytest.mark.parametrize(
+    ("properties", "text"),
+    [
+        ({"Result": "exit-code", "ExecStartPre": [CONFIGURATION_TEST]}, "web.service: nginx exited with status 1"),
+        ({"Result": "exit-code", "ExecMainCode": os.CLD_EXITED, "ExecMainStatus": 3}, "web.service exited with status 3"),
+        ({"Result": "core-dump", "ExecMainCode": os.CLD_DUMPED, "ExecMainStatus": 11}, "web.service was killed by SIGSEGV"),
+        (
+            {"Result": "oom-kill", "ExecMainCode": os.CLD_KILLED, "ExecMainStatus": 9},
+            "web.service was killed because memory ran out",
+        ),
+        ({"Result": "timeout"}, "web.service ran into systemd's timeout"),
+        ({"Result": "success"}, ""),
+    ],
+)
+def test_failed_unit_says_how_it_ended(properties: dict, text: str) -> None:
+    assert describe_end("web.service", properties) == text
+
+
+def test_lines_of_a_unit_are_masked_and_fit_into_an_exit_reason() -> None:
+    lines = [b"2027/01/02 03:00:00 [emerg] 7#7: unknown directive", b"login with password=MARK", b"\x1b[31m" + b"x" * 5000]
+    reason = reason_with_lines("web.service exited with status 1", lines)
+    assert reason_without_output(reason) == "web.service exited with status 1"
+    assert output_in_reason(reason)[:2] == ("[emerg] unknown directive", "login with password=******")
+    assert len(reason) <= 1024
+    assert reason.isprintable()
+
+
+@pytest.mark.parametrize("is_heard", [True, False])
+def test_loser_of_a_split_does_not_call_the_witness_offline(is_heard: bool) -> None:
+    third = {"node": 3, "name": "third", "is_witness": True, "links": [("192.0.2.3", is_heard)]}
+    facts = Facts({}, {"local": 1, "peers": [{"node": 1, "member": True}, {"node": 2}, third], "quorum": {"quorate": False}})
+    (finding,) = witness.lost_witness(facts)
+    said = " ".join([finding.as_one_line(), *witness.witness_status_lines(facts.engine)]).lower()
+    assert "does not vote for this node" in said
+    assert "offline" not in said
+    assert "remove" not in said
+
+
+@pytest.mark.parametrize(("last_change", "blamed"), [("Thu Jan  1 00:00:50 1970", {"web"}), ("Thu Jan  1 00:01:50 1970", set())])
+def test_boot_is_not_blamed_for_a_stop_that_follows_a_change(last_change: str, blamed: set[str]) -> None:
+    probe, stop = (
+        OperationStatus("web", "a", task, 0, call, 0, 0, "", at_s, 0, 0)
+        for task, call, at_s in [("monitor", 1, 100), ("stop", 3, 111)]
+    )
+    assert operations._running_at_boot_then_stopped([probe, stop], last_change) == blamed
+
+
+def test_stop_of_a_failed_resource_is_not_blamed_on_a_later_event() -> None:
+    causes = CauseTracker()
+    causes.on_event(0, OperationFinished("a", "web", "monitor", 2000, rc=7))
+    causes.on_command(1, "ann", "clean up")
+    causes.on_event(2, TransitionChanged(1, "running", 1))
+    assert causes.cause_of(3, "released", "web", "a").text == "web failed on a"
+    assert causes.cause_of(3, "released", "web", "b").text == "ann asked to clean up"
+
+
+@pytest.mark.parametrize(
+    ("own", "rival", "is_taken"),
+    [
+        (["0.0.0.0"], "127.0.0.53", True),
+        (["192.0.2.100"], "0.0.0.0", True),
+        (["::"], "127.0.0.53", True),
+        (["127.0.0.1", "192.0.2.100"], "127.0.0.53", False),
+        (["::", "192.0.2.100"], "127.0.0.53", False),
+    ],
+)
+def test_resolver_on_the_standby_is_an_obstacle_only_if_its_socket_is_in_the_way(
+    own: list[str], rival: str, is_taken: bool
+) -> None:
+    rivals = [Listener(53, "udp", rival), Listener(123, "udp", "::")]
+    found = list(listener_faults([Listener(53, "udp", address) for address in own], rivals, "beta"))
+    assert ["UDP port 53 is in use on beta" in each.sentence() for each in found] == [True] * is_taken
+
+
+def test_udp_port_of_a_running_service_is_found_although_no_file_names_it(tmp_path: Path) -> None:
+    (tmp_path / "pid").write_text(f"{os.getpid()}\n")
+    resource = ResourceUnderTest("dns", ("ocf", "site", "dns"), {"pidfile": str(tmp_path / "pid")})
+    with socket.socket(type=socket.SOCK_DGRAM) as server:
+        server.bind((address := f"127.53.{os.getpid() // 256 % 256}.{os.getpid() % 256}", 5301))
+        sockets = ListeningSockets()
+        assert Listener(5301, "udp", address) in sockets.of_resource(resource, is_unit=False)
+        assert Listener(5301, "udp", address) in sockets.of_host()
+
+
+def test_large_change_names_the_new_objects_without_their_settings() -> None:
+    changes = [
+        f"primitive web (systemd:nginx) was added: {'start timeout=100s, ' * 9}",
+        "clone webs was added",
+        "group g: priority=1",
+    ]
+    text = describe_entry(Entry("a", 1, 0, "configuration", {"user": "ann", "client": "crm", "changes": changes}))
+    assert text == "ann changed the configuration on a with crm: added web (systemd:nginx), webs; group g: priority=1"
