@@ -9,12 +9,12 @@ from standfast.base.cib_values import is_true
 from standfast.base.primitive_settings import parameters_of
 from standfast.base.report import Refused, error, warning
 from standfast.client.local_files import selected_cib_file
+from standfast.compat.sbd_times import options_by_pacemaker2_name
 from standfast.crm_language.declaration_plan import DeclaredObjects, Plan, plan_change
 from standfast.crm_language.keepalived.markers import ImportedText
 from standfast.crm_language.keepalived.remainder import KEEPALIVED_CHECK_NAME
 from standfast.crm_language.keepalived.replacement import Replacement
 from standfast.crm_language.statement_parser import Definition
-from standfast.scheduler.cluster_options import option_value
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.apply_command import carry_out, is_confirmed, show_plan
@@ -27,7 +27,7 @@ def apply_imported(session: CommandContext, imported: ImportedText) -> Sequence[
     """
     present = session.cluster.configuration()
     replacement = Replacement(imported.definitions, present)
-    if is_true(option_value(present.root, "maintenance-mode")):
+    if is_true(options_by_pacemaker2_name(present.root).get("maintenance-mode", "")):
         what, why = "the cluster is in maintenance mode", "it would not restore the addresses that keepalived removes"
         session.output.say(warning("keepalived.maintenance", what, why, "crm configure property maintenance-mode=false"))
     if not session.is_one_line or (session.edit is not None and session.edit.has_changes):
