@@ -471,6 +471,22 @@ PEER_SILENCE_CHECK_INTERVAL_S = 0.5
 KEEPALIVE_PROBE_INTERVAL_S = 1
 
 
+def _client_hello(credentials: TlsCredentials) -> bytes:
+    """Return the first message of a TLS handshake, and free the credentials. Raise OSError or TlsFailed.
+
+    GnuTLS writes it to a socket on which nothing answers. On a real connection, one call completes the whole handshake if the
+    answers arrive while this process is waiting for the processor.
+    """
+    near, far = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    with near, far:
+        session = TlsSession(near, credentials)
+        try:
+            session.handshake()
+        finally:
+            session.close(in_order=False)
+        return far.recv(RECORD_BYTES_MAX)
+
+
 class RemoteConnections:
     """The cluster manager's TLS connections to Pacemaker Remote nodes, each identified by a number.
 
@@ -532,10 +548,10 @@ class RemoteConnections:
                 connection.close()
                 self._report_connection_failed(number, refusal.reports[0].as_one_line(), is_final=True)
                 return
-            tls = TlsSession(connection, login)
             if effect.only_looks:
-                await self._probe_remote_daemon(number, connection, tls)
+                await self._probe_remote_daemon(number, connection, login)
                 return
+            tls = TlsSession(connection, login)
             refused = CERTIFICATE_REFUSED_TEXT if login.has_certificate else KEY_MISMATCH_TEXT
             line = TlsConnection(number, self._loop, connection, tls, self._on_connection_event, refused)
             self._attempts.pop(number, None)
@@ -544,22 +560,21 @@ class RemoteConnections:
             self._schedule_silence_check()
             line.on_socket_ready()
 
-    async def _probe_remote_daemon(self, connection_id: int, connection: socket.socket, tls: TlsSession) -> None:
+    async def _probe_remote_daemon(self, connection_id: int, connection: socket.socket, login: TlsCredentials) -> None:
         """Check that the daemon on a remote node responds, by starting a TLS handshake and waiting for any reply.
 
         A TCP connect is not enough, because the kernel also accepts connections for a hung daemon.
 
-        The handshake is never finished. Otherwise the daemon would take the probe for a client, and report its disconnect to
-        the cluster node that manages the remote node.
+        The handshake is never finished. Otherwise the daemon would take the probe for a client, and report it to the cluster
+        node that manages the remote node. That node would then drop its connection.
         """
         answer = b""
         try:
-            tls.handshake()
+            await self._loop.sock_sendall(connection, _client_hello(login))
             answer = await self._loop.sock_recv(connection, RECORD_BYTES_MAX)
         except (OSError, TlsFailed):
             pass  # Treat any error as no answer.
         finally:
-            tls.close(in_order=False)
             connection.close()
         if not answer:
             self._report_connection_failed(connection_id, "no answer")

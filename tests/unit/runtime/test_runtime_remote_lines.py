@@ -1,12 +1,27 @@
-"""Connections to remote hosts, with a stand-in for GnuTLS."""
+"""Connections to remote hosts, mostly with a stand-in for GnuTLS."""
 
 from __future__ import annotations
 
 import asyncio
 import socket
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import cast
 
-from standfast.runtime.remote_tls import RECORD_BYTES_MAX, AwaitedSocketCondition, TlsConnection, TlsSession
+import pytest
+
+from standfast.remote.remote_effects import ConnectionEvent, ConnectionOpened, OpenConnection
+from standfast.runtime import remote_tls
+from standfast.runtime.remote_tls import (
+    RECORD_BYTES_MAX,
+    AwaitedSocketCondition,
+    GnuTls,
+    RemoteConnections,
+    TlsConnection,
+    TlsCredentials,
+    TlsFailed,
+    TlsSession,
+)
 
 
 class Tls:
@@ -49,3 +64,45 @@ def test_long_message_is_split_into_tls_records_of_the_maximum_size() -> None:
     assert tls.sent == head + xml
     assert tls.offered[0] == 40, "a record of its own"
     assert max(tls.offered) == RECORD_BYTES_MAX
+
+
+def accept_client(listener: socket.socket, key: bytes) -> bool:
+    """Accept one connection as a remote daemon does. Return True if its handshake completes, which makes the peer a client."""
+    connection, _ = listener.accept()
+    with connection:
+        session = TlsSession(connection, TlsCredentials(GnuTls(), key, is_server=True))
+        try:
+            return session.handshake() is None
+        except TlsFailed:
+            return False
+        finally:
+            session.close(in_order=False)
+
+
+async def connect_blocking(_connections: RemoteConnections, effect: OpenConnection) -> socket.socket:
+    return socket.create_connection((effect.server, effect.port))
+
+
+async def _probe(port: int) -> ConnectionEvent:
+    events: asyncio.Queue[ConnectionEvent] = asyncio.Queue()
+    connections = RemoteConnections(asyncio.get_running_loop(), events.put_nowait)
+    connections.perform(OpenConnection(1, "127.0.0.1", port, only_looks=True))
+    return await events.get()
+
+
+def test_probe_does_not_become_a_client_even_if_the_daemon_answers_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new client makes the node that manages the remote host drop its connection, and the healthy host is then fenced."""
+    key = b"k" * 64
+    (tmp_path / "authkey").write_bytes(key)
+    monkeypatch.setenv(remote_tls.AUTHKEY_PATH_ENV_VAR, str(tmp_path / "authkey"))
+    # On a blocking socket each answer is there when it is read, as it is for a process that loses the processor after each write.
+    monkeypatch.setattr(RemoteConnections, "_connect", connect_blocking)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as daemon:
+        is_client = daemon.submit(accept_client, listener, key)
+        event = asyncio.run(_probe(listener.getsockname()[1]))
+
+    assert not is_client.result()
+    assert event == ConnectionOpened(1)
