@@ -11,9 +11,11 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Patient, Standfast
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs import power_switch
 from tests.live.rigs.failure_evidence import Evidence
 
 EVIDENCE = pytest.StashKey[Evidence]()
+HAS_FAILED = pytest.StashKey[bool]()
 NEEDED_PROGRAMS = ("nft", "ping", "mkfs.ext4", "/usr/lib/ocf/resource.d/heartbeat/Dummy")
 """`./run test` installs these, but a plain `pytest` does not."""
 
@@ -41,6 +43,8 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add what explains a failure to the test's report, because a lab's logs disappear when it closes."""
     report = yield
+    if report.failed:
+        item.stash[HAS_FAILED] = True
     if evidence := item.config.stash.get(EVIDENCE, None):
         if call.when == "setup":
             evidence.test_began_s = time.monotonic() - call.duration
@@ -48,6 +52,13 @@ def pytest_runtest_makereport(
             report.sections += evidence.sections(item.nodeid)
         evidence.forget_closed_labs()
     return report
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_teardown(item: pytest.Item) -> None:
+    """Discard the fixtures that a failed test shares with the rest of its file, so that the next test gets a new cluster."""
+    if item.stash.get(HAS_FAILED, False):
+        item.session._setupstate.teardown_exact(item.getparent(pytest.Package))  # pytest has no public way to do this.
 
 
 @pytest.fixture
@@ -76,3 +87,16 @@ def patient_cluster(patient_rig: Rig) -> Rig:
     """Like `cluster`, with a timeout that load cannot reach."""
     patient_rig.start()
     return patient_rig
+
+
+@pytest.fixture
+def switch(rig: Rig) -> Iterator[power_switch.Switch]:
+    """Yield a power switch for the rig's hosts, on which its fence agent is installed."""
+    folder = rig.lab.folder / "switch"
+    folder.mkdir()
+    for host in rig.lab.hosts.values():
+        host.run(["sh", "-c", power_switch.MOUNT])
+        host.write("/usr/sbin/fence_lab", power_switch.AGENT.encode(), 0o755)
+    made = power_switch.Switch(rig, folder)
+    yield made
+    made.close()

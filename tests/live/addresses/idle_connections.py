@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import signal
 import subprocess
 import sys
 import time
@@ -122,8 +121,7 @@ class ServingPair:
     def crash(self, host: Host) -> float:
         """Cut the host's power, so that it sends no FIN or RST. Return the monotonic time."""
         crashed_s = time.monotonic()
-        self.lab.cut(host.name)
-        host.signal_all(signal.SIGKILL)
+        self.lab.cut_power(host.name)
         return crashed_s
 
     def _spawn(self, space: Space, program: str, *arguments: object) -> Path:

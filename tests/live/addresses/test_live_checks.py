@@ -21,14 +21,14 @@ def serve(host: Host) -> None:
 
 
 @pytest.mark.slow
-def test_failed_health_check_moves_the_ip_unless_the_check_fails_on_every_host(cluster: Rig) -> None:
-    hosts = list(cluster.lab.hosts.values())
+def test_failed_health_check_moves_the_ip_unless_the_check_fails_on_every_host(patient_cluster: Rig) -> None:
+    hosts = list(patient_cluster.lab.hosts.values())
     for host in hosts:
         serve(host)
     text = FailoverIpHealthCheck((("check", "test -e /run/web-is-up"),), "1s").configuration("ha-vip", "web")
     hosts[0].type(f"crm configure load update - <<'X'\n{text}X")
     wait_until("each host has its verdict", lambda: hosts[0].type("crm_mon -1 -A").count(": 1") == 2, 20, 0.2)
-    hosts[0].type("crm_resource --wait --timeout 30")  # The address may be moving to the host whose check succeeded first.
+    patient_cluster.stack.wait_until_ready()  # The address may be moving to the host whose check succeeded first.
     holder = next(host for host in hosts if host.holds(VIP))
     other = next(host for host in hosts if host is not holder)
 

@@ -11,12 +11,16 @@ from collections.abc import Callable
 
 import pytest
 
+from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import CLIENT_IP, Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.repeats import repeats
 
 pytestmark = pytest.mark.live
 
+AFTER_MERGE_S = 2.0
+ISOLATED_S = 3.0
+"""How long a host stays isolated. It checks every 2 s whether it still is."""
 DROP = "table bridge cut {{ chain f {{ type filter hook forward priority 0; iifname {0} drop; oifname {0} drop; }}; }}"
 
 
@@ -47,11 +51,14 @@ def served(rig: Rig, not_from: str = "") -> tuple[Host, Host]:
 
 def up(rig: Rig) -> tuple[Host, Host]:
     """Start and configure both nodes. Return the host that serves the client, and the other host."""
-    rig.stack.boot()
-    rig.stack.configure()
-    pair = served(rig)
-    time.sleep(2)
-    return pair
+    rig.start()
+    return served(rig)
+
+
+def watch_the_merge(rig: Rig) -> None:
+    """Wait until the nodes are one cluster again, and then for as long as a second holder would need to show itself."""
+    rig.stack.wait_until_ready()
+    time.sleep(AFTER_MERGE_S)
 
 
 @pytest.mark.slow
@@ -70,15 +77,13 @@ def test_isolated_holder_releases_the_address_and_does_not_take_it_back(
     assert f"Started {holder.name} (SUSPENDED: not served there now)" in status
     assert "returned 'OCF_DEGRADED' (172.16.0.100 is suspended on this node: this node is cut off on eth0" in status
     assert "fail-count" not in holder.type("cibadmin --query"), "nothing is counted"
-    time.sleep(3)
+    time.sleep(ISOLATED_S)
     assert rig.watch.holders() == [other.name]
     healed_s = time.monotonic()
     heal()
-    wait_until("the views meet", rig.stack.is_settled, 60)
-    time.sleep(2)
+    watch_the_merge(rig)
     assert rig.watch.two_holders_s(healed_s) == 0
     assert rig.probe.served_by(healed_s) == [other.name]
-    holder.type("crm_resource --wait --timeout 30")
     assert f"Started {other.name}" in holder.type("crm status")
 
 
@@ -92,13 +97,13 @@ def test_isolated_standby_never_takes_the_address(rig: Rig) -> None:
     wait_until("the standby knows that it is cut off", lambda: "SUSPENDED" in other.type("crm status", check=False), 20)
     healed_s = time.monotonic()
     rig.lab.hear(other.name)
-    wait_until("the views meet", rig.stack.is_settled, 60)
-    time.sleep(2)
+    watch_the_merge(rig)
     assert rig.watch.two_holders_s(cut_s) == 0
     assert (served_by := rig.probe.served_by(healed_s)) == [holder.name], (served_by, rig.stack.log(other).read_text()[-2000:])
     assert rig.watch.holders() == [holder.name]
 
 
+@pytest.mark.timed
 @pytest.mark.thorough
 def test_isolated_standby_that_knows_no_other_host_yields_when_it_is_reconnected(rig: Rig) -> None:
     """Such a standby must take the address, because it would hear the same silence if the holder had died with its guests."""
@@ -106,11 +111,10 @@ def test_isolated_standby_that_knows_no_other_host_yields_when_it_is_reconnected
     rig.lab.silence(other.name)
     cut_s = time.monotonic()
     wait_until("the standby has the address", other.holds, 20)
-    time.sleep(3)
+    time.sleep(ISOLATED_S)
     healed_s = time.monotonic()
     rig.lab.hear(other.name)
-    wait_until("the views meet", rig.stack.is_settled, 60)
-    time.sleep(2)
+    watch_the_merge(rig)
     assert rig.watch.two_holders_s(healed_s) < 1.5
     assert rig.probe.served_by(cut_s) == rig.watch.holders() == [holder.name]
     assert rig.watch.lost_s(holder.name, cut_s) is None
@@ -120,18 +124,17 @@ def test_isolated_standby_that_knows_no_other_host_yields_when_it_is_reconnected
 def test_lone_survivor_restores_the_address_when_its_link_returns(rig: Rig) -> None:
     holder, other = up(rig)
     rig.stack.kill_all(other)
-    wait_until("it is alone", lambda: f"OFFLINE: [ {other.name} ]" in holder.type("crm status", check=False), 20)
-    time.sleep(2)
+    wait_for_cluster([holder])
     for _ in range(2):
         assert holder.holds()
         rig.lab.cut(holder.name)
         wait_until("nothing is held without a carrier", lambda: not holder.holds(), 5)
-        time.sleep(1)
+        time.sleep(1)  # The kernel may merge changes of the carrier that are less than a second apart.
         rig.lab.heal(holder.name)
         back_s = time.monotonic()
         wait_until("the address is back with the link", holder.holds, 10)
         print(f"measured back_s: {time.monotonic() - back_s:.2f}")
-        time.sleep(1.5)
+        time.sleep(1.5)  # The address must stay.
     holder.type("crm_resource --wait --timeout 30")
     assert f"Started {holder.name}" in holder.type("crm status")
 
@@ -146,11 +149,11 @@ def test_host_reconnected_to_a_slow_switch_port_does_not_take_the_address(rig: R
     for _ in range(2):
         rig.lab.cut(holder.name)
         served(rig, not_from=holder.name)
-        time.sleep(1)
+        wait_for_cluster([other])
+        wait_for_cluster([holder])
         healed_s = time.monotonic()
         rig.lab.heal(holder.name, 0.15)
-        wait_until("the views meet", rig.stack.is_settled, 60)
-        time.sleep(2)
+        watch_the_merge(rig)
         assert rig.watch.two_holders_s(healed_s) == 0
         assert rig.probe.served_by(healed_s) == [other.name]
         holder, other = other, holder
@@ -165,7 +168,7 @@ def test_survivor_keeps_the_address_on_a_network_without_other_hosts(rig: Rig) -
     wait_until("somebody holds it", lambda: len(rig.watch.holders()) == 1, 20)
     holder = rig.lab.hosts[rig.watch.holders()[0]]
     other = next(host for host in rig.lab.hosts.values() if host is not holder)
-    time.sleep(2)
+    rig.stack.wait_until_ready()
     rig.stack.kill_all(holder)
     wait_until("the survivor takes it", other.holds, 20)
     for _ in range(40):

@@ -13,10 +13,9 @@ import time
 
 import pytest
 
-from standfast.lab import engine_clusters
-from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import VIP, Lab, wait_until
 from standfast.lab.outage_measurements import NAMES
+from tests.live.addresses.configured_pair import ADDRESS, start, status
 from tests.live.addresses.idle_connections import ServingPair
 from tests.live.rigs.clean_stop import stop_nodes
 
@@ -24,7 +23,6 @@ pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
 
 OUTER_IP = "172.16.1.100"
 FORMER_IP = "172.16.0.201"
-ADDRESS = f"primitive vip IPaddr2 params ip={VIP} cidr_netmask=24 op monitor interval=10s\n"
 SERVICE = "primitive service Dummy params state=/run/service op monitor interval=10s\n"
 
 
@@ -34,28 +32,12 @@ def lab():
         yield made
 
 
-def start(lab, crm, address=VIP):
-    """Start both nodes with `crm`, and return the stack, the holder of the address and the standby."""
-    stack, (holder, standby) = Standfast(lab), lab.hosts.values()
-    stack.prepare()
-    settings = "property stonith-enabled=false no-quorum-policy=ignore\nrsc_defaults resource-stickiness=1000\n"
-    holder.write(engine_clusters.CRM_PATH, f"{settings}{crm}location first vip 10: {holder.name}\n".encode())
-    stack.boot()
-    stack.configure()
-    wait_until("the first host has the address", lambda: holder.holds(address), 30)
-    return stack, holder, standby
-
-
 def ping(lab, address=VIP):
     return lab.client.run(["ping", "-c1", "-W1", address], check=False).returncode == 0
 
 
 def runs_service(host):
     return host.run(["test", "-e", "/run/service"], check=False).returncode == 0
-
-
-def status(host):
-    return host.type("crm status", check=False)
 
 
 def test_isolated_node_shows_its_ip_as_suspended_and_stops_the_service_until_it_is_reconnected(lab):
@@ -191,6 +173,7 @@ def test_address_restart_caused_by_a_group_edit_resets_no_client_connections(lab
         assert clients.reset_count == 0
 
 
+@pytest.mark.timed
 def test_standby_takes_over_from_a_dead_holder_once_the_switch_is_powered_on_again(lab):
     """The survivor's carrier returns, and the client's answer shows that the switch forwards."""
     stack, holder, standby = start(lab, f"{ADDRESS}{SERVICE}group g service vip\n")

@@ -12,7 +12,7 @@ import pytest
 
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, wait_until
 from standfast.lab.outage_measurements import NAMES
-from tests.live.addresses.test_live_long_address_rules import ADDRESS, start, status
+from tests.live.addresses.configured_pair import ADDRESS, start, status
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
 

@@ -16,10 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.live.addresses import test_live_long_networks as plays
+from tests.live.addresses.network_plays import NETWORKS, kernel_has
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(900)]
 
+PLAYS = Path(__file__).with_name("test_live_long_networks.py")
 INIT = """#!/bin/sh
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/media HYPOTHESIS_STORAGE_DIRECTORY=/media/hypothesis
 mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /media
@@ -31,13 +32,13 @@ busybox poweroff -f
 """
 
 
-@pytest.mark.parametrize("name", [name for name, network in plays.NETWORKS.items() if network.needs])
+@pytest.mark.parametrize("name", [name for name, network in NETWORKS.items() if network.needs])
 def test_bond_vlan_and_vrf_network_tests_pass_in_a_user_mode_linux_kernel(name: str, tmp_path: Path) -> None:
     if os.geteuid() or not all(map(shutil.which, ("linux.uml", "modprobe", "busybox", "keepalived", "cc"))):
         pytest.skip("needs root, and: apt-get install user-mode-linux kmod busybox keepalived gcc libc6-dev")
-    if plays.kernel_has(plays.NETWORKS[name].needs):
+    if kernel_has(NETWORKS[name].needs):
         pytest.skip("this kernel runs the play itself")
-    words = {"checkout": Path(__file__).parents[3], "python": sys.executable, "plays": plays.__file__, "name": name}
+    words = {"checkout": Path(__file__).parents[3], "python": sys.executable, "plays": PLAYS, "name": name}
     init = tmp_path / "init"
     init.write_text(INIT.format(**{key: shlex.quote(str(word)) for key, word in words.items()}))
     init.chmod(0o755)

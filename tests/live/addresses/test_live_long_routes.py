@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import signal
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -65,11 +64,6 @@ def has_own_routes(host: Host) -> bool:
     return f"default via {CLIENT_IP}" in routes and "172.16.0.0/24" in routes and VIP not in routes
 
 
-def kill_all_processes(host: Host) -> None:
-    host.signal_all(signal.SIGSTOP)
-    host.signal_all(signal.SIGKILL)
-
-
 def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pulled(stack: Standfast) -> None:
     holder, standby = grouped(stack, SOURCE, "default")
     for first, second in ((holder, standby), (standby, holder)):
@@ -86,7 +80,7 @@ def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pu
 def test_routes_lost_when_the_address_lease_expired_are_restored_after_a_node_restart(stack: Standfast) -> None:
     holder, _ = grouped(stack, SOURCE, "default")
     time.sleep(1)
-    kill_all_processes(holder)
+    holder.kill_all()
     wait_until("the lease ends", lambda: not holder.holds(), 10, 0.2)
     assert not holder.type("ip route")
     stack.boot_host(holder)
@@ -99,7 +93,7 @@ def test_routes_lost_with_an_address_in_maintenance_are_restored_after_a_node_re
     holder.type("crm configure property maintenance-mode=true")
     wait_until("the address is permanent", lambda: "valid_lft forever" in holder.type(f"ip addr show to {VIP}"), 10, 0.2)
     time.sleep(1)
-    kill_all_processes(holder)
+    holder.kill_all()
     holder.type(f"ip addr flush to {VIP}")
     assert not holder.type("ip route")
     stack.boot_host(holder)
@@ -203,9 +197,7 @@ def test_daemons_survive_six_seconds_of_failing_forks_and_the_service_runs_only_
 
 def test_standby_booted_with_a_read_only_disk_joins_and_reports_it_until_the_repair(stack: Standfast) -> None:
     holder, standby = pair(stack)
-    standby.signal_all(signal.SIGSTOP)
-    standby.signal_all(signal.SIGKILL)
-    wait_until("its processes have ended", lambda: not standby.named("sf-manager") + standby.named("sf-engine"), 10)
+    standby.kill_all()
     standby.type(f"mount --bind -o ro {DISK} {DISK}")
     stack.boot_host(standby)
     wait_until("both are online", stack.is_settled, 30, 0.5)

@@ -26,6 +26,7 @@ def lab() -> Iterator[Lab]:
         stack.prepare()
         stack.boot()
         stack.configure()
+        stack.wait_until_ready()
         yield made
 
 

@@ -22,8 +22,8 @@ clone ips ip meta globally-unique=true clone-max=2 clone-node-max=2
 WAIT = "crm_resource --wait --timeout 60s"
 
 
-def test_native_false_runs_the_shell_agent_from_the_next_start_until_the_stop(cluster: Rig) -> None:
-    lab = cluster.lab
+def test_native_false_runs_the_shell_agent_from_the_next_start_until_the_stop(patient_cluster: Rig) -> None:
+    lab = patient_cluster.lab
     holder = lab.hosts[lab.holders()[0]]
     holder.type("crm configure load update -", stdin=ADDRESS_CLONE)
     holder.type(WAIT)

@@ -131,8 +131,8 @@ def test_configuration_can_be_changed_through_an_editor_and_through_stdin(cluste
     assert "op monitor interval=10s" in one.type("crm configure show ha-vip")
 
 
-def test_invalid_input_is_reported_with_its_location_and_changes_nothing(cluster: Rig) -> None:
-    one = cluster.lab.hosts[ONE]
+def test_invalid_input_is_reported_with_its_location_and_changes_nothing(patient_cluster: Rig) -> None:
+    one = patient_cluster.lab.hosts[ONE]
     shown = "crm configure show | grep -v dc-version="  # The cluster rewrites the loaded dc-version a few seconds later.
     before = one.type(shown)
     one.write("/run/wrong.crm", b"property batch-limit=7\nprmitive other IPaddr2 params ip=172.16.0.101\n")

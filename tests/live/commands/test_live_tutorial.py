@@ -4,7 +4,7 @@ A block that opens with `text file=PATH` is written to both hosts; in a block `c
 below are what it has to print. What differs from run to run (dates, view numbers) is masked. Commands that only look are typed
 until they print it, because a cluster takes its moment. `<!-- lab: cut HOST -->` and `heal` are what hands do in the text.
 
-    python tests/live/commands/test_live_tutorial.py --accept      types it all and writes what was printed into the tutorial
+    python -m tests.live.commands.test_live_tutorial --accept      types it all and writes what was printed into the tutorial
 """
 
 from __future__ import annotations
@@ -20,11 +20,10 @@ import pytest
 
 from standfast.lab.engine_clusters import NAMES
 from standfast.lab.lab_network import Lab, is_possible
+from tests.live.commands.tutorial_steps import TUTORIAL, Command, Deed, Lines, Step, read
 
 pytestmark = [pytest.mark.live, pytest.mark.skipif(not is_possible(), reason="network namespaces need root")]
 
-TUTORIAL = Path(__file__).resolve().parents[3] / "docs" / "tutorial.md"
-PROMPT = re.compile(r"(test-node-\d)# (.*)")
 PATIENCE_S = 20.0
 STEADY_S = 2.0
 LOOKING = ("crm status", "crm resource status", "crm configure show", "corosync-", "ip ")
@@ -41,71 +40,6 @@ MASKS = (
     (re.compile(r"eth0@if\d+ *"), "eth0 "),
     (re.compile(r"\s+$", re.M), ""),
 )
-ATTEMPTS = 3
-STARVED = "this node was not running for"
-"""The log message of a host that was starved of CPU time. If it appears, the tutorial is rerun on fresh hosts."""
-
-
-@dataclass
-class Command:
-    """A command `line` that prints `expected` on `host`. The output is in the tutorial's lines `first` to `last`."""
-
-    host: str
-    line: str
-    first: int
-    last: int
-    expected: str = ""
-
-
-@dataclass
-class Lines:
-    """A file to write on all hosts."""
-
-    path: str
-    text: str
-
-
-@dataclass
-class Deed:
-    """A manual action on a host's network cable. `verb` is cut or heal."""
-
-    verb: str
-    host: str
-
-
-Step = Command | Lines | Deed
-
-
-def read(text: str) -> list[Step]:
-    """Return the steps of the tutorial, in order."""
-    steps: list[Step] = []
-    lines = text.splitlines()
-    at = 0
-    while at < len(lines):
-        line = lines[at]
-        if deed := re.fullmatch(r"<!-- lab: (cut|heal) (\S+) -->", line):
-            steps.append(Deed(deed[1], deed[2]))
-        elif line.startswith("```") and line != "```":
-            end = lines.index("```", at + 1)
-            steps += _block(line, lines, at + 1, end)
-            at = end
-        at += 1
-    return steps
-
-
-def _block(fence: str, lines: list[str], first: int, end: int) -> list[Step]:
-    if file := re.fullmatch(r"```text file=(\S+)", fence):
-        return [Lines(file[1], "\n".join(lines[first:end]) + "\n")]
-    assert fence == "```console", f"a block of a kind that this test does not know: {fence}"
-    commands: list[Command] = []
-    for at in range(first, end):
-        if prompt := PROMPT.fullmatch(lines[at]):
-            commands.append(Command(prompt[1], prompt[2], at + 1, at + 1))
-        else:
-            commands[-1].last = at + 1
-    for command in commands:
-        command.expected = "\n".join(lines[command.first : command.last])
-    return list(commands)
 
 
 @dataclass
@@ -196,32 +130,18 @@ def test_tutorial_parser_recognises_every_kind_of_step() -> None:
     ]
 
 
-def type_it_all(log: Path) -> tuple[list[str], bool]:
-    """Run the whole tutorial. Return the differences, and whether a host was starved of CPU time."""
+@pytest.mark.timed  # A host that load has stalled says so in its status.
+@pytest.mark.thorough
+@pytest.mark.timeout(600)
+def test_tutorial_commands_print_what_the_tutorial_shows() -> None:
     with Lab(list(NAMES)) as lab:
-        typist = Typist(lab, log)
+        typist = Typist(lab, lab.folder / "nodes.out")
         for step in read(TUTORIAL.read_text()):
             if isinstance(step, Command):
                 typist.compare(step)
             else:
                 typist.do(step)
-        logs = {name: host.read("/var/log/corosync/corosync.log") for name, host in lab.hosts.items()}
-    if not typist.differences:
-        return [], False
-    return [*typist.differences, *(f"--- {name}\n{text[-3000:]}" for name, text in logs.items())], STARVED in "".join(
-        logs.values()
-    )
-
-
-@pytest.mark.thorough
-@pytest.mark.timeout(600)
-def test_tutorial_commands_print_what_the_tutorial_shows(tmp_path: Path) -> None:
-    for attempt in range(ATTEMPTS):
-        differences, is_starved = type_it_all(tmp_path / f"log-{attempt}")
-        if not is_starved:
-            break
-    report = "\n\n".join(differences)
-    assert not differences, report
+        assert not typist.differences, "\n\n".join(typist.differences)
 
 
 def accept() -> None:

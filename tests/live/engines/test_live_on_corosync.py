@@ -17,7 +17,7 @@ def test_corosync_shutdown_is_refused_while_the_manager_runs() -> None:
     if OnCorosync.missing():
         pytest.skip(OnCorosync.missing())
     with Rig(OnCorosync) as rig:
-        assert rig.cold() is not None
+        rig.start()
         lab_network.wait_until("the watch has seen the address too", rig.watch.holders, 10)
         (holder,) = rig.watch.holders()
         host = rig.lab.hosts[holder]

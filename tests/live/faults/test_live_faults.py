@@ -390,7 +390,7 @@ def test_foreign_cluster_on_the_same_port_is_reported_and_not_joined(rig: Rig) -
 def test_full_state_disk_is_reported_and_causes_no_outage(rig: Rig) -> None:
     for host in rig.lab.hosts.values():
         host.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", "/var/lib/standfast"])
-    assert rig.cold() is not None
+    rig.start()
     full, other = active(rig)
     start_s = time.monotonic()
     full.type("dd if=/dev/zero of=/var/lib/standfast/filler bs=4k", check=False)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import subprocess
 from pathlib import Path
 
@@ -25,16 +24,15 @@ def test_failover_and_rejoin_work_while_the_state_disks_are_full(rig: Rig) -> No
     hosts = rig.lab.hosts
     for host in hosts.values():
         host.type(f"mkdir -p {DISK}; mount -t tmpfs -o size=16m,mode=755 tmpfs {DISK}")
-    assert rig.cold() is not None
-    holder = hosts[rig.settle()]
+    holder = hosts[rig.start()]
     other = next(host for host in hosts.values() if host is not holder)
     for host in hosts.values():
         fill(host)
     other.type("crm configure property batch-limit=7")
-    holder.signal_all(signal.SIGKILL)
+    holder.kill_all()
     wait_until("the other one serves", lambda: rig.lab.holders() == [other.name], 10)
     rig.stack.boot_host(holder)
-    wait_until("it is back", lambda: f"Online: [ {' '.join(hosts)} ]" in holder.type("crm_mon -1", check=False), 20)
+    rig.stack.wait_until_ready()
     assert "batch-limit=7" in holder.type("crm configure show")
     assert "the disk under" in rig.stack.log(other).read_text()
 
@@ -52,8 +50,7 @@ def test_node_with_a_read_only_disk_keeps_running_and_reports_it(rig: Rig) -> No
     device = subprocess.run(["losetup", "-f", "--show", str(image)], check=True, capture_output=True, text=True).stdout.strip()
     try:
         one.type(f"mkdir -p {DISK}; mount -o errors=remount-ro {device} {DISK}")
-        assert rig.cold() is not None
-        rig.settle()
+        rig.start()
         Path("/sys/fs/ext4", Path(device).name, "trigger_fs_error").write_text("1")
         said = one.type("crm configure property batch-limit=7")
         assert "did not confirm saving it" in said, said
@@ -68,10 +65,10 @@ def test_node_with_a_read_only_disk_keeps_running_and_reports_it(rig: Rig) -> No
             wait_until("both are online", rig.stack.is_settled, 30)
             assert "batch-limit=7" in one.type("crm configure show")
 
-        two.signal_all(signal.SIGKILL)
+        two.kill_all()
         wait_until("it takes over", lambda: rig.lab.holders() == [one.name], 10)
         said = one.type("crm configure property batch-limit=8", check=False)
         assert "no node could save it" in said, said
     finally:
-        one.signal_all(signal.SIGKILL)
+        one.kill_all()
         subprocess.run(["losetup", "-d", device], check=False)

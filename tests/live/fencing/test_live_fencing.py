@@ -1,69 +1,32 @@
 """Test fencing and takeover on two hosts with stonith-enabled=true and a simulated power switch.
 
 The fence agent runs on the survivor and cannot reach the other host, so it only writes its request to a file. The test then
-acts as the switch: it kills every process on the target and disconnects its cable.
+acts as the switch: it cuts the target's power.
 """
 
 from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Iterator
 
 import pytest
 
-from standfast.lab.lab_network import Host, wait_until
+from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.rigs.power_switch import AGENT, MOUNT, Switch
+from tests.live.rigs.power_switch import Switch, start_with_fencing
 
 pytestmark = pytest.mark.live
 
-CONFIGURATION = """\
-primitive switch stonith:fence_lab params folder={folder} pcmk_host_list="test-node-1 test-node-2" op monitor interval=60s
-property stonith-enabled=true stonith-max-attempts=2 stonith-timeout=10s
-"""
-
-
-@pytest.fixture
-def switch(rig: Rig) -> Iterator[Switch]:
-    folder = rig.lab.folder / "switch"
-    folder.mkdir()
-    for host in rig.lab.hosts.values():
-        host.run(["sh", "-c", MOUNT])
-        host.write("/usr/sbin/fence_lab", AGENT.encode(), 0o755)
-    made = Switch(rig, folder)
-    yield made
-    made.close()
-
-
-def up(rig: Rig, switch: Switch) -> tuple[Host, Host]:
-    """Start both nodes, the failover IP and the fence device. Return the serving host and the other host."""
-    assert rig.cold() is not None
-    first = next(iter(rig.lab.hosts.values()))
-    first.write("/etc/corosync/fence.crm", CONFIGURATION.format(folder=switch.folder).encode())
-    first.type("crm configure load update /etc/corosync/fence.crm")
-    wait_until("the device is started", lambda: "fence_lab):\t Started" in first.type("crm_mon -1 -r"), 20)
-    name = rig.probe.wait_steady(20)
-    time.sleep(1)
-    return rig.lab.hosts[name], next(host for host in rig.lab.hosts.values() if host.name != name)
-
-
-def lose_power(rig: Rig, host: Host) -> None:
-    """Simulate a power loss on `host`.
-
-    The cable is cut first, because processes die one by one, and those that outlive their supervisor would
-    announce a clean shutdown.
-    """
-    rig.lab.cut(host.name)
-    rig.stack.kill_all(host)
+NO_TAKEOVER_S = 3
+"""How long to check that nothing starts after the fencing has failed."""
 
 
 @pytest.mark.slow
 def test_isolated_ip_holder_is_fenced_and_its_address_is_taken_over(rig: Rig, switch: Switch) -> None:
-    holder, other = up(rig, switch)
+    holder, other = start_with_fencing(rig, switch)
     assert "switch" in other.type(f"stonith_admin --list {holder.name}")
     start_s = time.monotonic()
-    lose_power(rig, holder)
+    rig.lab.cut_power(holder.name)
     rig.probe.wait_steady(30, not_from=holder.name)
     wait_until("the survivor holds it", other.holds, 30)
     print(f"measured fenced_s: {switch.thrown_s[holder.name] - start_s:.2f} served_s: {time.monotonic() - start_s:.2f}")
@@ -79,7 +42,7 @@ def test_isolated_ip_holder_is_fenced_and_its_address_is_taken_over(rig: Rig, sw
 @pytest.mark.thorough
 def test_host_that_recovers_from_two_short_freezes_is_not_fenced(rig: Rig, switch: Switch) -> None:
     """The test must resume the host within 3.5 s of its last heartbeat, so it is timed."""
-    holder, other = up(rig, switch)
+    holder, other = start_with_fencing(rig, switch)
     holder.type("crm corosync set standfast.silence_floor_ms 375")
     for _ in range(2):
         holder.signal_all(signal.SIGSTOP)
@@ -92,26 +55,26 @@ def test_host_that_recovers_from_two_short_freezes_is_not_fenced(rig: Rig, switc
 
 @pytest.mark.thorough
 def test_host_without_carrier_fences_nobody_and_reports_that_it_is_cut_off(rig: Rig, switch: Switch) -> None:
-    holder, other = up(rig, switch)
+    holder, other = start_with_fencing(rig, switch)
     (switch.folder / "broken").touch()  # Otherwise the healthy host would rightly power off the holder.
     rig.lab.cut(holder.name)
     wait_until("the healthy host fences", lambda: "switch does not answer" in other.type("crm_mon -1 -r", check=False), 30, 0.5)
     wait_until("the other one waits", lambda: "this host is cut off (eth0 has no carrier)" in holder.type("crm status"), 10, 0.5)
     assert "Failed Fencing" not in holder.type("crm_mon -1 -r"), "it has tried nothing"
     rig.lab.heal(holder.name)
-    wait_until("both are members", rig.stack.is_settled, 20)
+    rig.stack.wait_until_ready()
     assert "cut off" not in holder.type("crm status")
     assert switch.thrown_s == {}
 
 
 @pytest.mark.thorough
 def test_failing_fence_device_blocks_the_takeover_and_the_reason_is_shown(rig: Rig, switch: Switch) -> None:
-    holder, other = up(rig, switch)
+    holder, other = start_with_fencing(rig, switch)
     (switch.folder / "broken").touch()
-    lose_power(rig, holder)
+    rig.lab.cut_power(holder.name)
     failed = "Failed Fencing Actions"
     wait_until("the failure is shown", lambda: failed in other.type("crm_mon -1 -r", check=False), 40, 0.5)
-    time.sleep(3)
+    time.sleep(NO_TAKEOVER_S)
     assert not other.holds(), "nothing starts before the lost node is fenced"
     status = other.type("crm_mon -1 -r")
     assert f"Node {holder.name}: UNCLEAN (offline)" in status

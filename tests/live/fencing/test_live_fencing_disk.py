@@ -7,6 +7,7 @@ import time
 import pytest
 
 from standfast.lab import lab_network
+from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import wait_until
 from tests.live.rigs.shared_disk import Verdict, judge, shared_disk
 
@@ -15,6 +16,8 @@ pytestmark = [
     pytest.mark.thorough,
     pytest.mark.skipif(not lab_network.is_possible(), reason="hosts are built out of namespaces: that needs root"),
 ]
+WATCHED_S = 3
+"""How long to check that no second writer and no further fencing follows."""
 
 
 def test_fabric_fenced_node_regains_disk_access_only_after_a_restart() -> None:
@@ -27,7 +30,7 @@ def test_fabric_fenced_node_regains_disk_access_only_after_a_restart() -> None:
         disk.lab.heal(lost)
         wait_until("the lost node learns that it was fenced", lambda: not host.named("sf-manager"), 30, 0.2)
         moved_s = time.time()
-        time.sleep(3)
+        time.sleep(WATCHED_S)
         assert {line.host for line in disk.lines(moved_s)} == {holder}
         assert [(throw.action, throw.target) for throw in disk.thrown if throw.target == lost][-1] == ("off", lost)
 
@@ -50,7 +53,7 @@ def test_coordinator_node_whose_resource_fails_to_stop_is_fenced_exactly_once() 
         first.type("crm resource move service test-node-2", check=False)
         disk.wait_for_writer(40, not_on=first.name)
         (disk.folder / f"busy.{first.name}").unlink()
-        wait_until("it is back", lambda: "Online: [ test-node-1 test-node-2 ]" in first.type("crm_mon -1", check=False), 40, 0.3)
-        time.sleep(3)
+        wait_for_cluster(disk.lab.hosts.values())
+        time.sleep(WATCHED_S)
         assert disk.shot() == [first.name]
         assert judge(disk.lines()) == Verdict()

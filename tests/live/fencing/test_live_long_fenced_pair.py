@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import time
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -60,14 +59,8 @@ def runs(host: Host, resource: str) -> bool:
 def boot(lab: Lab, switch: Switch, host: Host) -> None:
     """Start a host that has lost power, with nothing left of what it ran."""
     (switch.folder / f"{host.name}.off").unlink(missing_ok=True)
-    host.type(f"ip address del {VIP}/24 dev eth0; rm -rf /run/standfast/* /run/resource-agents/*", check=False)
-    lab.heal(host.name)
+    lab.restore_power(host.name)
     host.type("crm cluster start")
-
-
-def lose_power(lab: Lab, host: Host) -> None:
-    lab.cut(host.name)
-    host.signal_all(signal.SIGKILL)
 
 
 def test_witness_is_never_fenced_and_decides_which_node_is(lab: Lab, switch: Switch) -> None:
@@ -88,10 +81,10 @@ def test_witness_is_never_fenced_and_decides_which_node_is(lab: Lab, switch: Swi
 
 def test_hosts_that_boot_without_hearing_each_other_do_not_fence_in_a_loop(lab: Lab, switch: Switch) -> None:
     one, two, _ = lab.hosts.values()
-    lose_power(lab, one)
+    lab.cut_power(one.name)
     wait_until("the peer takes over", lambda: runs(two, "app"), BACK_S)
     time.sleep(2)  # It stores the fact that it runs alone in the background.
-    lose_power(lab, two)
+    lab.cut_power(two.name)
     switch.thrown_s.clear()
     lab.part()
 

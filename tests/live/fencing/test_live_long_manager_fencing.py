@@ -11,10 +11,7 @@ import pytest
 
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.fencing.test_live_fencing import switch, up
-from tests.live.rigs.power_switch import Switch
-
-__all__ = ["switch"]
+from tests.live.rigs.power_switch import Switch, start_with_fencing
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 
@@ -24,7 +21,7 @@ OBSERVATION_S = 10.0
 
 @pytest.mark.timed
 def test_node_is_fenced_only_if_its_dead_manager_is_not_restarted(rig: Rig, switch: Switch) -> None:
-    holder, other = up(rig, switch)
+    holder, other = start_with_fencing(rig, switch)
     holder.signal_all(signal.SIGKILL, "sf-manager")
     time.sleep(OBSERVATION_S)
     assert switch.thrown_s == {}

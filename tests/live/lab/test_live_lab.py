@@ -2,6 +2,8 @@
 
 import contextlib
 import os
+import shutil
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -94,3 +96,39 @@ def test_lab_that_a_failure_closes_leaves_its_logs(tmp_path: Path, monkeypatch: 
     assert sections["end of one.log"] == "last words"
     assert "the longest stall of this machine" in sections["evidence"]
     assert (tmp_path / "test_example" / "one.log").read_text() == "last words\n"
+
+
+SHARING_TESTS = """
+import pytest
+
+@pytest.fixture(scope="module")
+def shared():
+    return []
+
+def test_that_passes(shared):
+    shared.append("kept")
+
+def test_that_fails(shared):
+    assert shared != ["kept"]
+
+def test_after_the_failure(shared):
+    assert shared == []
+"""
+
+
+def test_test_after_a_failure_does_not_inherit_the_shared_fixtures(tmp_path: Path) -> None:
+    (package := tmp_path / "sample").mkdir()
+    (package / "__init__.py").touch()
+    shutil.copy(Path(__file__).parents[1] / "conftest.py", package)
+    (package / "test_sharing.py").write_text(SHARING_TESTS)
+    (tmp_path / "conftest.py").write_text(
+        f"from tests.live.rigs import failure_evidence as e; e.FOLDER = e.Path({str(tmp_path)!r})"
+    )
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])}
+
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest"], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+    )
+
+    assert "FAILED sample/test_sharing.py::test_that_fails" in done.stdout
+    assert "1 failed, 2 passed" in done.stdout

@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 
 from standfast.engine.engine_effects import DatagramReceived, EngineInput, PortUnreachable
-from standfast.lab.lab_network import is_possible
+from standfast.lab.cluster_stacks import wait_for_cluster
+from standfast.lab.engine_clusters import COROSYNC_CONF
+from standfast.lab.lab_network import Lab, is_possible
 from standfast.runtime.engine import engine_process
 from standfast.runtime.engine.engine_process import EngineProcessRunner
 
@@ -70,16 +72,13 @@ def test_datagram_queued_behind_a_port_unreachable_error_is_still_read() -> None
 @pytest.mark.thorough
 def test_engine_does_not_spin_on_the_cpu_while_a_peer_is_unreachable(tmp_path: Path) -> None:
     """When one of two hosts is lost, ARP fails on the other host and puts EHOSTUNREACH into the socket's error queue."""
-    from standfast.lab.engine_clusters import COROSYNC_CONF
-    from standfast.lab.lab_network import Lab, wait_until
-
     with Lab(["test-node-1", "test-node-2"]) as lab:
         one, two = lab.hosts.values()
         for host in (one, two):
             host.write("/etc/corosync/corosync.conf", COROSYNC_CONF.encode())
             host.write("/etc/corosync/authkey", b"0123456789abcdef" * 16, 0o400)
             host.start(["standfast", "node"], tmp_path / f"{host.name}.log")
-        wait_until("both online", lambda: "test-node-1 test-node-2" in one.type("crm status", check=False), 40)
+        wait_for_cluster([one, two])
         lab.cut("test-node-2")
         time.sleep(4)  # ARP gives up after three seconds
         pid = next(p for p in one.processes() if Path(f"/proc/{p}/comm").read_text().strip() == "sf-engine")

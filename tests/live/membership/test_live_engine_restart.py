@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import os
-import select
 import signal
-import sys
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from standfast.lab import engine_clusters, lab_network
-from standfast.lab.cluster_stacks import Standfast
+from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs.counted_service import CONFIGURE, SERVICE, is_told_running, starts
 from tests.live.rigs.live_faults import write_for_three
+from tests.live.rigs.separate_daemons import Daemons, Units
 
 pytestmark = pytest.mark.live
 
@@ -26,55 +23,6 @@ SLOW_START_S = 2.5
 """A start delay that exceeds both the lifetime of an unrenewed address and the time that an engine may be absent."""
 AFTER_S = 5.5
 """How long to watch after a restart. By then the last membership confirmation and the address lease would have expired."""
-
-
-LOADED_ENGINE = """
-import pathlib, sys, time
-import standfast.startup.main, standfast.runtime.engine.engine_process
-from standfast.tools.standfast import main
-(loaded := pathlib.Path("/run/engine-loaded")).touch()
-while loaded.exists():
-    time.sleep(0.005)
-sys.exit(main())
-"""
-"""A script that imports the engine's modules, and starts the engine when /run/engine-loaded is removed.
-
-The unit's supervisor preloads the modules too. On a busy machine, importing them takes longer than an engine may be absent.
-"""
-
-
-class Daemons(Standfast):
-    """Runs each daemon separately, with the priority of its unit (packaging/systemd/). Nothing restarts a daemon that exits."""
-
-    def boot_host(self, host: Host) -> None:
-        for daemon, nice in (("engine", -15), ("keeper", -15), ("manager", -15)):
-            self.start(host, daemon, nice)
-
-    def start(self, host: Host, daemon: str, nice: int) -> None:
-        host.start(["nice", "-n", str(nice), "standfast", daemon], self.log(host))
-
-    def restart_engine(self, host: Host, sign: signal.Signals, away_s: float) -> None:
-        (engine,) = host.named("sf-engine")
-        host.start(["nice", "-n", "-15", sys.executable, "-c", LOADED_ENGINE, "engine"], self.log(host))
-        loaded = Path(f"/proc/{engine}/root/run/engine-loaded")
-        wait_until("the next engine is loaded", loaded.exists, 60)
-        folder = os.open(loaded.parent, os.O_PATH)  # The path under /proc disappears with the process.
-        process = os.pidfd_open(engine)
-        os.kill(engine, sign)
-        # Like systemd, wait for the exit. Until then, the old engine has the port.
-        assert select.select([process], [], [], 10)[0], "the engine has not exited"
-        os.close(process)
-        time.sleep(away_s)
-        os.unlink(loaded.name, dir_fd=folder)
-        os.close(folder)
-
-
-class Units(Daemons):
-    """Runs the engine and the keeper each under its own supervisor, as their systemd units do."""
-
-    def start(self, host: Host, daemon: str, nice: int) -> None:
-        supervised = [] if daemon == "manager" else ["--supervised"]
-        host.start(["nice", "-n", str(nice), "standfast", daemon, *supervised], self.log(host))
 
 
 class TwoNode(Daemons):
@@ -96,8 +44,13 @@ def daemons(request: pytest.FixtureRequest) -> Iterator[tuple[Rig, Daemons]]:
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Rig(getattr(request, "param", Daemons)) as rig:
         assert isinstance(rig.stack, Daemons)
-        assert rig.cold() is not None
+        rig.start()
         yield rig, rig.stack
+
+
+def serving_host(rig: Rig) -> Host:
+    rig.stack.wait_until_ready()
+    return rig.lab.hosts[rig.wait_until_served()]
 
 
 @pytest.mark.timed
@@ -109,7 +62,7 @@ def test_engine_restart_moves_neither_the_address_nor_a_service(daemons: tuple[R
         host.write("/etc/init.d/counted", SERVICE, 0o755)
     next(iter(hosts)).type(f"{CONFIGURE}; crm configure colocation together inf: counted ha-vip")
     wait_until("the service runs", lambda: any(is_told_running(host) for host in hosts), 30)
-    holder = rig.lab.hosts[rig.settle()]
+    holder = serving_host(rig)
     before = [starts(host) for host in hosts]
 
     # `systemctl restart` (RestartKillSignal) starts the new engine at once, and Restart= does so after RestartSec.
@@ -142,7 +95,7 @@ def test_engine_restart_moves_neither_the_address_nor_a_service(daemons: tuple[R
 @pytest.mark.parametrize("daemons", [Units], indirect=True, ids=["units"])
 def test_slow_restart_of_engine_or_keeper_does_not_move_the_address(daemons: tuple[Rig, Daemons]) -> None:
     rig, stack = daemons
-    holder = rig.lab.hosts[rig.settle()]
+    holder = serving_host(rig)
     for daemon in ("engine", "keeper"):
         for killed, away_s in ((daemon, 0.0), (f"{daemon}-start", SLOW_START_S)):
             since_s = time.monotonic()
@@ -167,11 +120,10 @@ def test_slow_restart_of_engine_or_keeper_does_not_move_the_address(daemons: tup
 @pytest.mark.parametrize("daemons", [TwoNode], indirect=True, ids=["two_node"])
 def test_last_of_two_nodes_keeps_quorum_across_an_engine_restart(daemons: tuple[Rig, Daemons]) -> None:
     rig, stack = daemons
-    holder = rig.lab.hosts[rig.settle()]
+    holder = serving_host(rig)
     other = next(host for host in rig.lab.hosts.values() if host is not holder)
-    rig.lab.cut(other.name)
-    other.signal_all(signal.SIGKILL)
-    wait_until("it is alone", lambda: "Online: [ " + holder.name + " ]" in holder.type("crm_mon -1", check=False), 30)
+    rig.lab.cut_power(other.name)
+    wait_for_cluster([holder])
 
     since_s = time.monotonic()
     stack.restart_engine(holder, signal.SIGKILL, 0.1)
@@ -185,11 +137,11 @@ def test_last_of_two_nodes_keeps_quorum_across_an_engine_restart(daemons: tuple[
 def test_stopping_manager_exits_only_after_the_unit_of_its_engine(daemons: tuple[Rig, Daemons]) -> None:
     """Otherwise an immediate `systemctl start` finds the engine's unit still active, and the node ends up without an engine."""
     rig, stack = daemons
-    host = rig.lab.hosts[rig.settle()]
+    host = serving_host(rig)
     host.signal_all(signal.SIGSTOP, "sf-engine-start")
     host.signal_all(signal.SIGTERM, "sf-manager")
     wait_until("the engine has left", lambda: not host.named("sf-engine"), 30)
-    time.sleep(1)
+    time.sleep(1)  # A manager that did not wait would have exited by now.
     assert host.named("sf-manager")
 
     host.signal_all(signal.SIGCONT)
@@ -220,6 +172,7 @@ def test_service_stops_before_the_takeover_if_the_engine_of_a_cut_off_host_dies(
         stack.configure()
         holder.type(f"{CONFIGURE}; crm configure location first counted inf: {holder.name}")
         wait_until("the service runs", lambda: is_told_running(holder), 30)
+        stack.wait_until_ready()
 
         lab.silence(holder.name)
         time.sleep(2.5)  # The engine has not declared its peers down yet.

@@ -17,12 +17,9 @@ from standfast.lab.engine_clusters import CONF_PATH, COROSYNC_CONF, CRM, CRM_PAT
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from standfast.runtime.engine.corosync_conf_reload import RESTART_ALL_NODES_REMEDY
-from tests.live.fencing.test_live_fencing import CONFIGURATION, switch
-from tests.live.membership.test_live_engine_restart import Units
 from tests.live.rigs.counted_service import CONFIGURE, SERVICE, is_told_running, starts
-from tests.live.rigs.power_switch import Switch
-
-__all__ = ["switch"]
+from tests.live.rigs.power_switch import CONFIGURATION, Switch
+from tests.live.rigs.separate_daemons import Units
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from standfast.lab import lab_network
-from standfast.lab.cluster_stacks import online
+from standfast.lab.cluster_stacks import online, wait_for_cluster
 from standfast.lab.engine_clusters import CONF_PATH, LOG_PATH
 from standfast.lab.lab_network import VIP, Host, Lab, path_of_commands, wait_until
 
@@ -111,7 +111,7 @@ def test_new_cluster_grows_from_two_hosts_to_five_and_shrinks_while_its_failover
         f"crm cluster join {again}", check=False
     )
     lab.heal(one.name)
-    wait_until("both online", lambda: online(one) == online(two) == [one.name, two.name], BACK_S)
+    wait_for_cluster([one, two])
     assert "Online: node-1, node-2, node-3." in others[0].type(f"crm cluster join {again}")
     moves_to_another_address(lab, two, others[0])
 
@@ -123,14 +123,14 @@ def test_offline_host_receives_the_newer_corosync_conf_and_rejoins(lab: Lab) -> 
     for host in (two, three, four):
         host.type("crm cluster join", stdin=invited)
     four.type("crm cluster stop")
-    wait_until("it is away", lambda: online(one) == [one.name, two.name, three.name], BACK_S)
+    wait_for_cluster([one, two, three])
     one.type("crm corosync set totem.token 2345")
     five.type("crm cluster join", stdin=invited)
     probe = lab.probe()
     assert probe.wait_steady(BACK_S) == one.name
     start_s = time.monotonic()
     four.type("crm cluster start")
-    wait_until("all are online", lambda: online(one) == online(four) == sorted(NAMES), BACK_S)
+    wait_for_cluster(lab.hosts.values())
     assert four.read(CONF_PATH) == one.read(CONF_PATH)
     assert f"= {2345 + 3 * 650}" in four.type("corosync-cmapctl -g runtime.config.totem.token"), "650 ms for each node beyond two"
     assert four.read(LOG_PATH).count("corosync.conf was changed while this host was offline: now using the file from node-") == 1
@@ -150,11 +150,10 @@ def moves_to_another_address(lab: Lab, host: Host, other: Host) -> None:
     wait_until("nobody has confirmed it", lambda: host.type(where) == f"{host.address}\n", 10)
     other.type(f"{change} 60")
     host.type("crm corosync confirm")
-    time.sleep(1)
-    assert "172.16.0.77" in lab.hosts["node-1"].type("corosync-cfgtool -n")
+    wait_until("the new address is used", lambda: "172.16.0.77" in lab.hosts["node-1"].type("corosync-cfgtool -n"), BACK_S)
     other.type(f"crm corosync set nodelist.node[1].ring0_addr {host.address}")
-    time.sleep(1)
-    assert "172.16.0.77" not in lab.hosts["node-1"].type("corosync-cfgtool -n")
+    wait_until("the old address is used", lambda: "172.16.0.77" not in lab.hosts["node-1"].type("corosync-cfgtool -n"), BACK_S)
+    wait_for_cluster([lab.hosts["node-1"], host, other])
     assert host.read(LOG_PATH).count("TOTEM ] view") == views
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from standfast.lab import lab_network
-from standfast.lab.cluster_stacks import Keepalived, Standfast
+from standfast.lab.cluster_stacks import Keepalived, Standfast, wait_for_cluster
 from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
 
 pytestmark = pytest.mark.live
@@ -45,7 +45,7 @@ def serve(lab: Lab) -> tuple[Host, Host]:
     group = "primitive db ocf:heartbeat:Dummy op monitor interval=10s\ngroup served ha-vip db\n"
     hosts[0].type("crm configure load update -", stdin=group)
     wait_until("the group runs", lambda: any(started_at(host) and host.holds() for host in hosts), 30, 0.2)
-    hosts[0].type("crm_resource --wait --timeout 30")  # Both hosts must know the result of the start before they are parted.
+    wait_for_cluster(hosts)  # Both hosts must know the result of the start before they are parted.
     return (hosts[0], hosts[1]) if hosts[0].holds() else (hosts[1], hosts[0])
 
 
@@ -63,9 +63,8 @@ def test_reconnecting_a_host_does_not_restart_the_service_on_the_other_host(lab:
         wait_until("the lost one knows that it is cut off", lambda: "cut off" in lost.type("crm status"), 20, 0.2)
         assert not started_at(lost), "it takes nothing over without a carrier (ADR 0017)"
     lab.heal(lost.name)
-    wait_until("both are back", lambda: f"Online: [ {' '.join(sorted(lab.hosts))} ]" in keeps.type("crm_mon -1"), 40, 0.2)
-    wait_until("one copy is left", lambda: not started_at(lost), 20, 0.2)
-    keeps.type("crm_resource --wait --timeout 30")
+    wait_for_cluster(lab.hosts.values())
+    assert not started_at(lost)
     assert started_at(keeps) == before, keeps.type("crm_mon -1rf")
     assert watch.lost_s(keeps.name, 0) is None
     assert lab.holders() == [keeps.name]
@@ -90,7 +89,7 @@ def test_after_split_brain_the_service_stays_on_the_host_that_clients_reached(la
     time.sleep(SERVED_S)
     lab.hear(silent.name)
     wait_until("one copy is left", lambda: not (started_at(other) and started_at(holder)), 40, 0.2)
-    keeps.type("crm_resource --wait --timeout 30")
+    wait_for_cluster(lab.hosts.values())
     found = (started_at(keeps), started_at(silent))
     assert found == (before, ""), f"{keeps.name}, {silent.name}: {found}, and not {before}\n" + keeps.type("crm history")
 

@@ -11,7 +11,7 @@ import time
 import pytest
 
 from standfast.lab import lab_network
-from standfast.lab.cluster_stacks import online
+from standfast.lab.cluster_stacks import online, wait_for_cluster
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.slow]
@@ -33,8 +33,9 @@ def start_cluster(lab: Lab, own_keys: str = "") -> Host:
         host.write("/etc/corosync/authkey", key, 0o400)
         host.start(["standfast", "node"], lab.folder / f"{host.name}.out")
     first = next(iter(lab.hosts.values()))
-    wait_until("all nodes are online", lambda: len(online(first)) == len(lab.hosts), 40, 0.2)
+    wait_for_cluster(lab.hosts.values())
     first.type("crm configure property stonith-enabled=false")
+    wait_for_cluster(lab.hosts.values())
     return first
 
 

@@ -5,15 +5,13 @@ from __future__ import annotations
 import os
 import signal
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from standfast.lab.cluster_stacks import Pacemaker
-from standfast.lab.engine_clusters import KEY_PATH, NAMES
-from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, is_possible, wait_until
-from tests.live.rigs.migration_commands import MIGRATE, MOVE_S_MAX, begin, finish, output
+from standfast.lab.engine_clusters import KEY_PATH
+from standfast.lab.lab_network import VIP, Host, Lab, is_possible, wait_until
+from tests.live.rigs.migration_commands import MIGRATE, MOVE_S_MAX, begin, check, finish, is_serving, output
 
 pytestmark = [
     pytest.mark.timed,
@@ -22,50 +20,13 @@ pytestmark = [
     pytest.mark.skipif(not is_possible(), reason="network namespaces need root"),
 ]
 
-RESOURCES = f"""\
-primitive svc ocf:heartbeat:Dummy op monitor interval=10s
-primitive gw ocf:pacemaker:ping params host_list={CLIENT_IP} attempts=1 dampen=1s op monitor interval=10s timeout=60s
-primitive db ocf:pacemaker:Stateful op monitor interval=10s role=Promoted op monitor interval=11s role=Unpromoted
-clone gw-clone gw
-clone db-clone db meta promotable=true
-colocation svc-with-ip inf: svc ha-vip
-location ip-needs-gw ha-vip rule -inf: not_defined pingd or pingd lte 0
-property no-quorum-policy=stop
-"""
-"""The address depends on a transient attribute and on quorum. The node that migrates last loses quorum for a while."""
 STATE_FILES = "/run/resource-agents/Dummy-svc.state /run/Stateful-db.state"
 GAP_S_MAX = 0.1
-
-
-@pytest.fixture
-def lab() -> Iterator[Lab]:
-    """Yield two hosts on which real Pacemaker runs the failover IP, a colocated service and two clones."""
-    if missing := Pacemaker.missing():
-        pytest.skip(missing)
-    with Lab(list(NAMES)) as made:
-        stack = Pacemaker(made)
-        stack.prepare()
-        stack.boot()
-        stack.configure()
-        host = made.hosts[NAMES[0]]
-        host.type("crm -F configure load update -", stdin=RESOURCES)
-        wait_until("all resources run", lambda: is_serving(host.type("crm_mon -1")), 60, 0.5)
-        host.type("crm_resource --wait")
-        yield made
-
-
-def is_serving(status: str) -> bool:
-    return status.count("Started test-node") == 2 and "* Promoted: [" in status and "unmanaged" not in status
 
 
 def service_states(lab: Lab) -> list[str]:
     """Return the inode and time of each agent's state file. A start, a promotion or a demotion changes them."""
     return [host.type(f"stat -c '%n %i %y' {STATE_FILES} 2>/dev/null", check=False) for host in lab.hosts.values()]
-
-
-def check(host: Host) -> tuple[int, str]:
-    done = host.run([*MIGRATE, "--check"], check=False)
-    return done.returncode, done.stdout + done.stderr
 
 
 def command_pid(host: Host) -> int:

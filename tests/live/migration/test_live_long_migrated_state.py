@@ -7,8 +7,7 @@ import shutil
 import pytest
 
 from standfast.lab.lab_network import Lab, is_possible, wait_until
-from tests.live.migration.test_live_from_pacemaker import check, lab  # noqa: F401 - `lab` is a fixture.
-from tests.live.rigs.migration_commands import begin, finish
+from tests.live.rigs.migration_commands import begin, check, finish
 
 pytestmark = [
     pytest.mark.live,
@@ -37,7 +36,7 @@ def running(hosts: Lab) -> list[str]:
 
 
 @pytest.mark.timeout(400)
-def test_failed_and_unprobed_resources_keep_their_state_in_a_migration(lab: Lab) -> None:  # noqa: F811
+def test_failed_and_unprobed_resources_keep_their_state_in_a_migration(lab: Lab) -> None:
     one, two = lab.hosts.values()
     one.type("crm -F configure load update -; crm_resource --wait", stdin=RESOURCES)
     one.type(f"for n in blocked halted recovered; do rm {STATE.format('$n')}; done")

@@ -70,8 +70,7 @@ class Far:
         wait_until("the daemon listens", lambda: ":3121" in self.host.type("ss -Hltn"), 60, 0.2)
 
     def die(self) -> None:
-        self.host.signal_all(signal.SIGKILL)
-        self.rig.lab.cut(remote_hosts.NAME)
+        self.rig.lab.cut_power(remote_hosts.NAME)
 
     def freeze(self) -> None:
         self.host.signal_all(signal.SIGSTOP)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
 import threading
 import time
 from collections.abc import Callable
@@ -13,7 +12,7 @@ from pathlib import Path
 from typing import Self
 
 from standfast.lab import engine_clusters
-from standfast.lab.cluster_stacks import online
+from standfast.lab.cluster_stacks import online, wait_for_cluster
 from standfast.lab.lab_network import Host, Lab, in_order_asked, wait_until
 
 SERVICE = "primitive svc ocf:heartbeat:Dummy params state=/run/svc op monitor interval=10s\n"
@@ -191,8 +190,8 @@ class EngineHosts:
         """
         self.all_online()
         wait_until("one address, one service", lambda: len(self.watch.holders()) == len(self.service.where()) == 1, 60, 0.05)
+        wait_for_cluster(self.lab.hosts.values())
         assert self.probe.wait_steady(60)
-        time.sleep(2)
         (holder,), (runner,) = self.watch.holders(), self.service.where()
         for host in self.lab.hosts.values():
             shown = host.type("crm configure show")
@@ -239,11 +238,9 @@ class EngineHosts:
         self.nothing_twice()
 
     def power_off(self, name: str) -> None:
-        host = self.lab.hosts[name]
-        self.lab.cut(name)
-        host.signal_all(signal.SIGKILL)
-        host.type("rm -f /run/svc; ip addr flush to 172.16.0.100", check=False)
+        self.lab.cut_power(name)
+        self.lab.hosts[name].type("rm -f /run/svc")
 
     def power_on(self, name: str) -> None:
-        self.lab.heal(name)
+        self.lab.restore_power(name)
         self.boot(self.lab.hosts[name])

@@ -27,3 +27,13 @@ def finish(lab: Lab, *commands: subprocess.Popen[bytes]) -> None:
     finally:
         for host in lab.hosts.values():
             print(f"--- {host.name}\n{output(lab, host)}")
+
+
+def check(host: Host) -> tuple[int, str]:
+    done = host.run([*MIGRATE, "--check"], check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def is_serving(status: str) -> bool:
+    """Return True if crm_mon's text shows the resources of migration/conftest.py as running and managed."""
+    return status.count("Started test-node") == 2 and "* Promoted: [" in status and "unmanaged" not in status

@@ -6,6 +6,7 @@ import threading
 import time
 from pathlib import Path
 
+from standfast.lab.lab_network import Host
 from standfast.lab.outage_measurements import Rig
 
 AGENT = """#!/bin/sh
@@ -31,6 +32,11 @@ MOUNT = (
     "mount -t overlay overlay -o lowerdir=/usr/sbin,upperdir=/run/lab/sbin,workdir=/run/lab/sbin-work,userxattr /usr/sbin"
 )
 
+CONFIGURATION = """\
+primitive switch stonith:fence_lab params folder={folder} pcmk_host_list="test-node-1 test-node-2" op monitor interval=60s
+property stonith-enabled=true stonith-max-attempts=2 stonith-timeout=10s
+"""
+
 
 class Switch:
     """A simulated power switch. Its thread cuts the power of each host for which the fence agent writes a request file."""
@@ -54,3 +60,12 @@ class Switch:
     def close(self) -> None:
         self._over.set()
         self._thread.join()
+
+
+def start_with_fencing(rig: Rig, switch: Switch) -> tuple[Host, Host]:
+    """Start both nodes, the failover IP and the fence device. Return the serving host and the other host."""
+    holder = rig.lab.hosts[rig.start()]
+    holder.type("crm configure load update -", stdin=CONFIGURATION.format(folder=switch.folder))
+    rig.stack.wait_until_ready()
+    assert "fence_lab):\t Started" in holder.type("crm_mon -1 -r")
+    return holder, next(host for host in rig.lab.hosts.values() if host is not holder)

@@ -10,7 +10,6 @@ again, or revokes and grants its access to the disk.
 from __future__ import annotations
 
 import contextlib
-import signal
 import threading
 import time
 from collections.abc import Iterator
@@ -240,11 +239,7 @@ class SharedDisk:
             self._starts[-1].start()
 
     def power_off(self, name: str) -> None:
-        """Cut the host's link and kill all its processes."""
-        self.lab.cut(name)
-        for _ in range(5):  # one pass misses processes that are just starting
-            self.lab.hosts[name].signal_all(signal.SIGKILL)
-            time.sleep(0.01)
+        self.lab.cut_power(name)
 
     def power_on(self, name: str) -> None:
         """Reconnect the host and boot it."""

@@ -27,11 +27,11 @@ def missing() -> str:
 
 
 @pytest.fixture
-def disk(cluster: Rig) -> Iterator[str]:
+def disk(patient_cluster: Rig) -> Iterator[str]:
     """Yield a loop device with an ext4 file system that has no blocks reserved for root."""
     if lacking := missing():
         pytest.skip(lacking)
-    file = cluster.lab.folder / "data"
+    file = patient_cluster.lab.folder / "data"
     with file.open("wb") as made:
         made.truncate(16 << 20)
     subprocess.run(["mkfs.ext4", "-q", "-m", "0", file], check=True)
@@ -39,7 +39,7 @@ def disk(cluster: Rig) -> Iterator[str]:
     try:
         yield device
     finally:
-        for host in cluster.lab.hosts.values():
+        for host in patient_cluster.lab.hosts.values():
             host.type(f"umount -l {DATA}", check=False)
         subprocess.run(["losetup", "-d", device], check=False)
 
@@ -51,9 +51,9 @@ def can_write(host: Host) -> bool:
 
 
 @pytest.mark.thorough
-def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remounted(cluster: Rig, disk: str) -> None:
+def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remounted(patient_cluster: Rig, disk: str) -> None:
     """The `abort` option simulates an I/O error: ext4 stays mounted and refuses every write."""
-    hosts = list(cluster.lab.hosts.values())
+    hosts = list(patient_cluster.lab.hosts.values())
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until("it is mounted", lambda: any(map(can_write, hosts)), 60, 0.3)
     hosts[0].type("crm_resource --wait --timeout 30")  # Otherwise the first monitor could cause a remount at once.
@@ -67,9 +67,9 @@ def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remou
 
 
 @pytest.mark.thorough
-def test_full_data_disk_does_not_restart_the_file_system_resource(cluster: Rig, disk: str) -> None:
+def test_full_data_disk_does_not_restart_the_file_system_resource(patient_cluster: Rig, disk: str) -> None:
     """A restart would interrupt readers that still work. A move would not help, because the disk is full on every host."""
-    hosts = list(cluster.lab.hosts.values())
+    hosts = list(patient_cluster.lab.hosts.values())
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until(
         "it is checked", lambda: any(h.type(f"ls {DATA}/.Filesystem_status/*", check=False).startswith("/") for h in hosts), 60
@@ -79,21 +79,22 @@ def test_full_data_disk_does_not_restart_the_file_system_resource(cluster: Rig, 
     assert "No space left" in holder.type(f"dd if=/dev/zero of={DATA}/log bs=4k", check=False)
     checked = holder.type(f"stat -c %Y {DATA}/.Filesystem_status/*")
     wait_until("it was checked again", lambda: holder.type(f"stat -c %Y {DATA}/.Filesystem_status/*") != checked, 60, 0.5)
-    time.sleep(2)
+    wait_until("the check has ended", lambda: not holder.named("Filesystem"), 60)
+    patient_cluster.stack.wait_until_ready()
     assert "Failed Resource Actions" not in holder.type("crm status")
     assert holder.type(f"test -s {DATA}/log && echo mounted") == "mounted\n"
 
 
 @pytest.mark.thorough
-def test_completely_full_file_system_stays_mounted_and_is_reported_as_full(cluster: Rig, disk: str) -> None:
+def test_completely_full_file_system_stays_mounted_and_is_reported_as_full(patient_cluster: Rig, disk: str) -> None:
     """No host has monitored this file system before, so the monitor has no room to create its status file."""
-    hosts = list(cluster.lab.hosts.values())
+    hosts = list(patient_cluster.lab.hosts.values())
     filled = f"mkdir -p {DATA}; mount {disk} {DATA}; dd if=/dev/zero of={DATA}/log bs=1k; umount {DATA}"
     hosts[0].type(filled, check=False)
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until("it is told of", lambda: f"{DATA} is full" in hosts[0].type("crm status"), 60, 0.5)
     holder = next(host for host in hosts if host.type(f"test -s {DATA}/log && echo mounted", check=False) == "mounted\n")
-    time.sleep(25)  # Wait for the next monitor, which used to move the resource and then fail on the other host too.
+    time.sleep(25)  # The next monitor, after 20 s, must not move the resource. It would fail on the other host too.
     assert holder.type(f"test -s {DATA}/log && echo mounted") == "mounted\n"
     assert "fail-count" not in holder.type("cibadmin -Q -o status")
     holder.type(f"rm {DATA}/log")

@@ -87,6 +87,7 @@ def live_through(story: Story) -> None:
     story.etcd_is_away(OUTAGE_S)
 
 
+@pytest.mark.timed
 def test_database_accepts_writes_as_soon_as_patroni_has_elected_a_leader() -> None:
     with patroni.PatroniPair() as pair:
         started_s = time.monotonic()
@@ -116,6 +117,7 @@ It covers the 5 s lease of the address, the startup of Patroni's Python, and a p
 """
 
 
+@pytest.mark.timed
 def test_patroni_elects_a_new_leader_quickly_once_the_old_one_is_known_to_be_down() -> None:
     with patroni.PatroniPair(has_witness=True) as pair:
         folder = path_of_commands().split(":")[1]
