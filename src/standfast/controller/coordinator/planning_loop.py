@@ -11,7 +11,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
 from standfast.base.holds import Hold
 from standfast.base.ids import US_PER_S
-from standfast.base.report import LogReport, Report, notice, warning
+from standfast.base.report import LogReport, Report, Severity, warning
 from standfast.controller.coordinator.action_requests import awaits_agent_result
 from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
 from standfast.controller.coordinator.beside_pending import holds_beside
@@ -595,7 +595,8 @@ class Coordinator:
             text = f"transition {run.number} was aborted"
             if goes_on:
                 text += f"; still in progress: {goes_on}"
-            out = (*out, LogReport(notice("controller.transition-aborted", text, run.abort_reason)))
+            severity = Severity.NOTICE if goes_on else Severity.DEBUG  # An abort is routine, and a failure has its own line.
+            out = (*out, LogReport(Report("controller.transition-aborted", severity, text, run.abort_reason)))
 
         if self._replan_reason:
             return (*out, *self._request_plan(now_us, self._replan_reason))
