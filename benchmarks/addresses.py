@@ -138,7 +138,7 @@ def run_trial(case: Case, cut_fraction: float, routes: int, *, watches_idle: boo
     """Measure one new pair. The power is cut `cut_fraction` of the way from one heartbeat to the next."""
     with Lab(list(NAMES)) as lab:
         first, second = lab.hosts.values()
-        _prepare_network(lab, case, routes)
+        prepare_network(lab, case, routes)
         stack: Stack = PEERS.get(case.shape, StandfastWithAddresses)(lab, case)
         stack.prepare()
         stack.boot()
@@ -160,7 +160,7 @@ def run_trial(case: Case, cut_fraction: float, routes: int, *, watches_idle: boo
         return Figures(cut_s, max(0.0, *gaps_s), max(0.0, -min(gaps_s)), *idle)
 
 
-def _prepare_network(lab: Lab, case: Case, routes: int) -> None:
+def prepare_network(lab: Lab, case: Case, routes: int) -> None:
     network = NETWORKS[case.family]
     client_ip = address_instruments.CLIENT_IPV4 if case.family == 4 else address_instruments.CLIENT_IPV6
     lab.client.run(["ip", "address", "add", f"{client_ip}/{network.prefixlen}", "dev", "eth0"])
