@@ -6,9 +6,9 @@ Faults that leave no node better off are no cause. A bad disk is one of them, an
 from __future__ import annotations
 
 from tests.checker.configuration import Role
-from tests.checker.deadlines import TAKEOVER_S
+from tests.checker.deadlines import TAKEOVER_S, storms
 from tests.checker.facts import MONITOR_S, REJOIN_S, Facts, remembered
-from tests.checker.times import INSTANT_S, Times, between, instants, union
+from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault
 
 FENCING_S = 2.5
@@ -49,7 +49,27 @@ def outdone(facts: Facts, address: Role, node: str) -> Times:
         is_second = address.resource in facts.configuration.second_addresses
         return facts.dark(address, host) if is_second else facts.unreachable(host)
 
-    return facts.outlasting(unserving(node) & union(facts.in_quorum(peer) - unserving(peer) for peer in facts.nodes))
+    return facts.outlasting(unserving(node) & union(facts.in_quorum(peer) - unserving(peer) for peer in facts.workers))
+
+
+@remembered
+def outranked(facts: Facts, address: Role, node: str) -> Times:
+    """Return when the configuration preferred a peer for the address: by a health check, a clone that it follows or priority."""
+    configuration, name = facts.configuration, address.resource
+    priorities = configuration.priorities.get(name, {})
+    # A health check asks the host's own copy of the service.
+    services = [configuration.followed[name]] if name in configuration.followed else []
+
+    def unfit(host: str) -> Times:
+        uplink_down = facts.unreachable(host) if name in configuration.announced_addresses else NEVER
+        return facts.sick(address, host) | uplink_down | union(~facts.ready(service, host) for service in services)
+
+    found = []
+    for peer in (each for each in facts.workers if each != node):
+        is_preferred = priorities.get(peer, 0) > priorities.get(node, 0) + configuration.stickiness.get(name, 0)
+        better = ALWAYS if is_preferred else unfit(node).extended(MONITOR_S)
+        found.append((better & facts.engines.together(node, peer)) - unfit(peer).after(MONITOR_S))
+    return union(found)
 
 
 @remembered
@@ -57,7 +77,7 @@ def causes_to_stop(facts: Facts, roles: frozenset[Role], node: str) -> Times:
     """Return when the cluster had a reason to stop any of these related roles on the node."""
     addresses = list(filter(facts.is_address, roles))
     causes = [lost(facts, node, 0 if addresses else facts.configuration.service_silence_s), facts.maybe_banned(roles, node)]
-    causes += [outdone(facts, address, node) for address in addresses]
+    causes += [outdone(facts, address, node) | outranked(facts, address, node) for address in addresses]
     for role in roles:
         # A replica that crashes on another node is no reason to stop anything here.
         sources = [node, *(each for each in facts.nodes if facts.configuration.roles[role])]
@@ -86,6 +106,28 @@ def _abandoned(facts: Facts, node: str) -> Times:
             left_running = (gone & facts.active(role, node)).touching(departures & facts.maybe(setting, node))
             found.append(left_running & facts.maybe(setting, node, "off"))
     return union(found)
+
+
+def left_in_maintenance(facts: Facts, role: Role, node: str) -> Times:
+    """Return when the node knew that the role still ran on a peer, which had shut down beside it while in maintenance."""
+    found = []
+    for peer in (each for each in facts.workers if each != node):
+        maintained = facts.surely(f"maintenance {peer}", node)
+        seen_leaving = facts.times(Fault.SHUTDOWN, node=peer).touching(maintained & facts.in_contact(peer, node))
+        gone = facts.times(Fault.DEAD, node=peer, subject="manager").touching(seen_leaving.extended(INSTANT_S))
+        found.append(gone & maintained & facts.active(role, peer))
+    return union(found) - between(facts.times(Fault.LOST_DISK).begins, ())
+
+
+def wins_fencing_race(facts: Facts, node: str) -> Times:
+    """Return when a calm pair had split in both directions, and the fencing delay had to let this healthy node survive."""
+    if node != facts.configuration.favoured_node or len(facts.nodes) != 2:
+        return NEVER
+    split = facts.times(Fault.CUT, node=facts.nodes[0]) & facts.times(Fault.CUT, node=facts.nodes[1])
+    calm = facts.together(*facts.nodes).after(REJOIN_S).extended(INSTANT_S)
+    trouble = facts.unwell(node) | facts.unreachable(node) | facts.reboots(node) | storms(facts)
+    trouble |= facts.times(Fault.BAD_FENCE_DEVICE, Fault.BAD_DISK, Fault.OVERLOAD) | facts.maybe("maintenance cluster", node)
+    return between(((instants(split.begins) & calm) - trouble).begins, split.ends + trouble.begins)
 
 
 def causes_to_fence(facts: Facts, node: str) -> Times:

@@ -1,6 +1,6 @@
 """What the administrator has configured, as read from the XML that was sent to the cluster.
 
-This reader knows the XML that the rigs write: no rules, id-refs, resource sets or templates.
+This reader knows the XML that the rigs write: no id-refs, resource sets or templates, and only the rules of health checks.
 """
 
 from __future__ import annotations
@@ -55,8 +55,12 @@ class Configuration:
     """The silence after which the cluster must have given a node up."""
     service_silence_s: float = 0
     """The silence that stops no service, even in a cluster whose addresses move sooner."""
+    witness: str = ""
+    """The one of `nodes` that only votes."""
     has_fencing: bool = False
     fencing_delay_s: float = 0
+    favoured_node: str = ""
+    """The node of a pair that is fenced only after a delay, so that it wins a race."""
     has_watchdogs: bool = False
     """Whether a lost host counts as fenced after `fencing_delay_s`, because its watchdog has reset it by then."""
     has_third_vote: bool = False
@@ -66,6 +70,11 @@ class Configuration:
     ignores_quorum: bool = False
     """Whether no-quorum-policy is ignore or freeze. Unlike with two_node, services then outlive a hung engine."""
     waits_for_all: bool = False
+    serves_after_lone_boot: bool = False
+    has_minority_quorum: bool = False
+    """Whether last_man_standing, allow_downscale or a tie-breaker is set."""
+    watched_address: str = ""
+    """The address for which the trace says which nodes the clients reach."""
     lag_s: float = 0
     """How much later than on an idle machine a daemon or a command may act. Virtual time has no lag."""
     roles: dict[Role, bool] = field(default_factory=dict)
@@ -75,6 +84,16 @@ class Configuration:
     """The addresses that are on the second network, eth1, and not on that of the clients."""
     routed_addresses: set[str] = field(default_factory=set)
     """The addresses that clients reach only on the node to which a provider routes them."""
+    announced_addresses: set[str] = field(default_factory=set)
+    """The addresses on `lo` that a routing daemon announces."""
+    checks: set[str] = field(default_factory=set)
+    checked_addresses: dict[str, bool] = field(default_factory=dict)
+    """The addresses that follow a health check, and whether a failed check bans them."""
+    followed: dict[str, Role] = field(default_factory=dict)
+    """For an address that prefers the hosts where a clone runs, that clone."""
+    priorities: dict[str, dict[str, int]] = field(default_factory=dict)
+    """For an address that returns to a better host, the score of each host."""
+    stickiness: dict[str, int] = field(default_factory=dict)
     colocations: set[Colocation] = field(default_factory=set)
     orders: list[Order] = field(default_factory=list)
     members: dict[str, list[str]] = field(default_factory=dict)
@@ -82,6 +101,9 @@ class Configuration:
     def apply(self, xml: Element) -> list[Setting]:
         """Read one change of the configuration, and return the switches that it sets."""
         self._add(xml)
+        self._add_preferences(xml)
+        for pair in xml.iterfind(".//nvpair[@name='lone-boot']"):
+            self.serves_after_lone_boot = pair.get("value") == "serve"
         created = [Setting(f"create {each.get('id')}", "on") for each in xml.iter("primitive") if each.get("class")]
         return [*created, *self._settings_in(xml)]
 
@@ -90,13 +112,20 @@ class Configuration:
         cloned = {each: clone for clone in xml.iter("clone") for each in clone.iter("primitive")}
         for primitive in xml.iter("primitive"):
             name = primitive.attrib.get("id", "")
-            if primitive.get("class") != "ocf" or Role(name) in self.roles:
+            if primitive.get("type") == "check":
+                self.checks.add(name)
+            is_built_in_helper = primitive.get("provider") == "standfast"
+            if primitive.get("class") not in ("ocf", "systemd") or is_built_in_helper or Role(name) in self.roles:
                 continue
             self.roles[Role(name)] = primitive not in cloned
             if primitive.get("type") == "IPaddr2":
                 self.addresses[name] = _value(primitive, "ip")
             if _value(primitive, "routed_by"):
                 self.routed_addresses.add(name)
+            elif _value(primitive, "nic") == "lo":
+                self.announced_addresses.add(name)
+            if stickiness := _value(primitive, "resource-stickiness"):
+                self.stickiness[name] = int(stickiness)
             if _value(primitive, "nic") == "eth1":
                 self.second_addresses.add(name)
             if primitive in cloned and _value(cloned[primitive], "promotable") == "true":
@@ -119,6 +148,20 @@ class Configuration:
             if colocation.get("score") == "INFINITY":
                 ends = (self._roles(colocation.get(end, ""), colocation.get(f"{end}-role") == "Promoted") for end in COLOCATED)
                 self.colocations |= {Colocation(*pair) for pair in product(*ends)}
+
+    def _add_preferences(self, xml: Element) -> None:
+        """Add the constraints that move an address from one healthy cluster node to another."""
+        for colocation in xml.iter("rsc_colocation"):
+            if colocation.get("score", "").isdecimal() and colocation.get("rsc") in self.addresses:
+                (self.followed[colocation.attrib["rsc"]],) = self._roles(colocation.attrib["with-rsc"], False)
+        for location in xml.iter("rsc_location"):
+            name, score = location.get("rsc", ""), location.get("score", "")
+            address = self.members.get(name, [name])[0]
+            for rule in location.iter("rule"):
+                if any(expression.get("attribute") in self.checks for expression in rule):
+                    self.checked_addresses[address] = rule.get("score") == "-INFINITY"
+            if address in self.stickiness and score.isdecimal():
+                self.priorities.setdefault(address, {})[location.attrib["node"]] = int(score)
 
     def _settings_in(self, xml: Element) -> Iterator[Setting]:
         """Yield the switches that a change sets. A location without a score is one that is being deleted."""

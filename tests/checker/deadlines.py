@@ -30,7 +30,13 @@ DAEMON_S = 2.5
 """A host whose daemon hangs or dies still answers pings and ARP, so the others wait this much longer, until its lease ends."""
 
 ADDRESS_LEASE_S = 6
-"""With a short timeout, the address's default lease of 5 s outlasts that wait. The kernel and the probes need the rest."""
+"""With a short timeout, the address's default lease of 5 s outlasts that wait. The kernel and the probes need the rest.
+
+That applies only if the keeper is out too. Otherwise the keeper removes the address itself.
+"""
+
+FAST_ANNOUNCED_S, ANNOUNCED_S = 7, 12
+"""No probe finds the holder of an address that BGP announces, so a takeover without fencing waits for the old lease."""
 
 REPAIR_S = 2
 """The nodes agree on the membership within this time after a repair."""
@@ -92,18 +98,24 @@ def failover_s(facts: Facts, roles: frozenset[Role]) -> float:
         seconds = FAST_FAILOVER_S
     else:
         seconds = configuration.timeout_s + TAKEOVER_S
+    if not configuration.has_fencing and any(role.resource in configuration.announced_addresses for role in roles):
+        seconds = FAST_ANNOUNCED_S if configuration.timeout_s <= FAST_TIMEOUT_S else ANNOUNCED_S
     return seconds + THIRD_VOTE_S * configuration.has_third_vote
 
 
 def _reaction_s(facts: Facts, roles: frozenset[Role], fault: Entry) -> float:
     """Return the published time after which the roles are started again, if no other fault overlaps with this one."""
+    if fault.kind is Fault.SICK:
+        return MONITOR_S
     seconds = failover_s(facts, roles)
     if facts.configuration.timeout_s <= FAST_TIMEOUT_S and any(each.begin_s < fault.begin_s for each in _faults(facts)):
         seconds += FAST_TIMEOUT_S - FAST_FAILOVER_S
     is_of_daemon = fault.kind in (Fault.HUNG, Fault.DEAD) and fault.begin_s not in facts.times(Fault.POWER_OFF, node=fault.node)
     if not is_of_daemon:
         return seconds
-    return max(seconds + DAEMON_S, ADDRESS_LEASE_S * any(map(facts.is_address, roles)))
+    no_keeper = facts.times(Fault.HUNG, Fault.DEAD, node=fault.node, subject="keeper") & times_of([fault])
+    is_left_to_kernel = bool(no_keeper) and any(map(facts.is_address, roles))
+    return max(seconds + DAEMON_S, ADDRESS_LEASE_S * is_left_to_kernel)
 
 
 def _storm_recovery_s(facts: Facts) -> float:

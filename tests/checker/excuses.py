@@ -9,9 +9,10 @@ from collections.abc import Callable
 from itertools import product
 
 from tests.checker.causes import lost
-from tests.checker.deadlines import RECOVERY_S, recovering
-from tests.checker.facts import DELIVERY_S, MONITOR_S, REJOIN_S, STOPS, SUCCESS, Facts, bans, remembered
+from tests.checker.deadlines import MARGIN_S, RECOVERY_S, recovering
+from tests.checker.facts import DELIVERY_S, JOIN_S, MONITOR_S, REJOIN_S, STOPS, SUCCESS, Facts, bans, remembered
 from tests.checker.rules import ROUTE_S, Claim, Harm
+from tests.checker.service_data import outdated
 from tests.checker.times import INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Entry, Fault, Seen, times_of
 
@@ -20,7 +21,8 @@ EXCUSES: dict[Harm, dict[str, Excuse]] = {harm: {} for harm in Harm}
 DOUBLED = Harm.TWO_COPIES, Harm.TWO_HOLDERS
 OUT_OF_ORDER = Harm.EARLY_START, Harm.EARLY_STOP
 MISPLACED = Harm.APART, Harm.BANNED
-LATE = Harm.OUTAGE, *MISPLACED
+UNSERVED = Harm.OUTAGE, Harm.MISDIRECTED
+LATE = *UNSERVED, *MISPLACED
 """The harms that consist in not acting in time. Whatever holds the cluster up on any node excuses them."""
 HARMLESS = Fault.POOR_NETWORK, Fault.NO_SECOND_CARRIER
 """Faults that keep no daemon from running, and no node from hearing another."""
@@ -37,6 +39,13 @@ HUNG_MANAGER_S, REPLACEMENT_INTERVAL_S = 30, 600
 """A manager is replaced after it has hung for 30 s, but only once in ten minutes."""
 ROUTE_READ_S = 20
 """A holder asks its provider for the route this often."""
+ROUTE_RETRY_S = 4
+"""A holder repeats a failed call to its provider at least this often."""
+DEVICE_RETRY_S = 60
+"""A fencing, or a call to OpenStack, has succeeded this long after the device or the cloud works again."""
+THIRD_VOTE_BLIP_S = 4.5
+PROBES_S = 1
+"""An address is added at most this long after the probes that found no holder."""
 ADMINISTRATOR_S = 600
 """If only a cleanup can end a case, the rig must type it this soon after the agent's wrong answer."""
 
@@ -109,6 +118,19 @@ def _split(facts: Facts, claim: Claim) -> Times:
     return _unfenced(facts, claim, silence)
 
 
+def _taken_from_heard_holder(facts: Facts, claim: Claim) -> Times:
+    """Return the overlaps that began when a node added the address although the holder would have answered its probes."""
+    configuration = facts.configuration
+    if claim.role.resource in configuration.routed_addresses | configuration.announced_addresses:
+        return NEVER
+    no_network = facts.cut(*claim.nodes, Fault.LAN_CUT) | union(facts.dark(claim.role, node) for node in claim.nodes)
+    found = []
+    for node, holder in (claim.nodes, claim.nodes[::-1]):
+        unheard = no_network | facts.times(Fault.FROZEN, node=holder)
+        found.append(facts.starts(claim.role, node) - unheard.extended(PROBES_S))
+    return claim.seen.touching(union(found)) if claim.role.resource not in configuration.second_addresses else NEVER
+
+
 @excuses(*DOUBLED)
 def split_brain(facts: Facts, claim: Claim) -> Times:
     split = _split(facts, claim)
@@ -116,7 +138,8 @@ def split_brain(facts: Facts, claim: Claim) -> Times:
         split &= facts.times(Fault.FORCED_QUORUM)
     if claim.harm is Harm.TWO_HOLDERS:
         heard = facts.cut(*claim.nodes, Fault.ONE_WAY) - facts.times(Fault.PACKET_LOSS, Fault.NO_CARRIER, Fault.FROZEN)
-        return split.extended(ANNOUNCED_S, _no_arp(facts, claim)) - (claim.seen & heard).after(ANNOUNCED_S)
+        unnoticed = split.extended(ANNOUNCED_S, _no_arp(facts, claim)) - (claim.seen & heard).after(ANNOUNCED_S)
+        return unnoticed - _taken_from_heard_holder(facts, claim)
     return _until_rejoined(facts, claim, split)
 
 
@@ -124,7 +147,7 @@ def split_brain(facts: Facts, claim: Claim) -> Times:
 def frozen_host(facts: Facts, claim: Claim) -> Times:
     frozen = _unfenced(facts, claim, _on_nodes(facts, claim, Fault.FROZEN) & facts.outlasting(_away(facts, claim)))
     if facts.is_address(claim.role):
-        return frozen.extended(2.65 + facts.configuration.timeout_s)
+        return frozen.extended(2.65 + facts.configuration.timeout_s) - _taken_from_heard_holder(facts, claim)
     resumed = {node: facts.times(Fault.FROZEN, node=node).touching(frozen).extended(REJOIN_S) for node in claim.nodes}
     stale_starts = union(facts.starts(claim.role, node) & times for node, times in resumed.items())
     return frozen.extended(2.65 + facts.configuration.timeout_s, facts.at_work()) - claim.seen.touching(stale_starts)
@@ -176,16 +199,16 @@ def fenced_from_the_disk(facts: Facts, claim: Claim) -> Times:
     return _on_nodes(facts, claim, Seen.NO_DISK_ACCESS)
 
 
-@excuses(*DOUBLED, Harm.OUTAGE)
+@excuses(*DOUBLED, *UNSERVED)
 def split_in_maintenance(facts: Facts, claim: Claim) -> Times:
     roles = facts.related(claim.role)
     missed = union(facts.maybe_unmanaged(roles, node) - facts.in_quorum(node) for node in claim.nodes)
     unmanaged = union(facts.maybe_unmanaged(roles, node) for node in claim.nodes)
-    absent = missed if claim.harm is Harm.OUTAGE else _split(facts, claim)
+    absent = missed if claim.harm in UNSERVED else _split(facts, claim)
     return _until_rejoined(facts, claim, _unfenced(facts, claim, between((unmanaged & absent).begins, unmanaged.ends)))
 
 
-@excuses(*DOUBLED, *OUT_OF_ORDER, *MISPLACED, Harm.NEEDLESS_STOP, Harm.NEEDLESS_FENCING)
+@excuses(*DOUBLED, *OUT_OF_ORDER, *MISPLACED, Harm.NEEDLESS_STOP, Harm.NEEDLESS_FENCING, Harm.OLD_DATA)
 def lying_fence_device(facts: Facts, claim: Claim) -> Times:
     return _until_rejoined(facts, claim, _on_nodes(facts, claim, Fault.FALSE_FENCING))
 
@@ -216,7 +239,7 @@ def failed_operation(facts: Facts, claim: Claim) -> Times:
     blocked = _unfenced(facts, claim, union(failed(node, "stop") for node in places))
     if claim.harm in MISPLACED:
         return _until_recovered(facts, blocked)
-    if claim.harm is not Harm.OUTAGE:
+    if claim.harm not in UNSERVED:
         return _until_recovered(facts, between((blocked & _away(facts, claim)).begins, blocked.ends))
     usable = union(facts.in_quorum(node) - failed(node, "start") - facts.maybe_banned(roles, node) for node in claim.nodes)
     return _until_recovered(facts, blocked | (union(failed(node, "start") for node in claim.nodes) - usable))
@@ -225,6 +248,55 @@ def failed_operation(facts: Facts, claim: Claim) -> Times:
 @excuses(Harm.EARLY_START)
 def unnoticed_crash(facts: Facts, claim: Claim) -> Times:
     return _of_related(facts, claim, Fault.CRASH).extended(MONITOR_S)
+
+
+@excuses(Harm.EARLY_START)
+def crash_before_a_promotion(facts: Facts, claim: Claim) -> Times:
+    """Return each demotion of the old primary during which the replica crashed, with the stop and the moment after it."""
+    calls = [call for call in facts.trace.entries(Seen.CALL, subject=claim.role.resource) if call.action in STOPS[True]]
+    crashes = _on_nodes(facts, claim, Fault.CRASH, subject=claim.role.resource)
+    crashes &= times_of([call for call in calls if call.action == "demote"])
+    return times_of(calls).extended(MARGIN_S).touching(crashes) if claim.role.is_primary else NEVER
+
+
+@excuses(Harm.NEEDLESS_STOP, *LATE)
+def crash_during_a_loss(facts: Facts, claim: Claim) -> Times:
+    """Return when quorum needed the vote of an engine that had restarted while a node was missing, until all were back."""
+    if not (facts.configuration.has_minority_quorum and facts.configuration.waits_for_all):
+        return NEVER
+    found = []
+    for node in facts.nodes:
+        crashes = facts.times(Fault.DEAD, node=node, subject="engine") - facts.before_boot
+        others = [each for each in facts.nodes if each != node]
+        unmet = crashes.extended(JOIN_S) - facts.engines.together(*others)
+        voteless = between(unmet.begins, facts.engines.together(*facts.nodes).after(JOIN_S).begins)
+        found.append(voteless - union(facts.may_have_quorum(*members) for members in facts.partitions if node not in members))
+    return _until_recovered(facts, union(found))
+
+
+@excuses(Harm.NEEDLESS_STOP)
+def third_vote_after_a_blip(facts: Facts, claim: Claim) -> Times:
+    """Return the time from the end of a long blip until the peer is back, and the time that the node's stops take."""
+    if not facts.configuration.has_third_vote:
+        return NEVER
+    alone = facts.alone(*claim.nodes)
+    blips = ((alone & _on_nodes(facts, claim, Fault.NO_THIRD_VOTE)) | facts.all_frozen).after(THIRD_VOTE_BLIP_S)
+    return between((instants(blips.ends) & alone).begins, alone.ends).extended(MARGIN_S, facts.at_work())
+
+
+@excuses(Harm.OLD_DATA)
+def old_data(facts: Facts, claim: Claim) -> Times:
+    configuration, (node,) = facts.configuration, claim.nodes
+    behind = outdated(facts, claim.role, node)
+    never_waits = configuration.serves_alone and not configuration.waits_for_all
+    if configuration.has_third_vote or configuration.witness or configuration.ignores_quorum or never_waits:
+        return behind
+    met, reboots = facts.engines.together(*facts.nodes), facts.reboots(node)
+    stayed_up = between(met.begins, reboots.begins)
+    ran_alone = facts.outlasting(facts.engines.alone(node)) & facts.ready(claim.role, node).extended(INSTANT_S)
+    went_down_serving = between((instants(reboots.begins) & ran_alone).begins, met.begins)
+    in_split_pair = stayed_up | went_down_serving if configuration.serves_alone else NEVER
+    return behind & (in_split_pair | facts.times(Fault.FORCED_QUORUM))
 
 
 @excuses(*OUT_OF_ORDER, Harm.FORBIDDEN_START, Harm.NEEDLESS_STOP)
@@ -273,7 +345,7 @@ def interrupted_migration(facts: Facts, claim: Claim) -> Times:
     return migrations & _until_recovered(facts, probes & _until_recovered(facts, migrations))
 
 
-@excuses(Harm.OUTAGE)
+@excuses(*UNSERVED)
 def filtered_clients(facts: Facts, claim: Claim) -> Times:
     cuts = [facts.times(Fault.LAN_CUT, node=node, subject="client") & facts.in_quorum(node) for node in facts.nodes]
     return _until_recovered(facts, union(cuts)) if any(map(facts.is_address, facts.related(claim.role))) else NEVER
@@ -288,7 +360,9 @@ def returning_carrier(facts: Facts, claim: Claim) -> Times:
 @excuses(*LATE)
 def slow_member(facts: Facts, claim: Claim) -> Times:
     hung = union(facts.times(Fault.HUNG, node=node, subject="manager").first(HUNG_MANAGER_S) for node in facts.nodes)
-    slow = _until_recovered(facts, hung | facts.times(Fault.OVERLOAD, Fault.BAD_DISK))
+    # Nobody waits for a write that fails at once, or for the disk of a host that is no member.
+    slow_disks = union(facts.times(Fault.BAD_DISK, node=node, subject="") & facts.in_quorum(node) for node in facts.workers)
+    slow = _until_recovered(facts, hung | facts.times(Fault.OVERLOAD)) | slow_disks.extended(MARGIN_S, facts.at_work())
     # A slow member only prolongs a recovery that something else has made necessary.
     begun = recovering(facts, claim.role, claim.nodes, instants(claim.applies.begins))
     return between((begun & slow).begins, slow.ends)
@@ -310,20 +384,28 @@ def two_routed_holders(facts: Facts, claim: Claim) -> Times:
     return _until_rejoined(facts, claim, _unfenced(facts, claim, facts.outlasting(_away(facts, claim))))
 
 
-@excuses(Harm.MISROUTED)
+@excuses(Harm.MISROUTED, Harm.MISDIRECTED)
 def route_on_a_dead_host(facts: Facts, claim: Claim) -> Times:
     """Return each time in which the node was alone, from the moment when its peer took the address beside it.
 
     A peer without power is an excuse only until the node has asked the provider again.
     """
-    alone = facts.alone(*claim.nodes) if facts.configuration.serves_alone else NEVER
+    is_routed_pair = facts.configuration.serves_alone and claim.role.resource in facts.configuration.routed_addresses
+    alone = facts.alone(claim.nodes[0]) if is_routed_pair else NEVER
     known_off = facts.times(Fault.POWER_OFF).after(ROUTE_READ_S + ROUTE_S)
     return _unfenced(facts, claim, between((alone & facts.doubled(claim.role)).begins, alone.ends)) - known_off
 
 
 @excuses(*LATE, Harm.MISROUTED, Harm.CONTESTED_ROUTE)
 def failing_device_or_cloud(facts: Facts, claim: Claim) -> Times:
-    return facts.times(Fault.BAD_FENCE_DEVICE, Fault.BAD_CLOUD).extended(60, facts.at_work())
+    """Return how long a fault holds things up. A provider's API delays only the route, and OpenStack the takeover itself."""
+    found = []
+    if claim.harm in LATE:
+        blocking = (Fault.BAD_FENCE_DEVICE, Fault.BAD_CLOUD) if facts.configuration.has_cloud else (Fault.BAD_FENCE_DEVICE,)
+        found.append(facts.times(*blocking).extended(DEVICE_RETRY_S, facts.at_work()))
+    if claim.harm in (Harm.MISROUTED, Harm.CONTESTED_ROUTE, Harm.MISDIRECTED):
+        found.append(facts.times(Fault.BAD_CLOUD).extended(ROUTE_RETRY_S + ROUTE_S))
+    return union(found)
 
 
 @excuses(Harm.LOST_CHANGE)

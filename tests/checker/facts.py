@@ -55,6 +55,8 @@ class Facts:
     def __init__(self, trace: Trace) -> None:
         self.trace, self.times, self.configuration = trace, trace.times, trace.configuration
         self.nodes = trace.configuration.nodes
+        self.workers = tuple(node for node in self.nodes if node != self.configuration.witness)
+        """The nodes that can run resources."""
         self.results: dict[object, object] = {}
         self.calls: dict[tuple[str, str], list[Entry]] = defaultdict(list)
         for call in trace.entries(Seen.CALL):
@@ -153,6 +155,20 @@ class Facts:
         is_second = role.resource in self.configuration.second_addresses
         return self.times(Fault.NO_SECOND_CARRIER if is_second else Fault.NO_CARRIER, node=node)
 
+    def sick(self, address: Role, node: str) -> Times:
+        """Return when a health check that the address follows was made to fail on the node."""
+        asks_for_carrier = any(check.endswith("-carrier") for check in self.configuration.checks)
+        kinds = (Fault.SICK, Fault.NO_CARRIER) if asks_for_carrier else (Fault.SICK,)
+        return self.times(*kinds, node=node) if address.resource in self.configuration.checked_addresses else NEVER
+
+    def reboots(self, node: str) -> Times:
+        return self.times(Fault.POWER_OFF, Fault.SHUTDOWN, node=node)
+
+    @cached_property
+    def engines(self) -> Facts:
+        """What follows about the engines alone, which count votes and silence whatever the other daemons do."""
+        return self.without(lambda fault: fault.subject in ("manager", "keeper"))
+
     @remembered
     def alone(self, node: str) -> Times:
         """Return when the node was together with no other."""
@@ -185,9 +201,34 @@ class Facts:
             times = self.may_have_quorum(*members)
             for outsider in set(self.nodes) - set(members) if times else ():
                 for others in combinations(members, len(members) - 1):
-                    times -= self.may_have_quorum(outsider, *others) if not others else self.together(outsider, *others)
+                    times -= self._rival(outsider, others, members)
             found[members] = times
         return found
+
+    def _rival(self, outsider: str, others: tuple[str, ...], members: tuple[str, ...]) -> Times:
+        """Return when `outsider` and `others` could have had the quorum instead of `members`."""
+        if not others:
+            return self.may_have_quorum(outsider) - self._waits_since_boot(outsider)
+        if others == (self.configuration.witness,):
+            return self.together(outsider, *others) - self._keeps_witness(members[0], outsider)
+        return self.together(outsider, *others)
+
+    def _waits_since_boot(self, node: str) -> Times:
+        """Return when the node had gone down beside its peers, and had not met them since. It then has no quorum by itself."""
+        if not self.configuration.waits_for_all:
+            return NEVER
+        met = self.together(*self.nodes)
+        left = instants(self.reboots(node).begins) & met.after(REJOIN_S).extended(INSTANT_S)
+        given_up = between(left.begins, met.begins) - met
+        return given_up - self.times(Fault.FORCED_QUORUM)
+
+    def _keeps_witness(self, node: str, peer: str) -> Times:
+        """Return when the witness heard both nodes of a split, and had to stay with this one, which alone held addresses."""
+        witness, addresses = self.configuration.witness, list(map(Role, self.configuration.addresses))
+        contest = (self.together(node, witness) & self.together(peer, witness)) - self.together(node, peer)
+        holds = union(self.active(each, node) for each in addresses) - union(self.active(each, peer) for each in addresses)
+        settled = (holds - self.unreachable(node)).after(JOIN_S) & self.together(node, witness).after(REJOIN_S)
+        return between((instants(contest.begins) & settled).begins, contest.ends + self.unreachable(node).begins)
 
     @remembered
     def in_quorum(self, node: str) -> Times:
@@ -287,7 +328,9 @@ class Facts:
     @remembered
     def maybe_banned(self, roles: frozenset[Role], node: str) -> Times:
         settings = {setting for role in roles for setting in bans(role, node)}
-        return union(self.maybe(setting, node) for setting in settings) | self.times(Fault.SHUTDOWN, node=node)
+        failing = [self.sick(role, node) for role in roles if self.configuration.checked_addresses.get(role.resource)]
+        banned = union(self.maybe(setting, node) for setting in settings) | union(failing).extended(MONITOR_S)
+        return banned | self.times(Fault.SHUTDOWN, node=node)
 
     @cached_property
     def cleanups(self) -> Times:

@@ -1,4 +1,4 @@
-"""The five rules of docs/reliability.md, each as claims about every resource and node."""
+"""The seven rules of docs/reliability.md, each as claims about every resource and node."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from enum import Enum
 from itertools import combinations, pairwise, product
 from typing import NamedTuple
 
-from tests.checker.causes import causes_to_fence, causes_to_stop, lost
+from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_maintenance, lost, outranked, wins_fencing_race
 from tests.checker.configuration import Role
 from tests.checker.deadlines import failover_s, recovering
 from tests.checker.facts import REJOIN_S, SUCCESS, Facts, bans, remembered
+from tests.checker.service_data import has_data, last_to_run, outdated
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault, Seen
 
@@ -37,6 +38,8 @@ class Harm(Enum):
     NEEDLESS_FENCING = 4, "is fenced without cause"
     FORBIDDEN_START = 4, "is started although unmanaged, blocked or banned"
     LOST_CHANGE = 5, "was confirmed and is lost"
+    MISDIRECTED = 6, "does not lead clients to a host that runs its service"
+    OLD_DATA = 7, "starts on older data than another host has served"
 
     def __init__(self, rule: int, words: str) -> None:
         self.rule, self.words = rule, words
@@ -74,7 +77,7 @@ def fencing_comes_first(facts: Facts) -> Iterator[Claim]:
 @remembered
 def _unfenced_absences(facts: Facts, node: str) -> Times:
     """Return each time in which no other engine heard the node, up to the node's first fencing."""
-    absences = facts.without(lambda fault: fault.subject in ("manager", "keeper")).alone(node)
+    absences = facts.engines.alone(node)
     if facts.configuration.has_watchdogs:
         return absences.first(facts.configuration.fencing_delay_s)
     fencings = [each for each in facts.trace.entries(Seen.FENCING, node=node) if each.exit_code in (None, SUCCESS)]
@@ -127,16 +130,23 @@ def service_returns(facts: Facts) -> Iterator[Claim]:
 
 def _after_deadline(facts: Facts, claim: Claim, news: Times = NEVER) -> Claim:
     """Return the claim without the times in which the cluster may still be reacting to a fault, a command or `news`."""
-    reacting = recovering(facts, claim.role, claim.nodes, news | instants(claim.applies.begins))
+    reacting = recovering(facts, claim.role, claim.nodes, news | instants(claim.applies.begins) | _handovers(facts, claim.role))
     # The rule is in force while its published time runs, but not while storms or agents postpone the deadline.
     postponed = Times((begin_s, end_s - failover_s(facts, facts.related(claim.role))) for begin_s, end_s in reacting)
     return claim._replace(seen=claim.seen - reacting, applies=claim.applies - postponed)
 
 
+def _handovers(facts: Facts, role: Role) -> Times:
+    """Return the moments at which the role, or one that is tied to it, began to follow its address to a better host."""
+    roles = facts.related(role)
+    places = product(filter(facts.is_address, roles), facts.workers)
+    return union(facts.stops(each, node) & outranked(facts, address, node) for address, node in places for each in roles)
+
+
 def wanted_services(facts: Facts) -> Iterator[Claim]:
     """Yield the claims of rule 3 without any time to recover."""
     for role, is_exclusive in facts.configuration.roles.items():
-        for nodes in [facts.nodes] if is_exclusive else [(node,) for node in facts.nodes]:
+        for nodes in [facts.workers] if is_exclusive else [(node,) for node in facts.workers]:
             idle = {node: facts.times(Fault.FROZEN, node=node) | facts.dark(role, node) for node in nodes}
             served = union(facts.ready(role, node) - idle[node] for node in nodes)
             served -= facts.times(Seen.UNANSWERED, subject=role.resource)
@@ -166,9 +176,57 @@ def _may_act(facts: Facts, roles: frozenset[Role], node: str) -> Times:
         quorate |= facts.may_have_quorum(node) - facts.unreachable(node) - rival_reached
     if facts.configuration.waits_for_all:
         starts = facts.times(Fault.DEAD, node=node, subject="engine")
-        quorate &= between(facts.together(*facts.nodes).after(2).begins, starts.begins)
+        quorate &= between(facts.together(*facts.nodes).after(2).begins, starts.begins) | _need_not_wait(facts, roles, node)
     configured = between([command.end_s for command in facts.trace.entries(Seen.COMMAND) if command.exit_code == SUCCESS], ())
     return (quorate & configured) - facts.maybe_unmanaged(roles, node)
+
+
+def _need_not_wait(facts: Facts, roles: frozenset[Role], node: str) -> Times:
+    """Return when a host of a pair could have run these roles although it had booted alone (docs/nodes.md)."""
+    if not (facts.configuration.serves_after_lone_boot and facts.configuration.serves_alone):
+        return NEVER
+    return last_to_run(facts, node) if any(has_data(facts, role) for role in roles) else ALWAYS
+
+
+def clients_reach_the_service(facts: Facts) -> Iterator[Claim]:
+    """Rule 6: if a host that clients can reach runs the service, and may, then the clients reach such a host and no other."""
+    address = Role(facts.configuration.watched_address)
+    if address not in facts.configuration.roles:
+        return
+    offers = {node: _offers_service(facts, address, node) for node in facts.workers}
+    reached = {node: facts.times(Seen.REACHED, node=node, subject=address.resource) for node in facts.workers}
+    unserved = ~union(reached.values()) | union(reached[node] - offers[node] for node in facts.workers)
+    available = union(offers[node] & _may_have_clients(facts, address, node) for node in facts.workers)
+    route_s = ROUTE_S if address.resource in facts.configuration.routed_addresses else 0
+    news = instants(unserved.begins + available.begins).extended(route_s)
+    yield _after_deadline(facts, Claim(Harm.MISDIRECTED, address, facts.workers, unserved, available), news)
+
+
+def _offers_service(facts: Facts, address: Role, node: str) -> Times:
+    """Return when the node ran all that clients of the address expect. If nothing else is known, that is the address."""
+    configuration = facts.configuration
+    services = [role for role in facts.related(address) if has_data(facts, role)]
+    if address.resource in configuration.followed:
+        services.append(configuration.followed[address.resource])
+    if not services and address.resource not in configuration.checked_addresses:
+        services = [address]
+    return ~union(~facts.ready(service, node) for service in services) - facts.sick(address, node)
+
+
+def _may_have_clients(facts: Facts, address: Role, node: str) -> Times:
+    """Return when the node was allowed the address, and could be reached. In a split pair, a side that serves may go on."""
+    roles, times = facts.related(address), _may_serve(facts, address, node)
+    if facts.configuration.serves_alone and not facts.configuration.has_fencing:
+        serving = union(facts.ready(role, node) for role in roles if facts.configuration.roles[role])
+        times |= (serving & facts.may_have_quorum(node)) - facts.maybe_banned(roles, node) - facts.maybe_unmanaged(roles, node)
+    return times - facts.unreachable(node)
+
+
+def data_is_current(facts: Facts) -> Iterator[Claim]:
+    """Rule 7: a service with data never starts on data that is older than what another host has served."""
+    for role, node in product(facts.configuration.roles, facts.workers):
+        if has_data(facts, role):
+            yield Claim(Harm.OLD_DATA, role, (node,), facts.starts(role, node) & outdated(facts, role, node))
 
 
 def route_follows(facts: Facts) -> Iterator[Claim]:
@@ -194,6 +252,8 @@ def nothing_without_cause(facts: Facts) -> Iterator[Claim]:
 
         settings = bans(role, node) + [f"maintenance {owner}" for owner in ("cluster", node, role.resource)]
         forbidden = union(facts.surely(setting, node) for setting in settings)
+        if facts.configuration.roles[role]:
+            forbidden |= left_in_maintenance(facts, role, node)
         # A failed start bans a node and a failed stop blocks it, until a cleanup or until the node has left.
         forgotten = facts.cleanups.extended(1) | (~facts.in_quorum(node)).extended(REJOIN_S)
         forbidden |= between((facts.failures(role.resource, node, "start", "stop") - forgotten).begins, forgotten.begins)
@@ -206,6 +266,11 @@ def nothing_without_cause(facts: Facts) -> Iterator[Claim]:
         resets -= (causes | lost(facts, node)).extended(REJOIN_S)
         fencings = instants(facts.times(Seen.FENCING, node=node).begins)
         yield Claim(Harm.NEEDLESS_FENCING, Role("a host"), (node,), fencings | resets, ~causes)
+        if winning := wins_fencing_race(facts, node):
+            shots = [each for each in facts.trace.entries(Seen.FENCING, node=node) if each.exit_code in (None, SUCCESS)]
+            yield Claim(
+                Harm.NEEDLESS_FENCING, Role("the favoured host"), (node,), instants(each.begin_s for each in shots) & winning
+            )
 
 
 def changes_survive(facts: Facts) -> Iterator[Claim]:
@@ -229,4 +294,6 @@ RULES = (
     route_follows,
     nothing_without_cause,
     changes_survive,
+    clients_reach_the_service,
+    data_is_current,
 )

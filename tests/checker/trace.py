@@ -28,9 +28,10 @@ class Fault(StrEnum):
     PACKET_LOSS = auto()
     POOR_NETWORK = auto()  # Loss or jitter that the cluster must tolerate, but that may slow it down.
     OVERLOAD = auto()
-    BAD_DISK = auto()
+    BAD_DISK = auto()  # "fails" if writes fail at once. Otherwise they are slow.
     LOST_DISK = auto()
     CRASH = auto()  # The service that dies, or the address that somebody deletes.
+    SICK = auto()  # The node's health checks fail.
     BAD_AGENT = auto()  # The resource.
     LYING_AGENT = auto()  # The resource.
     BAD_FENCE_DEVICE = auto()
@@ -49,6 +50,7 @@ class Seen(StrEnum):
     CALL = auto()  # An agent works on the resource.
     ADDRESS = auto()  # The node's kernel has the address.
     ROUTE = auto()  # The provider sends the address's traffic to the node.
+    REACHED = auto()  # The node answers a client of the address, which follows ARP, a router's table or a provider's route.
     UNANSWERED = auto()  # The client gets no answer from the address.
     FENCING = auto()  # A fence agent works against the node.
     WATCHDOG_RESET = auto()

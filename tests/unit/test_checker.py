@@ -157,7 +157,7 @@ def test_checker_finds_the_planted_violation(name: str) -> None:
 
 
 def test_each_harm_has_a_planted_violation() -> None:
-    assert {harm for harm, _ in (*PLANTED.values(), *PLANTED_ROUTES.values())} == set(Harm)
+    assert {harm for harm, _ in (*PLANTED.values(), *PLANTED_ROUTES.values(), *PLANTED_IN_A_PAIR.values())} == set(Harm)
 
 
 @pytest.mark.parametrize("name", RIGHT)
@@ -234,6 +234,24 @@ BORDERS = {
         [call(40, "n2", "vm", "stop"), call(56, "n2", "vm", "stop")],
         [call(50, "n1", "vm", "migrate_to")],
         [call(30, "n1", "vm", "migrate_to")],
+    ),
+    "a replica crashes during the demotion": (
+        Harm.EARLY_START,
+        [Entry(Fault.CRASH, 50, 50, "n2", "db"), call(70.1, "n2", "db", "promote")],
+        [call(49, "n1", "db", "demote", 21)],
+        [call(51, "n1", "db", "demote", 19)],
+    ),
+    "a member's disk is slow": (
+        Harm.OUTAGE,
+        [CRASH, *restart(90)],
+        [Entry(Fault.BAD_DISK, 45, 90, "n2")],
+        [Entry(Fault.BAD_DISK, 45, 90, "n2", "fails")],
+    ),
+    "a slow disk belongs to a member": (
+        Harm.OUTAGE,
+        [CRASH, *restart(90), Entry(Fault.BAD_DISK, 45, 90, "n2")],
+        [],
+        silence("n2", 10, 200),
     ),
     "a migration is repeated": (
         Harm.REPEATED,
@@ -312,9 +330,92 @@ def test_route_must_return_to_the_holder_soon_after_a_split_but_not_before(name:
 
 def test_failing_api_excuses_a_late_route_but_no_stop() -> None:
     outage = Entry(Fault.BAD_CLOUD, 40, 100)
-    assert route_harms(outage, *SPLIT_PAIR, *routes((52.5, "n2"), (101, "n1"))) == set()
+    assert route_harms(outage, *SPLIT_PAIR, *routes((52.5, "n2"), (106, "n1"))) == set()
+    assert route_harms(outage, *SPLIT_PAIR, *routes((52.5, "n2"), (108, "n1"))) == {Harm.MISROUTED}
     restarted = Entry(Seen.ADDRESS, 2, 60, "n1", "vip"), Entry(Seen.ADDRESS, 61, node="n1", subject="vip")
-    assert route_harms(outage, *restarted, *routes()) == {Harm.NEEDLESS_STOP}
+    assert route_harms(outage, *restarted, *routes()) == {Harm.NEEDLESS_STOP, Harm.OUTAGE}
+
+
+def pair_harms(*entries: Entry, **settings: object) -> set[Harm]:
+    """Return what these entries break in a pair as `crm cluster init` makes it. n1 has started its service, and is reached."""
+    defaults = {"serves_alone": True, "waits_for_all": True, "serves_after_lone_boot": True, "watched_address": "vip"}
+    configuration = Configuration(**{"nodes": ("n1", "n2"), "silence_s": 5, "timeout_s": 5.5, **defaults, **settings})
+    configuration.roles, configuration.addresses = {Role("vip"): True, Role("app"): True}, {"vip": "192.0.2.100"}
+    configuration.members = {"group": ["vip", "app"]}
+    trace = Trace(configuration, [command(1.85, "create vip"), call(2.1, "n1", "app", "start"), *entries])
+    return {each.claim.harm for each in findings(trace, 200)}
+
+
+def reached(node: str, begin_s: float, end_s: float = END_S) -> Entry:
+    return Entry(Seen.REACHED, begin_s, end_s, node, "vip")
+
+
+def off(node: str, begin_s: float, end_s: float = END_S) -> list[Entry]:
+    return [Entry(Fault.POWER_OFF, begin_s, end_s, node), Entry(Fault.DEAD, begin_s, end_s, node, "engine")]
+
+
+UNHEARD_BOOT = [HOLDER, *off("n2", 40, 50), Entry(Fault.CUT, 49, 110, "n1", "n2")]
+BOTH_REBOOT = [*off("n1", 60, 100), *off("n2", 90), call(47, "n2", "app", "start"), call(121, "n1", "app", "start")]
+STOPPED_IN_MAINTENANCE = [
+    command(40, "maintenance n1"),
+    Entry(Fault.SHUTDOWN, 45, 45.1, "n1"),
+    *(Entry(Fault.DEAD, 45.1, END_S, "n1", daemon) for daemon in ("engine", "manager")),
+]
+CALM_SPLIT = [Entry(Fault.CUT, 50, 80, "n1", "n2"), Entry(Fault.CUT, 50, 80, "n2", "n1")]
+PLANTED_IN_A_PAIR = {
+    "a standby draws the clients": (Harm.MISDIRECTED, [*UNHEARD_BOOT, reached("n1", 2, 51), reached("n2", 51, 110)]),
+    "a router also sends clients to the standby": (Harm.MISDIRECTED, [*UNHEARD_BOOT, reached("n1", 2), reached("n2", 51, 110)]),
+    "the holder yields to a standby that waits": (Harm.NEEDLESS_STOP, [*UNHEARD_BOOT, call(90, "n1", "app", "stop")]),
+    "a host that had stopped its service boots alone": (
+        Harm.OLD_DATA,
+        [*silence("n1", 40, 70), call(46, "n1", "app", "stop"), *BOTH_REBOOT],
+    ),
+    "a host that went down first boots alone": (Harm.OLD_DATA, BOTH_REBOOT),
+    "the last host to run waits for its peer": (Harm.OUTAGE, [HOLDER, *off("n2", 20), *off("n1", 60, 70)]),
+    "a peer's maintenance is forgotten": (Harm.FORBIDDEN_START, [*STOPPED_IN_MAINTENANCE, call(90, "n2", "app", "start")]),
+    "a thawed host takes the address back": (
+        Harm.TWO_HOLDERS,
+        [
+            Entry(Fault.FROZEN, 40, 60, "n1"),
+            Entry(Seen.ADDRESS, 46, END_S, "n2", "vip"),
+            Entry(Seen.ADDRESS, 60, 61, "n1", "vip"),
+        ],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", PLANTED_IN_A_PAIR)
+def test_checker_finds_the_planted_violation_in_a_pair(name: str) -> None:
+    harm, entries = PLANTED_IN_A_PAIR[name]
+    assert harm in pair_harms(*entries)
+
+
+def test_standby_that_boots_unheard_and_draws_no_client_breaks_no_rule() -> None:
+    assert pair_harms(*UNHEARD_BOOT, reached("n1", 2)) == set()
+
+
+def test_old_data_is_excused_after_both_hosts_ran_alone_and_with_a_third_vote() -> None:
+    assert Harm.OLD_DATA not in pair_harms(*silence("n1", 40, 70), *BOTH_REBOOT)
+    assert Harm.OLD_DATA not in pair_harms(*BOTH_REBOOT, has_third_vote=True, serves_alone=False)
+
+
+@pytest.mark.parametrize(("loser", "is_needless"), [("n1", True), ("n2", False)])
+def test_fencing_delay_decides_which_host_of_a_split_pair_survives(loser: str, is_needless: bool) -> None:
+    found = pair_harms(*CALM_SPLIT, Entry(Seen.FENCING, 56, 56.5, loser), has_fencing=True, favoured_node="n1")
+    assert (Harm.NEEDLESS_FENCING in found) == is_needless
+
+
+def test_holder_must_keep_the_witness_if_the_nodes_lose_only_each_other() -> None:
+    witnessed = {"nodes": ("n1", "n2", "n3"), "witness": "n3", "serves_alone": False, "waits_for_all": False}
+    assert pair_harms(HOLDER, reached("n1", 2), *CALM_SPLIT, **witnessed) == set()
+    assert Harm.NEEDLESS_STOP in pair_harms(HOLDER, *CALM_SPLIT, call(57, "n1", "app", "stop"), **witnessed)
+
+
+@pytest.mark.parametrize(("daemons", "due_s"), [(["engine"], 53.75), (["engine", "keeper"], 56.75)])
+def test_address_waits_for_the_kernel_only_if_its_keeper_is_out_too(daemons: list[str], due_s: float) -> None:
+    configuration = Configuration(("n1", "n2", "n3"), 0, 1.5, roles={Role("vip"): True}, addresses={"vip": "192.0.2.100"})
+    entries = [command(1.85, "create vip"), Entry(Seen.ADDRESS, 2, 51, "n1", "vip"), *(hang(50, 200, each) for each in daemons)]
+    assert [round(each.begin_s, 2) for each in findings(Trace(configuration, entries), 100)] == [due_s]
 
 
 @pytest.mark.parametrize("has_fencing", [False, True])

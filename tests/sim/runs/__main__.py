@@ -37,6 +37,7 @@ from tests.sim.runs import engine_run, exhaustive_search
 from tests.sim.runs.choose_configuration import choose_varied_plan
 from tests.sim.runs.choose_day import choose_day, choose_rented_day
 from tests.sim.runs.choose_faults import choose_plan
+from tests.sim.runs.choose_owners_day import choose_owners_day
 from tests.sim.runs.exhaustive_progress import BadTally, search_cluster
 from tests.sim.runs.pause_run import BadCounts, Counts, PauseRun, read_counts
 from tests.sim.runs.play_run import ClusterRun
@@ -50,6 +51,8 @@ from tests.sim.runs.timeline_drawing import TimelineDrawing
 CRASHES_AMONG = 64
 RENTED_EVERY, FIRST_RENTED_SEED = 20, 12
 """These seeds draw a day on rented servers."""
+OWNERS_DAYS = (0, 4, 6, 8, 14, 16)
+"""Seeds with these remainders by RENTED_EVERY draw a cluster that our own commands have set up. That is six days in ten."""
 SEARCHED_SEEDS_MAX = 10_000
 """`--having` looks at the plans of this many seeds."""
 SEEDS_PER_PROGRESS_LINE = 250
@@ -80,6 +83,8 @@ def plan_of(seed: int, *, is_basic: bool) -> RunPlan:
         return choose_plan(seed)
     if seed % RENTED_EVERY == FIRST_RENTED_SEED:
         return choose_rented_day(seed)
+    if seed % RENTED_EVERY in OWNERS_DAYS:
+        return choose_owners_day(seed)
     return choose_varied_plan(seed) if seed % 2 else choose_day(seed)
 
 

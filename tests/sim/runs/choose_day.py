@@ -62,7 +62,7 @@ def choose_day(seed: int, *, is_live: bool = False) -> RunPlan:
         clients=1,
     )
     settings = _in_some_world(SeededRandom(seed, "world"), settings)
-    day = _Day(chance, settings, is_live=is_live)
+    day = Day(chance, settings, is_live=is_live)
     for _ in range(1 if is_live else chance.between(1, 3)):
         day.add_incident()
     nodes = tuple(NodeId(number + 1) for number in range(settings.nodes))
@@ -76,7 +76,7 @@ def choose_rented_day(seed: int) -> RunPlan:
     chance = SeededRandom(seed, "rented day")
     cluster = chance.choice((*CLUSTERS, *[ClusterSettings(nodes=2, two_node=True)] * 6))
     settings = replace(cluster, resources=chance.choice(("vip", "vip", "vip+svc")), clients=0, parts="routing-provider")
-    day = _Day(chance, settings, is_live=False)
+    day = Day(chance, settings, is_live=False)
     for _ in range(chance.between(2, 3)):
         day.add_incident_on_rented_servers()
     nodes = tuple(NodeId(number + 1) for number in range(settings.nodes))
@@ -114,7 +114,9 @@ def _choose_slow_monitors(seed: int, settings: ClusterSettings) -> list[Fault]:
     return [Fault(0, f"slow {service} monitor {chance.between(*SLOW_MONITOR_MS)}") for service in services]
 
 
-class _Day:
+class Day:
+    """Collects the faults of one incident after another."""
+
     def __init__(self, chance: SeededRandom, settings: ClusterSettings, *, is_live: bool) -> None:
         self._settings, self._is_live = settings, is_live
         self._chance, self._nodes = chance, "ABC"[: settings.nodes]

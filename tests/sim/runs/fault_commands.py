@@ -3,6 +3,8 @@
     start N.. | stop N.. | power N.. | kill N.. | kill-engine N | kill-manager N | kill-keeper N     processes and power
     restart-engine N MS                 kill -9 of the engine, which runs again after MS
     restart-manager N MS                `systemctl restart standfast`, which takes MS
+    upgrade N                           the current release replaces that of `old_level`, and the daemons restart
+    sick N | cure N                     its health checks fail, and pass again
     pause N [engine|manager|keeper] | resume N | freeze N | thaw N [stood]         SIGSTOP; a virtual machine that is paused
     wedge-keeper N                                                                 it hangs until `resume`, and cannot be killed
     stall N MS                          an overcommitted hypervisor gives it no processor for so long
@@ -13,6 +15,7 @@
     kill-after-write N K                kill -9 of the engine or manager that makes the K-th next write to disk
     wall N SECONDS                      its wall clock jumps
     cut A B [link L] | cut A -> B | mend A B | mend | isolate N | rejoin N      links between nodes; clients have ports from 100
+    filter A B                          a firewall drops the cluster's packets between them, until `mend A B`. ARP passes
     lan-cut A B | lan-mend A B | carrier N on [PORT_MS]|off             the segment alone, the cable
     network KEY=VALUE..                 delay, jitter, loss, duplication, corruption on all links
     disk N none|full|fsync|eio|read-only|slow | disk N stalls MS    each fsync takes so long, and blocks its caller
@@ -49,7 +52,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import replace
-from itertools import product
+from itertools import permutations, product
 
 from standfast.agents.ip.ip_effects import InterfaceAddress, RouteWithSourceAddress
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -60,7 +63,7 @@ from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 from tests.checker.facts import Facts
 from tests.checker.trace import Fault, Trace
-from tests.sim.world.checked_cluster import CheckedCluster
+from tests.sim.world.checked_cluster import UPLINK_PORT, CheckedCluster
 from tests.sim.world.faulty_agents import AgentBehaviour, SwitchBehaviour
 from tests.sim.world.faulty_neutron import ApiFault, CloudUsers
 from tests.sim.world.simulated_people import SERVICE, VIP
@@ -124,6 +127,9 @@ class FaultCommands:
             "clear": world.people.clear,
             "cleanup": world.people.cleanup,
             "replay": world.replay,
+            "upgrade": world.upgrade,
+            "sick": world.sick_hosts.add,
+            "cure": world.sick_hosts.discard,
         }
         self._verbs: dict[str, Callable[[list[str]], None]] = {
             "pause": lambda words: world.pause_processes(_node(words[0]), words[1] if len(words) > 1 else "all"),
@@ -140,6 +146,7 @@ class FaultCommands:
             "wall": self._wall,
             "cut": self._cut,
             "mend": self._mend,
+            "filter": self._filter,
             "lan-cut": lambda words: self._lan(words, is_cut=True),
             "lan-mend": lambda words: self._lan(words, is_cut=False),
             "carrier": self._carrier,
@@ -264,6 +271,10 @@ class FaultCommands:
                 for link in links:
                     self.world.cut_link_one_way(NodeId(a), NodeId(b), link)
 
+    def _filter(self, words: list[str]) -> None:
+        for (source, target), link in product(permutations(map(_node, words)), range(self.world.links)):
+            self.world.network.cut(source, target, link)
+
     def _mend(self, words: list[str]) -> None:
         if not words:
             self.world.network.cuts.clear()
@@ -277,7 +288,9 @@ class FaultCommands:
                 self.world.mend_wire(NodeId(pair[0]), NodeId(pair[1]), link)
 
     def _others(self, node: NodeId) -> list[int]:
-        return [int(n) for n in self.world.hosts if n != node] + list(self.world.segment.clients)
+        world = self.world
+        clients = [UPLINK_PORT] if world.settings.has_routed_clients and not world.segment.clients else world.segment.clients
+        return [*(int(n) for n in world.hosts if n != node), *clients]
 
     def _isolate(self, node: NodeId, *, is_port_only: bool = False) -> None:
         """Cut the node off. With `is_port_only`, the networks that parts have added still work."""

@@ -207,6 +207,7 @@ class ClusterRun:
         self.commands.end_cpu_bursts()
         world.network.heal()
         world.segment.heal()
+        world.sick_hosts.clear()
         world.switch.behaviour = SwitchBehaviour.WORKS
         if world.device is not None:
             self.commands.do("qnetd works")
@@ -266,7 +267,7 @@ class ClusterRun:
         people, by = self.world.people, self.plan.core[0]
         self._outsiders_when_tidied = self._present_outsiders()
         people.clear(by)
-        for node in self.world.hosts:
+        for node in self.world.members:
             people.attribute(by, node, "standby", "off")
         for resource, target in tuple(people.banned):
             people.ban(by, resource, target, "off")

@@ -10,16 +10,18 @@ from functools import partial
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.controller import node_effects as fx
-from standfast.engine.embedded.engine_settings import EngineTimeouts
+from standfast.engine.embedded.engine_settings import EngineConfig, EngineTimeouts
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.scheduler.settings import ROUTED_ADDRESS_PATIENCE_MS
 from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.simulated_kernel import ADDRESS
+from standfast.sim.cluster.network_segment import FIRST_CLIENT_SWITCH_PORT
+from standfast.sim.cluster.simulated_kernel import ADDRESS, permanent_address_of
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_device import SimulatedQuorumDevice
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
 from tests.checker.trace import Fault
+from tests.sim.world.bgp_router import BgpRouter
 from tests.sim.world.checked_engines import CheckedEngines
 from tests.sim.world.checked_host import CheckedHost, PlanCheck
 from tests.sim.world.cluster_invariants import ClusterInvariants, ManagedEngineInvariants
@@ -30,13 +32,18 @@ from tests.sim.world.faulty_neutron import NET, CloudUsers, FaultyNeutron
 from tests.sim.world.routing_provider import RoutingProvider
 from tests.sim.world.simulated_people import SimulatedPeople
 from tests.sim.world.simulated_watchdog import SimulatedWatchdog
-from tests.sim.world.trace_recorder import TraceRecorder
+from tests.sim.world.trace_recorder import NOTIFY_PATIENCE_MS, TraceRecorder
 from tests.sim.world.world_parts import PARTS, Part
 
 SCRATCH_EVERY = 4
 RECORD_EVERY = 37
 RECORDED_MAX = 200
 SILENCE_FLOOR_MS = 375
+RESOURCES_WITHOUT_STAKE = {"", "vip", "rep", "grouped", "clone", "check", "notify", "nopreempt"}
+UPLINK_PORT = FIRST_CLIENT_SWITCH_PORT
+"""A router, or a provider's network, is on the switch port of the first client."""
+
+UPGRADE_ENGINE_US, UPGRADE_MANAGER_US = 300 * US_PER_MS, 600 * US_PER_MS
 
 HUNG_KEEPER_US = 1_500 * US_PER_MS
 """The engine kills a hung keeper by then: its timeout of 0.7 s, and up to two intervals between its messages."""
@@ -62,6 +69,11 @@ class ClusterSettings:
     - `has_early_takeover`: standfast.early_takeover is set.
     - `addresses`: if not 0, `resources` names those of day_resources.py, with this many addresses.
     - `parts`: the names of the parts (world_parts.py) that are added to the cluster, joined by "+".
+    - `setup`: the command that has written the configuration (written_setup.py), which then explains `resources`.
+    - `witness`: one more host, after the `nodes`, runs only the engine.
+    - `old_level`: all hosts begin with the release of this protocol level, until the command `upgrade`.
+    - `first_level`: a fencing level before the power switch, whose device `works` or `fails`.
+    - `tuning`: further options that the owner has set (tuning_options.py), joined by "+".
     """
 
     nodes: int = 3
@@ -87,10 +99,26 @@ class ClusterSettings:
     has_early_takeover: bool = False
     addresses: int = 0
     parts: str = ""
+    setup: str = ""
+    witness: bool = False
+    old_level: int = 0
+    first_level: str = ""
+    tuning: str = ""
+
+    @property
+    def host_count(self) -> int:
+        return self.nodes + self.witness
+
+    def has_part(self, name: str) -> bool:
+        return name in self.parts.split("+")
+
+    @property
+    def has_routed_clients(self) -> bool:
+        return self.has_part("routing-provider") or self.has_part("bgp")
 
     @property
     def part_types(self) -> list[type[Part]]:
-        return [(PARTS | {"routing-provider": RoutingProvider})[name] for name in self.parts.split("+") if name]
+        return [(PARTS | {"routing-provider": RoutingProvider, "bgp": BgpRouter})[name] for name in self.parts.split("+") if name]
 
     @property
     def link_count(self) -> int:
@@ -113,13 +141,15 @@ class ClusterSettings:
 
     @property
     def has_services_or_fencing(self) -> bool:
-        return self.fencing or self.watchdog or bool(set(self.resources.split("+")) - {"", "vip", "rep", "grouped", "clone"})
+        return self.fencing or self.watchdog or bool(set(self.resources.split("+")) - RESOURCES_WITHOUT_STAKE)
 
     @property
     def longest_times(self) -> EngineTimeouts:
         """The timeouts once the resources are configured."""
         if self.has_services_or_fencing:
             return self.times.with_patience()
+        if self.has("notify"):
+            return self.times.with_patience(NOTIFY_PATIENCE_MS)
         return self.times.with_patience(ROUTED_ADDRESS_PATIENCE_MS) if RoutingProvider in self.part_types else self.times
 
     @property
@@ -158,9 +188,15 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         self.has_forced_quorum = False
         """Whether somebody has set the votes by hand. Unlike `is_overridden`, this never depends on what a daemon believes."""
         self.extra_lease_us = settings.longest_times.lease_us - EngineTimeouts().lease_us
+        self.members = tuple(NodeId(number + 1) for number in range(settings.nodes))
+        """The hosts that can run resources, which are all but a witness."""
+        self.old_hosts = set(self.members if settings.old_level else ())
+        self.sick_hosts: set[NodeId] = set()
+        """The hosts on which every health check fails."""
+        self.parts: list[Part] = []
         super().__init__(
             seed,
-            settings.nodes,
+            settings.host_count,
             settings.link_count,
             CheckedHost,
             is_lan_shared=settings.lan == "shared",
@@ -168,6 +204,8 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
             quorum=settings.quorum,
             times=settings.times,
         )
+        for witness in self.hosts.keys() - self.members:
+            self.segment.remove_host(witness)
         if settings.qnetd:
             self.device = SimulatedQuorumDevice(
                 self,
@@ -194,7 +232,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
             machine.agents.switch = self.switch
             if settings.has_changing_scores:
                 machine.agents.scored = partial(self.people.score, node)
-        self.people.fenced = tuple(machine.name for machine in self.machines.values()) if settings.fencing else ()
+        self.people.fenced = tuple(map(self.name_of, self.members)) if settings.fencing else ()
         self.people.delay, self.people.disks = settings.delay, settings.disks
         self.people.cloud, self.people.has_watchdogs = settings.cloud, settings.watchdog
         self.watchdogs = {n: SimulatedWatchdog(self, m) for n, m in self.machines.items()} if settings.watchdog else {}
@@ -250,6 +288,28 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
 
     def name_of(self, node: NodeId) -> str:
         return f"n{node}"
+
+    def config(self, local: NodeId) -> EngineConfig:
+        config = super().config(local)
+        return replace(config, nodes=tuple(replace(node, is_witness=node.id not in self.members) for node in config.nodes))
+
+    def newest_level(self, node: NodeId) -> int:
+        return self.settings.old_level if node in self.old_hosts else super().newest_level(node)
+
+    def peer_addresses(self, node: NodeId) -> tuple[str, ...]:
+        witnesses = self.hosts.keys() - self.members
+        theirs = {permanent_address_of(each) for each in witnesses}
+        theirs |= {self.address(each, link)[0] for each in witnesses for link in range(self.links)}
+        return tuple(address for address in super().peer_addresses(node) if address not in theirs)
+
+    def has_uplink(self, node: NodeId) -> bool:
+        return self.segment.can_deliver(node, UPLINK_PORT) and self.segment.can_deliver(UPLINK_PORT, node)
+
+    def reached_nodes(self) -> set[NodeId]:
+        """Return the nodes that answer some client, which follows its ARP cache, a router's table or a provider's route."""
+        segment = self.segment
+        cached = {each.cached for each in segment.clients.values() if each.cached in segment.answering_nodes(each.id, ADDRESS)}
+        return cached.union(*(part.reached_nodes() for part in self.parts))
 
     def make_checks(self) -> EngineInvariants:
         """Return the engine invariants for a world in which real managers send the payloads."""
@@ -310,6 +370,13 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         machine = self.machines[node]
         machine.end(is_restart=True)
         self.at(after_us, lambda: machine.start() if machine.is_wanted else None)
+
+    def upgrade(self, node: NodeId) -> None:
+        """Install the current release, and restart the daemons as its packages do. Services and addresses stay up."""
+        self.old_hosts.discard(node)
+        if self.hosts[node].is_up and not self.machines[node].is_frozen:
+            self.restart_manager(node, UPGRADE_MANAGER_US)
+            self.restart_engine(node, UPGRADE_ENGINE_US)
 
     def restart_engine(self, node: NodeId, after_us: int) -> None:
         """Kill the engine as with kill -9, and start it again after `after_us`."""

@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from lxml import etree
 
+from standfast.agents.check.health_checks import CheckResult, ProbeTcpService
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.effects import SetTimer
+from standfast.base.operations import AgentExited, RunAgent, RunOwner
 from standfast.base.report import Report
 from standfast.clouds.route_reconciler import CallProvider
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent
-from standfast.executor import executor_effects as ex
 from standfast.openstack.openstack_effects import CallCloudApi
 from standfast.openstack.openstack_node import ReadCloudIdentity
 from standfast.processes.keeper import KeeperEffect, KeeperInput
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
 
 CHECK_EVERY = 4
 PLANS_MAX = 512
+COMMAND_US = 10_000
+"""How long a health check or a notify script takes."""
 
 
 class PlanCheck:
@@ -106,6 +109,8 @@ class CheckedKeeper(SimulatedKeeper):
         """The keeper that has adopted the address after an administrator added it, until that keeper removes it."""
 
     def start(self) -> None:
+        if self._machine.is_witness:
+            return
         super().start()
         self._machine.world.recorder.observe()
 
@@ -174,6 +179,21 @@ class CheckedHost(SimulatedHost):
         self._unread = self._steps = 0
 
     @property
+    def is_witness(self) -> bool:
+        return self.id not in self.world.members
+
+    def passes_check(self, command: str = "") -> bool:
+        """Return True if a health check succeeds here. It asks for the carrier, the BGP session or the service."""
+        world = self.world
+        if "LOWER_UP" in command:
+            return self.kernel.carrier
+        if self.id in world.sick_hosts:
+            return False
+        if "birdc" in command:
+            return world.has_uplink(self.id)
+        return bool(self.agents.running) or not (world.settings.has("app") or world.settings.has("clone"))
+
+    @property
     def is_behind(self) -> bool:
         """Whether the manager has unread messages from its engine."""
         return self._unread > 0
@@ -226,6 +246,8 @@ class CheckedHost(SimulatedHost):
         return process.is_running and not process.is_paused and self.world.now_us - since_us >= for_us
 
     def start(self) -> None:
+        if self.is_witness:
+            return
         life = self.life
         super().start()
         if self.life != life:
@@ -289,8 +311,14 @@ class CheckedHost(SimulatedHost):
                 self.world.neutron.perform(self, effect)
             case CallProvider():
                 self.world.provider.perform(self, effect)
-            case ex.RunSystemdJob():
-                raise AssertionError(f"no systemd units are simulated here: {effect}")
+            case ProbeTcpService(run):
+                is_good = self.passes_check()
+                self.deliver_soon(CheckResult(run, is_good, "" if is_good else "no answer"), COMMAND_US)
+                return
+            case RunAgent(run) if run.owner in (RunOwner.HEALTH_CHECKS, RunOwner.NOTIFY):
+                has_failed = run.owner is RunOwner.HEALTH_CHECKS and not self.passes_check(" ".join(effect.argv))
+                self.deliver_soon(AgentExited(run, int(has_failed), b"", b""), COMMAND_US)
+                return
         super()._perform_one(effect)
 
     def _send_message(self, effect: fx.ToEngine | fx.ReplyToClient) -> None:

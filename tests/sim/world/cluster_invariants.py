@@ -87,7 +87,12 @@ class ManagedEngineInvariants(EngineInvariants):
         return self._world.now_us - self._world.machines[host.id].thawed_us < STOOD_US + self._world.extra_lease_us
 
     def _no_two_quorate(self) -> None:
-        if not self._world.is_overridden:
+        if self._world.settings.witness:
+            # Managers do not see the witness in their views. Two views that each have its vote share that member.
+            for node, life in self.lives.items():
+                if life.quorum is not None and life.quorum.quorate:
+                    self._must(life.quorum.votes > 1, self._world.hosts[node], "quorate with its own vote alone")
+        elif not self._world.is_overridden:
             super()._no_two_quorate()
 
     def _once(self, host: EngineHost, life: EngineLife, sender: NodeId, payload: bytes) -> None:

@@ -115,7 +115,10 @@ class FaultyAgents(SimulatedAgents):
                 recorder.trace.begin(Seen.CALL, begin_s, f"n{self._node}", AGENT, action).end_s = recorder.now_s
             self._exit(life, effect.run, rc, output)
 
-        self.switch.run(effect, on_answer)
+        if action != "metadata" and DEAD_DEVICE.encode() in effect.stdin:
+            self._at(DEAD_DEVICE_US, lambda: on_answer(ON if action == "monitor" else FAILED, b""))
+        else:
+            self.switch.run(effect, on_answer)
 
     def _record_wait_for_device(self) -> None:
         """Record the device's start or monitor if a fencing has queued behind it (pcmk_action_limit). That is agents' time."""
@@ -168,6 +171,8 @@ class FaultyAgents(SimulatedAgents):
 
 AGENT = "fence_switch"
 ON, OFF, FAILED = 0, 2, 1
+DEAD_DEVICE, DEAD_DEVICE_US = "never-fences", 300 * US_PER_MS
+"""A device with this word in its parameters passes its monitor but fences nothing, like fence_kdump without a crash."""
 METADATA = (
     f'<resource-agent name="{AGENT}"><parameters><parameter name="plug"/></parameters><actions><action name="on"/>'
     '<action name="off"/><action name="reboot"/><action name="status"/><action name="monitor"/><action name="metadata"/>'

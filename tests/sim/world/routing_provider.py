@@ -49,6 +49,9 @@ class RoutingProvider(Part):
         self._chance = SeededRandom(world.seed, "provider")
         self._locked_until_us = 0
         self._open_entries: dict[Fault | Seen, Entry] = {}
+        self._late_moves = 0
+        for machine in world.machines.values():
+            machine.kernel.has_loopback = world.settings.setup == "container"
         promises = world.recorder.trace.configuration
         promises.silence_s, promises.timeout_s = max(promises.silence_s, SILENCE_S), max(promises.timeout_s, TIMEOUT_S)
 
@@ -56,12 +59,15 @@ class RoutingProvider(Part):
     def serving_node(self) -> NodeId | None:
         """The node that clients reach, if any."""
         machine = self._world.machines.get(self.routed_to)
-        is_served = machine is not None and machine.host.is_powered and not machine.is_frozen and ADDRESS in machine.kernel.held
-        return self.routed_to if is_served and machine.kernel.interfaces[0].is_forwarded else None
+        is_served = machine is not None and ADDRESS in machine.kernel.held and self._world.has_uplink(machine.id)
+        return self.routed_to if is_served else None
+
+    def reached_nodes(self) -> list[NodeId]:
+        return [] if self.serving_node is None else [self.serving_node]
 
     def perform(self, machine: CheckedHost, call: CallProvider) -> None:
         world, answer = self._world, partial(self._answer, machine, machine.life)
-        if self.api is Api.DOWN or not machine.kernel.interfaces[0].is_forwarded:
+        if self.api is Api.DOWN or not world.has_uplink(machine.id):
             world.at(READ_US, partial(answer, RouteReport(fault="unavailable")))
         elif not call.takes_route:  # The answer is already out of date when it arrives.
             is_nowhere = self.routed_to is None or (call.checks_power and not world.hosts[self.routed_to].is_powered)
@@ -72,7 +78,9 @@ class RoutingProvider(Part):
             self.writes += 1
             takes_us = MOVE_US if self.api is Api.WORKS else self._chance.between(1, LATE_MOVE_S_MAX) * US_PER_S
             self._locked_until_us = world.now_us + takes_us
-            world.at(takes_us, partial(self._move, machine.id))
+            is_late = self.api is not Api.WORKS
+            self._late_moves += is_late
+            world.at(takes_us, partial(self._move, machine.id, is_late=is_late))
             if self.api is Api.LOSES:
                 world.at(READ_US, partial(answer, RouteReport(fault="timeout")))
             else:
@@ -83,13 +91,22 @@ class RoutingProvider(Part):
 
     def _set_api(self, words: list[str]) -> None:
         self.api = Api(words[0])
-        self._record(Fault.BAD_CLOUD, is_true=self.api is not Api.WORKS)
+        self._record_api()
 
-    def _move(self, node: NodeId) -> None:
+    def _record_api(self) -> None:
+        """Record whether the API is faulty. It is so until the last move that it has delayed is done."""
+        is_faulty = self.api is not Api.WORKS or self._late_moves > 0
+        if is_faulty != (Fault.BAD_CLOUD in self._open_entries):
+            self._record(Fault.BAD_CLOUD, is_true=is_faulty)
+
+    def _move(self, node: NodeId, *, is_late: bool = False) -> None:
         self._world.say(NodeId(0), f"the provider routes to n{node}")
         self.routed_to = node
         self.moves.append(node)
         self._record(Seen.ROUTE, f"n{node}", VIP)
+        self._late_moves -= is_late
+        self._record_api()
+        self._world.recorder.observe()
 
     def _record(self, kind: Fault | Seen, node: str = "", subject: str = "", *, is_true: bool = True) -> None:
         """End the trace's last entry of this kind, and begin the next if `is_true`."""

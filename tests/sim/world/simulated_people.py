@@ -20,7 +20,9 @@ from standfast.compat.xml_text import build_attribute_update_xml, transient_attr
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.checker.trace import Seen
 from tests.sim.world import day_resources
-from tests.sim.world.faulty_agents import AGENT, DATABASE
+from tests.sim.world.faulty_agents import AGENT, DATABASE, DEAD_DEVICE
+from tests.sim.world.tuning_options import tuning_objects
+from tests.sim.world.written_setup import written_objects
 
 if TYPE_CHECKING:
     from tests.sim.world.checked_cluster import CheckedCluster
@@ -258,6 +260,40 @@ class SimulatedPeople:
         self.apply(node, [_modify("status", score)], lambda _answer: None)
 
     def _operations(self) -> list[ApiMessage]:
+        operations = self._written_operations() if self.world.settings.setup else self._test_operations()
+        return operations + [_modify(scope, xml) for scope, xml in tuning_objects(self.world.settings.tuning)]
+
+    def _written_operations(self) -> list[ApiMessage]:
+        """Return what our own commands write, and the database and fence devices that an owner adds by hand."""
+        settings = self.world.settings
+        objects = list(written_objects(settings))
+        if settings.has(DATABASE):
+            objects += day_resources.day_resources([DATABASE], 0, settings.nodes)
+        if self.fenced:
+            objects.append(("crm_config", properties("cib-bootstrap-options", {"stonith-enabled": "true"})))
+        return [_modify(scope, xml) for scope, xml in objects] + self._fencing_operations()
+
+    def _fencing_operations(self) -> list[ApiMessage]:
+        if not self.fenced or self.has_watchdogs:
+            return []
+        hosts, first_level = " ".join(self.fenced), self.world.settings.first_level
+        switch = _SWITCH.format(hosts=hosts, delay=DELAYS[self.delay], meta=_UNFENCES if self.disks else "")
+        operations = [{"kind": "create", "scope": "resources", "xml": switch}]
+        if first_level:
+            own = DELAYS[self.delay] if first_level == "works" else f'<nvpair id="switch-a" name="ip" value="{DEAD_DEVICE}"/>'
+            first = _SWITCH.format(hosts=hosts, delay=own, meta="").replace('id="switch', 'id="first')
+            levels = "".join(
+                f'<fencing-level id="{node}-{device}" target="{node}" index="{index}" devices="{device}"/>'
+                for node in self.fenced
+                for index, device in enumerate(("first", "switch"), 1)
+            )
+            operations.append({"kind": "create", "scope": "resources", "xml": first})
+            operations.append(
+                {"kind": "create", "scope": "configuration", "xml": f"<fencing-topology>{levels}</fencing-topology>"}
+            )
+        return operations
+
+    def _test_operations(self) -> list[ApiMessage]:
         options = {"stonith-enabled": "true" if self.fenced else "false", "no-quorum-policy": self.policy}
         if self.has_watchdogs:
             options["stonith-watchdog-timeout"] = "10"
@@ -273,9 +309,7 @@ class SimulatedPeople:
         else:
             created = [("resources", texts[name]) for name in parts if name]
         operations += [{"kind": "create", "scope": scope, "xml": xml} for scope, xml in created]
-        if self.fenced and not self.has_watchdogs:
-            xml = _SWITCH.format(hosts=" ".join(self.fenced), delay=DELAYS[self.delay], meta=_UNFENCES if self.disks else "")
-            operations.append({"kind": "create", "scope": "resources", "xml": xml})
+        operations += self._fencing_operations()
         if self.resources.startswith("vip+svc"):
             xml = f'<rsc_colocation id="together" score="INFINITY" rsc="{SERVICE}" with-rsc="{VIP}"/>'
             order = f'<rsc_order id="address-first" first="{VIP}" then="{SERVICE}" kind="Mandatory"/>'

@@ -34,7 +34,11 @@ State = tuple[Fault | Seen, str, str]
 FAST_SILENCE_S, FAST_TIMEOUT_S = 0, 1.5
 """In a cluster of addresses, any blip may move one."""
 PATIENT_SILENCE_S, PATIENT_TIMEOUT_S = 5, 5.5
+NOTIFY_PATIENCE_MS = 3_000
+"""The timeout of a cluster with notify scripts, which is three times keepalived's advert_int."""
 TWO_HEARTBEATS_S = 0.25
+FENCING_RETRY_S = 1
+"""A device that fails is tried once more after this pause, before the next level."""
 HARMLESS_LOSS_PER_MILLE = 150
 LAN_JITTER_US_MAX = 1_000
 CALLS = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from", "monitor", "notify")
@@ -48,22 +52,30 @@ def promises_of(settings: ClusterSettings) -> Configuration:
         silence_s, timeout_s = token_s - TWO_HEARTBEATS_S, token_s + 1
     elif settings.has_services_or_fencing and not settings.has_silence_floor:
         silence_s, timeout_s = PATIENT_SILENCE_S, PATIENT_TIMEOUT_S
+    elif settings.has("notify"):
+        silence_s, timeout_s = NOTIFY_PATIENCE_MS / 1000 - 2 * TWO_HEARTBEATS_S, NOTIFY_PATIENCE_MS / 1000
     is_made_fast = settings.mixed or settings.has_silence_floor
     if is_made_fast:
         silence_s = FAST_SILENCE_S
     return Configuration(
-        nodes=tuple(f"n{number + 1}" for number in range(settings.nodes)),
+        nodes=tuple(f"n{number + 1}" for number in range(settings.host_count)),
+        witness=f"n{settings.host_count}" if settings.witness else "",
         silence_s=silence_s,
         timeout_s=timeout_s,
         service_silence_s=0 if is_made_fast or token_s else PATIENT_SILENCE_S,
         has_fencing=settings.fencing,
-        fencing_delay_s=10 if settings.watchdog else 4 * bool(settings.delay),
+        fencing_delay_s=10
+        if settings.watchdog
+        else 4 * bool(settings.delay) + FENCING_RETRY_S * (settings.first_level == "fails"),
+        favoured_node="n1" if settings.delay == "base" else "",
         has_watchdogs=settings.watchdog,
         has_third_vote=settings.qnetd,
         has_cloud=bool(settings.cloud),
         serves_alone=settings.two_node or settings.policy == "ignore",
         ignores_quorum=settings.policy in ("ignore", "freeze"),
         waits_for_all=(settings.wait_for_all or settings.two_node) and not settings.boots_alone,
+        has_minority_quorum=settings.quorum_option not in ("", "expected_votes_tracking"),
+        watched_address=VIP if settings.clients or settings.has_routed_clients else "",
     )
 
 
@@ -75,6 +87,7 @@ class TraceRecorder:
         self.trace = Trace(promises_of(world.settings))
         self._states: dict[State, Entry] = {}
         self._calls: dict[int, Entry] = {}
+        self._reached_nodes: set[NodeId] = set()
         self._is_in_step = False
         self._next_check_s = 0.0
 
@@ -111,6 +124,7 @@ class TraceRecorder:
         """Begin and end entries for whatever has changed in the surroundings."""
         if self._is_in_step:
             return
+        self._reached_nodes = self._world.reached_nodes()
         states = dict.fromkeys(self._current_states())
         for state in self._states.keys() - states.keys():
             self._states.pop(state).end_s = self.now_s
@@ -120,7 +134,7 @@ class TraceRecorder:
 
     def watch_clients(self) -> None:
         was_answered = (Seen.UNANSWERED, "", VIP) not in self._states
-        if self._is_answered() != was_answered:
+        if self._is_answered() != was_answered or self._world.reached_nodes() != self._reached_nodes:
             self.observe()
         self._world.at(CLIENT_PING_INTERVAL_US, self.watch_clients)
 
@@ -189,7 +203,9 @@ class TraceRecorder:
         yield Fault.SHUTDOWN, "", machine.is_stopping
         yield Fault.DEAD, "engine", not host.is_up
         yield Fault.HUNG, "engine", host.is_up and host.is_paused and not machine.is_frozen
-        for name, process in (("manager", machine), ("keeper", machine.keeper)):
+        yield Seen.REACHED, VIP, machine.id in self._reached_nodes
+        yield Fault.SICK, "", machine.id in world.sick_hosts
+        for name, process in () if machine.is_witness else (("manager", machine), ("keeper", machine.keeper)):
             yield Fault.DEAD, name, not process.is_running
             yield Fault.HUNG, name, process.is_paused and not machine.is_frozen
         yield Fault.NO_CARRIER, "", not machine.kernel.interfaces[0].is_forwarded
@@ -197,7 +213,7 @@ class TraceRecorder:
         for other in ("client", *self.trace.configuration.nodes):
             yield Fault.LAN_CUT, other, machine.id in world.segment.firewalled
         yield Fault.OVERLOAD, "", machine.processor.per_mille < FULL_CPU_PER_MILLE
-        yield Fault.BAD_DISK, "", machine.disk.disk_fault is not DiskFault.NONE
+        yield Fault.BAD_DISK, "" if machine.disk.is_slow else "fails", machine.disk.disk_fault is not DiskFault.NONE
         yield Fault.NO_THIRD_VOTE, "", device is not None and (device.server is None or bool(device.cuts.get(machine.id)))
         yield Seen.NO_DISK_ACCESS, "", machine.id in world.switch.cut_off
         for resource, behaviour in machine.agents.behaviours.items():

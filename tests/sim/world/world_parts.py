@@ -4,6 +4,7 @@
     direct-cable            the same for a pair without a switch, so both ends go dark with either host or plug
     vote-on-lan             a node reaches the third vote through its cable to the clients
     management-network      every host has a further interface without heartbeats, through which it reaches the third vote
+    single-address-card     every host's own address is a /32, as on many rented servers
 
 The first two bring the command `second-cable N on|off`, and can have the address "rep" (day_resources.py).
 """
@@ -36,6 +37,10 @@ class Part:
 
     def repair(self) -> None:
         """End the faults that this part's commands have begun."""
+
+    def reached_nodes(self) -> list[NodeId]:
+        """Return the nodes that answer the clients which this part routes to the failover IP."""
+        return []
 
 
 class SecondSwitch(Part):
@@ -104,9 +109,17 @@ class ManagementNetwork(Part):
         world.add_segment(has_ring=False)
 
 
+class SingleAddressCard(Part):
+    def __init__(self, world: CheckedCluster) -> None:
+        super().__init__(world)
+        for machine in world.machines.values():
+            machine.kernel.has_subnet = False
+
+
 PARTS: dict[str, type[Part]] = {
     "second-switch": SecondSwitch,
     "direct-cable": DirectCable,
     "vote-on-lan": VoteOnLan,
     "management-network": ManagementNetwork,
+    "single-address-card": SingleAddressCard,
 }

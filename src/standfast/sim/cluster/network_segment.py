@@ -96,6 +96,10 @@ class NetworkSegment:
 
     # ---- links ------------------------------------------------------------------------------------------------------
 
+    def remove_host(self, node: NodeId) -> None:
+        """Take a host off this segment, because it is on another network."""
+        del self._kernels[node]
+
     def cut(self, source: int, target: int) -> None:
         """Block all frames from the port `source` to the port `target`."""
         self.cuts[source, target] = True

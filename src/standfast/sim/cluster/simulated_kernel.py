@@ -17,7 +17,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import EngineHost, SimulationWorld
 
-NIC = "eth0"
+NIC, LOOPBACK = "eth0", "lo"
 NETWORK, DEFAULT = "172.16.0.0/24", "0.0.0.0/0"
 ADDRESS = "172.16.0.100"
 """The default failover IP in simulations."""
@@ -67,6 +67,9 @@ class SimulatedKernel:
         self._world, self.host, self._chance = world, host, chance
         self.networks: tuple[str, ...] = ()
         """Further networks in which the host's interface has a permanent address, besides the default one (NETWORK)."""
+        self.has_loopback = False
+        self.has_subnet = True
+        """False if the host's own address on the first interface is a /32, as on many rented servers."""
         self.refused: set[str] = set()
         """The addresses that the kernel refuses to add, for fault injection."""
         self.held: dict[str, HeldAddress] = {}
@@ -225,12 +228,15 @@ class SimulatedKernel:
             ip.Interface(each.name, 2 + each.number, mac_of(node, each.number), is_up=True, carrier=each.carrier)
             for each in self.interfaces
         )
+        if self.has_loopback:
+            links += (ip.Interface(LOOPBACK, 1, bytes(6), is_up=True, carrier=True),)
         own = [(NIC, str(network[-1 - node]), network.prefixlen) for network in map(ip_network, self.networks)]
-        own += [(each.name, permanent_address_of(node, each.number), 24) for each in self.interfaces]
+        own.append((NIC, permanent_address_of(node), 24 if self.has_subnet else 32))
+        own += [(each.name, permanent_address_of(node, each.number), 24) for each in self.interfaces[1:]]
         permanent = (
             ip.InterfaceAddress(nic, address, prefix, nic, None, frozenset({"permanent"})) for nic, address, prefix in own
         )
-        connected = (route.network for route in self.routes.values() if route.is_connected)
+        connected = (route.network for route in self.routes.values() if route.is_connected and self.has_subnet)
         routes = [ip.Route(network, NIC, 0) for network in (*connected, *self.networks)]
         routes += [ip.Route(f"172.16.{each.number}.0/24", each.name, 0) for each in self.interfaces[1:]]
         return ip.NetworkState(links, (*permanent, *(held.seen for held in self.held.values())), tuple(routes))
