@@ -159,7 +159,7 @@ def minority_holder(facts: Facts, claim: Claim) -> Times:
     kernel_s = max(1.8 + facts.configuration.timeout_s, DEFAULT_LIFETIME_S + EXPIRY_S)
     no_keeper = _on_nodes(facts, claim, Fault.HUNG, Fault.DEAD, subject="keeper").extended(kernel_s)
     overlap = claim.seen.first(lease_s) | claim.seen.touching(no_keeper).first(kernel_s)
-    return overlap.touching(_split(facts, claim).extended(1))
+    return overlap.touching(_split(facts, claim).extended(1)) - _taken_from_heard_holder(facts, claim)
 
 
 @excuses(Harm.TWO_COPIES)

@@ -22,9 +22,9 @@ from tests.sim.world.written_setup import written_corosync_conf
 
 PAIR, WITNESSED, TRIO = ClusterSettings(nodes=2), ClusterSettings(nodes=2, witness=True), ClusterSettings(nodes=3)
 CLUSTERS = (*[PAIR] * 5, *[WITNESSED] * 3, TRIO, replace(PAIR, fencing=True, delay="base"), replace(WITNESSED, fencing=True))
-SCRIPTED = ("vip", "vip+check", "vip+clone", "vip+clone+check", *["vip+app"] * 4, "vip+app+check", "vip+app+db")
+SCRIPTED = ("vip", "vip+check", "vip+clone", "vip+clone+check", *["vip+app"] * 5, "vip+app+check", "vip+db", "vip+db")
 IMPORTED = ("vip", "vip+check", "vip+check+notify", "vip+notify+nopreempt", "vip+check+notify+nopreempt")
-NETWORKS = (*[""] * 5, "routing-provider", "routing-provider+single-address-card", "bgp")
+NETWORKS = (*[""] * 4, "routing-provider", "routing-provider+single-address-card", "bgp")
 RELEASE_LEVELS = (5, 6)
 """The protocol levels of the last two releases, 0.6.0 and 0.7.0."""
 LONE_WAIT_MS = (28_000, 36_000)
@@ -34,13 +34,13 @@ TAKEOVER_MS = (12_000, 25_000)
 
 
 def choose_owners_day(seed: int) -> RunPlan:
-    """Return the day of a seed. It has one or two incidents, after an upgrade on some days."""
+    """Return the day of a seed. It has two or three incidents, of which the first is an upgrade on some days."""
     chance = SeededRandom(seed, "owner's day")
     settings = _with_written_quorum(_choose_cluster(chance))
     day = _OwnersDay(chance, settings, is_live=False)
     if settings.old_level:
         day.add_upgrade()
-    for _ in range(1 if settings.old_level else chance.between(1, 2)):
+    for _ in range(1 if settings.old_level else chance.between(2, 3)):
         day.add_incident()
     nodes = tuple(NodeId(number + 1) for number in range(settings.nodes))
     faults = tuple(sorted(day.faults, key=lambda fault: fault.at_ms))
@@ -93,12 +93,14 @@ class _OwnersDay(Day):
 
     def add_incident(self) -> None:
         settings, chance = self._settings, self._chance
-        incidents = [self._blip, self._loss, self._hung_daemon, self._switch_reboot, self._pause_of_all, self._boot_without_peer]
-        incidents += [self._split, self._engine_restart, self._holder_returns, self._return_behind_firewall] * 2
-        if settings.has("app"):
-            incidents += [self._reboot_of_both, self._stop_in_maintenance] * 3
+        common = [self._blip, self._loss, self._hung_daemon, self._switch_reboot, self._pause_of_all, self._boot_without_peer]
+        incidents = [chance.choice(common), chance.choice(common), self._split]
+        incidents += [self._engine_restart, self._holder_returns] * 2
+        incidents += [self._return_behind_firewall] * (4 if settings.two_node else 1)
+        if settings.has("app") or settings.has("db"):
+            incidents += [self._stop_in_maintenance] * 2 + [self._reboot_of_both] * (5 if settings.two_node else 1)
         if settings.witness:
-            incidents += [self._witness_changes_sides] * 6 + [self._loss_of_witness, self._split] * 2
+            incidents += [self._witness_changes_sides] * 6 + [self._loss_of_witness, self._split, self._split]
         if settings.fencing:
             incidents += [self._split] * 6
         if settings.has("check"):
@@ -121,7 +123,7 @@ class _OwnersDay(Day):
 
     def _separate(self, after_ms: int, node: str, for_ms: int) -> None:
         """Drop the cluster's packets between a node and all other hosts. Sometimes ARP between them is lost too."""
-        verb = self._chance.choice(("filter", "filter", "cut"))
+        verb = self._chance.choice(("filter", "cut"))
         for other in self._others(node):
             self._add(after_ms, f"{verb} {node} {other}", for_ms, f"mend {node} {other}")
 
@@ -157,7 +159,7 @@ class _OwnersDay(Day):
 
     def _return_behind_firewall(self) -> None:
         """Reboot a host, which comes back without the rule that opens the cluster's port."""
-        node, off_ms = self._chance.choice("ABB"), self._chance.between(8_000, 15_000)
+        node, off_ms = self._chance.choice("ABBB"), self._chance.between(8_000, 15_000)
         self._add(0, f"{self._way_down()} {node}", off_ms, f"start {node}")
         self._separate(off_ms - 500, node, self._chance.between(40_000, 55_000))
 
@@ -165,12 +167,12 @@ class _OwnersDay(Day):
         """Let the holder go down first, perhaps after its network has failed, and its successor later. Either boots first."""
         chance, down_ms = self._chance, 0
         if chance.happens(600):
-            verb, undo = chance.choice((SILENT, SILENT, UNPLUGGED))
+            verb, undo = chance.choice((SILENT, SILENT, SILENT, UNPLUGGED))
             down_ms = chance.between(*TAKEOVER_MS)
             self._add(0, verb.format("A"), down_ms + 3_000, undo.format("A"))
         both_down_ms = down_ms + chance.between(*TAKEOVER_MS)
         first_ms = both_down_ms + 4_000
-        order = chance.choice(("AB", "AB", "BA"))
+        order = chance.choice(("AB", "AB", "AB", "BA"))
         boots_ms = dict(zip(order, (first_ms, first_ms + chance.between(*LONE_WAIT_MS) + 20_000), strict=True))
         for node, at_ms in (("A", down_ms), ("B", both_down_ms)):
             self._add(at_ms, f"{self._way_down()} {node}", boots_ms[node] - at_ms, f"start {node}")
