@@ -24,6 +24,7 @@ MISPLACED = Harm.APART, Harm.BANNED
 UNSERVED = Harm.OUTAGE, Harm.MISDIRECTED
 LATE = *UNSERVED, *MISPLACED
 """The harms that consist in not acting in time. Whatever holds the cluster up on any node excuses them."""
+WRONG_ROUTE = Harm.MISROUTED, Harm.CONTESTED_ROUTE, Harm.MISDIRECTED, Harm.DRAWN_AWAY
 HARMLESS = Fault.POOR_NETWORK, Fault.NO_SECOND_CARRIER
 """Faults that keep no daemon from running, and no node from hearing another."""
 QUICK_STOP_S = 0.5
@@ -223,7 +224,7 @@ def lying_agent(facts: Facts, claim: Claim) -> Times:
     return union(hidden)
 
 
-@excuses(Harm.TWO_HOLDERS, *OUT_OF_ORDER, *LATE)
+@excuses(Harm.TWO_HOLDERS, *OUT_OF_ORDER, *LATE, Harm.DRAWN_AWAY)
 def address_added_by_hand(facts: Facts, claim: Claim) -> Times:
     return _until_rejoined(facts, claim, _of_related(facts, claim, Fault.ADDED_BY_HAND, Fault.FOREIGN_HOLDER))
 
@@ -396,14 +397,14 @@ def route_on_a_dead_host(facts: Facts, claim: Claim) -> Times:
     return _unfenced(facts, claim, between((alone & facts.doubled(claim.role)).begins, alone.ends)) - known_off
 
 
-@excuses(*LATE, Harm.MISROUTED, Harm.CONTESTED_ROUTE)
+@excuses(*LATE, *WRONG_ROUTE)
 def failing_device_or_cloud(facts: Facts, claim: Claim) -> Times:
     """Return how long a fault holds things up. A provider's API delays only the route, and OpenStack the takeover itself."""
     found = []
     if claim.harm in LATE:
         blocking = (Fault.BAD_FENCE_DEVICE, Fault.BAD_CLOUD) if facts.configuration.has_cloud else (Fault.BAD_FENCE_DEVICE,)
         found.append(facts.times(*blocking).extended(DEVICE_RETRY_S, facts.at_work()))
-    if claim.harm in (Harm.MISROUTED, Harm.CONTESTED_ROUTE, Harm.MISDIRECTED):
+    if claim.harm in WRONG_ROUTE:
         found.append(facts.times(Fault.BAD_CLOUD).extended(ROUTE_RETRY_S + ROUTE_S))
     return union(found)
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_maintenance, lost, outranked, wins_fencing_race
 from tests.checker.configuration import Role
-from tests.checker.deadlines import failover_s, recovering
+from tests.checker.deadlines import MARGIN_S, failover_s, recovering
 from tests.checker.facts import REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.service_data import has_data, last_to_run, outdated
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
@@ -39,6 +39,7 @@ class Harm(Enum):
     FORBIDDEN_START = 4, "is started although unmanaged, blocked or banned"
     LOST_CHANGE = 5, "was confirmed and is lost"
     MISDIRECTED = 6, "does not lead clients to a host that runs its service"
+    DRAWN_AWAY = 6, "draws clients from a host with the service to one without"
     OLD_DATA = 7, "starts on older data than another host has served"
 
     def __init__(self, rule: int, words: str) -> None:
@@ -200,6 +201,17 @@ def clients_reach_the_service(facts: Facts) -> Iterator[Claim]:
     route_s = ROUTE_S if address.resource in facts.configuration.routed_addresses else 0
     news = instants(unserved.begins + available.begins).extended(route_s)
     yield _after_deadline(facts, Claim(Harm.MISDIRECTED, address, facts.workers, unserved, available), news)
+
+    # A host that draws clients from a healthy holder has only the time that its own services need to start.
+    holders = union(
+        offers[node] & facts.active(address, node) & _may_have_clients(facts, address, node) for node in facts.workers
+    )
+    drawn = []
+    for node in facts.workers:
+        unprepared = between(reached[node].begins, reached[node].ends + offers[node].begins) - offers[node]
+        held_up = facts.at_work() | facts.unwell(node) | facts.times(Fault.BAD_DISK, Fault.OVERLOAD, Fault.BAD_AGENT, node=node)
+        drawn.append((unprepared & holders).after(MARGIN_S + facts.configuration.lag_s, held_up))
+    yield Claim(Harm.DRAWN_AWAY, address, facts.workers, union(drawn), holders)
 
 
 def _offers_service(facts: Facts, address: Role, node: str) -> Times:

@@ -364,6 +364,10 @@ STOPPED_IN_MAINTENANCE = [
 CALM_SPLIT = [Entry(Fault.CUT, 50, 80, "n1", "n2"), Entry(Fault.CUT, 50, 80, "n2", "n1")]
 PLANTED_IN_A_PAIR = {
     "a standby draws the clients": (Harm.MISDIRECTED, [*UNHEARD_BOOT, reached("n1", 2, 51), reached("n2", 51, 110)]),
+    "a standby draws them for two seconds": (
+        Harm.DRAWN_AWAY,
+        [*UNHEARD_BOOT, reached("n1", 2, 51), reached("n2", 51, 53), reached("n1", 53)],
+    ),
     "a router also sends clients to the standby": (Harm.MISDIRECTED, [*UNHEARD_BOOT, reached("n1", 2), reached("n2", 51, 110)]),
     "the holder yields to a standby that waits": (Harm.NEEDLESS_STOP, [*UNHEARD_BOOT, call(90, "n1", "app", "stop")]),
     "a host that had stopped its service boots alone": (
