@@ -1,12 +1,13 @@
 """The causes of rule 4: a node gives a service up only if another node could do better, or may already have taken over.
 
-Faults that leave no node better off are no cause. A bad disk is one of them, and so is a dark link that every peer shares.
+Faults that leave no node better off are no cause. A bad disk is one of them, and so are a dark link that every peer shares
+and a pause of all hosts.
 """
 
 from __future__ import annotations
 
 from tests.checker.configuration import Role
-from tests.checker.deadlines import TAKEOVER_S, storms
+from tests.checker.deadlines import storms
 from tests.checker.facts import MONITOR_S, REJOIN_S, Facts, remembered
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault
@@ -23,23 +24,7 @@ def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
     """
     outside = ~facts.in_quorum(node) | facts.awaits_vote(node) | (facts.unreachable(node) & facts.alone(node))
     gone = (facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1)) & outside
-    doubt = _in_doubt_after_pause(facts, node, at_least_s) | _overslept(facts, node)
-    return (facts.outlasting(outside, at_least_s) | gone | doubt) - facts.before_boot
-
-
-def _in_doubt_after_pause(facts: Facts, node: str, at_least_s: float) -> Times:
-    """Return when the node had resumed, still heard no quorum, and had to yield before a takeover could begin.
-
-    A pause of all hosts is no silence, but the node that resumes first cannot know that the others were paused too.
-    """
-    frozen, configuration = facts.times(Fault.FROZEN, node=node), facts.configuration
-    silence = (facts.alone(node) | ~facts.in_quorum(node)).touching(frozen)
-    return silence.first(configuration.timeout_s + TAKEOVER_S).after(max(configuration.silence_s, at_least_s)) - frozen
-
-
-def _overslept(facts: Facts, node: str) -> Times:
-    """Return when the node was still paused while a peer had to settle its doubt, if need be by giving the node up."""
-    return facts.times(Fault.FROZEN, node=node) & union(_in_doubt_after_pause(facts, peer, 0) for peer in facts.nodes)
+    return (facts.outlasting(outside, at_least_s) | gone) - facts.before_boot
 
 
 def outdone(facts: Facts, address: Role, node: str) -> Times:
@@ -138,6 +123,6 @@ def causes_to_fence(facts: Facts, node: str) -> Times:
     missed = union(engines.may_have_quorum(*members) - engines.together(node, *members) for members in others)
     power_cuts = facts.times(Fault.POWER_OFF, node=node)
     failed_stops = union(facts.failures(role.resource, node, "stop") for role in facts.configuration.roles)
-    causes = facts.outlasting(missed) | facts.outlasting(facts.unwell(node)) | _overslept(facts, node) | power_cuts
+    causes = facts.outlasting(missed) | facts.outlasting(facts.unwell(node)) | power_cuts
     causes |= between(failed_stops.begins, power_cuts.begins) | _abandoned(facts, node)
     return causes.extended(FENCING_S + facts.configuration.fencing_delay_s + facts.configuration.lag_s)

@@ -74,6 +74,10 @@ def _in_trouble(facts: Facts, roles: frozenset[Role], node: str) -> Times:
 def _after_faults_and_commands(facts: Facts, roles: frozenset[Role]) -> Times:
     commands = facts.trace.entries(Seen.COMMAND)
     moments_s: dict[float, list[float]] = {0: [at_s for each in commands for at_s in (each.begin_s, each.end_s)]}
+    if _waits_for_old_lease(facts, roles):  # While a host is missing, every start of such an address is a takeover.
+        moments_s[failover_s(facts, roles)] = [
+            each.end_s for each in commands if each.end_s not in facts.together(*facts.workers)
+        ]
     for fault in (each for each in _faults(facts) if each.kind is not Fault.CRASH):
         reaction_s = _reaction_s(facts, roles, fault)
         moments_s.setdefault(reaction_s, []).append(fault.begin_s)
@@ -98,9 +102,14 @@ def failover_s(facts: Facts, roles: frozenset[Role]) -> float:
         seconds = FAST_FAILOVER_S
     else:
         seconds = configuration.timeout_s + TAKEOVER_S
-    if not configuration.has_fencing and any(role.resource in configuration.announced_addresses for role in roles):
+    if _waits_for_old_lease(facts, roles):
         seconds = FAST_ANNOUNCED_S if configuration.timeout_s <= FAST_TIMEOUT_S else ANNOUNCED_S
     return seconds + THIRD_VOTE_S * configuration.has_third_vote
+
+
+def _waits_for_old_lease(facts: Facts, roles: frozenset[Role]) -> bool:
+    configuration = facts.configuration
+    return not configuration.has_fencing and any(role.resource in configuration.announced_addresses for role in roles)
 
 
 def _reaction_s(facts: Facts, roles: frozenset[Role], fault: Entry) -> float:

@@ -45,6 +45,8 @@ ROUTE_RETRY_S = 4
 DEVICE_RETRY_S = 60
 """A fencing, or a call to OpenStack, has succeeded this long after the device or the cloud works again."""
 THIRD_VOTE_BLIP_S = 4.5
+NOTICED_PAUSE_S, STEP_DOWN_S, MEMBERSHIP_LEASE_S = 0.15, 0.85, 1.6
+"""How much longer than the tolerated silence these are: a pause that earns the peers more time, and two waits of a node."""
 PROBES_S = 1
 """An address is added at most this long after the probes that found no holder."""
 ADMINISTRATOR_S = 600
@@ -285,6 +287,47 @@ def third_vote_after_a_blip(facts: Facts, claim: Claim) -> Times:
     return between((instants(blips.ends) & alone).begins, alone.ends).extended(MARGIN_S, facts.at_work())
 
 
+@remembered
+def _in_doubt_after_pause(facts: Facts, node: str) -> Times:
+    """Return when the node had resumed from a pause of all hosts, still heard no quorum, and could wait no longer."""
+    tolerated_s = facts.configuration.silence_s
+    pauses = facts.times(Fault.FROZEN, node=node).touching(facts.all_frozen)
+    silence = facts.alone(node) | ~facts.in_quorum(node)
+    found = []
+    for longest_pause_s, wait_s in ((NOTICED_PAUSE_S, STEP_DOWN_S), (MEMBERSHIP_LEASE_S, MEMBERSHIP_LEASE_S)):
+        short = pauses - pauses.touching(pauses.after(tolerated_s + longest_pause_s))
+        found.append(silence.touching(short).after(tolerated_s + wait_s) - pauses)
+    return union(found)
+
+
+@remembered
+def _given_up_in_pause(facts: Facts, node: str) -> Times:
+    """Return when the node was still paused, while the timeout of a peer whose own pause had been short ran out."""
+    tolerated_s, found = facts.configuration.silence_s, []
+    for peer in facts.nodes:
+        pauses = facts.times(Fault.FROZEN, node=peer).touching(facts.all_frozen)
+        short = pauses - pauses.touching(pauses.after(tolerated_s + NOTICED_PAUSE_S))
+        found.append(facts.times(Fault.FROZEN, node=node).touching(short).after(tolerated_s) - pauses)
+    return union(found)
+
+
+@excuses(Harm.NEEDLESS_STOP, Harm.NEEDLESS_FENCING)
+def staggered_pause(facts: Facts, claim: Claim) -> Times:
+    (node,) = claim.nodes
+    doubt = _in_doubt_after_pause(facts, node) if claim.harm is Harm.NEEDLESS_STOP else NEVER
+    return _until_rejoined(facts, claim, doubt | _given_up_in_pause(facts, node))
+
+
+@excuses(Harm.NEEDLESS_STOP)
+def restart_beside_a_silent_peer(facts: Facts, claim: Claim) -> Times:
+    (node,) = claim.nodes
+    dead = {daemon: facts.times(Fault.DEAD, node=node, subject=daemon) for daemon in ("engine", "keeper")}
+    killed = (dead["engine"] & dead["keeper"]) - facts.before_boot
+    unheard = instants(killed.ends).extended(JOIN_S) - facts.engines.together(*facts.nodes)
+    waiting = between(unheard.begins, facts.engines.together(*facts.nodes).begins)
+    return waiting.extended(MARGIN_S, facts.at_work()) if facts.configuration.waits_for_all else NEVER
+
+
 @excuses(Harm.OLD_DATA)
 def old_data(facts: Facts, claim: Claim) -> Times:
     configuration, (node,) = facts.configuration, claim.nodes
@@ -312,6 +355,7 @@ def address_goes_first(facts: Facts, claim: Claim) -> Times:
         return expired
     deleted = union(_on_nodes(facts, claim, Fault.CRASH, subject=address) for address in facts.configuration.addresses)
     taken = lost(facts, *claim.nodes) | expired | deleted | facts.doubled(claim.role)
+    taken |= _in_doubt_after_pause(facts, *claim.nodes) | _given_up_in_pause(facts, *claim.nodes)
     return _until_rejoined(facts, claim, taken)
 
 

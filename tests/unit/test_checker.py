@@ -223,6 +223,12 @@ BORDERS = {
         [Entry(Fault.FROZEN, 50, 54, "n3")],
         [Entry(Fault.FROZEN, 50, 57, "n3")],
     ),
+    "the holder resumes a second before the others": (
+        Harm.NEEDLESS_STOP,
+        [Entry(Fault.FROZEN, 50, 56.3, "n2"), Entry(Fault.FROZEN, 50, 56.3, "n3"), *restart(56.1)],
+        [Entry(Fault.FROZEN, 50, 54, "n1")],
+        [Entry(Fault.FROZEN, 50, 55.3, "n1")],
+    ),
     "a slow stop has had its half second": (
         Harm.TWO_COPIES,
         [*silence("n1", 50, 70), call(56, "n1", "vm", "stop", 3)],
