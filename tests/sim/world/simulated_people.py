@@ -82,7 +82,7 @@ class SimulatedPeople:
 
     def configure(self, among: tuple[NodeId, ...] = ()) -> None:
         """Load the first configuration through any node, or through one of `among`. Retry until it is accepted."""
-        self._try(self._operations(), among, TRIES_MAX)
+        self._try(self.first_operations(), among, TRIES_MAX)
 
     def _try(self, operations: list[ApiMessage], among: tuple[NodeId, ...], left: int) -> None:
         if self.is_configured or not left:
@@ -259,7 +259,8 @@ class SimulatedPeople:
         )
         self.apply(node, [_modify("status", score)], lambda _answer: None)
 
-    def _operations(self) -> list[ApiMessage]:
+    def first_operations(self) -> list[ApiMessage]:
+        """Return the changes that make the cluster's first configuration."""
         operations = self._written_operations() if self.world.settings.setup else self._test_operations()
         return operations + [_modify(scope, xml) for scope, xml in tuning_objects(self.world.settings.tuning)]
 
