@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.controller.coordinator import coordinator_role
 from standfast.openstack.openstack_effects import HttpFault, HttpReply
 from tests.support.cloud import IP, Cloud
@@ -44,7 +43,7 @@ def test_no_openstack_call_is_made_when_no_cloud_is_configured() -> None:
 @pytest.mark.slow
 def test_failover_with_allowed_address_pairs_makes_no_openstack_call_and_is_not_slower(monkeypatch: pytest.MonkeyPatch) -> None:
     """OpenStack clusters use no direct handover, so the cluster without a cloud is compared without one too."""
-    monkeypatch.setattr(coordinator_role, "DIRECT_HANDOVER_PROTOCOL_LEVEL", NEWEST_PROTOCOL_LEVEL + 1)
+    monkeypatch.setattr(coordinator_role.CoordinatorRole, "_direct_handover_target_node", lambda _self, _stop: 0)
     times = []
     for has_cloud in (False, True):
         rig = up() if has_cloud else simulated_cluster(parts=[Cloud()])

@@ -36,9 +36,6 @@ from standfast.scheduler.plan_result import FENCING_OPERATION, Action, ActionKin
 ACTIONS_PER_LOG_LINE_MAX = 5
 """The maximum number of actions that are listed in one log line."""
 
-DIRECT_HANDOVER_PROTOCOL_LEVEL = 4
-"""The lowest cluster protocol version in which two nodes can hand a failover IP over directly to each other."""
-
 
 class CoordinatorRole:
     """Makes this node the coordinator (Pacemaker's DC) when it is elected, and then executes the actions that are planned.
@@ -76,8 +73,9 @@ class CoordinatorRole:
         if present.level < LOWEST_PROTOCOL_LEVEL:
             old = UNSUPPORTED_RELEASES.get(present.level, "0.1.0")
             what = f"the manager on {present.name} is excluded: it runs release {old}"
+            why = f"{old} cannot run beside this release"
             remedy = "stop the cluster there, install the release of the other nodes, and start it again"
-            self._out.log(error("controller.old-release", what, f"{old} is compatible only with releases up to 0.3.0", remedy))
+            self._out.log(error("controller.old-release", what, why, remedy))
             return
         release = ManagerSoftwareVersion(present.level, present.release)
         self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start)
@@ -368,7 +366,7 @@ class CoordinatorRole:
         if not managers.merge.is_under_way:
             return
         managers.merge.on_cluster_idle()
-        if len(managers.members) > 1 and managers.level >= manager_messages.MINIMUM_LEVEL[manager_messages.MergeFinished]:
+        if len(managers.members) > 1 and not managers.unannounced_members:
             self._out.propose(event=manager_messages.MergeFinished(managers.present_node_ids))
 
     def _execute_action(self, start: planning_loop.ExecuteAction) -> None:
@@ -415,7 +413,7 @@ class CoordinatorRole:
         (agents/ip/direct_handover.py). The start on the new node must follow the stop at once, and must not probe for address
         conflicts. A cloud that may hold the start rules a direct handover out.
         """
-        if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.level < DIRECT_HANDOVER_PROTOCOL_LEVEL:
+        if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.unannounced_members:
             return 0
         if self._out.now.us < self.holds.lost_hosts.until_us or self._managers.address_gate.may_hold_starts(
             self._replica.cib.root
