@@ -137,16 +137,41 @@ def update(
     set_id: str = "",
     nvpair_id: str = "",
 ) -> None:
-    """Update the matching attribute, or create one if none matches. Raise Refused (exit code 109) if several match."""
-    if len(matches) > 1:
+    """Update the matching attribute, or create one if none matches. Raise Refused (exit code 109) if several match.
+
+    A set with a rule applies only while that passes. So unless an id is given, the value is also written to a set without one.
+    """
+    is_chosen = bool(set_id or nvpair_id)
+    with_rule = [] if is_chosen else ids_of_sets_with_rule(manager, location)
+    if len(without_copies_under_rules(matches, with_rule)) > 1:
         lines = "; ".join(f"value {match.value} (id={match.id}, set={match.set_id})" for match in matches)
         what = f"several attributes match name={name}"
         raise refusal("attribute.several", what, lines, "choose one by its id: -i ID", exit_code=EXIT_MULTIPLE_MATCHES)
-    if not matches:
-        sets = [attributes["id"] for _, attributes in manager.find_elements(location.path) if "id" in attributes]
-        where = set_id or (location.set_id if location.set_id in sets or not sets else sets[0])
-        matches, value = [FoundAttribute(nvpair_id, name or nvpair_id, "", where)], expand_increment_syntax("", value)
+    if all(match.set_id in with_rule for match in matches):
+        value = expand_increment_syntax(matches[0].value if matches else "", value)
+        matches = [*matches, FoundAttribute(nvpair_id, name or nvpair_id, "", set_id or _set_without_rule(manager, location))]
     update_matched_attributes(manager, location, matches, value)
+
+
+def ids_of_sets_with_rule(manager: ManagerClient, location: AttributeSetLocation) -> list[str]:
+    if location.scope == "status":
+        return []  # Transient attributes have no rules, and agents set them too often to ask.
+    return [attributes.get("id", "") for _, attributes in manager.find_elements(f"{location.path}[rule]")]
+
+
+def without_copies_under_rules(matches: list[FoundAttribute], sets_with_rule: list[str]) -> list[FoundAttribute]:
+    """Leave out each attribute under a rule that only repeats what a set without a rule says."""
+    plain = {(match.name, match.value) for match in matches if match.set_id not in sets_with_rule}
+    return [match for match in matches if match.set_id not in sets_with_rule or (match.name, match.value) not in plain]
+
+
+def _set_without_rule(manager: ManagerClient, location: AttributeSetLocation) -> str:
+    """Return the id of the set for a new attribute: the usual one, the first without a rule, or a new one."""
+    with_rule = ids_of_sets_with_rule(manager, location)
+    sets = [attributes["id"] for _, attributes in manager.find_elements(location.path) if "id" in attributes]
+    usual = [location.set_id] if location.set_id in sets else []
+    candidates = (*usual, *sets, location.set_id, *(f"{location.set_id}-{n}" for n in range(len(with_rule))))
+    return next(candidate for candidate in candidates if candidate not in with_rule)
 
 
 def _refuse_if_node_unreachable(manager: ManagerClient, location: AttributeSetLocation) -> None:

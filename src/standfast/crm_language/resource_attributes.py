@@ -77,18 +77,39 @@ def set_or_add_nvpair(
     `matches` are the existing nvpairs of that attribute, which are all updated. If there are none, a new nvpair is added to
     the attribute set that `selector` names, which is created if needed. `make_unique_id` turns the proposed id of the new
     nvpair into a unique one.
+
+    A meta attribute that exists only under rules is added too, unless the selector chooses it by an id. It would otherwise apply
+    only while those rules pass.
     """
     for pair in matches:
         pair.set("value", value)
-    if matches:
+    is_chosen = bool(selector.pair_id) or any(pair.xpath("string(../@id)") == selector.set_id for pair in matches)
+    if matches and (is_chosen or selector.kind != "meta_attributes" or not all(map(_is_under_rule, matches))):
         return ChangedNvpair(owner, matches[0])
-    set_id = selector.set_id or f"{owner.get('id')}-{selector.kind}"
+    set_id = selector.set_id or _id_of_set_without_rule(owner, selector.kind)
     holder = next((each for each in owner.iterchildren(selector.kind) if each.get("id") == set_id), None)
     if holder is None:
         holder, members = etree.Element(selector.kind, {"id": set_id}), member_resources(owner)
         owner.insert(owner.index(members[0]) if members else len(owner), holder)
     ident = make_unique_id(selector.pair_id or new_id(set_id, selector.name))
     return ChangedNvpair(owner, etree.SubElement(holder, "nvpair", {"id": ident, "name": selector.name, "value": value}), set_id)
+
+
+def _is_under_rule(pair: Element) -> bool:
+    return bool(pair.xpath("../rule"))
+
+
+def _count_distinct(matches: list[Element]) -> int:
+    """Count the nvpairs, except those under a rule that only repeat what a set without a rule says."""
+    plain_values = {pair.get("value") for pair in matches if not _is_under_rule(pair)}
+    return sum(not _is_under_rule(pair) or pair.get("value") not in plain_values for pair in matches)
+
+
+def _id_of_set_without_rule(owner: Element, kind: str) -> str:
+    """Return the usual id of the owner's attribute set, or a numbered one if a rule restricts that set."""
+    with_rule = {holder.get("id") for holder in owner.iterchildren(kind) if holder.find("rule") is not None}
+    usual = f"{owner.get('id')}-{kind}"
+    return next(each for each in (usual, *(f"{usual}-{n}" for n in range(len(with_rule)))) if each not in with_rule)
 
 
 def delete_nvpair(owner: Element, pair: Element) -> None:
@@ -113,9 +134,12 @@ def set_resource_attribute(
     owners = _resources_to_modify(resource, selector, "update", print_message)
     if selector.set_id or selector.pair_id:
         owners = owners[-1:]
-    return [
-        set_or_add_nvpair(owner, _find_at_most_one_nvpair(owner, selector, print_message), selector, value) for owner in owners
-    ]
+    changed = []
+    for owner in owners:
+        matches = _find_at_most_one_nvpair(owner, selector, print_message)
+        written = set_or_add_nvpair(owner, matches, selector, value)
+        changed += [written, *(ChangedNvpair(owner, copy) for copy in matches if copy is not written.element)]
+    return changed
 
 
 def delete_resource_attribute(
@@ -141,7 +165,7 @@ def delete_resource_attribute(
 
 def _find_at_most_one_nvpair(owner: Element, selector: AttributeSelector, print_message: MessagePrinter) -> list[Element]:
     found = matching_nvpairs(owner, selector)
-    if len(found) > 1:
+    if _count_distinct(found) > 1:
         _print_matching_attributes(found, selector.name, print_message)
         what, remedy = "Multiple items match request", "crm_resource chooses one by its id: -i ID, or -s SET"
         raise Refused(error("resource.several", what, "", remedy), exit_code=EXIT_MULTIPLE_MATCHES)
@@ -159,11 +183,11 @@ def _resources_to_modify(
         return [resource]
     name, parent = selector.name, resource.getparent()
     if parent is not None and parent.tag in _CLONE_TAGS:
-        if len(matching_nvpairs(resource, selector)) == 1:
+        if _count_distinct(matching_nvpairs(resource, selector)) == 1:
             return [resource]
         print_message(f"Performing {verb} of '{name}' on '{parent.get('id')}', the parent of '{resource.get('id')}'")
         return [parent]
-    members = [item for item in member_resources(resource) if len(matching_nvpairs(item, selector)) == 1]
+    members = [item for item in member_resources(resource) if _count_distinct(matching_nvpairs(item, selector)) == 1]
     if resource.tag not in _CLONE_TAGS:
         return [*members, resource]
     if not members or members[0].tag == "group":
@@ -179,7 +203,7 @@ def _print_ambiguous_attributes(resource: Element, selector: AttributeSelector, 
     Print nothing if the user chose one attribute by id or gave --force.
     """
     found = [pair for pair in outermost_container(resource).iter("nvpair") if pair.get("name") == selector.name]
-    if len(found) > 1 and not selector.is_forced and not selector.pair_id:
+    if _count_distinct(found) > 1 and not selector.is_forced and not selector.pair_id:
         _print_matching_attributes(found, selector.name, print_message)
 
 

@@ -88,6 +88,8 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     place = sets.attribute_location(manager, section, options.value("node"), "utilization" in options)
     matches = sets.find(manager, place, wanted)
     if action == "query":
+        if len(matches) > 1:
+            matches = sets.without_copies_under_rules(matches, sets.ids_of_sets_with_rule(manager, place))
         return _print_attributes(place, matches, name, output)
     if action == "delete":
         sets.remove(manager, place, matches)
