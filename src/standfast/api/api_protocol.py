@@ -21,8 +21,8 @@ FIELDS_BY_EVENT_KIND = {
     "view": ("members", "joined", "left", "quorate", "reason"),
     "transition": ("number", "state", "actions", "reason"),  # `state` is running, complete or aborted. `actions` is a count.
     # If `node` is a Pacemaker Remote node, `through` is the cluster member that is connected to it.
-    # `state` is "started" or "done", and only "done" events have `rc` and `reason`.
-    "action": ("node", "through", "resource", "operation", "interval_ms", "state", "rc", "reason"),
+    # `state` is "started" or "done", and only "done" events have the fields after it.
+    "action": ("node", "through", "resource", "operation", "interval_ms", "state", "rc", "reason", "expected_rc", "status"),
     "cib": ("version",),
     "fencing": ("node", "operation", "state", "client", "delegate", "reason"),  # `state` is pending, success or failed.
     # This event reports a new prediction of what the next failure of a host or link would do to the services.

@@ -19,7 +19,8 @@ def event_to_json(event: events.ClusterEvent) -> dict[str, object]:
         case events.OperationStarted():
             return {**_operation_fields(event), "state": "started"}
         case events.OperationFinished():
-            return {**_operation_fields(event), "state": "done", "rc": event.rc, "reason": event.reason.text}
+            result = {"rc": event.rc, "reason": event.reason.text, "expected_rc": event.expected_rc, "status": event.status}
+            return {**_operation_fields(event), "state": "done", **result}
         case events.CibChanged():
             return {"kind": "cib", **asdict(event)}
         case events.FencingChanged():

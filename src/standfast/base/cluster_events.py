@@ -63,10 +63,15 @@ class OperationStarted(OperationEvent, frozen=True):
 
 
 class OperationFinished(OperationEvent, frozen=True):
-    """An operation has ended. A recurring monitor reports only its first result and each change."""
+    """An operation has ended. A recurring monitor reports only its first result and each change.
+
+    `expected_rc` is the exit code that the plan expected, such as 7 for a probe. `status` is Pacemaker's `op-status`.
+    """
 
     rc: int = 0
     reason: ExitReason = NO_EXIT_REASON
+    expected_rc: int = 0
+    status: int = 0
 
 
 class CibChanged(Struct, frozen=True):

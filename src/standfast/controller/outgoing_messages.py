@@ -28,6 +28,7 @@ from standfast.controller.requests.pending_answers import ClientReply, JournalCo
 from standfast.controller.status_records import StatusChange, status_changes_to_operations
 from standfast.engine.engine_contract import Broadcast
 from standfast.executor.executor_effects import ExecutorInput
+from standfast.executor.lrm_rsc_op import expected_rc
 from standfast.fencing.fencing_effects import (
     CancelUnstartedFencingJob,
     FencingApproved,
@@ -367,9 +368,8 @@ class OutgoingMessages:
 
     def publish_result(self, ended: OperationEnded, remote: str = "") -> None:
         node, through = self._place(ended.node, remote)
-        self.publish(
-            OperationFinished(node, ended.resource, ended.action, ended.interval_ms, through, ended.rc, ended.exit_reason)
-        )
+        result = (ended.rc, ended.exit_reason, expected_rc(ended.transition_key), ended.status)
+        self.publish(OperationFinished(node, ended.resource, ended.action, ended.interval_ms, through, *result))
 
     def _place(self, member: NodeId, remote: str) -> tuple[str, str]:
         name = self._managers.name(member)

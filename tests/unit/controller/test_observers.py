@@ -87,7 +87,8 @@ def test_clients_get_the_events_in_their_released_format():
     stop = {"kind": "action", "node": "n1", "resource": "vip", "operation": "stop", "interval_ms": 0}
     view = {"kind": "view", "members": ["n1", "n2"], "joined": [], "left": [], "quorate": True, "reason": "2 of 2 votes"}
     report = {"kind": "report", "code": "controller.view", "severity": "notice", "text": "view 2: n1, n2: 2 of 2 votes"}
-    for expected in ({**stop, "state": "started"}, {**stop, "state": "done", "rc": 0, "reason": ""}, view, report):
+    done = {**stop, "state": "done", "rc": 0, "reason": "", "expected_rc": 0, "status": 0}
+    for expected in ({**stop, "state": "started"}, done, view, report):
         assert expected in events
 
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_TIMEOUT, EXIT_USAGE, refusal
+from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_USAGE, refusal
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error
 from standfast.cli.manager_client import ManagerClient, report_if_disconnected
@@ -26,6 +26,7 @@ from standfast.cli.terminal_guard import CLEAR_SCREEN, write_control_sequences
 from standfast.cli.tool_runner import print_error_reports, run_tool_that_prints_directly, say
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CIB_FILE_VARIABLE, selected_cib_file
+from standfast.compat.exit_codes import exec_status_text, ocf_exit_code_text
 from standfast.compat.status_text import render_one_line_status, render_status_text
 from standfast.compat.status_text_parts import StatusDisplayOptions
 from standfast.host.atomic_file import write_file
@@ -60,7 +61,13 @@ REFRESH_INTERVAL_S_MIN = 0.5
 PID_FILE = "/tmp/ClusterMon.pid"  # noqa: S108  # Programs written for Pacemaker's crm_mon expect this path.
 EXTERNAL_AGENT_TIMEOUT_S = 300.0
 """The timeout for the program that -E (--external-agent) runs for each event. Later events wait while it runs."""
-RECONNECT_INTERVAL_S = 2.0
+RECONNECT_INTERVAL_S = 0.5
+REDRAW_RETRY_INTERVAL_S = 2.0
+QUIET_EVENT_STREAM_S_MAX = 86_400.0
+"""After this long without an event, the tool connects anew. Events in between would be lost, so that happens rarely."""
+HTML_UMASK = 0o022
+"""Lets a web server read a new page, although agents such as ClusterMon run with a stricter umask. Pacemaker does the same."""
+OCF_NOT_RUNNING = 7
 _XML_FORMATS = ("xml", "legacy")
 
 SCHEMA_PATH_WITH_NEW_OPTION_NAMES = "/usr/share/pacemaker/api/crm_mon-2.42.rng"
@@ -225,6 +232,8 @@ def _run_crm_mon(options: ParsedOptions, words: Sequence[str]) -> int:
     form = _output_format(options)
     request = " ".join(["crm_mon", *words])
     path = options.value("html-file") or options.value("output-to")
+    if form == "html":
+        os.umask(HTML_UMASK)
     try:
         picture = StatusRenderer(options, form, request)
     except Refused as refused:
@@ -335,9 +344,10 @@ def write_status(text: str, path: str, *, clear: bool = False) -> None:
         sys.stdout.flush()
         return
     try:
-        if os.path.isfile(path) or not os.path.exists(path):
+        is_replaceable = os.path.isfile(path) and os.access(os.path.dirname(path) or ".", os.W_OK)
+        if is_replaceable or not os.path.exists(path):
             write_file(path, text.encode(), mode=None, is_durable=False)
-        else:  # A pipe or a device cannot be replaced.
+        else:  # A pipe, a device, or a file in another user's folder.
             with open(path, "w", encoding="utf-8") as stream:
                 stream.write(text)
     except OSError as fault:
@@ -357,42 +367,47 @@ def watch(options: ParsedOptions, interval_s: float, path: str, draw: Callable[[
             raise Refused(report, exit_code=EXIT_USAGE)
         if not _daemonize(os.path.abspath(options.value("pid-file") or PID_FILE)):
             return 0
+    if agent:
+        import threading
+
+        # The page must be redrawn on time, however many events there are and however long the program takes.
+        threading.Thread(target=_forward_events, args=(agent, options), daemon=True).start()
     while True:
-        # While the cluster is down, skip the update, so that the output file keeps its last contents.
-        with contextlib.suppress(Refused):
+        try:
             if path not in {"", "-"} or "daemon" not in options:
                 draw()
-            _forward_events_until(time.monotonic() + interval_s, agent, options)
-            continue
-        time.sleep(min(interval_s, RECONNECT_INTERVAL_S))
+        except Refused:  # While the cluster is down, the output file keeps its last contents.
+            time.sleep(min(interval_s, REDRAW_RETRY_INTERVAL_S))
+        else:
+            time.sleep(interval_s)
 
 
-def _forward_events_until(deadline: float, agent: str, options: ParsedOptions) -> None:
-    """Wait until `deadline`, and meanwhile run the --external-agent program `agent` for each relevant cluster event."""
-    if not agent:
-        time.sleep(max(0.0, deadline - time.monotonic()))
-        return
+def _forward_events(agent: str, options: ParsedOptions) -> None:
+    """Run the --external-agent program `agent` for each relevant cluster event, until the process ends."""
     import subprocess  # It takes 9 ms to import, and only this option needs it.
 
-    with Connection("manager", timeout_s=max(0.1, deadline - time.monotonic())) as connection:
-        try:
+    while True:
+        with contextlib.suppress(Refused, OSError), Connection("manager", timeout_s=QUIET_EVENT_STREAM_S_MAX) as connection:
             for reply in connection.stream("events"):
                 event = reply.get("event", {})
                 if told := _crm_notify_variables(event, with_fencing="fencing-events" in options):
                     told["CRM_notify_recipient"] = options.value("recipient")
                     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
                         subprocess.run([agent], env={**os.environ, **told}, timeout=EXTERNAL_AGENT_TIMEOUT_S, check=False)
-        except Refused as refused:
-            if refused.exit_code != EXIT_TIMEOUT:
-                raise
+        time.sleep(RECONNECT_INTERVAL_S)
 
 
 def _crm_notify_variables(event: dict[str, Any], *, with_fencing: bool) -> dict[str, str]:
     """Return the CRM_notify_* variables that describe an event to the external program, or {} if the event is irrelevant."""
     if event.get("kind") == "action" and event.get("state") == "done":
-        rc = int(event.get("rc") or 0)
-        names = {"node": event["node"], "rsc": event["resource"], "task": event["operation"], "rc": str(rc), "target_rc": "0"}
-        names |= {"status": "0" if rc == 0 else "4", "desc": str(event.get("reason") or ("ok" if rc == 0 else "error"))}
+        rc, expected_rc, status = (int(event.get(name) or 0) for name in ("rc", "expected_rc", "status"))
+        is_expected = rc == expected_rc and not status
+        if is_expected and rc == OCF_NOT_RUNNING:
+            return {}  # As in Pacemaker, a probe that finds nothing is no news.
+        failure = exec_status_text(status) if status else ocf_exit_code_text(rc)
+        names = {"node": event["node"], "rsc": event["resource"], "task": event["operation"], "rc": str(rc)}
+        names |= {"target_rc": str(expected_rc), "status": str(status)}
+        names["desc"] = "ok" if is_expected else str(event.get("reason") or failure)
     elif with_fencing and event.get("kind") == "fencing" and event.get("state") != "pending":
         is_good = event.get("state") == "success"
         names = {"node": str(event["node"]), "task": "st_notify_fence", "rc": "0" if is_good else "1", "target_rc": "0"}
