@@ -1,6 +1,7 @@
 """Chooses the interface and prefix of a failover IP as IPaddr2's findif.sh does, and queries the kernel's network state.
 
 If no interface of this host fits the address, the operation fails with OCF_ERR_INSTALLED, so that another node is tried.
+That code also lets the ban be lifted once the network is there. Up to version 4.16, IPaddr2 returns OCF_ERR_GENERIC instead.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ from standfast.base.exit_reasons import ExitReason, interface_down_reason, inter
 from standfast.base.report import Refused, error
 
 NAMES_IN_ERROR_MESSAGE_MAX = 8
+LOOPBACK_ROUTE = ("lo", 8)
+"""The interface and prefix length for 127.0.0.0/8, which has no route in the main table."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +76,8 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
         remedy = f"at most {LABEL_CHARS_MAX} characters, with the interface's name"
         raise Refused(error("ip.label", f"label `{label}` is too long", "", remedy), exit_code=EXIT_NOT_CONFIGURED)
 
-    return AddressPlacement(name, parameters.ip_text, prefix, _broadcast_address(parameters, prefix), label)
+    broadcast = _broadcast_address(parameters, prefix, _host_prefix(parameters, name, prefix, network))
+    return AddressPlacement(name, parameters.ip_text, prefix, broadcast, label)
 
 
 def find_address_placement(parameters: Parameters, network: NetworkState) -> AddressPlacement | None:
@@ -277,7 +281,8 @@ def _best_route(parameters: Parameters, network: NetworkState) -> tuple[str, int
         if 0 < address.prefix <= longest and parameters.nic in (None, address.interface):
             found.append((-address.prefix, 0, address.interface))
     if not found:
-        return None
+        is_on_loopback = parameters.ip.is_loopback and not parameters.is_v6 and parameters.nic in (None, LOOPBACK_ROUTE[0])
+        return LOOPBACK_ROUTE if is_on_loopback else None
     minus_prefix, _, interface = min(found)
     return interface, -minus_prefix
 
@@ -305,10 +310,20 @@ def _would_renewal_shorten_shared_route(placement: AddressPlacement, network: Ne
     return any(other.interface == placement.interface and other.ip != placement.ip for other in others)
 
 
-def _broadcast_address(parameters: Parameters, prefix: int) -> str | None:
+def _host_prefix(parameters: Parameters, interface: str, prefix: int, network: NetworkState) -> int:
+    """Return the longest prefix, up to `prefix`, of an address of the host on the interface whose subnet contains the IP."""
+    for length in () if parameters.is_v6 or prefix >= 31 else range(prefix, 0, -1):
+        near = network.unleased_by_subnet.get(subnet_of(parameters.ip_text, length), ())
+        if any(address.interface == interface and address.ip != parameters.ip_text for address in near):
+            return length
+    return prefix
+
+
+def _broadcast_address(parameters: Parameters, prefix: int, network_prefix: int) -> str | None:
+    """Return the broadcast address. As in findif.sh, the default is that of the host's own network, which may be wider."""
     if parameters.is_v6:
         return None
-    host_mask = (1 << (32 - prefix)) - 1
+    host_mask = (1 << (32 - (prefix if parameters.broadcast else min(prefix, network_prefix)))) - 1
     if parameters.broadcast == "-":
         return str(IPv4Address(int(parameters.ip) & ~host_mask))
     if parameters.broadcast == "+" or (not parameters.broadcast and prefix < 31):
