@@ -134,3 +134,13 @@ def test_archive_from_another_node_cannot_write_outside_the_report(tmp_path: Pat
         _extract_archive_safely(archive, tmp_path / "top")
     assert [str(path.relative_to(tmp_path)) for path in sorted((tmp_path / "top").rglob("*"))] == ["top/node", "top/node/cib.xml"]
     assert not (tmp_path / "outside").exists()
+
+
+@pytest.mark.usefixtures("quick")
+def test_report_includes_the_traces_of_agents_with_secrets_masked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    trace = Path("trace_ra/Dummy/d.monitor.2027-01-02.03:04:05")
+    (tmp_path / trace).parent.mkdir(parents=True)
+    (tmp_path / trace).write_text("OCF_RESKEY_password=hush\n")
+    monkeypatch.setattr(crm_report, "TRACE_FOLDER", str(tmp_path / "trace_ra"))
+    assert crm_report.main(["-S", "-d", str(tmp_path / "report")]) == 0
+    assert [copy.read_text() for copy in tmp_path.glob(f"report/*/{trace}")] == ["OCF_RESKEY_password=******\n"]

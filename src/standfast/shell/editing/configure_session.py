@@ -14,6 +14,7 @@ from functools import partial
 
 from lxml import etree
 
+from standfast.base.durations import parse_ms
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error
 from standfast.client.local_files import selected_cib_file
@@ -197,7 +198,9 @@ def set_value_at_path(configuration: Configuration, path: str, value: str) -> No
         _require_single_match(pairs, path, item).set("value", value)
         return
     operations = [op for op in item.element.iter("op") if op.get("name") == steps[0]]
-    operation = _require_single_match([op for op in operations if len(steps) == 2 or op.get("interval") == steps[1]], path, item)
+    if len(steps) > 2:
+        operations = [op for op in operations if _is_same_interval(op.get("interval") or "0", steps[1])]
+    operation = _require_single_match(operations, path, item)
     name = steps[-1]
     if name in OP_ATTRIBUTES:
         operation.set(name, value)
@@ -205,6 +208,10 @@ def set_value_at_path(configuration: Configuration, path: str, value: str) -> No
         set_attribute(configuration, operation, INSTANCE_ATTRIBUTES_TAG, name, value)
     else:
         _require_single_match([], path, item)
+
+
+def _is_same_interval(one: str, other: str) -> bool:
+    return one == other or (parse_ms(one) is not None and parse_ms(one) == parse_ms(other))
 
 
 def _split_dotted_path(configuration: Configuration, path: str) -> tuple[ConfigObject, list[str]]:

@@ -10,11 +10,15 @@ from collections.abc import Iterable
 from typing import Any
 
 from standfast.base.cib_values import INFINITY
+from standfast.base.durations import parse_ms
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.cli import attribute_sets as sets
 from standfast.cli.manager_client import ManagerClient
 from standfast.compat.xml_text import AttributeSetLocation
 from standfast.shell.running_cluster import RunningCluster
+
+_ANY_OPERATION_PATTERN = r"(#[\w-]+_\d+)?"
 
 
 class _BatchingManagerAdapter(ManagerClient):
@@ -98,24 +102,33 @@ class FailCounts(NodeAttributes):
             INFINITY, sum(INFINITY if value == "INFINITY" else int(value) for value in values if _is_valid_fail_count(value))
         )
 
-    def change(self, node: str, resource: str, value: int) -> None:
-        """Set the resource's fail count on the node.
+    def change(self, node: str, resource: str, value: str, operation: str = "", interval: str = "") -> None:
+        """Set the resource's fail count on the node. With an operation and its interval, create the count if there is none.
 
-        Raise Refused unless the node has exactly one fail-count attribute for the resource.
+        Raise Refused for an invalid value, and unless the arguments select exactly one count. A value of 0 may select several.
         """
-        found = self._fail_count_attributes(node, resource)
-        if len(found) != 1:
-            why = "it has none" if not found else f"it has {len(found)}"
-            raise Refused(
-                error("shell.fail-count", f"{resource} does not have one fail count there", why, "crm status failcounts")
-            )
-        sets.update_matched_attributes(self._manager, self._attribute_location(node), found, str(value))
+        if not _is_valid_fail_count(value):
+            raise Refused(error("shell.usage", f"{value!r} is not a number"))
+        interval_ms = parse_ms(interval) if interval else None
+        if (interval and interval_ms is None) or not re.fullmatch(r"[\w-]*", operation):
+            raise Refused(error("shell.usage", f"{f'{operation} {interval}'.strip()!r} is no operation", "", "monitor 10s"))
+        value = value if value == "INFINITY" else str(int(value))
+        suffix = rf"#{operation}_{'[0-9]+' if interval_ms is None else interval_ms}" if operation else _ANY_OPERATION_PATTERN
+        found = self._fail_count_attributes(node, resource, suffix)
+        if not found and interval_ms is not None:
+            self.put([node], f"fail-count-{resource}#{operation}_{interval_ms}", value)
+            return
+        if not found or (len(found) > 1 and value != "0"):
+            why = "it has none" if not found else f"it has {', '.join(each.name.partition('#')[2] for each in found)}"
+            remedy = f"name the operation: crm resource failcount {quoted(resource)} set {quoted(node)} {quoted(value)} start 0"
+            raise Refused(error("shell.fail-count", f"{resource} does not have one fail count there", why, remedy))
+        sets.update_matched_attributes(self._manager, self._attribute_location(node), found, value)
         self._manager.send()
 
-    def _fail_count_attributes(self, node: str, resource: str) -> list[sets.FoundAttribute]:
-        pattern = rf"^fail-count-{re.escape(resource)}(:\d+)?(#[\w-]+_\d+)?$"
+    def _fail_count_attributes(self, node: str, resource: str, suffix: str = _ANY_OPERATION_PATTERN) -> list[sets.FoundAttribute]:
+        pattern = rf"^fail-count-{re.escape(resource)}(:\d+)?{suffix}$"
         return sets.find(self._manager, self._attribute_location(node), sets.AttributeFilter(pattern=pattern))
 
 
 def _is_valid_fail_count(value: str) -> bool:
-    return value == "INFINITY" or value.isdigit()
+    return value == "INFINITY" or (value.isascii() and value.isdigit() and len(value) < 20)

@@ -42,7 +42,7 @@ def move(session: CommandContext, words: Sequence[str], usage: str) -> bool:
     wish = _parse_arguments(session, configuration, words, usage)
     left = constraints.nodes_to_move_away_from(session.cluster.promotion_by_active_node(wish.resource))
     if not wish.node:
-        return _ban_from_nodes(session, wish, left)
+        return _confirm_move_by_ban(session, wish, left) and _ban_from_nodes(session, wish, left)
 
     if left == [wish.node] and not wish.is_forced and not _replaces_earlier_move(configuration, wish):
         why = f"{wish.resource} is running on {wish.node}"
@@ -144,6 +144,17 @@ def _replaces_earlier_move(configuration: Configuration, arguments: _MoveArgumen
     return any(
         item.is_move and item.is_for_resource(arguments.resource) and (item.node != arguments.node or item.end) for item in found
     )
+
+
+def _confirm_move_by_ban(session: CommandContext, arguments: _MoveArguments, nodes: Sequence[str]) -> bool:
+    """Return True if a move without a target may ban the resource. Only a person at a terminal is asked: crmsh would refuse."""
+    if arguments.is_forced or len(nodes) != 1 or not session.output.is_interactive:
+        return True
+    end = arguments.until or f"crm resource clear {quoted(arguments.typed)}"
+    if session.output.ask(f"No node is named. Ban {arguments.resource} from {nodes[0]} until {end}"):
+        return True
+    session.output.info(f"nothing was changed; to move it to a node: crm resource move {quoted(arguments.typed)} NODE")
+    return False
 
 
 def _ban_from_nodes(session: CommandContext, arguments: _MoveArguments, nodes: Sequence[str]) -> bool:

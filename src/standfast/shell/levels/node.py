@@ -161,6 +161,8 @@ class NodeLevel(Level):
 
     def _run_attribute_command(self, call: CommandCall, attributes: NodeAttributes, scope: str) -> bool:
         words = call.words
+        if len(words) == 3 and words[1] == "set" and "=" in words[2][1:]:
+            words = (*words[:2], *words[2].split("=", 1))
         if len(words) < 3 or words[1] not in ("set", "delete", "show") or (words[1] == "set") != (len(words) == 4):
             raise usage_error(_ATTRIBUTE_USAGE_TEMPLATE.format(call.name).replace("\n", " | "))
         given, verb, key = words[:3]

@@ -214,15 +214,16 @@ class ResourceLevel(Level):
         return self._clean_up_or_refresh_resources(call, refresh=True)
 
     @command(
-        "failcount RSC show NODE\nfailcount RSC set NODE VALUE\nfailcount RSC delete NODE",
+        "failcount RSC show NODE\nfailcount RSC set NODE VALUE [OPERATION] [INTERVAL]\nfailcount RSC delete NODE",
         "show or change a fail count",
         completes=("resource", "attribute_verb", "node"),
     )
     def do_failcount(self, call: CommandCall) -> bool:
         """Show, set or delete a resource's fail count on a node. Like crm_failcount, `show` sums over all operations."""
         words = call.words
-        if len(words) < 3 or words[1] not in ("show", "set", "delete") or (words[1] == "set") != (len(words) == 4):
-            raise usage_error("failcount RSC show|delete NODE | failcount RSC set NODE VALUE")
+        is_complete = 4 <= len(words) <= 6 if words[1:2] == ("set",) else len(words) == 3
+        if not is_complete or words[1] not in ("show", "set", "delete"):
+            raise usage_error("failcount RSC show|delete NODE | failcount RSC set NODE VALUE [OPERATION] [INTERVAL]")
         from standfast.shell.editing.node_attributes import FailCounts
 
         configuration = self.cluster.configuration()
@@ -236,9 +237,7 @@ class ResourceLevel(Level):
         if words[1] == "delete":
             self.cluster.call("resource.cleanup", resource=words[0], node=words[2])
             return True
-        if not words[3].isdigit():
-            raise Refused(error("shell.usage", f"{words[3]!r} is not a number"))
-        return self.session.run_and_wait(lambda: counts.change(node, words[0], int(words[3])))
+        return self.session.run_and_wait(lambda: counts.change(node, words[0], *words[3:]))
 
     @command(
         _ATTRIBUTE_COMMAND_USAGE.format("param"), "set, delete or show a parameter", completes=("resource", "attribute_verb")
@@ -275,6 +274,8 @@ class ResourceLevel(Level):
 
     def _run_attribute_command(self, call: CommandCall, kind: str) -> bool:
         words = call.words
+        if len(words) == 3 and words[1] == "set" and "=" in words[2][1:]:
+            words = (*words[:2], *words[2].split("=", 1))
         is_complete = len(words) >= 4 and len(words) % 2 == 0 if words[1:2] == ("set",) else len(words) == 3
         if not is_complete or words[1] not in ("set", "delete", "show", "get"):
             raise usage_error(_ATTRIBUTE_COMMAND_USAGE.format(call.name).replace("\n", " | "))

@@ -33,7 +33,7 @@ COMMAND = CommandLineDefinition(
             option("update", "v", takes="value"),
             option("update-both", "B", "update-both", value="VALUE", text="the same, with the delay of -d"),
             option("delay-only", "Y", "update-delay", text="change only its delay, to that of -d"),
-            option("query", "Q", "query", text="print the value on this node"),
+            option("query", "Q", "query", text="print the value on this node (the default)"),
             option("delete", "D", "delete", text="remove it"),
             option("refresh", "R", "refresh", text="accepted, but has no effect"),
         ),
@@ -55,12 +55,10 @@ COMMAND = CommandLineDefinition(
 
 @tool_entry_point(COMMAND)
 def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
-    command = options.last((*_WRITE_COMMANDS, "query", "refresh"))
+    command = options.last((*_WRITE_COMMANDS, "query", "refresh")) or "query"
     name, pattern = options.value("name"), options.value("pattern")
     wrong = ""
-    if not command:
-        wrong = "a command is needed"
-    elif name and pattern:
+    if name and pattern:
         wrong = "--name and --pattern cannot be used at the same time"
     elif pattern and command not in _WRITE_COMMANDS:
         wrong = "pattern can only be used with delete or update"

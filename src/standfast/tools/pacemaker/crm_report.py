@@ -34,6 +34,7 @@ from standfast.base.report import Refused, error, warning
 from standfast.cli.option_parser import ParsedOptions, option, parse_options
 from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
 from standfast.client.local_files import CONFIG_FILE
+from standfast.shell.editing.resource_inspection import TRACE_FOLDER
 from standfast.shell.past_decisions import SavedSchedulerInputs, parse_time, read_scheduler_input
 from standfast.tools.pacemaker.pacemakerd import FEATURES
 from standfast.tools.pacemaker.report_masking import ReportSecretMasker, stored_secrets
@@ -41,6 +42,7 @@ from standfast.tools.pacemaker.report_masking import ReportSecretMasker, stored_
 EXIT_INCOMPLETE = 1
 COLLECT_COMMAND_TIMEOUT_S = 60
 SCHEDULER_INPUTS_MAX = 200
+TRACE_FILES_MAX = 200
 EXTRA_FILE_BYTES_MAX = 64 << 20
 MATCH_NOTHING_PATTERN = "(?!)"
 ERROR_LINE_PATTERN = r" (?:error|crit)\w* "
@@ -168,6 +170,7 @@ def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, 
     _collect_scheduler_inputs(folder / "pengine", period, secrets)
     for name, text in texts.items():
         (folder / name).write_text(secrets.mask(text))
+    _collect_traces(folder, texts.get("cib.xml", ""), period, secrets)
     system = f"{platform.platform()}\nPython {platform.python_version()}\nStandfast {__version__}\n"
     (folder / "sysinfo.txt").write_text(system + _command_output(("uptime",)) + _command_output(("ip", "addr")))
 
@@ -187,6 +190,20 @@ def _collect_scheduler_inputs(folder: Path, period: tuple[int, int], secrets: Re
         secrets.remember_secrets(text)
         (folder / file.name).write_bytes(bz2.compress(secrets.mask(text).encode()))
         os.utime(folder / file.name, (saved_s, saved_s))
+
+
+def _collect_traces(folder: Path, cib: str, period: tuple[int, int], secrets: ReportSecretMasker) -> None:
+    """Copy the period's newest traces of agents (`crm resource trace`), from the default folder and those that the CIB names."""
+    for top in map(Path, dict.fromkeys((TRACE_FOLDER, *re.findall(r'name="trace_dir" value="(/[^"]+)"', cib)))):
+        traces = []
+        for file in top.glob("*/*.*.????-??-??.??:??:??"):  # ocf-shellfuncs writes AGENT/RESOURCE.ACTION.DATE.TIME.
+            with contextlib.suppress(OSError):
+                if not file.is_symlink() and period[0] <= (written_s := int(file.stat().st_mtime)) <= period[1]:
+                    traces.append((written_s, file))
+        for _, file in sorted(traces)[-TRACE_FILES_MAX:]:
+            copies = folder / top.name / file.parent.name
+            copies.mkdir(parents=True, exist_ok=True)
+            _add_extra_file(copies, file, secrets)
 
 
 def _add_extra_file(folder: Path, path: Path, secrets: ReportSecretMasker) -> None:

@@ -106,6 +106,10 @@ def _print_reasons_not_to_run(invocation: CrmResourceInvocation) -> None:
 def fail(asked: CrmResourceInvocation) -> int:
     """Record a simulated monitor failure in the status, so that the cluster recovers the resource."""
     node, resource = asked.node(is_needed=True), asked.resource()
+    # The name of a cloned primitive stands for whichever of its instances runs on the node.
+    known = flatten_resources(asked.cluster_state.resources)
+    instances = (each for each in known if strip_clone_suffix(each.id) == asked.name and node in active_node_names(each))
+    resource = next(instances, resource)
     if resource.children or node not in active_node_names(resource):
         report = error(
             "crm_resource.not-here", f"{asked.name} is not running on {node}", "", f"crm_resource -W -r {quoted(asked.name)}"
