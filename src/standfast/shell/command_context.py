@@ -8,20 +8,23 @@ from __future__ import annotations
 import json
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import field
 from typing import TYPE_CHECKING, Any
 
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_OLD_VERSION
 from standfast.base.report import Refused, error
+from standfast.shell.preferences import Preferences
 from standfast.shell.running_cluster import CIB_CHANGE_ATTEMPTS_MAX, RunningCluster
 from standfast.shell.shell_output import Output
 
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.base.report import Report
     from standfast.crm_language.configuration import Configuration
+    from standfast.crm_language.statement_parser import Definition
     from standfast.shell.editing.configure_session import EditState
 
 
@@ -37,6 +40,8 @@ class GlobalOptions:
     """Extra directories to search for cluster scripts, separated by semicolons."""
     secrets_folder: str | None = None
     """Where this host's secrets are, or None if the shell may not list them, as in the web server."""
+    preference_overrides: tuple[str, ...] = ()
+    """The preferences that `-o NAME=VALUE` sets for this run."""
 
 
 @dataclass(slots=True)
@@ -77,6 +82,34 @@ class CommandContext:
         """The exit code that a failed command wants instead of 1. `crm doctor` sets it to a monitoring plugin's code."""
         self.simulated_status: SimulatedStatus | None = None
         """The simulated cluster status that the user has edited, or None if there is none."""
+        self._preferences: Preferences | None = None
+
+    @property
+    def preferences(self) -> Preferences:
+        """Return the preferences of this run. Their files are read once, until `reread_preferences` is called."""
+        if self._preferences is None:
+            self._preferences = Preferences(self.options.preference_overrides)
+        return self._preferences
+
+    def reread_preferences(self) -> None:
+        self._preferences = None
+
+    @property
+    def mask_patterns(self) -> tuple[str, ...]:
+        """Return the patterns of the names whose values are not shown: those of secrets, and those of `obscure_pattern`."""
+        from standfast.crm_language.configuration_text import DEFAULT_MASK_PATTERNS
+
+        return (*DEFAULT_MASK_PATTERNS, *self.preferences.get("obscure-pattern").replace("|", " ").split())
+
+    def complete_definition(self, configuration: Configuration, definition: Definition) -> tuple[Definition, Sequence[Report]]:
+        """Complete a typed statement as far as the preferences ask for it. Also return the warnings about what it lacks."""
+        from standfast.crm_language.advised_settings import CompletionChoices, complete_definition
+        from standfast.shell.agent_lookup import cached_metadata
+
+        operations, devices, clones = map(self.preferences.choice, ("has-ra-advised-op", "has-fa-advised-op", "complete-clones"))
+        if clones is None and operations:
+            clones = True  # Every crmsh that knows has_ra_advised_op also completes clones.
+        return complete_definition(configuration, definition, cached_metadata, CompletionChoices(operations, devices, clones))
 
     def write_json(self, value: Any) -> None:
         self.output.write(json.dumps(value, indent=2, ensure_ascii=False))

@@ -182,6 +182,7 @@ def _create_session(option_values: dict[str, str], preferences: Preferences, *, 
         option_values.get("output") == "json",
         option_values.get("scriptdir", ""),
         SECRET_FILES_DIR if os.geteuid() == 0 else None,
+        tuple(option_values.get("preferences", "").splitlines()),
     )
     output = Output(
         is_interactive=False if reads_commands else None,
@@ -201,8 +202,9 @@ def _run_command_from_arguments(session: Session, words: list[str]) -> int | Non
     is_good = session.run_command_line(words)
     if left or not is_good:
         return _exit_code(session, is_good)
-    shows_all = session.current_level.name in ("history", "conflicts") and not (sys.stdin.isatty() and sys.stdout.isatty())
-    return 0 if shows_all else None
+    level = session.current_level.name
+    is_terminal = sys.stdin.isatty() and sys.stdout.isatty()
+    return 0 if level == "history" or (level == "conflicts" and not is_terminal) else None
 
 
 def _run_command_file(session: Session, words: list[str], file_name: str, *, is_strict: bool) -> int:

@@ -275,12 +275,12 @@ def cib_of_saved_input(session: CommandContext, input_name: str) -> etree._Eleme
 def configuration_of_saved_input(session: CommandContext, input_name: str) -> str:
     """Return the configuration of a saved scheduler input as crm text, with secrets masked."""
     from standfast.crm_language.configuration import Configuration
-    from standfast.crm_language.configuration_text import DEFAULT_MASK_PATTERNS, show
+    from standfast.crm_language.configuration_text import show
 
     root = cib_of_saved_input(session, input_name)
     for status in root.findall("status"):
         root.remove(status)
-    return show(Configuration(root, ""), None, DEFAULT_MASK_PATTERNS)
+    return show(Configuration(root, ""), None, session.mask_patterns)
 
 
 def status_of_saved_input(session: CommandContext, input_name: str) -> str:

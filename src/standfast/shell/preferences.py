@@ -93,6 +93,10 @@ PREFERENCES: Mapping[str, Preference] = {
     "wait": Preference("core", "wait", "no", _YES_NO, "wait until the cluster has done what was asked, as crm -w does"),
     "force": Preference("core", "force", "no", _YES_NO, "proceed despite errors and without asking, as crm -F does"),
     "output": Preference("color", "style", "color", ("plain", "color", "color-always", "uppercase"), "colours of messages"),
+    "obscure-pattern": Preference("core", "obscure_pattern", "passw*", (), "names whose values are hidden, besides secrets"),
+    "has-ra-advised-op": Preference("core", "has_ra_advised_op", "", _YES_NO, "give a typed primitive its advised operations"),
+    "has-fa-advised-op": Preference("core", "has_fa_advised_op", "", _YES_NO, "do that for fence devices too"),
+    "complete-clones": Preference("core", "complete_clones", "", _YES_NO, "add promotable and interleave to a typed clone"),
     "user": Preference("core", "user", ""),
     "skill-level": Preference("core", "skill_level", "expert", ("operator", "administrator", "expert")),
     "sort-elements": Preference("core", "sort_elements", "yes", _YES_NO),
@@ -107,7 +111,7 @@ PREFERENCES: Mapping[str, Preference] = {
 CRMSH_ONLY_SETTINGS: Mapping[str, tuple[str, ...]] = {
     "core": (
         *("debug", "dot", "dotty", "ignore_missing_metadata", "lock_timeout", "no_generating_ssh_key", "no_ssh"),
-        *("obscure_pattern", "OCF_1_1_SUPPORT", "ptest", "report_tool_options"),
+        *("OCF_1_1_SUPPORT", "ptest", "report_tool_options"),
     ),
     "path": (
         *("cache", "crm_config", "crm_daemon_dir", "crm_daemon_user", "crm_dtd_dir", "hawk_wizards", "hb_delnode"),
@@ -166,6 +170,10 @@ class Preferences:
 
     def is_enabled(self, name: str) -> bool:
         return is_true(self.get(name))
+
+    def choice(self, name: str) -> bool | None:
+        """Return a yes/no preference that has no default, or None if it is not set."""
+        return self.is_enabled(name) if self.get(name) else None
 
     def set(self, name: str, value: str) -> None:
         """Set a preference and save it in the user's file. Raise Refused if the value is not allowed."""

@@ -323,7 +323,7 @@ def test_crm_process_configures_and_queries_a_manager_over_its_socket(tmp_path: 
         done = crm(tmp_path, "-w", "resource", "migrate", "ha-vip", "test-node-2")
         assert done.returncode == 0
         assert "INFO: ha-vip is running on test-node-2" in done.stderr
-        done = crm(tmp_path, "configure", stdin="primitive x Dummy\nprimitive y\n")
+        done = crm(tmp_path, "configure", stdin="primitive x Dummy op monitor interval=10s\nprimitive y\n")
         assert done.returncode == 1
         assert done.stderr == "ERROR: stdin:2:12: primitive: an agent ([CLASS:[PROVIDER:]]TYPE) expected\n"
         assert manager.find("resources/primitive[@id='x']") is not None, "the rest is committed"

@@ -47,6 +47,7 @@ class OptionsLevel(Level):
         preferences.set(name, value)
         if not PREFERENCES[name].effect:
             self.output.info(f"{name} is kept for crmsh; this shell does nothing with it")
+        self.session.reread_preferences()
         self.session.options.waits = preferences.is_enabled("wait")
         self.session.options.is_forced = preferences.is_enabled("force")
         return True
@@ -61,6 +62,7 @@ class OptionsLevel(Level):
     def do_reset(self, _call: CommandCall) -> bool:
         """Delete the user's preferences file, so that the system-wide settings apply again."""
         Preferences().reset()
+        self.session.reread_preferences()
         return True
 
     def do_one(self, call: CommandCall) -> bool:
@@ -82,8 +84,11 @@ def _preference_name(word: str) -> str:
     raise Refused(error("shell.preference", f"there is no preference {word!r}", "", ", ".join(PREFERENCES)))
 
 
+_ONLY_BY_SET = ("force", "obscure-pattern", "has-ra-advised-op", "has-fa-advised-op", "complete-clones")
+"""The preferences that are no commands of their own, as in crmsh."""
+
 OptionsLevel.table |= {
     name: Command(name, f"{name} VALUE", place.effect or "kept for crmsh", completes=("preference_value",), method="do_one")
     for name, place in PREFERENCES.items()
-    if name != "force"
+    if name not in _ONLY_BY_SET
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import pkgutil
@@ -41,6 +42,7 @@ from standfast.shell.hosts.node_services import has_systemd, run_systemctl
 from standfast.tools.config_check import authkey_faults
 from standfast.tools.migrate import apt_commands
 from standfast.tools.migrate.apt_commands import Apt
+from standfast.tools.migrate.crmsh_habits import keeping_crmsh_habits
 from standfast.tools.migrate.dnf_commands import Dnf, is_rpm_installed
 from standfast.tools.migrate.move import UNFINISHED_MIGRATION_CIB_PATH, NodeMigration, wall_time
 from standfast.tools.migrate.stacks import ClusterStack, Pacemaker, Standfast
@@ -202,9 +204,9 @@ def _migrate_node(
         checked = CheckedPlan.compute(cib, *wall_time())
         run_package_command(download, "nothing was changed")
     import_lazy_modules()
-    NodeMigration(
-        source, target, partial(run_package_command, install, "remove the cause, then repeat this command"), timeout_s, checked
-    ).run()
+    replace_packages = partial(run_package_command, install, "remove the cause, then repeat this command")
+    with keeping_crmsh_habits() if isinstance(target, Standfast) else contextlib.nullcontext():
+        NodeMigration(source, target, replace_packages, timeout_s, checked).run()
     return 0
 
 

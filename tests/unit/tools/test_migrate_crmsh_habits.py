@@ -1,0 +1,42 @@
+"""A migration makes `crm` complete typed statements as the host's crmsh did."""
+
+from __future__ import annotations
+
+import configparser
+from pathlib import Path
+
+import pytest
+
+from standfast.tools.migrate import crmsh_habits
+
+ALL = {"has_ra_advised_op": "yes", "has_fa_advised_op": "yes", "complete_clones": "yes"}
+
+
+@pytest.mark.parametrize(
+    ("version", "before", "core"),
+    [
+        ((), "[core]\n", {}),
+        ((4, 4, 1), "[core]\n", {}),
+        ((4, 6, 0), "; [core]\n[path]\nocf_root = /usr/lib/ocf", ALL),
+        ((5, 0, 0), "[core]\n; has_ra_advised_op = no\n[path]\n", {"has_ra_advised_op": "no", "complete_clones": "yes"}),
+        ((5, 0, 0), "[core]\nhas_ra_advised_op = yes\n", {"has_ra_advised_op": "yes", "complete_clones": "yes"}),
+    ],
+)
+def test_crm_conf_gets_the_habits_of_the_installed_crmsh_once(
+    version: tuple[int, ...], before: str, core: dict[str, str]
+) -> None:
+    after = crmsh_habits.with_habits_of(version, before)
+    parser = configparser.ConfigParser()
+    parser.read_string(after)
+    assert dict(parser["core"]) == core
+    assert set(before.splitlines()) <= set(after.splitlines())
+    assert crmsh_habits.with_habits_of(version, after) == after
+
+
+def test_crm_conf_is_restored_if_it_is_removed_with_crmsh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(crmsh_habits, "installed_crmsh_version", lambda: (5, 0, 0))
+    path = tmp_path / "crm.conf"
+    path.write_text("[core]\nobscure_pattern = ip\n")
+    with crmsh_habits.keeping_crmsh_habits(path):
+        path.unlink()
+    assert path.read_text() == "[core]\nhas_ra_advised_op = no\ncomplete_clones = yes\nobscure_pattern = ip\n"
