@@ -202,7 +202,7 @@ def _forecast(session: CommandContext, wanted: Configuration) -> list[str]:
         else step
         for step in forecast.steps
     )
-    return replace(forecast, supposed=(), steps=tuple(steps)).lines()
+    return replace(forecast, supposed=(), steps=tuple(steps), deleted=()).lines()  # The diff has shown the deletions.
 
 
 def _print_changes(session: CommandContext, changes: Sequence[ObjectChange], forecast: Sequence[str]) -> None:
