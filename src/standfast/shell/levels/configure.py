@@ -64,7 +64,6 @@ from standfast.shell.keyword_pages import KEYWORD_PAGES, OPTIONS_OF_SET, keyword
 from standfast.shell.shell_output import write_file
 
 OPTION_NAME_PATTERN = re.compile(r"[A-Za-z][\w-]*")
-MASKED_PARAMETER_PATTERNS = configuration_text.DEFAULT_MASK_PATTERNS
 LOAD_METHODS = ("update", "replace", "push")
 
 
@@ -149,9 +148,10 @@ class ConfigureLevel(Level):
         # Drop the comments of a statement that the user typed, as crmsh does, because the cluster does not store them.
         definition = replace(parse(statement, providers), comments=())
         definition = self._without_missing_members(definition)
+        definition, omissions = self.session.complete_definition(self.edit.now, definition)
         output = self.output
         try:
-            output.print_reports(self.edit.add(definition))
+            output.print_reports((*self.edit.add(definition), *omissions))
         except Refused as refused:
             if output.is_interactive or self.session.is_one_line or refused.reports[0].code != "crm.no-resource":
                 raise
@@ -259,9 +259,8 @@ class ConfigureLevel(Level):
     def do_show(self, call: CommandCall) -> bool:
         words, form = split_output_option(call.words)
         is_xml = bool(words) and words[0] == "xml"
-        hidden = (
-            tuple(word.removeprefix("obscure:") for word in words if word.startswith("obscure:")) or MASKED_PARAMETER_PATTERNS
-        )
+        obscured = tuple(word.removeprefix("obscure:") for word in words if word.startswith("obscure:"))
+        hidden = obscured or self.session.mask_patterns
         chosen = [word for word in words[is_xml:] if not word.startswith("obscure:")]
         changed = self.edit.changed_ids if "changed" in chosen else frozenset()
         objects = configuration_text.select(self.edit.now, chosen, changed)
@@ -487,9 +486,14 @@ class ConfigureLevel(Level):
         self.edit.now = after
         return True
 
-    @command("schema", "show the schema of the configuration")
-    def do_schema(self, _call: CommandCall) -> bool:
-        self.output.write(self.edit.now.root.get("validate-with") or "none")
+    @command("schema [VERSION]", "show the schema of the configuration, or change it", takes=Arity(0, 1))
+    def do_schema(self, call: CommandCall) -> bool:
+        from standfast.shell.editing.schema_choice import change_schema
+
+        if call.words:
+            change_schema(self.session, call.words[0])
+        else:
+            self.output.write(self.edit.now.root.get("validate-with") or "none")
         return True
 
     @command("upgrade [force]", "upgrade the configuration to the current schema", completes=("force",))
@@ -559,7 +563,7 @@ class ConfigureLevel(Level):
             return True
         if output.is_interactive and not self.session.is_one_line:
             changed = configuration_text.select(edit.now, ["changed"], edit.changed_ids)
-            output.write(configuration_text.show(edit.now, changed, MASKED_PARAMETER_PATTERNS, providers))
+            output.write(configuration_text.show(edit.now, changed, self.session.mask_patterns, providers))
             answer = output.answer("There are changes pending. Do you want to commit them")
             if answer is None:
                 save_edits_for_recovery(edit.base, edit.now)
