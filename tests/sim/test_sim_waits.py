@@ -99,22 +99,6 @@ def test_fencing_waits_for_the_token_timeout_even_with_fast_failure_detection() 
     assert world.fenceable[A] == (B,)
 
 
-def test_mixed_release_cluster_keeps_the_old_timeouts_until_the_last_node_is_upgraded() -> None:
-    """Otherwise the old node would be alone for a whole token after the loss of a third node."""
-    world = Engines(3, LONG_TOKEN, old=(C,))
-    assert world.confirmed[A].grace_us == 0
-    world.isolate(B)
-    world.run(700 * US_PER_MS)
-    assert (world.members[A], world.members[C]) == ((A, C), (A, C))
-    world.network.heal()
-    world.old = ()
-    world.kill(C)
-    world.start(C)
-    world.attach(C)
-    world.run(4 * US_PER_S)
-    assert {event.grace_us for event in world.confirmed.values()} == {LONG_TOKEN.grace_us}
-
-
 @pytest.mark.parametrize("has_promised", [False, True])
 def test_heartbeat_from_a_peer_that_accepted_a_newer_view_does_not_extend_the_lease(has_promised: bool) -> None:
     world = Engines(3, EngineTimeouts())

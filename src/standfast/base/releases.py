@@ -8,29 +8,36 @@ A new message type belongs to the first level that has not been released yet. Re
     a record between engines     SINCE_LEVEL in engine/packet_format.py
     an event between managers    MINIMUM_LEVEL in controller/manager_messages.py
 
+Any other new behaviour gets a line in the table below.
+
 Messages that are newer than the cluster's level are not sent. Code that must explain this to a user checks the level first,
 with `ClusterProtocolLevel.require_level` (engine/embedded/cluster_level.py) or `PresentManagers.level`.
 """
 
 from __future__ import annotations
 
-LOWEST_PROTOCOL_LEVEL = 3
-"""The lowest protocol level that this release supports, that of release 0.3.0. Peers with 0.1.0 or 0.2.0 are refused."""
-
-UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0"}
-"""The release that belongs to each protocol level that is no longer supported.
-
-The message that refuses a peer with such a level uses this to name the peer's release.
-"""
+LOWEST_PROTOCOL_LEVEL = 5
+"""The lowest protocol level that this release supports, that of release 0.6.0. Peers with an older release are refused."""
 
 NEWEST_PROTOCOL_LEVEL = 6
 """The highest protocol level that this release supports."""
 
-PATIENCE_PROTOCOL_LEVEL = 5
-"""The first protocol level whose timeouts follow the CIB (engine/embedded/patience.py)."""
+# Every behaviour that depends on the level. An entry goes, with the code for older nodes, once no supported node can be below it.
+CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. 0.6.0 and 0.7.0 send level 3 while a manager is away.
+WITNESS_PROTOCOL_LEVEL = 6  # A node may be a witness, which chooses its side by ranks.
+REACH_PROTOCOL_LEVEL = 6  # Every coordinator moves an address off a dark link.
+LONG_LEASE_PROTOCOL_LEVEL = 6  # A takeover waits for the default lease of an address, and not only for its reserve.
+CAPPED_LEASE_PROTOCOL_LEVEL = 6  # A patient node caps the lifetime of a routed address by its membership lease.
+COROSYNC_TIMEOUT_PROTOCOL_LEVEL = 6  # Patience lasts as long as that of Corosync.
 
-WITNESS_PROTOCOL_LEVEL = 6
-"""The first protocol level that knows a witness, and the ranks by which a witness chooses its side."""
+UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0"}
+"""The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""
+
+
+def way_to_upgrade(level: int) -> str:
+    """Return how a cluster gets from the unsupported `level` to this release."""
+    steps = "0.3.0 and then 0.7.0" if level < 3 else "0.7.0"
+    return f"upgrade all nodes to {steps} first, or stop the cluster on all nodes for the upgrade"
 
 
 CRM_DEBUG_ORIGIN = "standfast"

@@ -23,6 +23,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
+from standfast.base.releases import CONFIGURATION_LIMITS_LEVEL
 from standfast.base.report import Refused
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
@@ -40,7 +41,7 @@ from standfast.cib.cib_document import (
     parse_xml,
     version_of,
 )
-from standfast.cib.configuration_limits import CONFIGURATION_LIMITS_LEVEL, check_configuration_limits
+from standfast.cib.configuration_limits import check_configuration_limits
 from standfast.cib.element_lookup import tag_name
 from standfast.cib.refusal import CibExitCode, refused
 from standfast.cib.schema_validation import CONFIGURATION_SECTION_TAGS, validate_schema

@@ -18,9 +18,6 @@ from standfast.base.primitive_settings import parameters_of, uses_builtin_ipaddr
 from standfast.cib.change_format import Change
 from standfast.cib.refusal import CibExitCode, refused
 
-CONFIGURATION_LIMITS_LEVEL = 5
-"""The protocol level from which the limits apply. Every member must refuse the same changes."""
-
 _OWN_VARIABLES_MAX = 64
 _OWN_VARIABLES_BYTES_MAX = 32 * 1024
 """The room that a resource's parameters must leave in an agent's environment for the cluster's own variables."""

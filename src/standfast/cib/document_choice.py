@@ -33,7 +33,6 @@ from standfast.base.quoting import quoted
 from standfast.cib.cib_document import Version
 from standfast.cib.cib_effects import ConfigurationStateId, Hello, includes_state, may_share_ancestor
 from standfast.cib.journal import first_cib_version_after_restart
-from standfast.cib.merge_configurations import RULES_VERSION_THAT_LIFTS_BANS, RULES_VERSION_THAT_RAISES_EPOCH
 
 Configuration = tuple[int, int]
 """The part of a CIB version that counts configuration changes: (admin_epoch, epoch)."""
@@ -75,11 +74,7 @@ def common_merge_rules_version(hellos: Hellos) -> int:
 def nodes_that_kept_quorum(node: NodeId, hellos: Hellos) -> tuple[NodeId, ...]:
     hello = hellos[node]
     latest = max(each.lineage for each in hellos.values())
-    if (
-        common_merge_rules_version(hellos) < RULES_VERSION_THAT_LIFTS_BANS
-        or hello.lineage == latest
-        or _epochs_confirmed_by_quorum(hello) == hello.version[:2]
-    ):
+    if hello.lineage == latest or _epochs_confirmed_by_quorum(hello) == hello.version[:2]:
         return ()
     return tuple(other for other, each in hellos.items() if each.is_live and each.lineage == latest)
 
@@ -198,10 +193,7 @@ def version_after_sync(best: Hello, members: Hellos, included: tuple[Hello, ...]
     replaced: list[Hello] = []
     if all_members_sent_cib_ancestry(members):
         replaced += [hello for hello in hellos if hello not in included]
-    if common_merge_rules_version(members) >= RULES_VERSION_THAT_RAISES_EPOCH:
-        for hello in different:
-            if hello.past and best.past and hello.past[-1] != best.past[-1]:
-                replaced.append(hello)
+    replaced += [hello for hello in different if hello.past and best.past and hello.past[-1] != best.past[-1]]
     if highest is None and all(hello.version[:2] != best.version[:2] for hello in replaced):
         return floor
     return max(floor, highest or floor).next_after_config_change()

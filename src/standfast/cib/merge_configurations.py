@@ -47,11 +47,8 @@ MERGE_RULES_VERSION = 3
 Each cluster member computes the merge on its own and must get the same result. So the members use the newest version that they
 all support. Any code change that alters the result for the same input needs a new version.
 
-Release 0.3.0 has version 1. Version 2 may undo standby settings and bans. Version 2 also raises the CIB's epoch if a host has
-an outdated configuration with the same epoch (document_choice.py). Version 3 leaves out a separately created CIB that has a
-lower admin_epoch (merge_documents.py).
+Release 0.6.0 has version 2. Version 3 leaves out a separately created CIB that has a lower admin_epoch (merge_documents.py).
 """
-RULES_VERSION_THAT_LIFTS_BANS = RULES_VERSION_THAT_RAISES_EPOCH = 2
 RULES_VERSION_THAT_HEEDS_ADMIN_EPOCH = 3
 
 RESOURCE_TAGS = frozenset(("primitive", "group", "clone", "master", "bundle"))
@@ -98,7 +95,6 @@ def merge_configuration_sections(
     first: Element,
     second: Element,
     reversed_conflicts: frozenset[str],
-    rules_version: int,
     majority_hosts: frozenset[str],
 ) -> MergeResult:
     """Merge the CIB `configuration` sections `first` and `second`, which both descend from `base`.
@@ -118,9 +114,8 @@ def merge_configuration_sections(
     result = merging.merge_element(before, ours, theirs, "")
     assert result is not None
     merging.repair_group_membership(before, ours, theirs, result)
-    if rules_version >= RULES_VERSION_THAT_LIFTS_BANS:
-        merging.undo_minority_bans_on_quorate_nodes(before, ours, result, majority_hosts)
-        merging.undo_bans_that_leave_no_host(ours, theirs, result)
+    merging.undo_minority_bans_on_quorate_nodes(before, ours, result, majority_hosts)
+    merging.undo_bans_that_leave_no_host(ours, theirs, result)
     return MergeResult(_unflatten_resources(result), tuple(merging.conflicts.values()))
 
 

@@ -85,7 +85,7 @@ def merge_source_cibs(sources: list[MergeSource], rules: int = MERGE_RULES_VERSI
             text = compact_xml(cib.configuration)
         if text is None or (rules >= RULES_VERSION_THAT_HEEDS_ADMIN_EPOCH and _is_outranked_stranger(other, first)):
             continue
-        conflicts += _merge_source_into_cib(cib, first.node, parse_xml(text, "ancestor"), other, rules)
+        conflicts += _merge_source_into_cib(cib, first.node, parse_xml(text, "ancestor"), other)
         past = past.union(other.past)
     add_conflict_records(cib.configuration, conflicts)
     cib.invalidate_caches(configuration=True)
@@ -104,14 +104,14 @@ def configuration_with_merged_changes(cib: Cib, node: str, ancestor_xml: bytes, 
     `cib` came from.
     """
     twin = cib.copy()
-    conflicts = _merge_source_into_cib(twin, node, parse_xml(ancestor_xml, "ancestor"), other, MERGE_RULES_VERSION)
+    conflicts = _merge_source_into_cib(twin, node, parse_xml(ancestor_xml, "ancestor"), other)
     add_conflict_records(twin.configuration, conflicts)
     if compact_xml(twin.configuration) == compact_xml(cib.configuration):
         return None
     return twin.configuration
 
 
-def _merge_source_into_cib(cib: Cib, node: str, base: Element, other: MergeSource, rules_version: int) -> list[ConflictRecord]:
+def _merge_source_into_cib(cib: Cib, node: str, base: Element, other: MergeSource) -> list[ConflictRecord]:
     """Merge the configuration of `other` into `cib` in place, and return the conflicts.
 
     `base` is the common ancestor of the two configurations. `node` is the node that `cib` came from.
@@ -122,7 +122,7 @@ def _merge_source_into_cib(cib: Cib, node: str, base: Element, other: MergeSourc
     by_agents = _agent_written_attributes(mine) | _agent_written_attributes(theirs)
     theirs_own = {other.node, *(_connected_remote_nodes(other.cib.root) - _connected_remote_nodes(cib.root))}
     own = frozenset(thing for thing, about in by_agents.items() if about in theirs_own)
-    merged = merge_configuration_sections(base, mine, theirs, own, rules_version, other.majority)
+    merged = merge_configuration_sections(base, mine, theirs, own, other.majority)
     conflicts = tuple(conflict for conflict in merged.conflicts if conflict.thing not in by_agents)
     schema = _newer_schema(cib.root.get("validate-with", ""), other.cib.root.get("validate-with", ""))
     after = _document_with_configuration(cib.root, merged.configuration)
@@ -143,7 +143,7 @@ def _merge_source_into_cib(cib: Cib, node: str, base: Element, other: MergeSourc
     most = max(1, min(RECORDED_CONFLICTS_MAX, CONFLICT_COUNT_TIMES_CIB_ELEMENTS_MAX // sum(1 for _ in after.iter())))
     for conflict, turned in _cap_conflict_list(conflicts, most):
         otherwise = _document_with_configuration(
-            after, merge_configuration_sections(base, mine, theirs, turned | own, rules_version, other.majority).configuration
+            after, merge_configuration_sections(base, mine, theirs, turned | own, other.majority).configuration
         )
         # Record the conflict only if resolving it the other way would change the merged configuration.
         if compact_xml(otherwise) != compact_xml(after):

@@ -165,8 +165,8 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
     """
     was_cut_off: bool = False
     """True if no client could reach the sender before the merge. Older releases omit and ignore this field."""
-    operations: tuple[PendingOperation, ...] | None = None
-    """The operations in progress on the sender and its remote nodes. Older releases omit and ignore this field."""
+    operations: tuple[PendingOperation, ...] = ()
+    """The operations in progress on the sender and its remote nodes."""
 
 
 class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):
@@ -275,10 +275,10 @@ ManagerEvent = (
     | FencingEvent
 )
 
-MINIMUM_LEVEL: dict[type, int] = {MergeFinished: 4, ActionsHeld: 5}
+MINIMUM_LEVEL: dict[type, int] = {}
 """Maps a message type to the protocol level that a manager must support to decode it (base/releases.py).
 
-Types that every release can decode are not listed.
+Types that every supported release can decode are not listed.
 """
 
 

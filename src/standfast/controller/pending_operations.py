@@ -23,9 +23,6 @@ from standfast.controller.manager_messages import (
 )
 from standfast.controller.present_managers import PresentManagers
 
-UNKNOWN_TIMEOUT_MS = 300_000
-"""The timeout that is assumed for an operation of an older release. It matters only if the result never arrives."""
-
 
 class PendingOperations:
     """The operations in progress, by the cluster node that runs or relays them and by transition key.
@@ -72,17 +69,6 @@ class PendingOperations:
         for operations in self._by_node.values():
             operations.pop(key, None)
 
-    def on_manager_present(self, sender: NodeId, present: ManagerPresent, root: Element) -> None:
-        """Replace the operations of `sender` with those that it has announced. `root` already contains its history."""
-        operations = _pending_in_history(root, sender, present.name) if present.operations is None else present.operations
-        self._by_node[sender] = {operation.key: operation for operation in operations}
-
-
-def _pending_in_history(root: Element, node: NodeId, name: str) -> tuple[PendingOperation, ...]:
-    """Return the pending operations of a node with an older release. A probe's entry stays pending if it is cancelled."""
-    return tuple(
-        PendingOperation(entry.get("transition-key", ""), history.get("id", ""), action, name, UNKNOWN_TIMEOUT_MS)
-        for history in root.iterfind(f"status/node_state[@id='{node}']/lrm/lrm_resources/lrm_resource")
-        for entry in history.iterfind("lrm_rsc_op[@op-status='-1'][@interval='0']")
-        if (action := entry.get("operation", "")) != "monitor"
-    )
+    def on_manager_present(self, sender: NodeId, present: ManagerPresent, _root: Element | None = None) -> None:
+        """Replace the operations of `sender` with those that it has announced."""
+        self._by_node[sender] = {operation.key: operation for operation in present.operations}

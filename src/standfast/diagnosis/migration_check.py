@@ -32,12 +32,6 @@ from standfast.scheduler.verify_configuration import verify_cib
 LISTED_NAMES_MAX = 8
 """A finding names at most this many resources or changes, so that it stays readable."""
 
-PARAMETERS_NEW_IN_THIS_RELEASE: dict[tuple[str, str, str], tuple[str, ...]] = {
-    FAILOVER_IP: ("routed_by", "api_token"),
-    HEALTH_CHECK_AGENT: ("user", "init_fail"),
-}
-"""The parameters of the built-in agents that every older release lacks."""
-
 _KEEP_COROSYNC_REMEDY = "keep Corosync: add `standfast { engine: corosync }` to corosync.conf on every node (docs/engines.md)"
 _LAST_NODE_IS_RESET = "the last node of the old cluster loses quorum, and its watchdog would reset it"
 
@@ -95,31 +89,15 @@ def check_migration_to_pacemaker(facts: MigrationCheckInput) -> list[Report]:
 
 
 def check_downgrade(facts: MigrationCheckInput, *, is_running: bool) -> list[Report]:
-    """Return the findings for a move to an older release of Standfast. A stopped node has only its stored CIB."""
-    found = list(_new_feature_findings(facts))
+    """Return the findings for a move to the previous release of Standfast, which knows every setting of this one."""
     if not is_running:
-        return found
+        return []
     remedy = "run crm cluster stop --all, then this command on every node"
     if migration_state.is_cib_empty(facts.cib):
-        return [*found, error("downgrade.running", "a cluster without resources must be stopped first", "", remedy)]
+        return [error("downgrade.running", "a cluster without resources must be stopped first", "", remedy)]
     if _is_fenced_by_watchdog_alone(facts):
-        return [*found, error("downgrade.running", "the cluster fences by watchdog alone", _LAST_NODE_IS_RESET, remedy)]
-    return [*found, *_sbd_findings(facts), *_cluster_state_findings(facts), *_history_findings(facts, is_carried_over=True)]
-
-
-def _new_feature_findings(facts: MigrationCheckInput) -> Iterator[Report]:
-    """Report the settings that an older release would refuse or misread."""
-    for witness in (node for node in facts.config.nodelist if node.is_witness):
-        yield error("downgrade.feature", "older releases have no witness", "", f"crm cluster remove {quoted(witness.name)}")
-    for primitive in facts.cib.iterfind("configuration/resources//primitive"):
-        resource_id, agent = primitive.get("id") or "", agent_of(primitive)
-        if agent == NOTIFY_AGENT:
-            what = f"older releases lack the agent {':'.join(agent)} of {resource_id}"
-            yield error("downgrade.feature", what, "", f"crm configure delete --force {quoted(resource_id)}")
-        for name in PARAMETERS_NEW_IN_THIS_RELEASE.get(agent, ()):
-            if name in parameters_of(primitive):
-                what = f"older releases lack the parameter {name} of {resource_id}"
-                yield error("downgrade.feature", what, "", f"crm resource param {quoted(resource_id)} delete {quoted(name)}")
+        return [error("downgrade.running", "the cluster fences by watchdog alone", _LAST_NODE_IS_RESET, remedy)]
+    return [*_sbd_findings(facts), *_cluster_state_findings(facts), *_history_findings(facts, is_carried_over=True)]
 
 
 def _as_blocking_finding(report: Report) -> Report:

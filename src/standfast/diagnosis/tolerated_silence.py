@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 
 from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.ids import US_PER_S
-from standfast.base.releases import PATIENCE_PROTOCOL_LEVEL
 from standfast.clouds.routed_addresses import routed_addresses
 from standfast.scheduler.stakes import find_stake
 
@@ -30,19 +29,15 @@ def describe_tolerated_silence(engine_status: Mapping[str, Any], root: Element) 
         why = _ROUTED_ADDRESS_TEXT
     elif stake is None:
         why = _NOTHING_AT_STAKE_TEXT
-    elif does_timeout_follow_stake(engine_status):
-        why = stake.text
     else:
-        why = "a node still runs an older release (crm cluster upgrade)"
+        why = stake.text
     silence = f"{timeout_ms} ms" if timeout_ms < 1000 else f"{timeout_ms / 1000:.1f} s"
     return f"A node may be silent for {silence}, because {why}."
 
 
 def does_timeout_follow_stake(engine_status: Mapping[str, Any]) -> bool:
-    """Return False if corosync.conf sets the timeout, if the engine is Corosync or etcd, or if a node runs an older release."""
-    if not engine_status.get("timeout_ms") or engine_status["is_timeout_configured"]:
-        return False
-    return not any(0 < peer["level"] < PATIENCE_PROTOCOL_LEVEL for peer in engine_status["peers"])
+    """Return False if corosync.conf sets the timeout, or if the engine is Corosync or etcd."""
+    return bool(engine_status.get("timeout_ms")) and not engine_status["is_timeout_configured"]
 
 
 def describe_changed_patience(before: Element, after: Element) -> str:

@@ -53,7 +53,7 @@ class Heartbeat(Struct, frozen=True):
     - `view` is the sender's current view, and `promised` the latest view that it has agreed to join.
     - `digest` is the checksum of the sender's table of which node hears which.
     - `wants_answer` marks a probe, which must be answered immediately.
-    - `may_be_patient` is the flag of embedded/patience.py. It is sent only to peers that support protocol level 5.
+    - `may_be_patient` is the flag of embedded/patience.py.
     """
 
     wants_answer: bool

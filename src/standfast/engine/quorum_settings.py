@@ -162,8 +162,6 @@ class ViewAndLostNodeHistory:
       member objects to the new view having quorum too (quorum/quorum_history.py).
     - `stopping_us` is how much longer a lost node may still be running its services, based on when the member last heard that
       node (embedded/lost_nodes.py).
-
-    None of this is sent unless all members support protocol level 4.
     """
 
     quorate_seq: int = 0

@@ -21,9 +21,6 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.side_messages import PiggybackedMessageCodec
 from standfast.engine.engine_contract import View
 
-CONNECTION_LISTS_PROTOCOL_LEVEL = 4
-"""The first version of the cluster protocol in which nodes exchange lists of TCP connections (base/releases.py)."""
-
 CONNECTIONS_SENT_TO_PEERS_MAX = 20_000
 """The maximum number of TCP connections that a node reports to the others, over all its failover IPs. They take about 2 MiB on
 each other member.
@@ -165,7 +162,7 @@ class TcpConnectionListExchange:
 
     @property
     def _can_share_lists_with_peers(self) -> bool:
-        return self._view is not None and len(self._view.members) > 1 and self._view.level >= CONNECTION_LISTS_PROTOCOL_LEVEL
+        return self._view is not None and len(self._view.members) > 1
 
     # ---- Events on this node ----
 

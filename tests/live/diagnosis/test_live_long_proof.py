@@ -6,10 +6,8 @@ import re
 
 import pytest
 
-from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
+from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from standfast.lab.play_cluster import PlayStack
-from tests.live.rigs import earlier_release
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 
@@ -48,19 +46,3 @@ def test_every_node_warns_if_the_next_host_failure_would_harm_a_service(cluster:
         wait_until("the agent is told", lambda host=host: f"1 {harm}" in host.type("cat /dev/shm/verdicts", check=False), 30, 1)
     assert 'standfast_proof_harmed_services{effect="stays down",kind="host"' in hosts[holder].type("standfast-exporter --once")
     assert harm in hosts[holder].type("crm what-if all")
-
-
-@pytest.mark.skipif(not is_possible(), reason="network namespaces need root")
-def test_failure_prediction_works_in_a_cluster_with_nodes_of_an_older_release(tmp_path_factory: pytest.TempPathFactory) -> None:
-    with Lab(["one", "two", "three"]) as lab:
-        new, *old = lab.hosts.values()
-        stack = PlayStack(lab)
-        stack.prepare()  # This resets every host's PATH to the commands of this checkout.
-        for host in old:
-            host.path = earlier_release.install(earlier_release.THIRD, tmp_path_factory.mktemp("release"))
-        stack.boot()
-        stack.configure()
-        assert "0.3.0" in new.type("crm cluster upgrade", check=False)
-        wait_until("it has a verdict", lambda: verdict(new), 300, 5)
-        assert verdict(new).startswith("Unproven: "), "the address has run on one node only"
-        assert all("Online: [ one three two ]" in host.type("crm status") and not verdict(host) for host in old)

@@ -6,7 +6,6 @@ import re
 import signal
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -14,7 +13,6 @@ from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
-from tests.live.rigs import earlier_release
 
 pytestmark = pytest.mark.live
 
@@ -70,24 +68,6 @@ def test_config_changes_made_while_the_active_host_is_frozen_are_kept(pair: Rig)
         returned(pair)
     for host in pair.lab.hosts.values():
         wait_until(f"{host.name} has both", lambda host=host: configured(host, "kept-1", "kept-2"), 10)
-
-
-@pytest.mark.thorough
-@pytest.mark.skipif(not lab_network.is_possible(), reason="network namespaces need root")
-def test_partitions_merge_to_the_same_configuration_if_one_host_runs_release_0_3_0(tmp_path: Path) -> None:
-    """Release 0.3.0 never drops a standby setting during a merge, and each host computes the merge on its own."""
-    with Rig(Pair) as rig:
-        new, old = rig.lab.hosts.values()
-        old.path = earlier_release.install(earlier_release.THIRD, tmp_path)
-        assert rig.cold() is not None
-        rig.lab.cut(new.name)
-        for host, other in ((new, old), (old, new)):
-            wait_until(f"{host.name} is alone", lambda h=host: "OFFLINE" in h.type("crm_mon -1"), 20)
-            host.type(f"crm_standby -N {other.name} -v on")
-        rig.lab.heal(new.name)
-        wait_until("they have met", lambda: all("OFFLINE" not in h.type("crm_mon -1") for h in (new, old)), RETURNED_S)
-        assert new.type("cibadmin -Q -o nodes") == old.type("cibadmin -Q -o nodes")
-        assert new.type("cibadmin -Q -o nodes").count('value="on"') == 2
 
 
 @pytest.mark.slow

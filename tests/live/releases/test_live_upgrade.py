@@ -208,7 +208,7 @@ def test_cluster_refuses_a_node_that_runs_release_0_1_0(cluster: Upgrade, tmp_pa
     said = stays.type("crm cluster upgrade; echo code $?", check=False)
     assert f"{away.name}: refused, because the release there does not know level {NEWEST_PROTOCOL_LEVEL}" in said
     assert "code 1" in said
-    assert "it runs 0.1.0, which is compatible only with releases up to 0.3.0" in cluster.stack.log(stays).read_text()
+    assert "it runs 0.1.0 (upgrade all nodes to 0.3.0 and then 0.7.0 first" in cluster.stack.log(stays).read_text()
     assert "the peer runs another release" in cluster.stack.log(away).read_text()
     stop_nodes(away)
     cluster.install(away)

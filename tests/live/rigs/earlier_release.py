@@ -18,7 +18,7 @@ SEVENTH = "83955df5"
 FIFTH_REVISED = "31fed39c"
 """A build after 0.5.0 that counts as a release too. It reports itself as 0.6.0.dev0."""
 
-ROLLING_UPGRADE_LEVELS = {FOURTH: 3, FIFTH: 4, SIXTH: 5, SEVENTH: 6}
+ROLLING_UPGRADE_LEVELS = {SIXTH: 5, SEVENTH: 6}
 """The protocol level of each release from which a rolling upgrade must work."""
 
 ROOT = Path(__file__).parents[3]

@@ -142,10 +142,8 @@ def test_changes_from_both_sides_of_a_split_are_merged() -> None:
     assert [host.synced[-1].gave_way for host in world.hosts.values()] == [False, False, True]
 
 
-@pytest.mark.parametrize(("announced", "stands"), [({}, False), ({2: 1}, True)], ids=["newest", "beside-0.3.0"])
-def test_merge_undoes_a_standby_from_the_minority_only_if_all_nodes_support_that_rule(
-    announced: dict[int, int], *, stands: bool
-) -> None:
+@pytest.mark.parametrize("announced", [{}, {2: 2}], ids=["newest", "beside-0.6.0"])
+def test_merge_undoes_a_standby_from_the_minority(announced: dict[int, int]) -> None:
     world = started(3)
     world.merge_rules = announced
     world.list_nodes(1)
@@ -161,7 +159,7 @@ def test_merge_undoes_a_standby_from_the_minority_only_if_all_nodes_support_that
     assert_agreed(world)
     machine = world.hosts[1].machine
     assert machine is not None
-    assert machine.cib.root.xpath("//nvpair[@name='standby']/@value") == ["on" if stands else "off"]
+    assert machine.cib.root.xpath("//nvpair[@name='standby']/@value") == ["off"]
     assert [host.kept for host in world.hosts.values()] == [[], [], []]
 
 
@@ -261,17 +259,12 @@ def test_epoch_rises_if_a_configuration_is_replaced_by_another_with_the_same_epo
 
 
 @pytest.mark.parametrize("restarts", [False, True], ids=["live", "from-its-disk"])
-@pytest.mark.parametrize(("announced", "rise"), [({}, 1), ({3: 1}, 0)], ids=["newest", "beside-0.3.0"])
-def test_epoch_rises_on_merge_if_a_host_has_an_older_configuration_with_the_same_epoch(
-    announced: dict[int, int], rise: int, *, restarts: bool
-) -> None:
+def test_epoch_rises_on_merge_if_a_host_has_an_older_configuration_with_the_same_epoch(*, restarts: bool) -> None:
     """Nodes 1 and 2 raise the epoch without a change, because they had used one version for two different status sections.
 
-    Node 3 reaches the same epoch by a real change. Release 0.3.0 keeps that epoch on merge, and all members must
-    compute the same one.
+    Node 3 reaches the same epoch by a real change.
     """
     world = started(7)
-    world.merge_rules, world.is_of_one_release = announced, not announced
     world.settle_views([[node] for node in world.hosts])
     world.run()
     world.write(3, "three")
@@ -287,7 +280,7 @@ def test_epoch_rises_on_merge_if_a_host_has_an_older_configuration_with_the_same
     world.settle_views([[1, 3], [2]])
     world.run()
     assert world.names(1) == ["three"]
-    assert version(world, 1).startswith(f"0.{2 + rise}.")
+    assert version(world, 1).startswith("0.3.")
 
 
 def went_on_alone(world: World, node: int, disk: bytes) -> None:

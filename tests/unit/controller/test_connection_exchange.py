@@ -35,7 +35,7 @@ def connections(numbers, ip=IP):
 class Pair:
     """The connection exchanges of a holder and a standby. Each broadcast reaches both, except the nodes in `lost_for`."""
 
-    def __init__(self, ip=IP, level=4):
+    def __init__(self, ip=IP, level=5):
         self.ip, self.level = ip, level
         self.now_us = 0
         self.nodes = {}
@@ -121,17 +121,6 @@ def test_restarted_standby_gets_the_whole_connection_list():
     pair.scan(range(3))
     pair.run(1)
     pair.start_manager(STANDBY)
-    pair.run(1)
-    assert pair.take_over() == connections(range(3))
-
-
-def test_tcp_connections_are_not_shared_until_all_members_support_protocol_level_4():
-    pair = Pair(level=3)
-    pair.scan(range(3))
-    pair.run(1)
-    assert (pair.payloads, pair.nodes[HOLDER].ips_to_scan) == ([], ())
-    for exchange in pair.nodes.values():
-        exchange.on_view(View(ViewId(2, HOLDER), (HOLDER, STANDBY), level=4))
     pair.run(1)
     assert pair.take_over() == connections(range(3))
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.holds import HoldReason
-from standfast.controller.pending_operations import PendingOperations
 from tests.support.cluster import SimulatedCluster
 from tests.support.slow_agents import SlowAgents, database, service, with_slow_agents
 from tests.support.small_site import FailingAgents
@@ -32,12 +31,8 @@ def join(rig: SimulatedCluster, joiner: int) -> None:
 
 
 @PAIR_AND_JOINER
-@pytest.mark.parametrize("variant", ["plain", "refresh", "older release"])
-def test_promotion_waits_for_a_slow_demotion_when_a_node_joins(
-    first: str, second: str, joiner: int, variant: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    if variant == "older release":
-        monkeypatch.setattr(PendingOperations, "own", None)
+@pytest.mark.parametrize("variant", ["plain", "refresh"])
+def test_promotion_waits_for_a_slow_demotion_when_a_node_joins(first: str, second: str, joiner: int, variant: str) -> None:
     rig = without(joiner, database())
     rig.part(SlowAgents).slow.add(f"{first} db demote")
     rig.shell.type(f"crm node attribute {second} set master-db 1000", f"crm node standby {first}")

@@ -110,16 +110,15 @@ def test_failover_after_a_finished_merge_does_not_search_for_duplicates(lost: in
     assert {request.came_with is None for request in requests} == {True}
 
 
-@pytest.mark.parametrize(("level", "notices"), [(3, 0), (4, 1)])
-def test_end_of_a_merge_is_announced_only_if_all_managers_can_decode_the_notice(level: int, notices: int) -> None:
-    rig = simulated_cluster(nodes=2, levels={"n2": level})
+def test_end_of_a_merge_is_announced_once() -> None:
+    rig = simulated_cluster(nodes=2)
     apart(rig, (1,), (2,), for_s=0.1)
     with mock.patch.object(rig, "broadcast", wraps=rig.broadcast) as broadcast:
         apart(rig, (1, 2), for_s=1)
     payloads = [call.args[1] for call in broadcast.call_args_list]
     messages = [manager_messages.decode(payload[1:]) for payload in payloads if payload[:1] == MANAGER_MESSAGE_PREFIX]
     events = [attachment.event for message in messages for attachment in message.all_attachments]
-    assert events.count(manager_messages.MergeFinished((NodeId(1), NodeId(2)))) == notices
+    assert events.count(manager_messages.MergeFinished((NodeId(1), NodeId(2)))) == 1
 
 
 @pytest.mark.parametrize(("sender", "present"), [(3, (1, 2, 3)), (1, (1, 2))], ids=["former-coordinator", "before-a-join"])

@@ -115,7 +115,6 @@ def test_nodes_may_restart_one_at_a_time_only_if_they_still_hear_each_other(tote
 def test_default_token_coefficient_is_compatible_with_peers_on_old_releases() -> None:
     implied, without = config("token: 3000"), config("token: 3000\ntoken_coefficient: 0")
     assert setting_digests(implied, is_whole=True) == setting_digests(without, is_whole=True)
-    assert timeouts_from_config(implied).adjusted_for_peer_releases(has_old_peers=True).step_down_us == 3000 * US_PER_MS
 
 
 def test_reload_applies_the_default_token_coefficient_unless_the_config_sets_zero() -> None:
@@ -154,23 +153,11 @@ def test_config_summary_suggests_the_silence_floor_setting_if_the_token_timeout_
     assert "silence_floor_ms" not in summary(config())
 
 
-@given(st.integers(30, CONFIGURED_TIMEOUT_MS_MAX), st.none() | st.integers(50, 60_000), st.integers(300, 600_000), st.booleans())
-def test_isolated_node_stops_its_services_before_takeover_and_fencing_for_any_token_timeout(
-    token_ms, floor_ms, lease_ms, has_old_peers
-) -> None:
+@given(st.integers(30, CONFIGURED_TIMEOUT_MS_MAX), st.none() | st.integers(50, 60_000), st.integers(300, 600_000))
+def test_isolated_node_stops_its_services_before_takeover_and_fencing_for_any_token_timeout(token_ms, floor_ms, lease_ms) -> None:
     own = f"lease_ms: {lease_ms}\n" + (f"silence_floor_ms: {floor_ms}" if floor_ms else "")
-    times = timeouts_from_config(config(f"token: {token_ms}", own)).adjusted_for_peer_releases(has_old_peers=has_old_peers)
+    times = timeouts_from_config(config(f"token: {token_ms}", own))
     assert times.step_down_us * 1.01 + SERVICE_STOP_ALLOWANCE_US <= times.takeover_us + 1
     assert token_ms * US_PER_MS < times.takeover_us <= times.fencing_us
     assert times.frozen_us_max < times.lease_us
     assert times.grace_us < times.fencing_us
-
-
-def test_long_token_does_not_raise_the_minimum_timeout_while_a_peer_runs_an_old_release() -> None:
-    times = timeouts_from_config(config("token: 30000")).adjusted_for_peer_releases(has_old_peers=True)
-    assert (times.bound_us_min, times.grace_us) == (375 * US_PER_MS, 0)
-
-
-def test_long_token_does_not_lengthen_the_lease_while_a_peer_runs_an_old_release() -> None:
-    times = timeouts_from_config(config("token: 30000")).adjusted_for_peer_releases(has_old_peers=True)
-    assert times.lease_us == 1750 * US_PER_MS

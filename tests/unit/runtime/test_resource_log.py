@@ -27,8 +27,8 @@ GROUP = """<resources><group id="shop"><primitive id="db" class="ocf" provider="
 ROOT_USER = Caller(1, 1, 0, 0, "root")
 
 
-def cluster(**levels):
-    rig = simulated_cluster(levels=levels)
+def cluster():
+    rig = simulated_cluster()
     assert rig.configure("n1", "resources", GROUP)["ok"]
     return rig
 
@@ -136,9 +136,11 @@ def test_user_restricted_by_acls_gets_no_resource_log_lines(tmp_path):
     assert ask_first_node(rig, tmp_path, resource="db")[0]["lines"] == ("db",)
 
 
-def test_resource_log_request_is_not_sent_while_a_node_runs_an_older_release(tmp_path):
-    reply, broadcasts = ask_first_node(cluster(n2=3), tmp_path, resource="db", node="n2")
-    assert ("older release" in str(reply["reports"]), broadcasts) == (True, [])
+def test_resource_log_request_is_not_sent_to_a_node_whose_manager_is_down(tmp_path):
+    rig = cluster()
+    rig.host("n1").node.controller.managers.mark_absent(rig.host("n2").id)
+    reply, broadcasts = ask_first_node(rig, tmp_path, resource="db", node="n2")
+    assert ("its manager is down" in str(reply["reports"]), broadcasts) == (True, [])
 
 
 def test_log_request_times_out_if_the_other_node_does_not_answer(tmp_path, monkeypatch):

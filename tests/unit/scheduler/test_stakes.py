@@ -50,16 +50,15 @@ def test_cluster_is_fast_only_if_a_needless_failover_is_cheap(more: str, stake: 
 
 
 @pytest.mark.parametrize(
-    ("timeout_ms", "is_configured", "level", "more", "text"),
+    ("timeout_ms", "is_configured", "more", "text"),
     [
-        (375, False, 5, "", "375 ms, because only failover IPs would move"),
-        (5375, False, 5, "primitive db Dummy", "5.4 s, because a needless failover would restart db"),
-        (3000, True, 5, DEVICE, "3.0 s, because corosync.conf says so"),
-        (375, False, 4, DEVICE, "375 ms, because a node still runs an older release"),
+        (375, False, "", "375 ms, because only failover IPs would move"),
+        (5375, False, "primitive db Dummy", "5.4 s, because a needless failover would restart db"),
+        (3000, True, DEVICE, "3.0 s, because corosync.conf says so"),
     ],
 )
-def test_user_learns_the_timeout_and_its_reason(timeout_ms: int, is_configured: bool, level: int, more: str, text: str) -> None:
-    status = {"timeout_ms": timeout_ms, "is_timeout_configured": is_configured, "peers": [{"level": level}]}
+def test_user_learns_the_timeout_and_its_reason(timeout_ms: int, is_configured: bool, more: str, text: str) -> None:
+    status = {"timeout_ms": timeout_ms, "is_timeout_configured": is_configured}
     assert text in describe_tolerated_silence(status, configuration_with(more))
 
 

@@ -332,24 +332,22 @@ def downgrade_blockers(found: MigrationCheckInput, *, is_running: bool) -> list[
 
 @pytest.mark.parametrize("is_running", [True, False])
 @pytest.mark.parametrize(
-    ("resource", "remedies"),
+    "resource",
     [
-        (primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9"), []),
-        (primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", routed_by="hetzner"), ["crm resource param x delete routed_by"]),
-        (primitive("ocf:standfast:check", check="true", user="nobody"), ["crm resource param x delete user"]),
-        (primitive("ocf:heartbeat:Dummy", user="nobody"), []),
-        (primitive("ocf:standfast:notify"), ["crm configure delete --force x"]),
+        primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", routed_by="hetzner"),
+        primitive("ocf:standfast:check", check="true", user="nobody"),
+        primitive("ocf:standfast:notify"),
     ],
 )
-def test_downgrade_is_blocked_by_what_older_releases_lack(resource: str, remedies: list[str], is_running: bool) -> None:
-    assert downgrade_blockers(facts(running_cib(resource)), is_running=is_running) == remedies
+def test_downgrade_is_not_blocked_by_what_the_last_release_has(resource: str, is_running: bool) -> None:
+    assert downgrade_blockers(facts(running_cib(resource)), is_running=is_running) == []
 
 
-def test_downgrade_is_blocked_by_a_witness() -> None:
+def test_downgrade_is_not_blocked_by_a_witness() -> None:
     witness = "node {\nname: third\nnodeid: 3\nring0_addr: 192.0.2.3\nwitness: yes\n}\n"
     conf = f"totem {{\nversion: 2\n}}\nnodelist {{\n{NODES}{witness}}}\nquorum {{\nprovider: corosync_votequorum\n}}\n"
     found = replace(facts(running_cib()), config=parse_config(conf.encode(), "corosync.conf"))
-    assert downgrade_blockers(found, is_running=True) == ["crm cluster remove third"]
+    assert downgrade_blockers(found, is_running=True) == []
 
 
 @pytest.mark.parametrize("found", [facts(running_cib(second="offline")), replace(facts(running_cib()), sbd=SbdSettings())])

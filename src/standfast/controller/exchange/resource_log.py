@@ -26,8 +26,6 @@ LOG_LINES_PER_REPLY_MAX = 20
 """The most lines in a reply. They cover a failure and its recovery, and fit on one screen."""
 LOG_LINE_CHARS_MAX = 1000
 """The longest log line in a reply. Longer lines are cut, because the reply is broadcast to all members."""
-LOG_REQUEST_PROTOCOL_LEVEL = 4
-"""The lowest cluster protocol level (version) that supports LogRequest. Nodes at a lower level may not answer it."""
 
 _RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle")
 _OPERATION_SUFFIX_PATTERN = r"(?:_(?:start|stop|monitor|promote|demote|notify|reload|migrate_to|migrate_from)_\d+)?"

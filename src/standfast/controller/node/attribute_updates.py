@@ -26,9 +26,6 @@ from standfast.controller.present_managers import PresentManagers
 RETRY_US = 1000 * US_PER_MS
 """A due value is written again after this time, because a view change can discard the write."""
 
-DAMPENING_PROTOCOL_LEVEL = 5
-"""The lowest protocol level at which a manager applies dampened values."""
-
 
 class AttributeUpdate(NamedTuple):
     """A request to set an attribute, or to delete it if `value` is None. If `delay_ms` is None, the previous delay applies."""
@@ -102,8 +99,7 @@ class Dampener:
         return found
 
     def _write(self, name: str, values: list[_WaitingValue]) -> None:
-        able = (node for node, release in self._managers.releases.items() if release.level >= DAMPENING_PROTOCOL_LEVEL)
-        if min(able, default=None) != self._managers.local:
+        if self._managers.present_node_ids[:1] != (self._managers.local,):
             return
         changes: list[Operation] = []
         for node, node_name, value, _ in values:

@@ -19,9 +19,6 @@ from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG
 from standfast.scheduler.plan_result import Action, Plan
 from standfast.scheduler.settings import Settings, SettingsCache
 
-NODE_MAINTENANCE_PROTOCOL_LEVEL = 5
-"""The lowest protocol level at which no coordinator takes over from a node that was lost in maintenance."""
-
 
 class MaintenanceConfirmation:
     """Tells whether every member has received the change that made a failover IP unmanaged.
@@ -98,7 +95,7 @@ class KeeperPolicy:
 
     def _unmanaged_addresses(self, settings: Settings) -> set[str]:
         node, view = str(self._managers.local), self._managers.view
-        if node not in settings.nodes_in_maintenance or view is None or view.level < NODE_MAINTENANCE_PROTOCOL_LEVEL:
+        if node not in settings.nodes_in_maintenance or view is None:
             return set(settings.unmanaged_addresses)
         # The other nodes spare a lost node's resources only once its maintenance is recorded in the status. A merge may drop
         # that record for a moment, which is no reason to take an address back under management.

@@ -62,8 +62,8 @@ def _member_with_readable_log(request: ApiRequest) -> NodeId:
     node = next((member for member in managers.members if managers.name(member) == name), None)
     if node is None:
         raise resource_log.unreadable_log_error(name, "it is not a member of the cluster")
-    if managers.level < resource_log.LOG_REQUEST_PROTOCOL_LEVEL:
-        raise resource_log.unreadable_log_error(name, "a node runs an older release, or its manager is down")
+    if node not in managers.present_node_ids:
+        raise resource_log.unreadable_log_error(name, "its manager is down")
     return node
 
 

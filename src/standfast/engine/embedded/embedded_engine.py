@@ -16,19 +16,12 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
 from standfast.base.lost_memberships import LostMemberships
-from standfast.base.releases import PATIENCE_PROTOCOL_LEVEL, WITNESS_PROTOCOL_LEVEL
+from standfast.base.releases import CAPPED_LEASE_PROTOCOL_LEVEL, COROSYNC_TIMEOUT_PROTOCOL_LEVEL, WITNESS_PROTOCOL_LEVEL
 from standfast.base.report import error, node_name_or_id, notice, warning
 from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE, ClusterProtocolLevel
 from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, CorosyncConfSynchronizer
-from standfast.engine.embedded.engine_settings import (
-    CAPPED_LEASE_PROTOCOL_LEVEL,
-    COROSYNC_TIMEOUT_PROTOCOL_LEVEL,
-    FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL,
-    EngineConfig,
-    EngineTimeouts,
-    NodelistIndex,
-)
+from standfast.engine.embedded.engine_settings import EngineConfig, EngineTimeouts, NodelistIndex
 from standfast.engine.embedded.engine_status import build_engine_status, peer_display_names
 from standfast.engine.embedded.failure_detector import FailureDetector, PeerState
 from standfast.engine.embedded.graceful_leave import GracefulLeave
@@ -138,9 +131,7 @@ class Engine:
         self._peer_levels: dict[NodeId, int] = {}
         """The newest protocol level that each peer supported when it was last reachable."""
         self._patience = Patience(config.times)
-        self._times = config.times.adjusted_for_peer_releases(
-            has_old_peers=config.newest_level < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
-        )
+        self._times = config.times
         self._listed = NodelistIndex(config)
         me = Incarnation(config.local, int.from_bytes(entropy(8), "big") or 1)
         self._me = me
@@ -501,7 +492,7 @@ class Engine:
         m = self._membership
         self._files.ask_peer_for_conf_version(node)
         self._stall.on_heartbeat_sent(now_us)
-        may_be_patient = self._patience.is_flag_raised and self._links.peer_protocol_level(node) >= PATIENCE_PROTOCOL_LEVEL
+        may_be_patient = self._patience.is_flag_raised
         beat = Heartbeat(wants_answer, now_us, p.echo_us, held_us, m.view, m.promised, self._table.digest, may_be_patient)
         self._output.send_on_all_links(node, beat)
         self._output.send_datagrams(self._links.due_mtu_probes(now_us, node))
@@ -663,9 +654,6 @@ class Engine:
         nodes = tuple(life.node for life in members)
         restarted = {life.node for life in set(self._membership.members) - set(members)}.intersection(nodes)
         handover = self._quorum.on_view_promised(view.seq, nodes, restarted)
-        levels = [self._links.peer_protocol_level(node) for node in nodes if node != self._me.node]
-        if min([self.level.newest, *levels]) < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL:
-            return self._quorum.votes_to_announce()
         stopping_us = max(0, self._lost.missing_nodes_stop_deadline_us(self._detector.peers, nodes) - now_us)
         return replace(
             self._quorum.votes_to_announce(), handover=replace(handover, stopping_us=min(stopping_us, LOST_NODE_STOP_WAIT_US_MAX))
@@ -911,8 +899,8 @@ class Engine:
 
     def _advance_patience(self, now_us: int) -> None:
         times = self._config.times
-        needed_level = COROSYNC_TIMEOUT_PROTOCOL_LEVEL if times.promised_ms else PATIENCE_PROTOCOL_LEVEL
-        is_possible = times.patient_timeout_ms > times.promised_ms and self._lowest_level >= needed_level
+        do_peers_wait = not times.promised_ms or self._lowest_level >= COROSYNC_TIMEOUT_PROTOCOL_LEVEL
+        is_possible = times.patient_timeout_ms > times.promised_ms and do_peers_wait
         acknowledged_us = self._acknowledgements.acknowledged_by_all_us
         if not self._patience.advance(now_us, self._detector.peers.values(), acknowledged_us, is_possible=is_possible):
             return
@@ -926,8 +914,7 @@ class Engine:
 
         The timeouts depend on corosync.conf, on patience, and on whether any peer runs an old Standfast release.
         """
-        has_old_peers = self._lowest_level < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
-        configured = self._config.times.adjusted_for_peer_releases(has_old_peers=has_old_peers)
+        configured = self._config.times
         self._third_vote.decision_us = configured.lease_us
         self._lost.waits = self._patience.waits if self._patience.may_any_node_be_patient else configured
         if self._lowest_level < COROSYNC_TIMEOUT_PROTOCOL_LEVEL:

@@ -27,19 +27,6 @@ from standfast.engine.quorum_settings import QuorumSettings
 
 CONFIGURED_TIMEOUT_MS_MAX = 3_600_000
 
-FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL = 4
-"""The first version of the cluster protocol in which a silent peer is tolerated for at least the configured `token` timeout.
-
-From this version on, members also tell each other how long to wait for lost nodes. They do so in each view change,
-with a ViewAndLostNodeHistory record.
-"""
-
-CAPPED_LEASE_PROTOCOL_LEVEL = 6
-"""The first level at which a patient node caps the lifetime of a routed address by its membership lease."""
-
-COROSYNC_TIMEOUT_PROTOCOL_LEVEL = 6
-"""The first version of the cluster protocol whose patience lasts as long as that of Corosync (`corosync_timeout_ms`)."""
-
 PATIENT_TIMEOUT_MS = BLIP_US_MAX // US_PER_MS + DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
 """The timeout of a cluster with services or fencing (patience.py). It covers a blip and the heartbeats on both sides of it."""
 
@@ -113,10 +100,6 @@ class EngineTimeouts:
     keeper holds the failover IPs. The last limit is generous, because a manager on a busy host may need many seconds for a
     large change. A hung manager is rare, and its services keep running.
 
-    `has_old_peers` is True during a rolling upgrade from a release whose protocol level is below
-    FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL. Such a peer treats `token` only as an upper limit, and fences after
-    SILENCE_BEFORE_FENCING_US_MIN. This node must not expect it to wait longer.
-
     Invariants (`check`): a node that loses contact has stopped its services before any other node starts them. A node keeps
     its lease for as long as it tolerates a silent peer. A watchdog is not fed on credit after fencing may have begun.
     """
@@ -134,7 +117,6 @@ class EngineTimeouts:
     promised_ms: int = 0
     corosync_timeout_ms: int = 0
     """The timeout that rides out as much silence as Corosync would, or 0. It applies with services or fencing."""
-    has_old_peers: bool = False
     is_patient: bool = False
     """True if `promised_ms` comes from patience.py and not from corosync.conf."""
     has_early_takeover: bool = False
@@ -269,9 +251,7 @@ class EngineTimeouts:
 
     def _derive_heartbeat_intervals(self) -> None:
         listen_us = min(self.floor_ms, self.token_ms) * US_PER_MS
-        bound_us_min = listen_us
-        if self.promised_ms and not self.has_old_peers:
-            bound_us_min = self.promised_ms * US_PER_MS
+        bound_us_min = self.promised_ms * US_PER_MS or listen_us
         suspect_us = min(self.suspect_ms * US_PER_MS, bound_us_min // 2)
         heartbeat_us = min(self.heartbeat_ms * US_PER_MS, suspect_us * 2 // 3)
         probe_us = min(max(self.probe_ms * US_PER_MS, bound_us_min // 15), bound_us_min // 12, heartbeat_us)
@@ -291,20 +271,13 @@ class EngineTimeouts:
         grace_us = max(
             0, self.bound_us_max - DEFAULT_TOKEN_MS * US_PER_MS, self.bound_us_min - DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS
         )
-        if self.has_old_peers:
-            # Do not lengthen the membership lease while a peer runs an older release.
-            # Such a peer assumes the configured lease and the default lifetime of a failover IP.
-            # This node then declares a silent peer down before its own failover IPs expire.
-            grace_us = 0
         configured_us = self.lease_ms * US_PER_MS
         lease_us = max(configured_us, self.bound_us_min + self.healthy_ack_age_us_max)
         if grace_us:
             lease_us = max(lease_us, DEFAULT_MEMBERSHIP_LEASE_MS * US_PER_MS + grace_us)
         answered_us = lease_us - self.healthy_ack_age_us_max
         last_confirmation_us = answered_us - min(lease_us // RENEWALS_PER_LEASE, US_PER_S)
-        frozen_us = self.bound_us_max * 3 // 2
-        if not self.has_old_peers:
-            frozen_us = max(frozen_us, FROZEN_PEER_TIMEOUT_US_MIN)
+        frozen_us = max(self.bound_us_max * 3 // 2, FROZEN_PEER_TIMEOUT_US_MIN)
         frozen_us = max(self.bound_us_max, min(frozen_us, configured_us - self.healthy_ack_age_us_max))
         self._store_derived_timeouts(
             grace_us=grace_us,
@@ -344,14 +317,6 @@ class EngineTimeouts:
         """Return how old the last acknowledged heartbeat may get before the next acknowledgement counts as overdue."""
         return self.healthy_ack_age_us_max + self.heartbeat_us // 2
 
-    def adjusted_for_peer_releases(self, *, has_old_peers: bool) -> EngineTimeouts:
-        """Return a copy of the timeouts that is safe with the releases that the peers run.
-
-        `has_old_peers` is True if a peer runs an older release, which may declare a silent node down before the `token`
-        timeout of corosync.conf has passed.
-        """
-        return replace(self, has_old_peers=has_old_peers)
-
     @property
     def patient_timeout_ms(self) -> int:
         """Return the timeout of a cluster with services or fencing. It equals `promised_ms` if patience adds nothing to that."""
@@ -373,7 +338,7 @@ class EngineTimeouts:
     def _lengthened_to(self, timeout_ms: int) -> EngineTimeouts:
         if timeout_ms <= self.promised_ms:
             return self
-        return replace(self, promised_ms=timeout_ms, is_patient=True, has_old_peers=False)
+        return replace(self, promised_ms=timeout_ms, is_patient=True)
 
     def check(self) -> None:
         assert self.bound_us_min <= self.learned_us_max <= self.frozen_us_max

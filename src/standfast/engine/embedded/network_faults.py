@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.quoting import quoted
-from standfast.base.releases import UNSUPPORTED_RELEASES
+from standfast.base.releases import UNSUPPORTED_RELEASES, way_to_upgrade
 from standfast.base.report import Report, error, node_name_or_id, notice, warning
 from standfast.engine.embedded.engine_settings import NodelistIndex
 from standfast.engine.embedded.failure_detector import FailureDetector
@@ -329,11 +329,12 @@ class NetworkFaultMonitor:
 
 def _old_release_report(name: str, level: int) -> Report:
     what = f"{name} runs a release that is too old for this cluster, and sees no other node"
-    if level in UNSUPPORTED_RELEASES:
-        why = f"it runs {UNSUPPORTED_RELEASES[level]}, and may run services a second time"
-    else:
-        why = f"it knows level {level}, and may run services a second time"
+    release = f"knows level {level}"
     remedy = "stop the cluster there at once, and install the other nodes' release: crm cluster upgrade shows it"
+    if level in UNSUPPORTED_RELEASES:
+        release = f"runs {UNSUPPORTED_RELEASES[level]}"
+        remedy += f"; if its side still serves, {way_to_upgrade(level)}"
+    why = f"it {release}, and may run services a second time"
     return error(OLD_RELEASE_FAULT_CODE, what, why, remedy)
 
 

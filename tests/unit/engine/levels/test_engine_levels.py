@@ -21,7 +21,7 @@ SETTLED_US = 3 * US_PER_S
 NEXT = LOWEST_PROTOCOL_LEVEL + 1
 """The protocol level of a later release. The tests use it to raise the cluster's level."""
 
-UNSUPPORTED = pytest.mark.parametrize("levels", [FIRST_RELEASE_PROTOCOL_LEVELS, ProtocolLevels(2, 2)], ids=["0.1.0", "0.2.0"])
+UNSUPPORTED = pytest.mark.parametrize("levels", [FIRST_RELEASE_PROTOCOL_LEVELS, ProtocolLevels(4, 4)], ids=["0.1.0", "0.5.0"])
 
 
 class Cluster(CheckedEngines):
@@ -240,13 +240,13 @@ def test_view_number_file_includes_the_protocol_level() -> None:
     ] * 3
 
 
-@pytest.mark.slow
-def test_upgraded_node_uses_the_old_timeouts_until_all_peers_are_upgraded() -> None:
+@pytest.mark.parametrize(("level", "release"), [(3, "0.3.0 or 0.4.0"), (4, "0.5.0")])
+def test_refusal_of_a_retired_release_names_the_way_to_upgrade(level: int, release: str) -> None:
     cluster = Cluster()
-    cluster.install(A, NEWEST_PROTOCOL_LEVEL)
-    cluster.install(B, NEWEST_PROTOCOL_LEVEL)
-    assert cluster.hosts[A].engine._times.has_old_peers
-
-    cluster.install(C, NEWEST_PROTOCOL_LEVEL)
-
-    assert not cluster.hosts[A].engine._times.has_old_peers
+    cluster.kill(B)
+    cluster.start(B)
+    cluster.hosts[B].engine._links.levels = ProtocolLevels(level, level)
+    cluster.run(10 * US_PER_S)
+    (fault,) = (fault for fault in cluster.faults(A) if fault.code == "links.old-release")
+    assert f"it runs {release}" in fault.why
+    assert "upgrade all nodes to 0.7.0 first" in fault.remedy

@@ -17,7 +17,12 @@ LINES = (Path(__file__).parent / "level_2.txt").read_text().splitlines()
 LEVEL_2 = [(kind, name, bytes.fromhex(data)) for kind, name, data in (line.split() for line in LINES if line[0] != "#")]
 """The messages that release 0.2.0 wrote, as (kind, name, bytes)."""
 
-ADDED_IN_LEVEL_3 = (manager_messages.RelayRemoteNodeCommand, manager_messages.RemoteOperationEnded)
+ADDED_UP_TO_LOWEST_LEVEL = (
+    manager_messages.RelayRemoteNodeCommand,
+    manager_messages.RemoteOperationEnded,
+    manager_messages.MergeFinished,
+    manager_messages.ActionsHeld,
+)
 
 
 def of_kind(kind: str) -> list[Any]:
@@ -67,7 +72,7 @@ def test_every_new_message_type_declares_its_minimum_protocol_level() -> None:
     messages = [msgspec.msgpack.decode(data) for kind, _, data in LEVEL_2 if kind == "manager"]
     tags = {(message["order"] or message["news"] or {}).get("type") for message in messages}
     ours = (*get_args(manager_messages.NodeCommand), *get_args(manager_messages.ManagerEvent))
-    new = [each for each in ours if each.__struct_config__.tag not in tags and each not in ADDED_IN_LEVEL_3]
+    new = [each for each in ours if each.__struct_config__.tag not in tags and each not in ADDED_UP_TO_LOWEST_LEVEL]
     assert [
         each.__name__ for each in new if manager_messages.MINIMUM_LEVEL.get(each, LOWEST_PROTOCOL_LEVEL) <= LOWEST_PROTOCOL_LEVEL
     ] == []

@@ -16,7 +16,7 @@ from msgspec import Struct
 from standfast.base.byte_reader import Malformed, Reader
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NODES_MAX, US_PER_MS, US_PER_S, Entropy, NodeId
-from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, UNSUPPORTED_RELEASES
+from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, UNSUPPORTED_RELEASES, way_to_upgrade
 from standfast.base.report import Refused, Report, error
 from standfast.config.cluster_config import LINKS_MAX
 from standfast.engine.embedded.links.encryption import (
@@ -589,7 +589,7 @@ class Links:
         """Return the rejection (reason, source, detail) for a peer whose protocol levels are incompatible with this node's."""
         mine = self.levels
         if levels.newest in UNSUPPORTED_RELEASES:
-            why = f"it runs {UNSUPPORTED_RELEASES[levels.newest]}, which is compatible only with releases up to 0.3.0"
+            why = f"it runs {UNSUPPORTED_RELEASES[levels.newest]} ({way_to_upgrade(levels.newest)})"
             return RejectReason.OLD_RELEASE, source, why
         if levels.newest < mine.needed:
             return RejectReason.OLD_RELEASE, source, f"it knows level {levels.newest}, and this cluster speaks {mine.needed}"
