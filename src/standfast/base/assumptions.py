@@ -22,6 +22,9 @@ SERVICE_STOP_ALLOWANCE_US = 500 * US_PER_MS
 It covers running the scheduler and stopping a service that stops quickly.
 """
 
+BLIP_US_MIN = 500 * US_PER_MS
+"""The shortest gap in a peer's packets that counts as a blip. Shorter gaps are normal on a busy host or a lossy link."""
+
 BLIP_US_MAX = 5 * US_PER_S
 """The longest silence, pause or loss of carrier that is assumed to pass by itself. That is about Pacemaker's limit."""
 

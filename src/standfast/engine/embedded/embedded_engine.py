@@ -927,7 +927,7 @@ class Engine:
             # Reset the stored expiry time, so that the next renewal is always sent.
             self._acknowledgements.confirmed_until_us = 0
             self._third_vote.on_lease_changed(times.lease_us)
-        self._times = times
+        self._times = self._client.times = times
         self._detector.apply_new_timeouts(now_us, times)
         self._stall.apply_new_timeouts(times)
         self._step_down.on_timeouts_changed(now_us + times.listen_us)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import field, fields, replace
 from hashlib import sha256
 
-from standfast.base.assumptions import BLIP_US_MAX, SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
+from standfast.base.assumptions import BLIP_US_MAX, BLIP_US_MIN, SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NODES_MAX, US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
@@ -95,10 +95,16 @@ class EngineTimeouts:
 
     `restart_ms` is how long a peer's engine process may take to restart before the peer is declared down.
 
-    The peers take over this node's resources if its manager does not attach within `manager_start_ms` of the engine's start,
-    is disconnected for `manager_restart_ms`, or leaves a message unanswered for `manager_silence_ms`. Until then the address
-    keeper holds the failover IPs. The last limit is generous, because a manager on a busy host may need many seconds for a
-    large change. A hung manager is rare, and its services keep running.
+    How long a part may be away follows from the one tolerated silence, `bound_us_min`:
+
+        a peer, or this node's link    `bound_us_min`
+        this node's engine             `engine_outage_us_max`, or `lone_engine_outage_us_max` if this node never steps down
+        this node's manager            `manager_outage_us_max`
+
+    The peers take over this node's resources if its manager stays away for longer. A manager gets at least `manager_start_ms`
+    to attach after the engine's start, `manager_restart_ms` after a crash, and `manager_silence_ms` after a planned restart or
+    to answer a message. Until then the address keeper holds the failover IPs. The last limit is generous, because a manager on
+    a busy host may need many seconds for a large change. A hung manager is rare, and its services keep running.
 
     Invariants (`check`): a node that loses contact has stopped its services before any other node starts them. A node keeps
     its lease for as long as it tolerates a silent peer. A watchdog is not fed on credit after fencing may have begun.
@@ -218,6 +224,12 @@ class EngineTimeouts:
     engine_outage_us_max: int = field(init=False)
     """How long a member's manager keeps its services running after its engine has crashed, while it waits for a new view."""
 
+    lone_engine_outage_us_max: int = field(init=False)
+    """The same for a node that never steps down, or 0. Its peer takes over at the timeout, without any further wait."""
+
+    manager_outage_us_max: int = field(init=False)
+    """How long a crashed manager may be away before the peers take over."""
+
     takeover_us: int = field(init=False)
     """How long the cluster waits before it starts a lost node's services elsewhere.
 
@@ -242,6 +254,7 @@ class EngineTimeouts:
         self._derive_heartbeat_intervals()
         self._derive_lease()
         self._derive_takeover_times()
+        self._derive_daemon_outages()
         self.check()
 
     def _store_derived_timeouts(self, **derived: int) -> None:
@@ -300,11 +313,20 @@ class EngineTimeouts:
             step_down_us=step_down_us,
             frozen_step_down_us=frozen_step_down_us,
             engine_hang_us_max=engine_hang_us_max,
-            engine_outage_us_max=min(step_down_us, max(self.bound_us_max, DEFAULT_TOKEN_MS * US_PER_MS)),
             takeover_us=with_drift_margin_us(step_down_us) + SERVICE_STOP_ALLOWANCE_US,
             frozen_takeover_us=frozen_takeover_us,
             fencing_us=fencing_us,
             fencing_us_max=fencing_us + FENCING_DELAY_WHILE_REJOINING_US_MAX,
+        )
+
+    def _derive_daemon_outages(self) -> None:
+        # A blip too short to be noticed, and the age of a heartbeat, may have used up part of the peer's timeout.
+        drift_us = with_drift_margin_us(self.restart_us_max) - self.restart_us_max
+        reserve_us = drift_us + BLIP_US_MIN + self.healthy_ack_age_us_max + SERVICE_STOP_ALLOWANCE_US
+        self._store_derived_timeouts(
+            engine_outage_us_max=min(self.step_down_us, max(self.bound_us_max, DEFAULT_TOKEN_MS * US_PER_MS)),
+            lone_engine_outage_us_max=max(0, self.restart_us_max - reserve_us),
+            manager_outage_us_max=max(self.manager_restart_ms * US_PER_MS, self.bound_us_min),
         )
 
     @property
@@ -347,6 +369,9 @@ class EngineTimeouts:
         assert self.bound_us_min + self.healthy_ack_age_us_max < self.step_down_us <= self.frozen_step_down_us
         assert self.frozen_step_down_us <= self.engine_hang_us_max
         assert self.restart_us_max <= self.engine_outage_us_max <= self.step_down_us
+        if self.lone_engine_outage_us_max:
+            assert with_drift_margin_us(self.lone_engine_outage_us_max) + SERVICE_STOP_ALLOWANCE_US <= self.restart_us_max
+        assert self.bound_us_min <= min(self.engine_outage_us_max, self.manager_outage_us_max)
         assert with_drift_margin_us(self.step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.takeover_us
         assert with_drift_margin_us(self.engine_hang_us_max) + SERVICE_STOP_ALLOWANCE_US <= self.frozen_takeover_us
         assert self.takeover_us <= self.frozen_takeover_us

@@ -45,6 +45,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from enum import IntEnum, auto
 
+from standfast.base.assumptions import BLIP_US_MIN
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import format_duration
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -76,9 +77,6 @@ kernel's limit is 3 s (arp(7): mcast_solicit, retrans_time_ms).
 
 FLAPPING_LOG_INTERVAL_US = 60 * US_PER_S
 """The minimum interval between two log messages about the same flapping peer."""
-
-BLIP_US_MIN = 500 * US_PER_MS
-"""The shortest gap in a peer's packets that counts as a blip. Shorter gaps are normal on a busy host or a lossy link."""
 
 BLIP_LOG_INTERVAL_US = 5 * US_PER_S
 

@@ -18,11 +18,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from standfast.base.assumptions import SWITCH_PORT_SETTLING_US, with_drift_margin_us
+from standfast.base.assumptions import BLIP_US_MIN, SWITCH_PORT_SETTLING_US, with_drift_margin_us
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import warning
 from standfast.engine.embedded.engine_settings import EngineTimeouts
-from standfast.engine.embedded.failure_detector import BLIP_US_MIN, Peer, PeerState
+from standfast.engine.embedded.failure_detector import Peer, PeerState
 from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.engine.engine_effects import CheckLinks, StepOutput
 

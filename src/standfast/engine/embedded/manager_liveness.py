@@ -134,9 +134,9 @@ class ManagerLiveness:
                 self._set_presence(ManagerPresence.HERE, now_us + times.manager_silence_ms * US_PER_MS)
             case ManagerPresence.HERE, ManagerEvent.LOST:
                 kept_us = (self.deadline_us or 0) if self._is_early_kill_pending else 0
-                self._set_presence(ManagerPresence.AWAY, max(kept_us, now_us + self._absence_us(times.manager_restart_ms)))
+                self._set_presence(ManagerPresence.AWAY, max(kept_us, now_us + times.manager_outage_us_max))
             case ManagerPresence.HERE, ManagerEvent.RESTARTED:
-                self._set_presence(ManagerPresence.AWAY, now_us + times.manager_silence_ms * US_PER_MS)
+                self._set_presence(ManagerPresence.AWAY, now_us + self._absence_us(times.manager_silence_ms))
             case ManagerPresence.HERE, ManagerEvent.EXPIRED:
                 self._set_presence(ManagerPresence.HUNG)
             case (ManagerPresence.NEVER | ManagerPresence.AWAY, ManagerEvent.EXPIRED) | (
@@ -187,8 +187,8 @@ class ManagerLiveness:
         self.deadline_us = now_us + self._absence_us(self.times.manager_start_ms)
 
     def _absence_us(self, usual_ms: int) -> int:
-        """Return how long the manager may be away: `usual_ms`, or the timeout in corosync.conf if that is longer."""
-        return max(usual_ms, self.times.promised_ms) * US_PER_MS
+        """Return how long the manager may be away: `usual_ms`, or the tolerated silence if that is longer."""
+        return max(usual_ms * US_PER_MS, self.times.bound_us_min)
 
     def compensate_for_local_stall(self, late_us: int) -> None:
         """Extend the manager's deadline by `late_us`, because the whole host was stalled for that long."""

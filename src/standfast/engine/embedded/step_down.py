@@ -13,10 +13,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from standfast.base.assumptions import SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
+from standfast.base.assumptions import BLIP_US_MIN
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.embedded.engine_settings import RENEWALS_PER_LEASE, EngineTimeouts
-from standfast.engine.embedded.failure_detector import BLIP_US_MIN, Peer
+from standfast.engine.embedded.failure_detector import Peer
 from standfast.engine.embedded.membership_lease import latest_time_acked_by_quorum
 from standfast.engine.engine_contract import StepDownTerms
 
@@ -141,5 +141,4 @@ def restart_allowance_us(now_us: int, times: EngineTimeouts, peers: Iterable[Pee
     """
     if any(p.is_reachable and now_us - p.acknowledged_us > BLIP_US_MIN for p in peers):
         return 0
-    drift_us = with_drift_margin_us(times.restart_us_max) - times.restart_us_max
-    return max(0, times.restart_us_max - drift_us - BLIP_US_MIN - times.healthy_ack_age_us_max - SERVICE_STOP_ALLOWANCE_US)
+    return times.lone_engine_outage_us_max

@@ -32,7 +32,7 @@ SILENT_INTERVALS = 1.5
 
 Only then does it vote for the surviving node, so a long interval delays a failover.
 """
-BLIP_US_MAX = 6_500 * US_PER_MS
+KEPT_CONNECTION_SILENCE_US_MAX = 6_500 * US_PER_MS
 """The longest silence that a connection is kept for. After that, TCP resends so rarely that a new connection is faster."""
 HANDSHAKE_TIMEOUT_US = 3 * US_PER_S
 """Timeout for a reply during the handshake, which lasts until INIT_REPLY and includes TLS."""
@@ -159,8 +159,10 @@ class Session:
         self._send(now_us, messages.encode_membership(self._next_sequence_number(), view.ring, view.nodes, heuristics))
 
     def ride_out(self, now_us: int, silence_us: int) -> None:
-        """Make both ends keep the connection during a silence of this length, up to BLIP_US_MAX."""
-        interval_ms = max(HEARTBEAT_INTERVAL_MS, int(min(silence_us, BLIP_US_MAX) / SILENT_INTERVALS / US_PER_MS))
+        """Make both ends keep the connection during a silence of this length, up to KEPT_CONNECTION_SILENCE_US_MAX."""
+        interval_ms = max(
+            HEARTBEAT_INTERVAL_MS, int(min(silence_us, KEPT_CONNECTION_SILENCE_US_MAX) / SILENT_INTERVALS / US_PER_MS)
+        )
         if self.stage is HandshakeStage.UP and interval_ms != self._announced_interval_ms:
             self._announced_interval_ms = interval_ms
             self._send(now_us, messages.encode_heartbeat_interval(self._next_sequence_number(), interval_ms))

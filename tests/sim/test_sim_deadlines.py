@@ -1,0 +1,90 @@
+"""Each part may be away for just under its time in docs/protocol.md. If it stays away, the service returns in time.
+
+The times are written out here, so that a change in the engine's derivation cannot pass unnoticed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+import pytest
+
+from standfast.base.ids import US_PER_MS, NodeId
+from tests.sim.service_rig import QUIET, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
+
+pytestmark = pytest.mark.slow
+
+HOLDER = NodeId(1)
+STEP_MS = 20
+MARGIN_MS = 300
+"""Two heartbeats may have passed when a part goes away, and a new process needs a round trip to be a member again."""
+PAIR = ClusterSettings(nodes=2, two_node=True, resources="vip+svc", clients=1)
+
+
+class Kind(NamedTuple):
+    """A kind of cluster. `takeover_ms` is what docs/reliability.md adds to the timeout for the loss of a host."""
+
+    settings: ClusterSettings
+    timeout_ms: int
+    engine_ms: int
+    takeover_ms: int = 1200
+
+
+KINDS = {
+    "pair": Kind(PAIR, 5375, 4070),
+    "three": Kind(replace(PAIR, nodes=3, two_node=False), 5375, 5375),
+    "qnetd": Kind(replace(PAIR, two_node=False, qnetd=True), 5375, 5375, 1200 + 2250),
+    "witness": Kind(replace(PAIR, two_node=False, witness=True), 5375, 5375, 1200 + 2250),
+    "token": Kind(replace(PAIR, token_ms=8000), 8000, 6670),
+}
+
+
+def crash_manager(cluster: Cluster, for_ms: int) -> None:
+    machine = cluster.world.machines[HOLDER]
+    machine.end()
+    cluster.world.at(for_ms * US_PER_MS, machine.start)
+
+
+def for_a_time(begin: str, end: str) -> Callable[[Cluster, int], None]:
+    def take_away(cluster: Cluster, for_ms: int) -> None:
+        cluster.do(begin)
+        cluster.world.at(for_ms * US_PER_MS, lambda: cluster.do(end))
+
+    return take_away
+
+
+PARTS: dict[str, Callable[[Cluster, int], None]] = {
+    "node": for_a_time("isolate 1", "rejoin 1"),
+    "link": for_a_time("carrier 1 off", "carrier 1 on 0"),
+    "engine": lambda cluster, for_ms: cluster.do(f"restart-engine 1 {for_ms}"),
+    "manager": crash_manager,
+}
+
+
+def assert_undisturbed(cluster: Cluster, for_ms: int) -> None:
+    for _ in range(for_ms // STEP_MS):
+        cluster.play(STEP_MS)
+        assert (cluster.running(), cluster.world.invariants.counts.holders) == ([HOLDER], [HOLDER])
+
+
+@pytest.mark.parametrize("part", PARTS)
+@pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
+def test_part_may_be_away_for_its_time_and_is_replaced_after_it(kind: Kind, part: str) -> None:
+    cluster = Cluster(1, QUIET, kind.settings, ready_ms=3000)
+    away_ms = (kind.engine_ms if part == "engine" else kind.timeout_ms) - MARGIN_MS
+    PARTS[part](cluster, away_ms)
+    assert_undisturbed(cluster, away_ms + 4000)
+
+    PARTS[part](cluster, 600_000)
+    daemon_ms = 2500 if part in ("engine", "manager") else 0
+    cluster.play(kind.timeout_ms + kind.takeover_ms + daemon_ms + 750)
+    assert set(cluster.running()) - {HOLDER}
+
+
+def test_qnetd_may_be_away_for_longer_than_any_timeout() -> None:
+    cluster = Cluster(1, QUIET, KINDS["qnetd"].settings, ready_ms=3000)
+    cluster.do("qnetd away")
+    assert_undisturbed(cluster, 15_000)
