@@ -69,11 +69,13 @@ def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pu
     for first, second in ((holder, standby), (standby, holder)):
         stack.lab.cut(first.name)
         wait_until("the other one takes over", lambda second=second: uses_it(second, "default"), 60, 0.5)
-        time.sleep(5)
-        assert has_own_routes(first)
+        wait_until(
+            "the cut-off host has its own routes", lambda first=first: not first.holds() and has_own_routes(first), 60, 0.5
+        )
         stack.lab.heal(first.name)
-        wait_until("both are online", stack.is_settled, 60, 0.5)
-        time.sleep(12)  # until the ban for the lost carrier has ended
+        stack.wait_until_ready()
+        wait_until("the ban for the lost carrier has ended", lambda: "#dark-links" not in holder.type("cibadmin -Q"), 60, 0.5)
+        stack.wait_until_ready()
         assert stack.lab.holders() == [second.name]
 
 

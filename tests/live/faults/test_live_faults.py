@@ -16,7 +16,7 @@ from collections.abc import Callable
 
 import pytest
 
-from standfast.lab.cluster_stacks import Standfast, online
+from standfast.lab.cluster_stacks import Standfast, online, wait_for_cluster
 from standfast.lab.engine_clusters import CONF_PATH, COROSYNC_CONF, KEY_BYTES, KEY_PATH
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 from standfast.lab.namespaces import ending_with_parent
@@ -121,10 +121,12 @@ def test_address_fails_over_in_a_partition_without_carrier_loss_and_ends_with_on
     assert cluster.watch.holders() == [serving]
 
 
+@pytest.mark.timed
 @pytest.mark.thorough
 def test_isolated_host_without_quorum_releases_the_address(cluster: Rig) -> None:
     lost, other = active(cluster)
     other.type("crm configure property no-quorum-policy=stop")
+    cluster.stack.wait_until_ready()
     cluster.lab.silence(lost.name)
     wait_until("nobody holds it: neither side has quorum", lambda: not cluster.watch.holders(), LEASED_S)
     healed_s = time.monotonic()
@@ -362,8 +364,8 @@ def test_engine_reports_a_port_in_use_and_starts_once_it_is_free(rig: Rig) -> No
 @pytest.mark.thorough
 def test_node_with_a_different_authkey_causes_no_outage_and_both_sides_log_it(cluster: Rig) -> None:
     host, other = active(cluster)
-    other.signal_all(signal.SIGKILL)
-    wait_until("alone", lambda: online(host) == [host.name], 10)
+    other.kill_all()
+    wait_for_cluster([host], 10)
     start_s = time.monotonic()
     other.write(KEY_PATH, os.urandom(KEY_BYTES), 0o400)
     other.run(["rm", "-rf", "/var/lib/standfast/journal"])

@@ -105,7 +105,7 @@ def test_our_sbd_reads_a_disk_created_by_clusterlabs_sbd(both: tuple[str, Watche
 @pytest.mark.slow
 def test_host_that_loses_its_sbd_disk_is_reset_within_the_watchdog_timeout(watched: Watched, disk: Path) -> None:
     watched.watch(disk, "-P -P")
-    time.sleep(2)
+    wait_until("the watchdog is being fed", lambda: len(watched.watchdog.fed_s) > 1, 30)
     os.truncate(disk, 0)
     assert 3 <= watched.down_after_s(time.monotonic(), 20) <= 6 + 1
     assert not watched.watchdog.is_disarmed
@@ -151,7 +151,7 @@ def test_missing_watchdog_device_is_armed_once_it_reappears(watched: Watched, di
     watched.watch(disk, "-P -P")
     watched.watchdog.close()
     watched.watchdog.path.unlink()
-    time.sleep(2)
+    time.sleep(2)  # The watcher must survive two of its loops without the device.
     assert watched.is_up()
     watched.watchdog = FifoWatchdog(watched.watchdog.path)
     wait_until("it is fed", lambda: len(watched.watchdog.fed_s) > 2, 10, 0.1)

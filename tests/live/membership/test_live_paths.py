@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 
 from standfast.lab import lab_network
+from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 
 pytestmark = pytest.mark.live
@@ -56,14 +57,15 @@ def start(lab: Lab, host: Host, text: bytes) -> None:
 
 
 def running(lab: Lab) -> list[Host]:
-    """Start the cluster and wait until all nodes are online and one holds the address. Return the hosts."""
+    """Start the cluster and wait until it is ready and one node holds the address. Return the hosts."""
     hosts = list(lab.hosts.values())
     text = conf({host.name: (host.address, *host.further) for host in hosts})
     for host in hosts:
         start(lab, host, text)
-    wait_until("all are online", partial(says, hosts[0], "crm_mon -1", f"Online: [ {' '.join(lab.hosts)} ]"), BOUND_S, 0.5)
+    wait_for_cluster(hosts)
     hosts[0].type(f"crm configure property stonith-enabled=false; crm configure primitive ha-vip IPaddr2 params ip={VIP}")
-    wait_until("the address is served", lab.holders, BOUND_S, 0.2)
+    wait_for_cluster(hosts)
+    assert lab.holders()
     return hosts
 
 

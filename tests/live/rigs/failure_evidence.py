@@ -43,7 +43,9 @@ def host_texts(host: Host) -> Iterator[tuple[str, str]]:
 
 def lab_texts(lab: Lab) -> list[tuple[str, str]]:
     """Return the output of a lab's daemons and the texts of its hosts, each as (file name, text)."""
-    texts = [(log.name, log.read_text(errors="replace")) for log in sorted(lab.folder.glob("*.out"))]
+    texts = [
+        (log.name, log.read_text(errors="replace")) for log in sorted([*lab.folder.glob("*.out"), *lab.folder.glob("*.log")])
+    ]
     for host in (lab.hosts | lab.others).values():
         texts += host_texts(host)
     return texts

@@ -46,7 +46,7 @@ def test_running_service_is_not_restarted_when_a_cluster_daemon_restarts(
     wait_until("a new manager", lambda: host.named("sf-manager") not in ([], managers), 20)
     wait_until("it knows the service", lambda: is_told_running(host), 30)
     time.sleep(3)  # Allow for one monitor interval, and for any recovery that the monitor triggers.
-    first.type("crm_resource --wait -T 30")
+    cluster.stack.wait_until_ready()
 
     assert [starts(h) for h in cluster.lab.hosts.values() if starts(h).strip().isdigit()] == [before]
     assert is_told_running(host)
@@ -61,8 +61,7 @@ def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:
     if reason := ON_ENGINES[engine].missing() or ("" if is_possible() else "hosts are built out of namespaces: that needs root"):
         pytest.skip(reason)
     with Rig(ON_ENGINES[engine]) as cluster:
-        assert cluster.cold() is not None
-        holder = cluster.lab.hosts[cluster.settle()]
+        holder = cluster.lab.hosts[cluster.start()]
         since_s = time.monotonic()
         for _ in range(3):  # Restarts must not back off as after crashes, or the lease would expire.
             hung = holder.named("sf-keeper")
@@ -70,6 +69,5 @@ def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:
             wait_until("another keeper", lambda hung=hung: holder.named("sf-keeper") not in ([], hung), 10)
             time.sleep(1)
         time.sleep(4.5)  # By now the kernel has removed the address unless it was renewed.
-        print(cluster.stack.log(holder).read_text()[-2000:])
         assert cluster.watch.lost_s(holder.name, since_s) is None
         assert cluster.probe.served_by(since_s) == [holder.name]
