@@ -39,3 +39,9 @@ def test_attribute_with_an_invalid_delay_is_refused(cib: ManagerClient, delay: s
 def test_empty_node_name_is_refused_instead_of_meaning_the_local_node(cib: ManagerClient) -> None:
     assert main(["-n", "pingd", "-U", "5", "-N", ""]) == 105
     assert in_force(cib) == {"node1": "100"}
+
+
+@pytest.mark.usefixtures("cib")
+def test_name_without_a_command_is_a_query(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["-n", "pingd", "-N", "node1"]) == 0
+    assert capsys.readouterr().out == 'name="pingd" host="node1" value="100"\n'

@@ -203,3 +203,17 @@ def test_stonith_admin_refuses_to_register_devices(monkeypatch: pytest.MonkeyPat
 
 def test_stonith_admin_metadata_exits_with_no_such_object_for_an_unknown_agent(monkeypatch: pytest.MonkeyPatch) -> None:
     assert run(monkeypatch, Daemon(), "-M", "-a", "../bin/sh") == 105
+
+
+@pytest.mark.parametrize(
+    ("reason", "exit_code"),
+    [("No fence device", 105), ("n2: no; n2: fence_scsi does that on n1 itself only", 105), ("n2: the device says no", 1)],
+)
+def test_stonith_admin_exits_with_105_only_if_no_device_can_act(
+    reason: str, exit_code: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise Refused(error("fencing.failed", "n1 was not fenced", reason))
+
+    monkeypatch.setattr(stonith_admin.ManagerClient, "call", refuse)
+    assert stonith_admin.main(["-U", "n1"]) == exit_code
