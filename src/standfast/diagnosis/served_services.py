@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
     from standfast.base.status_reply import LapseJson
 
+STOP_AFTER_FAILURE_S_MAX = 10
+"""The cluster stops a resource within this time after its start has failed."""
 _PROMOTED_ROLES = ("Promoted", "Master")
 _PROMOTED_EXIT_CODES = (Rc.RUNNING_PROMOTED, Rc.DEGRADED_PROMOTED)
 _RUNNING_EXIT_CODES = (Rc.OK, Rc.DEGRADED, *_PROMOTED_EXIT_CODES)
@@ -123,7 +125,7 @@ class _ServiceReader:
         self._checks = {check.attribute: check for check in self._configured_checks()}
         self._rule_attributes: dict[str, set[str]] = {}
         for location in root.iterfind("configuration/constraints/rsc_location[rule]") if self._checks else ():
-            names = {each.get("attribute") or each.get("score-attribute", "") for each in location.iter("rule", "expression")}
+            names = {each.get("attribute", each.get("score-attribute")) or "" for each in location.iter("rule", "expression")}
             for owner in (location.get("rsc", ""), *(each.get("id", "") for each in location.iter("resource_ref"))):
                 self._rule_attributes.setdefault(owner, set()).update(names)
 
@@ -253,7 +255,7 @@ def _read_record(history: Element) -> _Record:
         return _Record(_State.UNKNOWN)
     operation, rc, interval_ms = last.get("operation"), _number(last.get("rc-code")), _number(last.get("interval"))
     if operation in ("stop", "migrate_to") and rc == Rc.OK:
-        return _Record(_State.STOPPED)
+        return _Record(_State.FAILED if any(_is_failed_start_before(each, last) for each in finished) else _State.STOPPED)
     if ReasonCode.SUSPENDED in of_history_entry(last).codes:
         return _Record(_State.STOPPED)
     if rc in _RUNNING_EXIT_CODES:
@@ -263,6 +265,14 @@ def _read_record(history: Element) -> _Record:
     if interval_ms and last.get("id", "").endswith("_last_failure_0"):
         return _Record(_State.FAILED, interval_ms + _number(last.get("exec-time")))
     return _Record(_State.STOPPED)
+
+
+def _is_failed_start_before(entry: Element, stop: Element) -> bool:
+    """Return True if `stop` has cleaned up after the failed start `entry`. An old failure can stay in the history."""
+    if entry.get("operation") != "start" or not _number(entry.get("rc-code")):
+        return False
+    ended_s = _number(entry.get("last-rc-change")) + _number(entry.get("exec-time")) / 1000
+    return _number(stop.get("last-rc-change")) - ended_s <= STOP_AFTER_FAILURE_S_MAX
 
 
 class NodeServices:

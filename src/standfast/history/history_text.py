@@ -306,8 +306,11 @@ class _DuplicateFilter:
         self._names = {entry.facts.get("id"): entry.node for entry in entries if entry.kind == "begun"}
         self._moved = {(e.facts.get("from"), e.facts.get("resource")): e.at_us for e in entries if e.kind == "taken"}
         self._failed: dict[tuple[str, Any], list[int]] = {}
+        self._ended: dict[str, list[int]] = {}
         for entry in entries:
-            if entry.kind == "failed":
+            if entry.kind == "ended":
+                self._ended.setdefault(entry.node, []).append(entry.at_us)
+            elif entry.kind == "failed":
                 self._failed.setdefault(_node_and_resource(entry), []).append(entry.at_us)
 
         self._views: dict[tuple[str, ...], int] = {}
@@ -356,7 +359,13 @@ class _DuplicateFilter:
             if _is_near_in_time(entry.at_us, self._suspended.get(place, ())):
                 return True
             self._suspended.setdefault(place, []).append(entry.at_us)
-        return entry.kind == "released" and _is_near_in_time(entry.at_us, [self._moved.get(place, 0)])
+        if entry.facts.get("code") == "controller.stopped":
+            return _is_near_in_time(entry.at_us, self._ended.get(entry.node, ()))
+        if entry.kind != "released":
+            return False
+        # The stop that follows a failure is a matter of course.
+        failures_us = (at_us for at_us in self._failed.get(place, ()) if at_us <= entry.at_us)
+        return _is_near_in_time(entry.at_us, [self._moved.get(place, 0), *failures_us])
 
 
 def _node_and_resource(entry: Entry) -> tuple[str, Any]:

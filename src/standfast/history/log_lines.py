@@ -103,6 +103,8 @@ class HistoryLog:
         self._series: dict[str, _FailureSeries] = {}
         self._unreported: dict[str, _FailureSeries] = {}
         self._outages = OutageJoiner()
+        self._unseen_onsets: dict[str, None] = {}
+        """The addresses that this node has never seen served on their last holder. Their outage may predate its joining."""
         self._silent_ms: dict[str, int] = {}
         """How long each lost node had been silent when it was declared down."""
 
@@ -113,6 +115,10 @@ class HistoryLog:
     def on_entry_of_other_node(self, entry: Entry) -> None:
         """Note whether another node serves, so that a takeover from it is logged with its whole outage."""
         self._outages.add(entry)
+        if entry.kind == "served":
+            self._unseen_onsets.pop(entry.facts["resource"], None)
+        elif entry.facts.get("from_start"):
+            store_in_bounded_cache(self._unseen_onsets, entry.facts["resource"], None)
 
     def line_for(self, now_us: int, entry: Entry, cause: Cause) -> Report | None:
         """Return the log line for an entry of this node. Return None if it has no line, or if the line is folded."""
@@ -128,6 +134,9 @@ class HistoryLog:
         if code is None or (code in _LAPSE_CODES and entry.facts["cause"] == MOVED):
             return None
         text = _text_of(entry, code, cause)
+        if entry.kind == "taken" and entry.facts["resource"] in self._unseen_onsets:
+            del self._unseen_onsets[entry.facts["resource"]]
+            text += "; it may have begun earlier (crm history failovers)"
         subject = f"the fencing of {entry.facts['node']}" if entry.kind == "fencing" else str(entry.facts.get("resource"))
         if code in _FAILURE_CODES:
             is_folded = self._fold_failure(now_us, subject, text)

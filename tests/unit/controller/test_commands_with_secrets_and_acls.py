@@ -128,3 +128,12 @@ def test_preview_is_checked_and_planned_on_the_whole_cib_and_changes_nothing() -
         assert answer["hidden"] == 1
         assert preview_stop("vault")["exit_code"] == 4
         assert site.ask("n1", "status")["version"] == version
+
+
+def test_hidden_parameter_is_not_taken_for_a_pending_restart() -> None:
+    site = small_site()
+    site.shell.define(RULES.replace("deny ref:vault", """deny xpath:"//nvpair[@name='fake']\""""))
+    with as_operator(site):
+        said = site.shell.crm("n1", "resource", "why", "vault")[2]
+    assert said.startswith("vault runs on")
+    assert "about to" not in said

@@ -35,6 +35,7 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     network.network_faults,
     network.isolated_host,
     links.dark_links,
+    network.silent_links,
     nodes.node_states,
     nodes.nodes_that_never_joined,
     witness.lost_witness,

@@ -14,13 +14,24 @@ from standfast.diagnosis.fault_reports import (
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import ABSENCE_CODES
+from standfast.diagnosis.findings.witness import is_witness_with_others
 
 PARTITION_CODE = "links.partition"
 NO_QUORUM_CODE = "quorum.none"
 CUT_OFF_CODE = "links.cut-off"
+SILENT_LINK_CODE = "links.link-down"
 
 
 def network_faults(facts: Facts) -> Iterator[Finding]:
+    return (finding for finding in _engine_faults(facts) if finding.code != SILENT_LINK_CODE)
+
+
+def silent_links(facts: Facts) -> Iterator[Finding]:
+    """Yield the heartbeat links that bring nothing from a member. A dark link is often their cause, so they come after it."""
+    return (finding for finding in _engine_faults(facts) if finding.code == SILENT_LINK_CODE)
+
+
+def _engine_faults(facts: Facts) -> Iterator[Finding]:
     """Yield the engine's faults, except those that a partition's cause explains, and the lack of quorum."""
     explained = {node for cause in partition_causes(facts.status, facts.engine) for node in cause.ids}
     faults = tuple(fault for fault in facts.engine.faults if str(fault.node) not in explained)
@@ -28,6 +39,8 @@ def network_faults(facts: Facts) -> Iterator[Finding]:
     reports = network_fault_reports(facts.engine._replace(faults=faults), names, policy)
     for report in reports:
         advice = Advice(report.remedy, no_command=NON_CLUSTER_HOST_NOTE if report.code == "links.address-taken" else "")
+        if report.code == NO_QUORUM_CODE and is_witness_with_others(facts.engine):
+            advice = Advice("restore the contact with the missing nodes, which may be serving with the vote of the witness")
         yield Finding(report.code, report.what, advice, detail=report.why)
     if not facts.status["quorate"] and all(report.code != NO_QUORUM_CODE for report in reports):
         advice = Advice("bring back the missing nodes; crm corosync status quorum counts the votes")

@@ -72,6 +72,11 @@ def has_no_vote_to_spare(engine: EngineFacts) -> bool:
     return is_lost and engine.quorum.votes <= engine.quorum.votes_needed
 
 
+def is_witness_with_others(engine: EngineFacts) -> bool:
+    """Return True if the witness runs, but this node lacks its vote and misses other nodes."""
+    return _may_vote_for_others(engine) and any(witness.is_heard and not witness.member for witness in engine.witnesses)
+
+
 def _may_vote_for_others(engine: EngineFacts) -> bool:
     """Return True if this node cannot tell a dead witness from one that has chosen the other side of a split."""
     return not engine.quorum.quorate and any(

@@ -1,0 +1,78 @@
+"""The history reports the outages that a simulated client had, and `crm doctor` names the fault that was injected."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.history import failover_list
+from tests.checker.configuration import Configuration
+from tests.checker.facts import Facts
+from tests.checker.named_causes import Diagnosis, wrong_cause
+from tests.checker.reported_outages import ReportedOutage, disagreements
+from tests.checker.trace import Entry, Fault, Seen, Trace
+from tests.sim.runs.recorded_day import faults_of_record
+from tests.sim.runs.run_plan import read
+
+PAIR = "nodes=2 two_node=yes addresses=1 clients=1"
+SLOW_MOVE = f"{PAIR} resources=vip+app; at 0s slow app start 8000; at 14s standby 2 1 on; safety 26s"
+DAYS = {
+    "slow start after a move": SLOW_MOVE,
+    "lost holder": f"{PAIR} resources=vip+app; at 6s power 1 until 16s start 1; safety 18s",
+    "dark link": f"{PAIR} resources=vip parts=direct-cable; at 6s carrier 1 off until 15s carrier 1 on; safety 16s",
+    "crash on the last node": f"{PAIR} resources=vip+app; at 5s stop 2; at 9s crash-service 1 app; safety 20s",
+}
+
+
+def faults_of(day: str) -> list[str]:
+    return faults_of_record(read("\n".join(f"> {line.strip()}" for line in f"cluster {day}".split(";"))))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", DAYS)
+def test_history_and_doctor_agree_with_the_trace(name: str) -> None:
+    assert faults_of(DAYS[name]) == []
+
+
+@pytest.mark.slow
+def test_history_that_counts_only_the_address_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    def without_lapses(entries):
+        return tuple(entry for entry in entries if entry.kind not in ("unserved", "served")), {}
+
+    monkeypatch.setattr(failover_list, "with_service_outages", without_lapses)
+    (fault,) = faults_of(SLOW_MOVE)
+    assert "too short" in fault
+
+
+def facts_with(*entries: Entry) -> Facts:
+    reached = [Entry(Seen.REACHED, 1, 20, "n1", "vip"), Entry(Seen.REACHED, 40, 90, "n2", "vip")]
+    return Facts(Trace(Configuration(("n1", "n2"), 0, 1.5, addresses={"vip": "192.0.2.100"}), [*reached, *entries]))
+
+
+@pytest.mark.parametrize(
+    ("reported", "fault"),
+    [
+        ([(15, 40, 5)], ""),
+        ([], "is not reported"),
+        ([(30, 40)], "10.0 s too short"),
+        ([(10, 40)], "10.0 s too long"),
+        ([(20, 40), (60, 62)], "did not happen"),
+    ],
+)
+def test_missing_invented_and_mistimed_outages_are_found(reported: list[tuple], fault: str) -> None:
+    found = list(disagreements(facts_with(), "vip", [ReportedOutage(*each) for each in reported], 90))
+    assert [each.endswith(fault) for each in found] == [True] * bool(fault)
+
+
+@pytest.mark.parametrize(
+    ("problems", "fault"),
+    [
+        ((("node.offline", "node n1 is offline"),), ""),
+        ((), "finds nothing"),
+        ((("node.clock", "the clock of n1 is wrong"),), "begins with node.clock"),
+        ((("node.offline", "the cluster was stopped on n1"),), "invents a cause"),
+    ],
+)
+def test_wrong_first_cause_is_found(problems: tuple, fault: str) -> None:
+    found = wrong_cause(facts_with(Entry(Fault.POWER_OFF, 20, 50, "n1")), Diagnosis(30, "n2", problems))
+    assert fault in found
+    assert bool(found) == bool(fault)
