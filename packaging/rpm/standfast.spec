@@ -33,9 +33,20 @@ Requires:       systemd >= 249
 Requires:       (policycoreutils if selinux-policy)
 Recommends:     standfast-engine = %{version}-%{release}
 Recommends:     resource-agents
+# pcs validates the tools' answers against Pacemaker's schemas, and does not require them itself.
+Recommends:     pacemaker-schemas
 Recommends:     (procps-ng or procps)
+# pcs requires pcmk-cluster-manager and pacemaker-cli: pcs 0.11 in a version below 3, and pcs 0.12 in version 3 or later.
 Provides:       pacemaker = 2.1.5
 Provides:       pacemaker-cli = 2.1.5
+Provides:       pcmk-cluster-manager = 2.1.5
+%if 0%{?rhel} != 9
+Provides:       pacemaker = 3.0.0
+Provides:       pacemaker-cli = 3.0.0
+Provides:       pcmk-cluster-manager = 3.0.0
+%endif
+# booth's own spec file requires this.
+Provides:       pacemaker-ticket-support = 2.0
 Provides:       crmsh = 4.4.1
 # As in Debian, these are replaced only on request: dnf install --allowerasing. With Obsoletes, any `dnf upgrade` would erase a
 # running Pacemaker on every host that sees the repository. No scriptlet can prevent that: dnf erases even if one fails.

@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 
 from standfast.lab import engine_clusters
+from tests.packages.rpm_relations import beside_distribution
 from tests.packages.systemd_hosts import SystemdHost, SystemdLab, play
 from tests.packages.systems import BUILD, PACKAGING, cached, run_quietly, say, system
 from tests.packages.try_ansible import Playbook
@@ -174,10 +175,10 @@ class RpmPlaybook(Playbook):
 
 
 def try_rpm_migration(release: str) -> int:
-    root = system(release, "dnf")
+    failed, root = play((beside_distribution,)), system(release, "dnf")
     with SystemdLab(list(engine_clusters.NAMES), root) as lab:
         life = RpmLife(lab, built_rpms(), newer_rpms(), stand_in_rpms(root))
-        return play((life.encrypt, life.start_pacemaker, life.offer, life.move, life.upgrade, life.move_back))
+        return failed + play((life.encrypt, life.start_pacemaker, life.offer, life.move, life.upgrade, life.move_back))
 
 
 def try_rpm_ansible(release: str) -> int:
