@@ -24,6 +24,8 @@ from standfast.base.durations import format_duration
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.iso8601_dates import format_time, parse_date
 from standfast.base.report import Refused, error
+from standfast.cib.address_lookup import canonical_ip
+from standfast.clouds.routed_addresses import routed_addresses
 from standfast.compat.status_text_resources import all_primitives, is_disabled, is_promotable
 from standfast.crm_language.move_constraints import PREFER, MoveOrBanRequest, move_and_ban_constraints
 from standfast.diagnosis.findings.finding import Finding
@@ -45,6 +47,8 @@ STABLE_TIME_BEFORE_NEXT_MOVE_S = 2.0
 """The cluster must be healthy and idle for this long before the next move."""
 SERVICE_RECOVERY_TIMEOUT_S = 10.0
 """How long the drill waits, once the cluster is idle, for a service to run again and to answer pings or TCP connections."""
+LOAD_BALANCER_TIMEOUT_S = 30.0
+"""The same for an address behind a load balancer, which follows a move only after several of its health probes."""
 MOVE_TIMEOUT_MARGIN_S = 60
 """A drill's move times out after the sum of its operations' timeouts plus this margin.
 
@@ -243,12 +247,14 @@ def drill_constraint_expiries(root: Element) -> dict[str, int]:
 class NetworkProbeTimes(NamedTuple):
     """When one ping or TCP check of a service was sent, and when it was answered.
 
-    `answered_s` is None if there was no answer before the next check was sent.
+    `answered_s` is None if there was no answer before the next check was sent. `is_local` is True if this host had the
+    address, so that the check has not crossed the network.
     """
 
     probe: str
     asked_s: float
     answered_s: float | None
+    is_local: bool = False
 
 
 class ClusterSnapshot(NamedTuple):
@@ -325,7 +331,8 @@ class Drill:
     """The state machine of a failover drill, which moves each service to another node and back, one after the other.
 
     `mark` is part of this drill's constraint ids, and tells them from those of other drills. `verdicts` maps (primitive,
-    target node) to the reason why the primitive failed on that node, or to "" if it worked.
+    target node) to the reason why the primitive failed on that node, or to "" if it worked. `unanswered_pings` lists each
+    (address, node) that only this host has ever answered for, and that was silent on that node.
 
     Invariants (`check`): after the first sign of trouble, no service is moved away from its original node. From the first move
     to the last, the configuration contains a constraint of this drill, which prevents a second drill from starting.
@@ -333,7 +340,9 @@ class Drill:
 
     def __init__(self, trips: Sequence[ServiceRoundTrip], root: Element, mark: str, probes: Sequence[str] = ()) -> None:
         self.verdicts: dict[tuple[str, str], str] = {}
+        self.unanswered_pings: list[tuple[str, str]] = []
         self._trips = list(trips)
+        self._balanced_ips = {address.ip for address in routed_addresses(root) if address.routed_by.probe_port}
         self._cleanups = 0
         self._mark, self._given = f"{mark}-", tuple(probes)
         self._configuration = self._configuration_fingerprint(root)
@@ -347,6 +356,7 @@ class Drill:
         self._well_since_s: float | None = None
         self._places: dict[str, str] = dict(trips[0].homes)
         self._heard: set[str] = set()
+        self._heard_from_other_hosts: set[str] = set()
         self._silent_since_s: dict[str, float] = {}
         self._silent_s: dict[str, float] = {}
         self._asked_s: dict[str, float] = {}
@@ -356,6 +366,11 @@ class Drill:
     def probes(self) -> tuple[str, ...]:
         """Return the names of the ping and TCP probes that watch the services during the current move."""
         return (*(PING_PROBE_NAME_PREFIX + address for address in self._trips[0].addresses), *self._given)
+
+    @property
+    def _recovery_timeout_s(self) -> float:
+        is_balanced = not self._balanced_ips.isdisjoint(map(canonical_ip, self._trips[0].addresses))
+        return LOAD_BALANCER_TIMEOUT_S if is_balanced else SERVICE_RECOVERY_TIMEOUT_S
 
     @property
     def is_turning_back(self) -> bool:
@@ -395,6 +410,7 @@ class Drill:
         self._accumulate_downtime_from_probes(snapshot.asked)
         is_at_rest = snapshot.is_at_rest and self._is_written
         self._rests_since_s = _update_condition_start_time_s(self._rests_since_s, now_s, holds=is_at_rest)
+        self._give_up_pings_without_baseline(now_s)
         self._well_since_s = _update_condition_start_time_s(
             self._well_since_s, now_s, holds=is_at_rest and not self._reason_to_keep_waiting(snapshot)
         )
@@ -427,7 +443,7 @@ class Drill:
     def _advance_phase(self, now_s: float, snapshot: ClusterSnapshot) -> Iterator[MoveFinished]:
         trip, is_steady = self._trips[0], _has_condition_lasted(self._well_since_s, now_s, STABLE_TIME_BEFORE_NEXT_MOVE_S)
         is_over = bool(self._abort_reason) and (
-            self._is_phase_overdue(now_s) or _has_condition_lasted(self._rests_since_s, now_s, SERVICE_RECOVERY_TIMEOUT_S)
+            self._is_phase_overdue(now_s) or _has_condition_lasted(self._rests_since_s, now_s, self._recovery_timeout_s)
         )
         if self._abort_reason and (self._phase is _DrillPhase.BEFORE or not self._has_moved):
             self._enter_phase(now_s, _DrillPhase.END)
@@ -510,7 +526,7 @@ class Drill:
             return "someone else changed resources or constraints"
         if (
             self._unanswered_probe_message()
-            and _has_condition_lasted(self._rests_since_s, now_s, SERVICE_RECOVERY_TIMEOUT_S)
+            and _has_condition_lasted(self._rests_since_s, now_s, self._recovery_timeout_s)
             and not self._misplaced_service_message()
         ):
             return self._unanswered_probe_message()
@@ -535,6 +551,24 @@ class Drill:
         trip = self._trips[0]
         wanted = {trip.service: trip.target} if self._phase in (_DrillPhase.THERE, _DrillPhase.TURN) else trip.homes
         return next((f"{name} is not on {node}" for name, node in wanted.items() if self._places.get(name) != node), "")
+
+    def _give_up_pings_without_baseline(self, now_s: float) -> None:
+        """Stop waiting for the pings that no other host has ever answered, because the network may not forward pings at all.
+
+        They get as long as any probe. If the user's own probes show that clients reach the service, they get no more time.
+        """
+        are_clients_served = bool(self._given) and self._silent_since_s.keys().isdisjoint(self._given)
+        timeout_s = STABLE_TIME_BEFORE_NEXT_MOVE_S if are_clients_served else self._recovery_timeout_s
+        if self._misplaced_service_message() or not _has_condition_lasted(self._rests_since_s, now_s, timeout_s):
+            return
+        for address in self._trips[0].addresses:
+            probe = PING_PROBE_NAME_PREFIX + address
+            if probe in self._silent_since_s and probe not in self._heard_from_other_hosts:
+                self._heard.remove(probe)
+                del self._silent_since_s[probe]
+                self.unanswered_pings.append((address, self._places[self._trips[0].service]))
+                if not self._given:
+                    self._well_since_s = self._rests_since_s  # The wait for the ping is not part of the move's duration.
 
     def _unanswered_probe_message(self) -> str:
         """Return a message that names a ping or TCP probe that gets no answer, or "" if there is none.
@@ -584,11 +618,15 @@ class Drill:
         An outage lasts from the first unanswered request to the next answer. An outage that is shorter than the longest pause
         between requests can be missed. The pauses grow when this host is busy.
         """
-        for probe, asked_s, answered_s in probe_times:
+        for probe, asked_s, answered_s, is_local in probe_times:
             self._pause_s[probe] = max(self._pause_s.get(probe, 0.0), asked_s - self._asked_s.get(probe, asked_s))
             self._asked_s[probe] = asked_s
+            if is_local and probe not in self._heard and self._phase is not _DrillPhase.BEFORE:
+                continue  # This host's own answer must not revive a ping that the network drops.
             if answered_s is not None:
                 self._heard.add(probe)
+                if not is_local:
+                    self._heard_from_other_hosts.add(probe)
                 silent_s = answered_s - self._silent_since_s.pop(probe, answered_s)
                 self._silent_s[probe] = self._silent_s.get(probe, 0.0) + max(0.0, silent_s)
             elif probe in self._heard and probe in self.probes:

@@ -59,6 +59,7 @@ from standfast.history.failover_list import outages
 from standfast.history.history_entries import DRILL_CONSTRAINT_ID_PREFIX, truncate_for_entry
 from standfast.history.history_observer import failover_ips_by_resource
 from standfast.history.history_text import describe_drill_client_outages, describe_drill_result, format_table
+from standfast.host.host_interfaces import has_route
 from standfast.shell.command_table import parse_command_options, split_output_option, usage_error
 from standfast.shell.editing.configuration_attributes import require_resource
 from standfast.shell.why_and_what_if import current_scheduler_input, time_formatter
@@ -96,6 +97,7 @@ class DrillReport(TypedDict, total=False):
     left_out: dict[str, str]
     unreached: list[list[str]]
     unmeasured: list[str]
+    unanswered_pings: list[list[str]]
 
 
 def drill(session: CommandContext, arguments: Sequence[str], usage: str) -> bool:
@@ -259,6 +261,8 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
                     reached = {move["service"] for move in report["moves"] if move["probes"]}
                     own = [trip.service for trip in trips if trip.target == report["seen_from"]]
                     report["unmeasured"] = [service for service in own if service in reached]
+                    if machine.unanswered_pings and not probes:
+                        report["unanswered_pings"] = [list(place) for place in machine.unanswered_pings]
                     return _complete_and_record_report(session, report, effect)
                 # The way back after a failed move must not wait for the history.
                 effect.facts["outage"] = (
@@ -266,8 +270,7 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
                 )
                 report["moves"].append(effect.facts)
                 _record_in_history(session, "drill-move", {"drill": report["drill"], **effect.facts})
-                noticed = describe_drill_client_outages(effect.facts) if effect.facts["arrived"] else "did not arrive"
-                _print_progress(session, "  {service}: {from} -> {to}: ".format_map(effect.facts) + noticed)
+                _print_progress(session, f"  move {len(report['moves'])} of {2 * len(trips)} has ended")
             time.sleep(POLL_INTERVAL_S)
 
 
@@ -447,10 +450,17 @@ class ServiceProber:
                 if is_ping
                 else lambda: _accepts_connection(probe)
             )
+            address = probe.removeprefix(PING_PROBE_NAME_PREFIX) if is_ping else _parse_endpoint(probe)[0]
             while not stop_event.is_set():
-                asked_s = time.monotonic()
-                self._results.append(NetworkProbeTimes(probe, asked_s, time.monotonic() if ask() else None))
+                was_local, asked_s = _is_held_here(address), time.monotonic()
+                answered_s = time.monotonic() if ask() else None
+                self._results.append(NetworkProbeTimes(probe, asked_s, answered_s, was_local or _is_held_here(address)))
                 stop_event.wait(asked_s + (PING_S if is_ping else CONNECT_S) - time.monotonic())
+
+
+def _is_held_here(address: str) -> bool:
+    """Return True if this host has `address`. A bind alone would always succeed with ip_nonlocal_bind."""
+    return has_route(address, address)
 
 
 def _make_ping_probe(address: str, stack: contextlib.ExitStack) -> Callable[[], bool]:
@@ -564,6 +574,10 @@ def _show_report(session: CommandContext, report: DrillReport, *, is_json: bool)
     lines += [
         f"Unproven: {name} is outside the networks of {node}, and no probe from another node has reached it there."
         for name, node in (report["unreached"] if isinstance(report.get("unreached"), list) else ())
+    ]
+    lines += [
+        f"Unproven: {address} answered no ping on {node}. If its network drops pings, add --probe ADDRESS:PORT."
+        for address, node in (report["unanswered_pings"] if isinstance(report.get("unanswered_pings"), list) else ())
     ]
     session.output.write("\n".join([*lines, f"The {describe_drill_result(report)}."]))
     return True

@@ -80,6 +80,8 @@ class World:
         self.settle()
         self.homes = self.places()
         self.reached = {ONE, TWO}
+        self.local = ""
+        """The node on which the drill runs, and which always answers its own pings. By default, it is a third node."""
         self.wrong: list[Finding] = []
         self.moves: list[dict[str, Any]] = []
         self.changes: list[ReplaceDrillConstraints] = []
@@ -111,10 +113,10 @@ class World:
         before, was_busy = self.places()["ip"], self.is_busy
         if was_busy:
             self.settle()
-        answers = self.places()["ip"] == before and before in self.reached
+        answers = self.places()["ip"] == before and before in {*self.reached, self.local}
         situation = observed_cluster_state(self.question().unpack())
         wrong = [*find_problems(Facts({"quorate": True, "situation": cluster_state_to_json(situation)})), *self.wrong]
-        asked = [NetworkProbeTimes(PING, self.now_s, self.now_s if answers else None)]
+        asked = [NetworkProbeTimes(PING, self.now_s, self.now_s if answers else None, is_local=before == self.local)]
         for effect in self.drill.step(self.now_s, ClusterSnapshot(self.question(), situation, wrong, not was_busy, asked)):
             if isinstance(effect, DrillFinished):
                 return effect
@@ -275,6 +277,34 @@ def test_drill_reports_no_outage_time_for_an_address_that_never_answered() -> No
     world.reached = set()
     assert world.end().result == "passed"
     assert [move["probes"][0]["silent_ms"] for move in world.moves] == [None, None]
+
+
+@pytest.mark.parametrize(("local", "unanswered"), [(ONE, [("192.0.2.10", TWO)]), (TWO, [])])
+def test_own_answer_of_the_holder_does_not_condemn_a_network_that_drops_pings(local: str, unanswered: list) -> None:
+    world = World()
+    world.reached, world.local = set(), local
+    assert world.end().result == "passed"
+    assert (world.drill.verdicts, world.drill.unanswered_pings) == ({("ip", TWO): ""}, unanswered)
+    assert [move["probes"][0]["silent_ms"] for move in world.moves] == [None, None]
+    assert max(move["took_ms"] for move in world.moves) < 5000
+
+
+def test_drill_on_the_holder_measures_the_outage_if_the_target_answers() -> None:
+    world = World()
+    world.local = ONE
+    assert world.end().result == "passed"
+    assert [move["probes"][0]["silent_ms"] for move in world.moves] == [1000, 1000]
+
+
+@pytest.mark.parametrize(("more", "result"), [("", "ended"), ("routed_by=probe-port:62500", "passed")])
+def test_drill_waits_longer_for_a_load_balancer(more: str, result: str) -> None:
+    world = World(f"delete ip\nprimitive ip IPaddr2 params ip=192.0.2.10 {more}\n")
+    world.reached = {ONE}
+    world.until_away()
+    for _ in range(15):
+        assert world.look() is None or result == "ended"
+    world.reached.add(TWO)
+    assert world.end().result == result
 
 
 @pytest.mark.parametrize(("lost", "away"), [(ONE, {"ip": TWO}), (TWO, {})])
