@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from enum import StrEnum
+from ipaddress import ip_network
 from typing import NamedTuple
 
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED
@@ -29,16 +30,20 @@ class _Driver(NamedTuple):
     example: str = ""
     argument_pattern: str = ""
     has_ipv6: bool = True
+    token_variable: str = ""
+    placeholder: str = ""
 
 
 _DRIVERS = {
-    DriverName.HETZNER: _Driver("Hetzner"),
+    DriverName.HETZNER: _Driver("Hetzner", token_variable="HCLOUD_TOKEN"),
     DriverName.AWS: _Driver("AWS", has_ipv6=False),
     DriverName.AWS_EIP: _Driver("AWS", has_ipv6=False),
-    DriverName.AWS_ROUTE: _Driver("AWS", ":rtb-0a1b,rtb-2c3d", r"rtb-[0-9a-f]+(,rtb-[0-9a-f]+)*"),
-    DriverName.PROBE_PORT: _Driver("the load balancer", ":62500", r"[1-9][0-9]{0,4}"),
-    DriverName.SCRIPT: _Driver("the provider", ":/usr/local/sbin/route-ip", r"/\S+"),
+    DriverName.AWS_ROUTE: _Driver("AWS", ":rtb-0a1b,rtb-2c3d", r"rtb-[0-9a-f]+(,rtb-[0-9a-f]+)*", placeholder=":TABLE,..."),
+    DriverName.PROBE_PORT: _Driver("the load balancer", ":62500", r"[1-9][0-9]{0,4}", placeholder=":PORT"),
+    DriverName.SCRIPT: _Driver("the provider", ":/usr/local/sbin/route-ip", r"/\S+", placeholder=":PATH"),
 }
+DRIVER_SYNTAX = {name: name + driver.placeholder for name, driver in _DRIVERS.items()}
+"""How the help, the agent's metadata and the import of keepalived.conf write each value of `routed_by`."""
 
 
 class RoutedBy(NamedTuple):
@@ -57,7 +62,26 @@ class RoutedBy(NamedTuple):
 
     @property
     def needs_token(self) -> bool:
-        return self.driver is DriverName.HETZNER
+        return bool(self.token_variable)
+
+    @property
+    def token_variable(self) -> str:
+        """The environment variable from which the provider's own tools read the token, or "" if the driver needs no token."""
+        return _DRIVERS[self.driver].token_variable
+
+    @property
+    def has_one_address_per_host(self) -> bool:
+        """True if a second address displaces the first. The driver associates each Elastic IP with the primary address."""
+        return self.driver is DriverName.AWS_EIP
+
+    @property
+    def is_released_when_stopped(self) -> bool:
+        """True if a stopped address must be unassigned. EC2 images add each secondary address that the metadata lists."""
+        return self.driver is DriverName.AWS
+
+    def routed_network(self, ip: str) -> str:
+        """Return what the provider moves when it is told to move `ip`. At Hetzner, that is the /64 of an IPv6 address."""
+        return str(ip_network(f"{ip}/64", strict=False)) if self.driver is DriverName.HETZNER and ":" in ip else ip
 
     @property
     def probe_port(self) -> int | None:

@@ -84,12 +84,14 @@ class ProviderRoutes:
         root = cluster.cib.root
         peers = reports_of_online_nodes(root, address)
         peers.pop(self._local_name, None)
-        runs_on_peer = any(node in peers for node in nodes_running_resource(root, address.resource))
+        moving_together = (each for each in self._addresses if each.routed_network == address.routed_network)
+        holders = {node for each in moving_together for node in nodes_running_resource(root, each.resource)}
         return AddressFacts(
             address,
             is_managed=not cluster.is_unmanaged_here(address.resource),
-            is_contested=not cluster.is_cib_synced or runs_on_peer,
+            is_contested=not cluster.is_cib_synced or not holders.isdisjoint(peers),
             peer_reports=tuple(peers.values()),
+            is_unwanted=address.routed_by.is_released_when_stopped and not holders,
         )
 
     def _on_addresses_changed(

@@ -12,6 +12,9 @@ A restarted manager claims only if its predecessor had not finished the claim, a
 
 A node that leaves the route alone has *ceded* it. It keeps asking whether the other server is off, and takes the route if so.
 It makes no new claim when its address resumes after a pause, because the pause says nothing about the peer.
+
+Some providers route only one address to a server. An address that would push another one off this node is *displaced*, and is not
+taken until the node's addresses change.
 """
 
 from __future__ import annotations
@@ -54,7 +57,8 @@ ROUTE_RETRY_US_MAX = 4 * US_PER_S
 RETRY_BURST = 20
 """The failed attempts of all addresses draw from a second bucket of this size, which ROUTE_RETRY_US_MAX refills.
 
-That allows 900 retries an hour. A first attempt never waits, and a success is free, so all routes follow once the API is back.
+That allows 900 retries an hour, each of which reads before it writes. A first attempt never waits, and a success is free, so all
+routes follow once the API is back.
 """
 FAILURES_BEFORE_WARNING = 3
 """Warn after this many failed calls in a row. A provider's lock or rate limit normally clears within fewer attempts."""
@@ -65,6 +69,12 @@ CORRECTIONS_IN_A_SPLIT = 2
 
 Two delayed calls of a lost peer can still move the route: the call that was in flight, and one that had timed out.
 """
+DISPLACEMENTS_MAX = 2
+"""A node gives a route up after losing it this many times in a row, each time after it had taken another route."""
+
+RELEASE_DELAY_US = 5 * US_PER_S
+"""How long a stopped address stays assigned, so that a restart or a planned move needs no further call."""
+RELEASE_ATTEMPTS_MAX = FAILURES_BEFORE_WARNING
 
 
 class AddressFacts(NamedTuple):
@@ -72,12 +82,14 @@ class AddressFacts(NamedTuple):
 
     `is_contested` is True while another member may also run the address, as after a split until the surplus copy has stopped.
     `peer_reports` are the other members' reports. A change shows that one of their calls may have moved the route.
+    `is_unwanted` is True if no node runs the address, and its driver releases a stopped address.
     """
 
     address: RoutedAddress
     is_managed: bool = True
     is_contested: bool = False
     peer_reports: tuple[RouteReport, ...] = ()
+    is_unwanted: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,11 +123,13 @@ class CallProvider(CloudCall):
     """Effect: ask where the address is routed or, if `takes_route` is set, have it routed to this node.
 
     With `checks_power`, a route to a server that is off is reported as NOWHERE. That costs a second request.
+    With `releases_route`, the address is first unassigned from this node.
     """
 
     address: RoutedAddress
     takes_route: bool
     checks_power: bool = False
+    releases_route: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +167,14 @@ class _Route:
     corrections_left: int = 0
     recheck_us: int = FIRST_RECHECK_US
     failures: int = 0
+    is_take_in_doubt: bool = False
+    """True after a failed attempt to take the route. The provider may have moved it anyway, so the next call is a read."""
+    takes_at_last_arrival: int = 0
+    """How many routes this node had taken when the provider last confirmed this one."""
+    displacements: int = 0
+    is_displaced: bool = False
+    releases_left: int = 0
+    releases_from_us: int = 0
 
     @property
     def is_misrouted(self) -> bool:
@@ -160,13 +182,25 @@ class _Route:
 
     def may_take(self, *, is_sure: bool) -> bool:
         """Return True if this node holds the address, knows that the route is elsewhere, and is entitled to it."""
-        if not self.is_misrouted or not self.facts.is_managed:
+        if not self.is_misrouted or not self.facts.is_managed or self.is_displaced:
             return False
         if self.report.routed_to == NOWHERE:
             return True
         if self.facts.is_contested:
             return False
         return is_sure or self.is_claiming or self.corrections_left > 0
+
+    def may_release(self, now_us: int, *, is_sure: bool) -> bool:
+        """Return True if this node has stopped the address, no node has started it since, and it is still routed here."""
+        is_due = self.releases_left > 0 and now_us >= self.releases_from_us
+        is_left_over = self.facts.is_unwanted and self.report.is_routed_here
+        return is_due and is_left_over and is_sure and self.facts.is_managed
+
+    def is_in_the_way_of(self, other: _Route) -> bool:
+        """Return True if this route is or may be at this node, and taking `other` would displace it."""
+        is_exclusive = all(each.facts.address.routed_by.has_one_address_per_host for each in (self, other))
+        may_be_here = self.report.is_routed_here or (self.report.routed_to is None and not self.failures)
+        return is_exclusive and self is not other and self.is_held and may_be_here
 
     def forget_route_to_here(self) -> None:
         """Forget that the route ends at this node, because another node may move it around the time of a start or a stop."""
@@ -181,8 +215,8 @@ class _Route:
 class RouteReconciler:
     """Decides which call to make next, for all addresses of one node.
 
-    Invariants (`check`): only a holder claims the route or has corrections left. At most one call is in flight, because
-    providers lock the server while they move an address to it. No effect can stop an address.
+    Invariants (`check`): only a holder claims the route or has corrections left, and no holder releases it. At most one call is
+    in flight, because providers lock the server while they move an address to it. No effect can stop an address.
     """
 
     def __init__(self, finished_claims: frozenset[str] = frozenset()) -> None:
@@ -194,6 +228,7 @@ class RouteReconciler:
         self._is_sure = False
         self._in_flight: CallProvider | None = None
         self._is_reply_outdated = False
+        self._takes = 0
         self._bucket_full_at_us = 0
         self._retries_from_us = -RETRY_BURST * ROUTE_RETRY_US_MAX
         """The time from which the bucket of retries is not empty."""
@@ -202,6 +237,7 @@ class RouteReconciler:
         for address, route in self._routes.items():
             assert route.is_held == (address.ip in self._held_ips)
             assert route.is_held or not (route.is_claiming or route.is_correcting or route.corrections_left)
+            assert not (route.is_held and route.releases_left)
             assert 0 <= route.corrections_left <= CORRECTIONS_IN_A_SPLIT
         assert self._in_flight is not None or not self._is_reply_outdated
 
@@ -214,6 +250,7 @@ class RouteReconciler:
                 effects += self._on_holding_changed(now_us, event)
             case ProviderReplied(report):
                 effects += self._on_reply(now_us, report)
+        effects += self._update_displaced_routes(now_us)
         # The call goes first, because clients wait for it and a report waits for the disk.
         return (*self._call_or_wait(now_us), *effects, *self._publish_changed_reports())
 
@@ -250,6 +287,8 @@ class RouteReconciler:
         for address, route in self._routes.items():
             if address.ip != ip or route.is_held == is_held:
                 continue
+            route.is_take_in_doubt = False
+            self._forget_displacements()
             if is_held:
                 route.has_ceded &= event.onset is Onset.RESUMED  # A start is how an administrator takes the route back.
                 if route.has_ceded:
@@ -259,6 +298,7 @@ class RouteReconciler:
             else:
                 route.is_held = route.is_claiming = route.is_correcting = False
                 route.corrections_left = 0
+                route.releases_left, route.releases_from_us = RELEASE_ATTEMPTS_MAX, now_us + RELEASE_DELAY_US
                 route.forget_route_to_here()
                 self._disturb(now_us, route)
 
@@ -266,7 +306,7 @@ class RouteReconciler:
         route.is_held = True
         route.is_claiming = route.facts.address.ip not in self._finished_claims
         route.corrections_left = 0 if self._is_sure or onset is Onset.FOUND or not route.is_claiming else CORRECTIONS_IN_A_SPLIT
-        route.failures = 0
+        route.failures = route.releases_left = 0
         route.forget_route_to_here()
         self._disturb(now_us, route)
 
@@ -283,6 +323,35 @@ class RouteReconciler:
         route.recheck_soon(now_us)
         if self._in_flight is not None and self._in_flight.address == route.facts.address:
             self._is_reply_outdated = True
+
+    # ---- Addresses that displace each other ----
+
+    def _update_displaced_routes(self, now_us: int) -> Iterator[Effect]:
+        for address, route in self._routes.items():
+            was_displaced = route.is_displaced
+            route.is_displaced = route.is_misrouted and (
+                route.displacements >= DISPLACEMENTS_MAX or any(each.is_in_the_way_of(route) for each in self._routes.values())
+            )
+            if was_displaced and not route.is_displaced:
+                route.due_us = min(route.due_us, now_us)
+            if route.is_displaced and not was_displaced:
+                what = f"{address.ip} is not taken, because it would displace another address of this node"
+                yield LogReport(warning("route.displaced", what, "", "crm doctor", where=address.resource))
+
+    def _count_displacement(self, route: _Route, before: RouteReport, *, has_taken: bool) -> None:
+        """Count a loss of `route` that may be the result of taking another. Start over once all routes are here together."""
+        self._takes += has_taken
+        if route.report.is_routed_here:
+            route.takes_at_last_arrival = self._takes
+            held = (each for each in self._routes.values() if each.is_held)
+            if all(each.report.is_routed_here and each.takes_at_last_arrival == self._takes for each in held):
+                self._forget_displacements()
+        elif before.is_routed_here and route.report.routed_to == NOWHERE and route.takes_at_last_arrival < self._takes:
+            route.displacements += 1
+
+    def _forget_displacements(self) -> None:
+        for route in self._routes.values():
+            route.displacements = 0
 
     # ---- Calls ----
 
@@ -304,7 +373,10 @@ class RouteReconciler:
             return
         if not self._is_urgent(route):
             self._bucket_full_at_us = max(now_us, self._bucket_full_at_us) + READ_SPACING_US
-        self._in_flight = CallProvider(route.facts.address, route.may_take(is_sure=self._is_sure), route.has_ceded)
+        takes_route = route.may_take(is_sure=self._is_sure) and not route.is_take_in_doubt
+        releases_route = route.may_release(now_us, is_sure=self._is_sure)
+        route.releases_left -= releases_route
+        self._in_flight = CallProvider(route.facts.address, takes_route, route.has_ceded, releases_route)
         yield self._in_flight
         if self._in_flight.takes_route and not (route.is_claiming or route.is_correcting):
             route.is_correcting = True
@@ -326,9 +398,13 @@ class RouteReconciler:
         if route is None:
             return
         if report.fault:
+            route.is_take_in_doubt |= call.takes_route
             yield from self._on_failure(now_us, route, report)
+        elif route.is_take_in_doubt and not report.is_routed_here:
+            yield from self._on_take_known_to_have_failed(now_us, route, report, is_outdated=is_outdated)
         else:
-            yield from self._on_answer(now_us, route, report, has_taken=call.takes_route, is_outdated=is_outdated)
+            has_taken, route.is_take_in_doubt = call.takes_route or route.is_take_in_doubt, False
+            yield from self._on_answer(now_us, route, report, has_taken=has_taken, is_outdated=is_outdated)
         if is_outdated:
             route.recheck_soon(now_us)
 
@@ -348,6 +424,16 @@ class RouteReconciler:
             yield LogReport(warning("route.calls-fail", what, report.fault, "crm doctor"))
         route.report = RouteReport(report.server or route.report.server, route.report.routed_to, report.fault)
 
+    def _on_take_known_to_have_failed(
+        self, now_us: int, route: _Route, report: RouteReport, *, is_outdated: bool
+    ) -> Iterator[Effect]:
+        """Repeat the attempt now. The failures still count, because a token may be allowed to read but not to write."""
+        route.is_take_in_doubt = False
+        route.report = report._replace(fault=route.report.fault)
+        route.due_us = now_us
+        if not route.may_take(is_sure=self._is_sure):
+            yield from self._on_answer(now_us, route, report, has_taken=False, is_outdated=is_outdated)
+
     def _draw_retry(self, now_us: int) -> None:
         """Take one token from the retry bucket (see RETRY_BURST).
 
@@ -362,6 +448,7 @@ class RouteReconciler:
         address, before = route.facts.address, route.report
         provider = address.routed_by.provider
         route.report, route.failures = report, 0
+        self._count_displacement(route, before, has_taken=has_taken)
         if before.fault:
             yield LogReport(notice("route.calls-work", f"calls to {provider} for {address.resource} work again"))
         if route.is_held and report.is_routed_here and not before.is_routed_here:
@@ -380,7 +467,8 @@ class RouteReconciler:
             yield from self._record_claim(address.ip, is_finished=True)
         may_take, had_ceded = route.may_take(is_sure=self._is_sure), route.has_ceded
         if route.is_held:
-            route.has_ceded = route.is_misrouted and route.facts.is_managed and not (may_take or route.facts.is_contested)
+            is_held_back = route.facts.is_contested or route.is_displaced
+            route.has_ceded = route.is_misrouted and route.facts.is_managed and not (may_take or is_held_back)
         if (may_take and not has_taken) or (route.has_ceded and not had_ceded):
             route.due_us = now_us
         else:

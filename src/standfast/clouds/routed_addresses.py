@@ -37,6 +37,11 @@ class RoutedAddress(NamedTuple):
         """The name of the node attribute that holds a node's `RouteReport` on this address."""
         return ROUTE_ATTRIBUTE_PREFIX + self.resource
 
+    @property
+    def routed_network(self) -> str:
+        """What the provider moves. Addresses with the same value can only be routed to one host."""
+        return self.routed_by.routed_network(self.ip)
+
 
 def routed_addresses(root: Element) -> tuple[RoutedAddress, ...]:
     """Return the failover IPs that a provider routes. One with invalid parameters is left out, because it cannot start."""
@@ -140,9 +145,12 @@ class RouteStatus(NamedTuple):
     def describe(self) -> str:
         """Return a phrase such as "Hetzner routes 203.0.113.7 to node1"."""
         provider, ip = self.address.routed_by.provider, self.address.ip
+        port = self.address.routed_by.probe_port
+        if port and self._deciding_report.fault:
+            return f"{provider} cannot reach the probe port {port} of {ip}"
         if self.target is None:
             return f"{provider} has not said where it routes {ip}"
-        if port := self.address.routed_by.probe_port:
+        if port:
             return f"the probe port {port} of {ip} is {f'open on {self.target}' if self.target else 'closed'}"
         verb = "last routed" if self._deciding_report.fault else "routes"
         return f"{provider} {verb} {ip} to {self.target or 'no server'}"

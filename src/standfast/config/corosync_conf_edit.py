@@ -146,7 +146,14 @@ def why_no_witness_can_join(config: ClusterConfig) -> Report | None:
 
 
 def with_node_added(
-    text: str, config: ClusterConfig, name: str, address: str, link_addresses: Sequence[str], *, is_witness: bool = False
+    text: str,
+    config: ClusterConfig,
+    name: str,
+    address: str,
+    link_addresses: Sequence[str],
+    *,
+    is_witness: bool = False,
+    source_by_address: Sequence[tuple[str, str]] = (),
 ) -> str:
     """Return the corosync.conf `text` with a node added to the nodelist. `config` is the parsed form of `text`.
 
@@ -174,7 +181,7 @@ def with_node_added(
         raise Refused(error("config.address-taken", what, known, remedy))
 
     section = f"nodelist.node[{len(config.nodelist)}]"
-    for link, place in _new_node_addresses(config, address, link_addresses, is_witness=is_witness):
+    for link, place in _new_node_addresses(config, address, link_addresses, source_by_address, is_witness=is_witness):
         text = set_value(text, f"{section}.ring{link}_addr", place)
     text = set_value(text, f"{section}.name", name)
     next_id = max(node.id for node in config.nodelist if not node.is_witness) + 1
@@ -189,7 +196,14 @@ def with_node_added(
 
 
 def with_replaced_node(
-    text: str, config: ClusterConfig, name: str, address: str, link_addresses: Sequence[str], *, is_witness: bool = False
+    text: str,
+    config: ClusterConfig,
+    name: str,
+    address: str,
+    link_addresses: Sequence[str],
+    *,
+    is_witness: bool = False,
+    source_by_address: Sequence[tuple[str, str]] = (),
 ) -> str:
     """Return `text` with the node `name` replaced by a new host that keeps its id. Raise Refused if there is no such node.
 
@@ -206,7 +220,7 @@ def with_replaced_node(
     if node.is_witness != is_witness:
         what = f"{name} is {'a' if node.is_witness else 'no'} witness, so this token cannot replace it"
         raise Refused(error("config.witness", what, "", f"crm cluster remove {quoted(name)} on a member, then invite again"))
-    places = _new_node_addresses(config, address, link_addresses, is_witness=is_witness)
+    places = _new_node_addresses(config, address, link_addresses, source_by_address, is_witness=is_witness)
     if node.name == name and dict(node.addresses) == dict(places):
         return text  # The replacement is the same host after a reinstallation, so the nodelist does not change.
     for link, place in places:
@@ -239,11 +253,17 @@ def find_node(config: ClusterConfig, name: str) -> NodeConfig:
 
 
 def _new_node_addresses(
-    config: ClusterConfig, address: str, link_addresses: Sequence[str], *, is_witness: bool
+    config: ClusterConfig,
+    address: str,
+    link_addresses: Sequence[str],
+    source_by_address: Sequence[tuple[str, str]],
+    *,
+    is_witness: bool,
 ) -> list[tuple[int, str]]:
     """Return (link number, address) for each link of a node that is being added.
 
     The first link gets `address`. Each other link gets an address from `link_addresses` that lies in the existing nodes' subnet.
+    A routed link has no such subnet. It gets the new host's source address for an existing node, unless another link has that.
     """
     links = sorted({link for node in config.nodelist for link, _ in node.addresses})
     found = [(links[0], address)]
@@ -251,6 +271,9 @@ def _new_node_addresses(
         theirs = [ip_address(place) for node in config.nodelist for number, place in node.addresses if number == link]
         mine = (ip_interface(text) for text in link_addresses)
         place = next((str(own.ip) for own in mine if any(other in own.network for other in theirs)), None)
+        if place is None:
+            sources = (str(ip_address(own)) for other, own in source_by_address if ip_address(other) in theirs)
+            place = next((own for own in sources if own not in dict(found).values()), None)
         if place is None:
             remedy = "connect this host to that network first"
             raise Refused(error("config.no-link", f"this host has no address in the network of {theirs[0]}", "", remedy))

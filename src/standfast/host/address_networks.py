@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import re
 import select
 import socket
 import struct
@@ -29,7 +28,8 @@ from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import RUN_DIR
 from standfast.clouds.route_agents import addresses_moved_by_agents, may_tell_a_provider
 from standfast.host.cloud_vendor import CloudVendor, cloud_vendor
-from standfast.host.host_interfaces import COMMAND_TIMEOUT_S, nft_output
+from standfast.host.firewalld import firewalld_rules, rules_accept_port
+from standfast.host.host_interfaces import COMMAND_TIMEOUT_S
 
 RENTED_CODE = "network.rented"
 
@@ -88,7 +88,7 @@ def network_reports(configuration: Element, ports: Collection[int]) -> tuple[Rep
         link["is_off_default"] = bool(defaults) and not defaults & {link["ifname"], None}
     primitives = (each for each in configuration.iterfind(".//primitive") if agent_of(each)[2] == "IPaddr2")
     addresses = {each.get("id", ""): parameters_of(each) for each in primitives}
-    firewall = closed_port_warnings(nft_output("list table inet firewalld"), ports)
+    firewall = closed_port_warnings(firewalld_rules(), ports)
     routed = {name for name, parameters in addresses.items() if parameters.get(ROUTED_BY_PARAMETER)}
     routed.update(addresses_moved_by_agents(configuration))
     by_arp = {name: parameters for name, parameters in addresses.items() if name not in routed}
@@ -107,8 +107,9 @@ def rented_server_reports(
         if link is None or kind not in (None, "veth") or link.get("link_type") != "ether":
             continue  # ARP works inside an overlay network, and an address on lo is announced by a routing daemon.
         what = f"{resource} ({ip}) will not follow a failover"
-        why = f"this is a server of {vendor.name}, where ARP moves no address (see docs/clouds.md)"
-        remedy = _crm_command_to_set_parameter(resource, ROUTED_BY_PARAMETER, vendor.routed_by)
+        _, routed_by, caveat = vendor.for_address(ip)
+        why = f"this is a server of {vendor.name}, where ARP moves no address{caveat and f'; {caveat}'} (see docs/clouds.md)"
+        remedy = _crm_command_to_set_parameter(resource, ROUTED_BY_PARAMETER, routed_by)
         # Another resource or an alert may tell the provider, and a veth may end at a bridge inside this host.
         if may_tell_a_provider(configuration) or kind == "veth":
             yield warning(RENTED_CODE, f"{what}, unless something tells the provider", why, remedy)
@@ -167,10 +168,8 @@ def closed_port_warnings(rules: str, ports: Collection[int]) -> Iterator[Report]
     `rules` is the text of firewalld's nftables table, or "" if firewalld is not in use. A closed port can go unnoticed for a
     long time, because the firewall still passes established connections.
     """
-    accepted = " ".join(re.findall(r"udp dport (\{.*?\}|\S+).* accept", rules))
-    ranges = [(int(first), int(last or first)) for first, last in re.findall(r"(\d+)(?:-(\d+))?", accepted)]
     for port in sorted(ports):
-        if rules and not any(first <= port <= last for first, last in ranges):
+        if rules and not rules_accept_port(rules, port, "udp"):
             why = "the other nodes cannot reach this one, unless their zone is trusted"
             remedy = f"firewall-cmd --permanent --add-port={port}/udp; firewall-cmd --reload"
             yield warning("network.firewalld", f"firewalld blocks UDP port {port}", why, remedy)

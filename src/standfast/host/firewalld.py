@@ -1,4 +1,4 @@
-"""Opens and closes the cluster's UDP ports in a running firewalld, through firewall-cmd(1).
+"""Opens and closes the cluster's ports in a running firewalld, through firewall-cmd(1).
 
 Each port is set in the runtime and in the permanent configuration. firewalld is never reloaded, because a reload would drop
 the runtime rules of other programs.
@@ -6,38 +6,99 @@ the runtime rules of other programs.
 
 from __future__ import annotations
 
+import contextlib
+import re
 import subprocess
+from collections.abc import Iterator, Sequence
+from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
 from typing import NamedTuple
 
 from standfast.base.report import Refused, error
-from standfast.host.host_interfaces import host_interfaces
+from standfast.host.host_interfaces import host_interfaces, nft_output
+from standfast.host.source_address import source_address_for
 
 FIREWALL_CMD_TIMEOUT_S = 30.0
 _CONFIGURATIONS = ((), ("--permanent",))
+HEALTH_PROBE_SOURCES = ("168.63.129.16", "35.191.0.0/16", "130.211.0.0/22")
+"""The addresses from which the load balancers of Azure and Google probe their backends."""
+
+_Network = IPv4Network | IPv6Network
 
 
 class ZonePort(NamedTuple):
-    """A UDP port in a zone of firewalld."""
+    """A port in a zone of firewalld."""
 
     zone: str
     port: int
+    protocol: str = "udp"
 
     def __str__(self) -> str:
-        return f"{self.port}/udp in the zone {self.zone}"
+        return f"{self.port}/{self.protocol} in the zone {self.zone}"
 
 
 def is_firewalld_running() -> bool:
     return _firewall_cmd("--state").returncode == 0
 
 
-def zone_of_address(address: str) -> str:
-    """Return the zone that receives the traffic for one of this host's addresses."""
+def zones_for_traffic(own_address: str, senders: Sequence[str]) -> list[str]:
+    """Return the zones that filter what `senders`, which are addresses or networks, send to one of this host's addresses.
+
+    A zone that is bound to a source takes precedence over the zone of the interface (firewalld.zones(5)).
+    """
+    bindings, zones = list(_source_bindings()), []
+    for sender in (ip_interface(each).network for each in senders):
+        bound = [(zone, source) for zone, source in bindings if source.version == sender.version and source.overlaps(sender)]
+        zones += [zone for zone, _ in bound]
+        if not any(source.prefixlen <= sender.prefixlen for _, source in bound):
+            zones.append("")
+    return list(dict.fromkeys(zone or _zone_of_address(own_address) for zone in dict.fromkeys(zones)))
+
+
+def _source_bindings() -> Iterator[tuple[str, _Network]]:
+    """Yield each network that is bound to a zone, directly or through an ipset. MAC addresses are left out."""
+    zone = ""
+    for line in _firewall_cmd("--get-active-zones").stdout.splitlines():
+        first, *sources = line.split() or [""]
+        if not line.startswith(" "):
+            zone = first
+        for source in sources if first == "sources:" else ():
+            ipset = source.removeprefix("ipset:")
+            for entry in [source] if ipset == source else _firewall_cmd(f"--ipset={ipset}", "--get-entries").stdout.split():
+                with contextlib.suppress(ValueError):
+                    yield zone, ip_network(entry, strict=False)
+
+
+def _zone_of_address(address: str) -> str:
     for interface in host_interfaces():
         if any(each.text == address for each in interface.addresses):
             found = _firewall_cmd(f"--get-zone-of-interface={interface.name}")
             if found.returncode == 0:
                 return found.stdout.strip()
     return _firewall_cmd("--get-default-zone").stdout.strip()
+
+
+def zones_for_health_probes() -> list[str]:
+    """Return the zones that may filter a load balancer's health probes."""
+    return zones_for_traffic(source_address_for(HEALTH_PROBE_SOURCES[0]), HEALTH_PROBE_SOURCES)
+
+
+def firewalld_rules() -> str:
+    """Return the text of firewalld's nftables table, or "" if there is none. That is much quicker than firewall-cmd."""
+    return nft_output("list table inet firewalld")
+
+
+def rules_accept_port(rules: str, port: int, protocol: str) -> bool:
+    """Return True if one of the nftables `rules` names the port, and accepts it."""
+    accepted = " ".join(re.findall(rf"{protocol} dport (\{{.*?\}}|\S+).* accept", rules))
+    return any(int(first) <= port <= int(last or first) for first, last in re.findall(r"(\d+)(?:-(\d+))?", accepted))
+
+
+def rules_may_pass(rules: str, place: ZonePort) -> bool:
+    """Return True if the zone or a policy accepts the port, or all ports of some sender. A service or a rich rule counts too."""
+    names = rf"filter_IN_(?:{re.escape(place.zone)}(?:_pre|_allow|_post)?|policy_\S+)"
+    chains = "\n".join(re.findall(rf"chain {names} \{{$(.*?)^\s*\}}$", rules, re.DOTALL | re.MULTILINE))
+    accepts_all = re.search(r"^\s*(ip saddr \S+ )?accept$", chains, re.MULTILINE)
+    return accepts_all is not None or rules_accept_port(chains, place.port, place.protocol)
 
 
 def is_open(place: ZonePort) -> bool:
@@ -65,7 +126,7 @@ def _change_port(verb: str, place: ZonePort) -> None:
 
 
 def _run_for_port(verb: str, place: ZonePort, configuration: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
-    return _firewall_cmd(*configuration, f"--zone={place.zone}", f"--{verb}-port={place.port}/udp")
+    return _firewall_cmd(*configuration, f"--zone={place.zone}", f"--{verb}-port={place.port}/{place.protocol}")
 
 
 def _firewall_cmd(*words: str) -> subprocess.CompletedProcess[str]:

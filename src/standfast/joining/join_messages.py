@@ -86,7 +86,7 @@ class JoinRequest(Struct, frozen=True):
     lengths. `part` is the index of the requested chunk of the join package. `all_addresses` also has the further addresses
     of each interface, without prefix lengths. `level` is the newest protocol level of the host's release. The releases up to
     level 5 send neither field. With `questions_prefixes`, the member refuses if a failover IP has another prefix than the
-    host's interface.
+    host's interface. `source_by_address` pairs each address in the token with the host's source address for it.
     """
 
     host_id: bytes
@@ -97,6 +97,7 @@ class JoinRequest(Struct, frozen=True):
     all_addresses: tuple[str, ...] = ()
     level: int = 5
     questions_prefixes: bool = False
+    source_by_address: tuple[tuple[str, str], ...] = ()
 
 
 class JoinReply(Struct, frozen=True):

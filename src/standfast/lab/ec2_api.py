@@ -47,6 +47,7 @@ class Ec2Api:
         """The error code with which the API answers every request, or ""."""
         self.has_role = True
         self.servers_off: set[int] = set()
+        self.servers_checking_destination: set[int] = set()
         self.is_metadata_stale = False
         self._ip = ip
         self._servers = servers
@@ -72,6 +73,20 @@ class Ec2Api:
     def interface_id(self, server: int) -> str:
         return str(self._interfaces[server].id)
 
+    def add_route_table(self) -> str:
+        """Create another table with a route for the address, and return its id. The lab's network does not follow it."""
+        with _MOTO_LOCK:
+            ec2 = ec2_backends[DEFAULT_ACCOUNT_ID][REGION]
+            table = ec2.create_route_table(self.vpc)
+            ec2.create_route(table.id, f"{self._ip}/32", interface_id=self.interface_id(max(self._interfaces)))
+        return str(table.id)
+
+    def allocate_elastic_ip(self) -> str:
+        """Return a new Elastic IP. It is an address for documentation, because moto's would be on loopback."""
+        with _MOTO_LOCK:
+            ec2 = ec2_backends[DEFAULT_ACCOUNT_ID][REGION]
+            return str(ec2.allocate_address("vpc", address=f"203.0.113.{len(ec2.addresses) + 1}").public_ip)
+
     def close(self) -> None:
         self._server.close()
 
@@ -93,6 +108,8 @@ class Ec2Api:
         with _MOTO_LOCK:
             if arguments.get("AllowReassignment") == "true":
                 self._unassign(arguments["PrivateIpAddress.1"])
+            if arguments["Action"] == "AssociateAddress":
+                self._disassociate(arguments["NetworkInterfaceId"])
             # moto finds its service by the URL, to which nothing is sent.
             emulated = AWSRequest(request.method, f"https://ec2.{REGION}.amazonaws.com/", headers, request.body.encode())
             status, _, answer = self._moto.process_request(emulated.prepare())
@@ -102,16 +119,25 @@ class Ec2Api:
 
     def _describe_instances(self, interface: str) -> str:
         """Return the state of the instance that has `interface`. moto lacks this filter."""
-        states = (
-            "stopped" if n in self.servers_off else "running" for n in self._interfaces if self.interface_id(n) == interface
-        )
-        instances = "".join(f"<item><instanceState><name>{state}</name></instanceState></item>" for state in states)
+        instances = ""
+        for server in (n for n in self._interfaces if self.interface_id(n) == interface):
+            state = f"<instanceState><name>{'stopped' if server in self.servers_off else 'running'}</name></instanceState>"
+            check = f"<sourceDestCheck>{json.dumps(server in self.servers_checking_destination)}</sourceDestCheck>"
+            card = f"<item><networkInterfaceId>{interface}</networkInterfaceId>{check}</item>"
+            instances += f"<item>{state}<networkInterfaceSet>{card}</networkInterfaceSet></item>"
         return f"<Response><reservationSet><item><instancesSet>{instances}</instancesSet></item></reservationSet></Response>"
 
     def _unassign(self, ip: str) -> None:
         """Take the address from its old interface as EC2 does. moto would leave it on both."""
         for interface in self._interfaces.values():
             interface.private_ip_addresses = [each for each in interface.private_ip_addresses if each["PrivateIpAddress"] != ip]
+
+    @staticmethod
+    def _disassociate(interface: str) -> None:
+        """Take the Elastic IP from the interface's primary address, which has room for only one. moto would keep both."""
+        for address in ec2_backends[DEFAULT_ACCOUNT_ID][REGION].addresses:
+            if address.eni is not None and address.eni.id == interface:
+                address.eni = address.association_id = None
 
     def _routed_to(self) -> int | None:
         targets = [route.interface for route in self._table.routes if route.destination_cidr_block == f"{self._ip}/32"]

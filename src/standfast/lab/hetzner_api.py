@@ -42,7 +42,7 @@ class ApiRequest(NamedTuple):
 
 
 class HetznerApi:
-    """One project with one floating IP, served on `listener` until `close`.
+    """One project with the floating IP `ip`, and those in `further_ips`, served on `listener` until `close`.
 
     `servers` maps each server's address to its id. `on_routed` is called with the id, or None, when a move takes effect. Tests
     inject faults through the public attributes.
@@ -61,6 +61,11 @@ class HetznerApi:
         """Error codes with which the next requests are answered."""
         self.failing_actions = 0
         """How many of the next actions are accepted, and then fail."""
+        self.further_ips: dict[str, int | None] = {}
+        """Further floating IPs with their servers. The lab's network does not follow them."""
+        self.requests_left: float | None = None
+        """What remains of the project's rate limit, or None for no limit. One request returns each second."""
+        self._refilled_s = time.monotonic()
         self._ip = ip
         self._servers = servers
         self._on_routed = on_routed
@@ -83,6 +88,10 @@ class HetznerApi:
     def writes(self, since_s: float = 0.0) -> list[ApiRequest]:
         return [each for each in self.requests if each.at_s >= since_s and each.method != "GET"]
 
+    @property
+    def accepted_writes(self) -> int:
+        return len(self._actions)
+
     def _answer_in_json(self, request: HttpRequest) -> tuple[int, str]:
         status, answer = self._answer(request)
         return status, json.dumps(answer)
@@ -97,21 +106,32 @@ class HetznerApi:
                 return _error("unavailable")
             if headers.get("authorization") != f"Bearer {TOKEN}":
                 return _error("unauthorized")
+            if not self._draw_request():
+                return _error("rate_limit_exceeded")
             if self.next_errors:
                 return _error(self.next_errors.popleft())
             return self._read(path) if method == "GET" else self._write(path, body)
 
+    def _draw_request(self) -> bool:
+        before_s, self._refilled_s = self._refilled_s, time.monotonic()
+        if self.requests_left is None:
+            return True
+        self.requests_left += self._refilled_s - before_s
+        is_allowed = self.requests_left >= 1
+        self.requests_left -= is_allowed
+        return is_allowed
+
+    def _floating_ips(self) -> list[dict[str, Any]]:
+        places = enumerate({self._ip: self.routed_to, **self.further_ips}.items(), FLOATING_IP_ID)
+        return [{"id": n, "ip": ip, "type": "ipv6" if ":" in ip else "ipv4", "server": server} for n, (ip, server) in places]
+
     def _read(self, path: str) -> _Answer:
-        floating_ip = {
-            "id": FLOATING_IP_ID,
-            "ip": self._ip,
-            "type": "ipv6" if ":" in self._ip else "ipv4",
-            "server": self.routed_to,
-        }
         if path == "/v1/floating_ips":
-            return 200, {"floating_ips": [floating_ip], "meta": {"pagination": {"page": 1, "per_page": 50, "next_page": None}}}
-        if path == f"/v1/floating_ips/{FLOATING_IP_ID}":
-            return 200, {"floating_ip": floating_ip}
+            pagination = {"page": 1, "per_page": 50, "next_page": None}
+            return 200, {"floating_ips": self._floating_ips(), "meta": {"pagination": pagination}}
+        for floating_ip in self._floating_ips():
+            if path == f"/v1/floating_ips/{floating_ip['id']}":
+                return 200, {"floating_ip": floating_ip}
         for server in self._servers.values():
             if path == f"/v1/servers/{server}":
                 return 200, {"server": {"id": server, "status": "off" if server in self.servers_off else "running"}}
@@ -120,7 +140,10 @@ class HetznerApi:
         return _error("not_found")
 
     def _write(self, path: str, body: str) -> _Answer:
-        verb = path.removeprefix(f"/v1/floating_ips/{FLOATING_IP_ID}/actions/")
+        owner, _, verb = path.rpartition("/actions/")
+        floating_ip = next((each for each in self._floating_ips() if owner == f"/v1/floating_ips/{each['id']}"), None)
+        if floating_ip is None:
+            return _error("not_found")
         server = None
         if verb == "assign":
             given = json.loads(body)
@@ -131,22 +154,25 @@ class HetznerApi:
             return _error("not_found")
         if any(action["status"] == "running" for action in self._actions):
             return _error("locked")
-        if self.needs_unassign and None not in (server, self.routed_to):
+        if self.needs_unassign and None not in (server, floating_ip["server"]):
             return _error("floating_ip_assigned")
         action = {"id": len(self._actions) + 1, "command": f"{verb}_floating_ip", "status": "running", "error": None}
         self._actions.append(action)
-        self._timers.append(threading.Timer(self.action_s, self._finish, (action, server)))
+        self._timers.append(threading.Timer(self.action_s, self._finish, (action, floating_ip["ip"], server)))
         self._timers[-1].start()
         return 201, {"action": dict(action)}
 
-    def _finish(self, action: dict[str, Any], server: int | None) -> None:
+    def _finish(self, action: dict[str, Any], ip: str, server: int | None) -> None:
         with self._lock:
             if self.failing_actions:
                 self.failing_actions -= 1
                 action |= {"status": "error", "error": {"code": "action_failed", "message": "Action failed"}}
-            else:
+                return
+            if ip == self._ip:
                 self.route(server)
-                action["status"] = "success"
+            else:
+                self.further_ips[ip] = server
+            action["status"] = "success"
 
 
 def _error(code: str) -> _Answer:

@@ -509,8 +509,12 @@ class CloudRequestServer:
     def _call_provider(self, request: WorkerMessage) -> WorkerMessage:
         route = request["route"]
         address = RoutedAddress(route["resource"], route["ip"], parse_routed_by(route["routed_by"]))
-        checks_power = request.get("checks_power", False)
-        return self._routes.perform(address, takes_route=request["takes_route"], checks_power=checks_power)._asdict()
+        return self._routes.perform(
+            address,
+            takes_route=request["takes_route"],
+            checks_power=request.get("checks_power", False),
+            releases_route=request.get("releases_route", False),
+        )._asdict()
 
     @staticmethod
     def _read_server_identity(_request: WorkerMessage) -> WorkerMessage:

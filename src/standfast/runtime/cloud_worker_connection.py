@@ -72,6 +72,7 @@ class CloudWorkerConnection:
             limit_s += 3 * READ_TIMEOUT_S + (ROUTE_TIMEOUT_S if effect.takes_route else 0)
             route = effect.address._asdict() | {"routed_by": str(effect.address.routed_by)}
             request = {"id": number, "route": route, "takes_route": effect.takes_route, "checks_power": effect.checks_power}
+            request["releases_route"] = effect.releases_route
             line = json.dumps(request).encode() + b"\n"
         else:
             assert isinstance(effect, ReadCloudIdentity)

@@ -11,9 +11,10 @@ from typing import NamedTuple
 from standfast.base.dataclass import dataclass
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
+from standfast.base.routed_by import DRIVER_SYNTAX
 from standfast.cli.option_parser import ParsedOptions, option, parse_options
 
-INIT_HELP = """\
+INIT_HELP = f"""\
 usage: crm cluster init [OPTIONS]
        crm cluster init sbd -s DISK [-s DISK -s DISK] [-w WATCHDOG] [-y]
        crm cluster init sbd -S [-w WATCHDOG]
@@ -22,7 +23,8 @@ usage: crm cluster init [OPTIONS]
   -n, --name NAME            name of the cluster (default hacluster)
   -i, --interface IF         interface or address for the traffic between the nodes; a second -i makes a second link
   -A, --vip ADDRESS/PREFIX   the failover IP
-      --routed-by DRIVER     tell the provider where it is: hetzner, aws, probe-port:PORT, script:PATH (docs/clouds.md)
+      --routed-by DRIVER     tell the provider where it is (docs/clouds.md):
+                             {", ".join(DRIVER_SYNTAX.values())}
   -N, --node HOST            also add this host, over ssh; may be repeated
   -s, --sbd-device DISK      fence with a shared disk; up to three
   -S, --enable-sbd           fence by watchdogs alone, in a cluster of three nodes or more

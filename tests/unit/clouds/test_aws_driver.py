@@ -102,3 +102,44 @@ def test_role_that_is_attached_later_is_used_without_a_restart(aws: SimpleNamesp
     assert calls.perform(address, takes_route=False).fault == "the instance has no role"
     aws.api.has_role = True
     assert not calls.perform(address, takes_route=False).fault
+
+
+def test_release_unassigns_the_address_only_from_this_host(aws: SimpleNamespace) -> None:
+    calls, address = RouteCalls(), RoutedAddress("vip", SECONDARY_IP, parse_routed_by("aws"))
+    aws.admin.assign_private_ip_addresses(NetworkInterfaceId=aws.peer, PrivateIpAddresses=[SECONDARY_IP])
+    assert calls.perform(address, takes_route=False, releases_route=True) == RouteReport(aws.me, aws.peer)
+    calls.perform(address, takes_route=True)
+    assert calls.perform(address, takes_route=False, releases_route=True) == RouteReport(aws.me, NOWHERE)
+
+
+def test_release_leaves_an_address_that_has_an_elastic_ip() -> None:
+    """This does without moto, which cannot associate an Elastic IP with a secondary address."""
+    pytest.importorskip("moto", reason="needs moto")
+    from standfast.runtime.route_drivers.aws import SecondaryAddress
+
+    assigned = [{"PrivateIpAddress": SECONDARY_IP, "Association": {"PublicIp": "203.0.113.7"}}]
+    answers = {
+        "describe_network_interfaces": {"NetworkInterfaces": [{"NetworkInterfaceId": "me", "PrivateIpAddresses": assigned}]}
+    }
+    asked = []
+    driver = SecondaryAddress(SimpleNamespace(call=lambda name, **_: asked.append(name) or answers.get(name)), SECONDARY_IP)
+    driver._interface = ("mac", "me", "subnet")
+    driver.release()
+    assert asked == ["describe_network_interfaces"]
+
+
+def test_second_elastic_ip_displaces_the_first_but_secondary_addresses_coexist(aws: SimpleNamespace) -> None:
+    elastic = [aws.admin.allocate_address(Domain="vpc")["PublicIp"] for _ in range(2)]
+    for routed_by, ips, targets in (("aws-eip", elastic, [NOWHERE, aws.me]), ("aws", ["10.0.1.100", "10.0.1.101"], [aws.me] * 2)):
+        assert [call(ip, routed_by, takes_route=True).fault for ip in ips] == ["", ""]
+        assert [call(ip, routed_by, takes_route=False).routed_to for ip in ips] == targets
+        assert parse_routed_by(routed_by).has_one_address_per_host is (NOWHERE in targets)
+
+
+def test_route_driver_reports_the_source_and_destination_check_until_it_is_off(aws: SimpleNamespace) -> None:
+    aws.admin.create_route(RouteTableId=aws.api.route_table, NetworkInterfaceId=aws.peer, DestinationCidrBlock="192.0.2.100/32")
+    calls, address = RouteCalls(), RoutedAddress("vip", "192.0.2.100", parse_routed_by(f"aws-route:{aws.api.route_table}"))
+    aws.api.servers_checking_destination.add(1)
+    assert f"turn off the source and destination check of {aws.me}" in calls.perform(address, takes_route=False).fault
+    aws.api.servers_checking_destination.clear()
+    assert calls.perform(address, takes_route=False) == RouteReport(aws.me, aws.peer)

@@ -98,3 +98,13 @@ def test_token_that_is_no_valid_header_does_not_appear_in_the_fault(api: Hetzner
 
 def test_unreachable_services_are_named(calls: RouteCalls) -> None:
     assert calls.perform(ADDRESS, takes_route=False).fault == "the metadata service at http://127.0.0.1:9 does not answer"
+
+
+def test_server_gets_several_floating_ips(api: HetznerApi, calls: RouteCalls) -> None:
+    api.further_ips["192.0.2.101"] = 2
+    assert [calls.perform(ADDRESS._replace(ip=ip), takes_route=True) for ip in ("192.0.2.101", ADDRESS.ip)] == [HERE, HERE]
+    assert (api.routed_to, api.further_ips) == (1, {"192.0.2.101": 1})
+
+
+def test_private_address_is_named_as_an_alias_ip(api: HetznerApi, calls: RouteCalls) -> None:
+    assert "alias IP" in calls.perform(ADDRESS._replace(ip="10.0.0.100"), takes_route=True).fault

@@ -38,6 +38,10 @@ class Pair:
         self.reports = {"a": {}, "b": {}}
         self.is_api_down = False
         self.is_managed = True
+        self.has_room_for_one = False
+        """Whether a server loses its address when it gets another."""
+        self.take_fault = ""
+        """With "refused", each take fails. With "unconfirmed", it is reported as failed, but takes effect."""
         self.move_s = lambda: 0.5
         self._nodes = {"a": RouteReconciler(), "b": RouteReconciler()}
         self._holders: set[str] = set()
@@ -70,7 +74,13 @@ class Pair:
         for node, peer in ("ab", "ba"):
             is_contested = not self._is_split and peer in self._holders
             facts = tuple(
-                AddressFacts(each, self.is_managed, is_contested, () if self._is_split else (self.reports[peer].get(each),))
+                AddressFacts(
+                    each,
+                    self.is_managed,
+                    is_contested,
+                    () if self._is_split else (self.reports[peer].get(each),),
+                    is_unwanted=each.routed_by.is_released_when_stopped and not self._holders,
+                )
                 for each in self.routes
             )
             self._step(node, ClusterChanged(facts, self._view, not self._is_split))
@@ -111,9 +121,17 @@ class Pair:
         if self.is_api_down:
             self._step(node, ProviderReplied(RouteReport(node, None, "503")))
             return
-        if call.takes_route:
+        if call.releases_route:
+            self.moves.append(NOWHERE)
+            self.routes[call.address] = node if self.take_fault else NOWHERE
+        if call.takes_route and self.take_fault != "refused":
+            if self.has_room_for_one:
+                self.routes |= {address: NOWHERE for address, server in self.routes.items() if server == node}
             self.routes[call.address] = node
             self.moves.append(node)
+        if self.take_fault and (call.takes_route or call.releases_route):
+            self._step(node, ProviderReplied(RouteReport(node, None, self.take_fault)))
+            return
         self._step(node, ProviderReplied(RouteReport(node, self.routes[call.address])))
 
 
@@ -169,7 +187,7 @@ def test_failing_claim_of_a_single_address_never_waits_for_the_nodes_budget() ->
     for pause_s in (0.25, 0.5, 1, 2, *[4] * 50):
         pair.calls.clear()
         pair.run(0.0501 + pause_s)
-        assert pair.calls[-1:] == [("b", True)]
+        assert pair.calls[-1:] == [("b", False)], "a retry begins with a read"
 
 
 @pytest.mark.parametrize("count", [4, 30])
@@ -306,3 +324,89 @@ def test_route_ends_at_the_holder_after_any_mix_of_moves_splits_and_slow_calls()
         pair.hold(holder)
         pair.run(35)
         assert pair.routes[VIP] == holder, seed
+
+
+def addresses(routed_by: str, count: int) -> tuple[RoutedAddress, ...]:
+    return tuple(RoutedAddress(f"vip{n}", f"192.0.2.{n}", parse_routed_by(routed_by)) for n in range(1, count + 1))
+
+
+def test_take_that_was_reported_as_failed_is_not_repeated_if_it_took_effect() -> None:
+    pair = Pair()
+    pair.take_fault = "unconfirmed"
+    pair.kill("a")
+    pair.hold("b")
+    pair.run(40)
+    assert (pair.moves, pair.codes) == (["b"], ["route.arrived"])
+
+
+def test_takes_that_fail_while_reads_work_back_off_and_are_reported_once() -> None:
+    pair = Pair()
+    pair.take_fault = "refused"
+    pair.kill("a")
+    pair.hold("b")
+    pair.run(3600)
+    assert pair.calls.count(("b", True)) <= 900
+    assert (pair.codes, pair.reports["b"][VIP].fault) == (["route.calls-fail"], "refused")
+    pair.take_fault = ""
+    pair.run(5)
+    assert pair.reports["b"][VIP] == RouteReport("b", "b")
+
+
+@pytest.mark.parametrize(
+    ("routed_by", "count", "moves_max"), [("aws-eip", 2, 1), ("aws-eip", 3, 1), ("script:/x", 2, 4), ("script:/x", 3, 6)]
+)
+def test_addresses_that_displace_each_other_are_not_taken_in_a_loop(routed_by: str, count: int, moves_max: int) -> None:
+    pair = Pair(addresses(routed_by, count))
+    pair.has_room_for_one = True
+    pair.kill("a")
+    pair.hold("b")
+    pair.run(3600)
+    assert len(pair.moves) <= moves_max
+    assert list(pair.routes.values()).count("b") == 1
+    assert pair.codes.count("route.displaced") == count - 1
+
+
+def test_displaced_address_is_taken_as_soon_as_its_rival_stops() -> None:
+    first, second = addresses("aws-eip", 2)
+    pair = Pair((first, second))
+    pair.has_room_for_one = True
+    pair.kill("a")
+    pair.hold("b")
+    pair.run(100)
+    pair._step("b", HoldingChanged(first.ip, is_held=False))
+    pair.run(1)
+    assert pair.routes == {first: NOWHERE, second: "b"}
+
+
+def test_addresses_that_an_administrator_keeps_unassigning_do_not_count_as_displaced() -> None:
+    pair = Pair(addresses("hetzner", 3))
+    for _ in range(5):
+        pair.routes = dict.fromkeys(pair.routes, NOWHERE)
+        pair.run(60)
+        assert set(pair.routes.values()) == {"a"}
+
+
+@pytest.mark.parametrize(
+    ("afterwards", "moves"),
+    [("nothing", [NOWHERE]), ("restart", []), ("move", ["b"]), ("split", []), ("unmanage", []), ("no right", [NOWHERE] * 3)],
+)
+def test_stopped_secondary_address_is_released_only_if_it_surely_runs_nowhere(afterwards: str, moves: list[str]) -> None:
+    pair = Pair(addresses("aws", 1))
+    pair.hold("a", is_held=False)
+    pair.run(4)
+    if afterwards in ("restart", "move"):
+        pair.hold("a" if afterwards == "restart" else "b")
+    if afterwards == "split":
+        pair.split()
+    pair.is_managed, pair.take_fault = afterwards != "unmanage", "refused" if afterwards == "no right" else ""
+    pair.tell_nodes()
+    pair.run(600)
+    assert pair.moves == moves
+
+
+def test_restarted_manager_does_not_release_an_address_that_it_has_yet_to_find() -> None:
+    pair = Pair(addresses("aws", 1))
+    pair._nodes["a"], pair._holders = RouteReconciler(), set()
+    pair.tell_nodes()
+    pair.run(600)
+    assert pair.moves == []

@@ -1,12 +1,15 @@
 """Tests of how a provider's route is read from the CIB, and of what the commands then say."""
 
+from types import SimpleNamespace
+
 import pytest
 from lxml import etree
 
 from standfast.base.report import Refused
 from standfast.base.routed_by import parse_routed_by
+from standfast.clouds.provider_routes import ProviderRoutes
 from standfast.clouds.route_agents import addresses_moved_by_agents
-from standfast.clouds.routed_addresses import RouteReport, route_statuses
+from standfast.clouds.routed_addresses import RouteReport, route_statuses, routed_addresses
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.routes import route_faults, route_outages
 from standfast.tools.exporter import route_metrics
@@ -95,3 +98,46 @@ def test_address_counts_as_moved_by_an_agent_only_if_something_ties_the_two() ->
         "</constraints></configuration></cib>"
     )
     assert addresses_moved_by_agents(root) == ("grouped", "colocated", "named")
+
+
+def test_closed_firewall_is_not_called_an_open_probe_port() -> None:
+    reply = status(RouteReport("a", "a", "firewalld blocks it"), RouteReport("b", ""), "probe-port:62500")
+    assert reply["routes"][0]["text"] == "the load balancer cannot reach the probe port 62500 of 192.0.2.100"
+    assert [(each.node, each.advice.first) for each in findings(reply)] == [("a", "firewalld blocks it")]
+
+
+@pytest.mark.parametrize(
+    ("routed_by", "ips", "other_holder", "advice"),
+    [
+        ("aws-eip", ("192.0.2.1", "192.0.2.2"), "a", "room for one Elastic IP, and other is there"),
+        ("hetzner", ("2001:db8::1", "2001:db8::2"), "b", "put them into one group"),
+        ("hetzner", ("2001:db8::1", "2001:db8:1::2"), "b", "wait a moment"),
+    ],
+)
+def test_doctor_names_the_address_that_displaces_another(routed_by: str, ips: tuple, other_holder: str, advice: str) -> None:
+    reply = status(RouteReport("1", ""), RouteReport(), routed_by)
+    route = reply["routes"][0] | {"ip": ips[0]}
+    reply["routes"] = [route, route | {"resource": "other", "ip": ips[1], "holder": other_holder, "state": "at-holder"}]
+    (finding,) = findings(reply)
+    assert advice in finding.advice.sentence()
+
+
+@pytest.mark.parametrize(("routed_by", "codes"), [("aws", ["route.left-assigned"]), ("hetzner", [])])
+def test_stopped_address_that_is_still_assigned_is_a_fault_only_on_ec2(routed_by: str, codes: list[str]) -> None:
+    reply = status(RouteReport("1", "1"), RouteReport(), routed_by)
+    reply["routes"][0] |= {"holder": "", "state": "stopped"}
+    assert [each.code for each in findings(reply)] == codes
+
+
+@pytest.mark.parametrize(("other_ip", "is_contested"), [("2001:db8::2", True), ("2001:db8:1::2", False)])
+def test_address_is_contested_while_a_peer_holds_another_of_the_same_floating_network(other_ip: str, is_contested: bool) -> None:
+    driver = '<nvpair name="routed_by" value="hetzner"/>'
+    resources = IP.format("vip", other_ip, driver) + IP.format("mine", "2001:db8::1", driver)
+    peer = f'<node_state uname="b" crmd="online">{STARTED}</node_state>'
+    root = etree.fromstring(
+        f"<cib><configuration><resources>{resources}</resources></configuration><status>{peer}</status></cib>"
+    )
+    cluster = SimpleNamespace(cib=SimpleNamespace(root=root), is_cib_synced=True, is_unmanaged_here=lambda _: False)
+    routes = ProviderRoutes("a", frozenset())
+    routes._addresses = routed_addresses(root)
+    assert routes._facts(cluster, routes._addresses[1]).is_contested is is_contested

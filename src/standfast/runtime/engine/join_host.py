@@ -172,7 +172,15 @@ class JoinServerIo:
         self._check_failover_addresses(admission)
         text = self._source.path.read_text(encoding="utf-8")
         edit = with_replaced_node if request.is_replacing else with_node_added
-        after = edit(text, config, request.name, admission.address, request.addresses, is_witness=admission.is_witness)
+        after = edit(
+            text,
+            config,
+            request.name,
+            admission.address,
+            request.addresses,
+            is_witness=admission.is_witness,
+            source_by_address=request.source_by_address,
+        )
         return "" if after == text else after, self._files_for_joining_host(admission, request.name)
 
     def _check_failover_addresses(self, admission: AdmitHost) -> None:

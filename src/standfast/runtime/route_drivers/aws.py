@@ -60,9 +60,20 @@ class Ec2:
 
     def is_stopped(self, interface: str) -> bool:
         """Return True if `interface` belongs to a stopped instance. An instance that this role cannot see may be running."""
+        return any(each["State"]["Name"] == "stopped" for each in self._instances_with(interface))
+
+    def checks_destination(self, interface: str) -> bool | None:
+        """Return True if EC2 drops packets to `interface` that are not for its own addresses, or None if EC2 does not say."""
+        try:
+            interfaces = (each for instance in self._instances_with(interface) for each in instance.get("NetworkInterfaces", ()))
+            return next((each.get("SourceDestCheck") for each in interfaces if each["NetworkInterfaceId"] == interface), None)
+        except ProviderError:
+            return None
+
+    def _instances_with(self, interface: str) -> list[Any]:
         filters = [{"Name": "network-interface.network-interface-id", "Values": [interface]}]
         reservations = self.call("describe_instances", Filters=filters)["Reservations"]
-        return any(each["State"]["Name"] == "stopped" for reservation in reservations for each in reservation["Instances"])
+        return [each for reservation in reservations for each in reservation["Instances"]]
 
     def call(self, operation: str, **arguments: object) -> Any:
         try:
@@ -97,12 +108,14 @@ class SecondaryAddress:
         return self._interface[1]
 
     def routed_to(self) -> str:
+        return _common_target([each["NetworkInterfaceId"] for each in self._assigned_interfaces()], self.who_am_i())
+
+    def _assigned_interfaces(self) -> Any:
         filters = [
             {"Name": "addresses.private-ip-address", "Values": [self._ip]},
             {"Name": "subnet-id", "Values": [self._interface[2]]},
         ]
-        interfaces = self._ec2.call("describe_network_interfaces", Filters=filters)["NetworkInterfaces"]
-        return _common_target([each["NetworkInterfaceId"] for each in interfaces], self.who_am_i())
+        return self._ec2.call("describe_network_interfaces", Filters=filters)["NetworkInterfaces"]
 
     def is_off(self, interface: str) -> bool:
         return self._ec2.is_stopped(interface)
@@ -114,6 +127,15 @@ class SecondaryAddress:
         )
         # According to the reference of this call, the metadata shows when the move is complete.
         _wait_until(lambda: self._ip in self._ec2.interface_metadata(mac, "local-ipv4s").split() and self.routed_to() == me)
+
+    def release(self) -> None:
+        """Leave an address with an Elastic IP assigned, because EC2 would end that association for good."""
+        me = self.who_am_i()
+        mine = [each for each in self._assigned_interfaces() if each["NetworkInterfaceId"] == me]
+        addresses = (each for interface in mine for each in interface.get("PrivateIpAddresses", ()))
+        if mine and not any(each["PrivateIpAddress"] == self._ip and each.get("Association") for each in addresses):
+            self._ec2.call("unassign_private_ip_addresses", NetworkInterfaceId=me, PrivateIpAddresses=[self._ip])
+            _wait_until(lambda: self.routed_to() != me)
 
 
 class ElasticIp:
@@ -149,12 +171,23 @@ class VpcRoute:
         self._tables = tables
         self._destination = str(ip_network(ip))
         self._destination_key = "DestinationIpv6CidrBlock" if ":" in ip else "DestinationCidrBlock"
+        self._is_check_known_to_be_off = False
 
     def who_am_i(self) -> str:
         return self._ec2.primary_interface
 
     def routed_to(self) -> str:
+        self._refuse_destination_check()
         return _common_target([route.get("NetworkInterfaceId", NOWHERE) for route in self._read_routes()], self.who_am_i())
+
+    def _refuse_destination_check(self) -> None:
+        """Raise ProviderError if EC2 would accept the route, and then drop its packets."""
+        if self._is_check_known_to_be_off:
+            return
+        is_on = self._ec2.checks_destination(self.who_am_i())
+        if is_on:
+            raise ProviderError(f"turn off the source and destination check of {self.who_am_i()}, which drops routed packets")
+        self._is_check_known_to_be_off = is_on is not None
 
     def is_off(self, interface: str) -> bool:
         """Look at the routes first, because those of a terminated instance remain, as black holes."""

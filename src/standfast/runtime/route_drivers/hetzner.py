@@ -14,6 +14,7 @@ from hcloud.floating_ips import FloatingIP
 from hcloud.servers import Server
 
 from standfast.clouds.routed_addresses import NOWHERE
+from standfast.host.cloud_vendor import is_rfc1918
 from standfast.runtime.route_drivers.driver_contract import REQUEST_TIMEOUT_S, ROUTE_TIMEOUT_S, ProviderError
 from standfast.runtime.route_drivers.metadata_service import read_metadata
 
@@ -81,6 +82,8 @@ class HetznerFloatingIp:
             if self._ip in ip_network(floating_ip.ip, strict=False):
                 self._id = floating_ip.id
                 return floating_ip
+        if is_rfc1918(self._ip):
+            raise ProviderError(f"{self._ip} is not a floating IP, and this driver does not move a private network's alias IP")
         raise ProviderError(f"{self._ip} is not a floating IP of the token's project")
 
     @contextlib.contextmanager

@@ -39,12 +39,13 @@ from standfast.host import secret_files
 from standfast.host.atomic_file import write_file
 from standfast.host.sbd_host import is_watcher_running
 from standfast.host.secret_ledger import SecretLedger
+from standfast.host.source_address import source_address_for
 from standfast.joining.join_exchange import JoinClient
 from standfast.joining.join_messages import JoinPackage, JoinRequest
 from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, JoinToken, parse_token
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts import node_services
-from standfast.shell.hosts.cluster_ports import close_cluster_ports, open_cluster_ports
+from standfast.shell.hosts.cluster_ports import close_cluster_ports, open_cluster_ports, open_probe_ports
 from standfast.shell.hosts.node_services import NODE_SYSTEMD_UNITS, control_systemd_unit, run_systemctl
 from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes
 from standfast.shell.hosts.own_networks import own_addresses, own_networks
@@ -61,8 +62,8 @@ runtime/manager/manager_process.py writes the file.
 LOG_FILE = "/var/log/corosync/corosync.log"
 MEMBERSHIP_WAIT_TIMEOUT_S = 60.0
 WITNESS_CONTAINER_COMMAND = (
-    "docker run -d --name standfast --restart unless-stopped --network host -v standfast:/var/lib/standfast"
-    " --cap-add NET_RAW -e STANDFAST_TOKEN={token} standfast"
+    "docker run -d --name standfast --pull never --restart unless-stopped --network host -v standfast:/var/lib/standfast"
+    " --cap-add NET_RAW -e STANDFAST_TOKEN={token} localhost/standfast"
 )
 _LOOPBACK_PREFIX = "127."
 
@@ -315,9 +316,11 @@ def join_cluster(
 def request_admission(output: Output, token: JoinToken, *, is_agreed: bool, is_replacing: bool = False) -> JoinPackage | None:
     """Ask the cluster to add this host, and return its files. Return None if the user declines after a warning."""
     networks = tuple(map(str, own_networks()))
+    sources = tuple((member, own) for member, _ in token.addresses if (own := source_address_for(member)))
     request = JoinRequest(
         _read_or_create_host_id(), host_name(), networks, is_replacing, 0, own_addresses(), NEWEST_PROTOCOL_LEVEL
     )
+    request = replace(request, source_by_address=sources)
     try:
         return _request_join(token, replace(request, questions_prefixes=True))
     except Refused as refused:
@@ -354,6 +357,7 @@ def _finish_join(session: CommandContext) -> bool:
     if node_services.is_this_host_a_witness():
         session.output.write(f"{host_name()} has joined as a witness: it votes, and runs nothing.")
         return True
+    open_probe_ports(session.output, session.cluster.configuration().root)
     nodes = [str(node["name"]) for node in session.cluster.status()["situation"]["nodes"] if node["online"]]
     session.output.write(f"{host_name()} has joined. Online: {', '.join(sorted(nodes))}.")
     _warn_of_split_brain(session)

@@ -27,6 +27,7 @@ from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.crmsh_options import InitArguments
 from standfast.shell.hosts import cluster_members, routed_failover_ip
+from standfast.shell.hosts.cluster_ports import open_probe_ports
 from standfast.shell.hosts.failover_ip_checks import doubts_about_failover_ip, refuse_unusable_failover_ip
 from standfast.shell.hosts.own_networks import (
     Interface,
@@ -317,6 +318,7 @@ def _commit_initial_configuration(session: CommandContext, vip: Interface | None
         routed_failover_ip.store_token(session, "ha-vip", token)
     if text:
         edit.replace(editing.load(edit.now, parse_text(text, "init", providers), editing.LoadMethod.UPDATE, (), frozenset()))
+        open_probe_ports(session.output, edit.now.root)
         edit.commit(session.cluster)
     if vip is None:
         return

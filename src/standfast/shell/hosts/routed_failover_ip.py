@@ -14,8 +14,6 @@ from standfast.crm_language.format_objects import format_name_value
 from standfast.shell.command_context import CommandContext
 
 ROUTE_TIMEOUT_S = 30.0
-TOKEN_VARIABLE = "HCLOUD_TOKEN"
-"""Hetzner's own tools read the token from this variable."""
 
 
 def routed_parameters(routed_by: RoutedBy) -> list[str]:
@@ -28,11 +26,12 @@ def ask_for_token(session: CommandContext, routed_by: RoutedBy | None) -> str:
     """Return the provider's token, or "" if the driver needs none. It is no option, because all users can read a command line."""
     if routed_by is None or not routed_by.needs_token:
         return ""
-    token = os.environ.pop(TOKEN_VARIABLE, "").strip()  # Without systemd, the daemons would inherit the variable.
+    variable = routed_by.token_variable
+    token = os.environ.pop(variable, "").strip()  # Without systemd, the daemons would inherit the variable.
     if not token and session.output.is_interactive:
         token = getpass.getpass(f"API token of {routed_by.provider}, with read and write access: ").strip()
     if not token:
-        remedy = f"set {TOKEN_VARIABLE}, or run this command on a terminal"
+        remedy = f"set {variable}, or run this command on a terminal"
         raise Refused(error("cluster.token", f"--routed-by {routed_by} needs an API token", "", remedy))
     return token
 
