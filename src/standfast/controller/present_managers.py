@@ -360,8 +360,8 @@ class PresentManagers:
             lambda found: name if (name := self.node_label_for_log(NodeId(int(found[1])))) != found[1] else found[0], text
         )
         for node, called in self.engine_names.items():
-            if called and called != self.name(node):
-                text = re.sub(rf"(?<![\w.:-]){re.escape(called)}(?![\w-]|[.:][\w:])", self.name(node), text)
+            if called and called != (label := self.node_label_for_log(node)):
+                text = re.sub(rf"(?<![\w.:-]){re.escape(called)}(?![\w-]|[.:][\w:])", label, text)
         return text
 
     def put_node_names_in_report(self, report: Report) -> Report:
