@@ -43,6 +43,8 @@ from standfast.runtime.journal_file import read_file
 FILE = "invitations"
 INVITATIONS_FILE_BYTES_MAX = 1 << 20
 MANAGER_ANSWER_TIMEOUT_S = 8.0
+ADMITTED_HOST_START_TIMEOUT_S = 30.0
+"""How long the next admission waits until the last admitted host is a member. The nodelist cannot change while it is absent."""
 
 
 class JoinServerIo:
@@ -74,6 +76,8 @@ class JoinServerIo:
         self._server = JoinServer(self._read_invitations(), os.urandom)
         self._socket: socket.socket | None = None
         self._tasks = BackgroundTasks()
+        self._last_admitted = ""
+        self._last_admitted_due_s = 0.0
         self.change: Callable[[str, Callable[[ReloadOutcome], None]], None]
         """A callback that asks all members to replace corosync.conf with a new text. `EngineProcessRunner` sets it."""
         self.running: Callable[[], tuple[str, ...]] = tuple
@@ -138,6 +142,8 @@ class JoinServerIo:
                 AdmissionFinished(admission.number, None, (error("join.running", f"{name} is running", why, remedy),))
             )
             return
+        while self._is_other_host_starting(name):  # noqa: ASYNC110  # `running` can only be polled.
+            await asyncio.sleep(0.1)
         try:
             text, package = await asyncio.to_thread(
                 self._prepare_admission, admission
@@ -152,6 +158,10 @@ class JoinServerIo:
                 self.change(text, lambda outcome: self._on_nodelist_changed(admission, outcome))
             else:
                 self._step_join_server(package)
+
+    def _is_other_host_starting(self, joining_name: str) -> bool:
+        is_awaited = self._last_admitted not in (joining_name, *self.running())
+        return is_awaited and time.monotonic() < self._last_admitted_due_s
 
     def _prepare_admission(self, admission: AdmitHost) -> tuple[str, AdmissionFinished]:
         """Return the text of corosync.conf with the joining host added, and the files to send to that host.
@@ -212,6 +222,8 @@ class JoinServerIo:
         if not outcome.is_applied:
             self._step_join_server(AdmissionFinished(admission.number, None, outcome.reports))
             return
+        self._last_admitted = admission.request.name
+        self._last_admitted_due_s = time.monotonic() + ADMITTED_HOST_START_TIMEOUT_S
         try:
             self._step_join_server(self._files_for_joining_host(admission, admission.request.name))
         except (Refused, OSError) as fault:

@@ -94,8 +94,14 @@ def refuse_if_host_cannot_be_a_node() -> None:
 
 
 def has_manager_ever_run() -> bool:
-    """Return True if a manager has run on this host since the cluster's files were written."""
-    return Path(STATE_DIR, JOURNAL_FILE).exists()
+    """Return True if a manager has run on this host since the cluster's files were written. Raise Refused without root."""
+    try:
+        os.stat(os.path.join(STATE_DIR, JOURNAL_FILE))
+    except PermissionError as fault:
+        raise unreadable_file_error(STATE_DIR, fault, "this requires root: use sudo") from None
+    except OSError:
+        return False
+    return True
 
 
 def is_setup_unfinished() -> bool:
