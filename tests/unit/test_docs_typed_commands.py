@@ -9,7 +9,7 @@ from functools import cache
 
 import pytest
 
-from tests.live.commands import test_live_tutorial
+from tests.live.commands import tutorial_steps
 from tests.unit.documented_commands import ROOT, DocumentedCommand, commands_on_page, is_typed_in, lines_typed_by
 
 PAGES = (
@@ -38,8 +38,8 @@ CHECKED_WITHOUT_TYPING = {
 
 @cache
 def typed_lines() -> list[str]:
-    steps = test_live_tutorial.read(test_live_tutorial.TUTORIAL.read_text())
-    transcript = [step.line for step in steps if isinstance(step, test_live_tutorial.Command)]
+    steps = tutorial_steps.read(tutorial_steps.TUTORIAL.read_text())
+    transcript = [step.line for step in steps if isinstance(step, tutorial_steps.Command)]
     return [*transcript, *(line for pattern in TYPING_FILES for path in ROOT.glob(pattern) for line in lines_typed_by(path))]
 
 
