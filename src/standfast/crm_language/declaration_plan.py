@@ -24,6 +24,7 @@ from standfast.cib.configuration_limits import check_configuration_limits
 from standfast.crm_language.configuration import Configuration, assign_unique_ids, used_ids
 from standfast.crm_language.configuration_changes import differences
 from standfast.crm_language.configuration_check import parse_duration_ms
+from standfast.crm_language.configuration_text import DEFAULT_MASK_PATTERNS
 from standfast.crm_language.declaration_record import owned_by, owners, record_owners
 from standfast.crm_language.declared_configuration import (
     ObjectChange,
@@ -101,8 +102,13 @@ class Consent(Enum):
     """It deletes every running resource, as a file does that was cut short."""
 
 
-def plan_change(declared: DeclaredObjects, present: Configuration, providers: OcfProviderLookup) -> Plan:
-    """Return the change that makes `present` match the declaration. Raise Refused if the statements contradict each other."""
+def plan_change(
+    declared: DeclaredObjects, present: Configuration, providers: OcfProviderLookup, masks: Sequence[str] = DEFAULT_MASK_PATTERNS
+) -> Plan:
+    """Return the change that makes `present` match the declaration. Raise Refused if the statements contradict each other.
+
+    The plan's `changes` hide the values of names that match `masks`.
+    """
     settled = present.copy()
     undo_stop(settled)
     statements = (*declared.implied, *declared.definitions)
@@ -112,7 +118,7 @@ def plan_change(declared: DeclaredObjects, present: Configuration, providers: Oc
         _keep_initial_settings(settled, wanted)
     _keep_default_timeouts_implicit(settled, wanted)
 
-    changes = changes_between(present, wanted, providers)
+    changes = changes_between(present, wanted, providers, masks)
     if not changes:
         wanted = settled
     _record_ownership(declared, wanted)

@@ -138,6 +138,9 @@ def _with_owned_part_replaced(
         if item.keyword in grammar_tables.CONSTRAINT_KEYWORDS or keyword_by_id.get(item.ident, item.keyword) != item.keyword
     ]
     remove(draft, outdated, quietly=True)
+    # The constraints that are left belong to others. They pass from a deleted group or clone to its members.
+    gone = (item for item in draft.document.objects() if item.ident in replaced and item.ident not in stated)
+    remove(draft, [item for item in gone if item.keyword in grammar_tables.CONTAINER_KEYWORDS])
     rest, reports = configuration_edit.load(draft.finish(), shared, configuration_edit.LoadMethod.UPDATE)
     selected = [item for item in rest.objects() if item.keyword != "node" and item.ident in replaced]
     wanted, more = configuration_edit.load(rest, objects, configuration_edit.LoadMethod.EDIT, selected)
@@ -235,12 +238,19 @@ def _parent(element: etree._Element) -> etree._Element:
     return parent
 
 
-def changes_between(present: Configuration, wanted: Configuration, providers: OcfProviderLookup) -> list[ObjectChange]:
-    """Return the objects whose statements differ. Generated ids and the order of the values in a set do not count."""
+def changes_between(
+    present: Configuration,
+    wanted: Configuration,
+    providers: OcfProviderLookup,
+    masks: Sequence[str] = configuration_text.DEFAULT_MASK_PATTERNS,
+) -> list[ObjectChange]:
+    """Return the objects whose statements differ. Generated ids and the order of the values in a set do not count.
+
+    The values of names that match `masks` are hidden.
+    """
     old, new = _Statements(present, providers), _Statements(wanted, providers)
     keys = [*(key for key in old.objects if key not in new.objects), *new.objects]
     changed = [key for key in keys if not old.is_identical(key, new) and old.text(key) != new.text(key)]
-    masks = configuration_text.DEFAULT_MASK_PATTERNS
     return [ObjectChange(key[1], old.text(key, masks), new.text(key, masks)) for key in changed]
 
 

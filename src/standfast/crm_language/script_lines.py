@@ -9,10 +9,12 @@ failing that the only one that the cluster keeps.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.crm_language.cluster_script import Script
 from standfast.crm_language.configuration import Configuration
@@ -25,6 +27,8 @@ from standfast.crm_language.statement_parser import Definition, parse, parse_tex
 SCRIPT_KEYWORD = "script"
 _DECLARABLE_STEP_KINDS = ("cib", "check_unit", "wait_for")
 """A declaration has no use for `wait_for`, because `crm --wait` waits for the whole change."""
+_ADDRESS_LINE_PATTERN = re.compile(r"^[ \t]*(primitive +\S+ +(ocf:heartbeat:)?IPaddr2|script +virtual-ip)\s", re.MULTILINE)
+"""Matches the usual ways to write a failover IP, so that a text with far too many is refused before it is parsed."""
 _USAGE = "script NAME PARAMETER=VALUE ...; crm script list shows the names"
 
 
@@ -55,6 +59,10 @@ class ExpandedText(NamedTuple):
 
 def parse_declared_text(text: str, source: str, providers: OcfProviderLookup) -> tuple[Definition | ScriptLine, ...]:
     """Parse all statements and `script` lines of a text. Raise Refused at the first error."""
+    addresses = len(_ADDRESS_LINE_PATTERN.findall(text))
+    if addresses > FAILOVER_IPS_MAX and "native" not in text:  # With native=false, the shell agent has no such limit.
+        why = f"{source} has {addresses:,}, and the limit is {FAILOVER_IPS_MAX:,}"
+        raise Refused(error("crm.too-large", "too many failover IPs", why, "route a subnet to one failover IP"))
     return tuple(
         _parse_script_line(each) if each.tokens[0].text.lower() == SCRIPT_KEYWORD else parse(each, providers)
         for each in split_into_statements(text, source)

@@ -315,6 +315,8 @@ def parse(statement: Statement, providers: OcfProviderLookup = assume_heartbeat_
         element = parse_objects.read_primitive(cursor, grammar_tables.TAG_OF_KEYWORD[keyword], providers)
     elif keyword:
         element = _READERS[keyword](cursor)
+    elif written == "script":
+        cursor.refuse("a script line works only in a declared file", remedy="crm configure apply FILE", at=0)
     else:
         cursor.refuse("unknown keyword", remedy=did_you_mean(written, sorted(KEYWORDS), "crm configure help"), at=0)
     if keyword == "xml":

@@ -127,6 +127,16 @@ def test_named_source_can_rearrange_its_objects(initialised: Cluster) -> None:
         )[0]
 
 
+def test_constraint_of_somebody_else_outlasts_the_group_that_a_source_had_put_its_resource_into(initialised: Cluster) -> None:
+    assert initialised.run("configure", "location", "mine", "ha-vip", "50:", "test-node-2")[0]
+    before = initialised.shown()
+    assert initialised.apply("primitive a Dummy\ngroup g ha-vip a\n", *ROLE)[0]
+    assert initialised.apply("", *ROLE, "--force")[0]
+    assert "location mine" in initialised.shown()
+    assert "ha-vip" in initialised.shown().partition("location mine")[2].partition("\n")[0]
+    assert len(initialised.shown().splitlines()) == len(before.splitlines())
+
+
 class Killed(BaseException):
     """Ends a command as SIGKILL does: no later request reaches the cluster."""
 
@@ -268,10 +278,13 @@ def addresses(count: int) -> str:
     return "".join(f"primitive ip{n} IPaddr2 params ip=10.1.{n // 250}.{n % 250 + 1}\n" for n in range(count))
 
 
-def test_file_past_a_limit_is_refused_before_anything_is_shown_or_stopped(cluster: Cluster) -> None:
-    is_good, out, errors = cluster.apply(WITHOUT_DATA + addresses(FAILOVER_IPS_MAX))
+@pytest.mark.parametrize(
+    "text", [addresses(FAILOVER_IPS_MAX) + "?", addresses(1025).replace("10.1.", "fd00::").replace(".", ":")], ids=["all", "IPv6"]
+)
+def test_file_past_a_limit_is_refused_before_anything_is_shown_or_stopped(cluster: Cluster, text: str) -> None:
+    is_good, out, errors = cluster.apply(WITHOUT_DATA + text)
     assert (is_good, out, cluster.commits()) == (False, "", [])
-    assert "too many failover IPs" in errors
+    assert "too many" in errors
 
 
 def test_diff_scans_the_configuration_as_often_for_many_objects_as_for_one(

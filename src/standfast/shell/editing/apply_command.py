@@ -62,7 +62,7 @@ def apply_file(session: CommandContext, words: Sequence[str]) -> bool:
     if "vip" in given:
         declared, warnings = with_initial_address(declared, given.value("vip"), present)
         session.output.print_reports(warnings)
-    declared = with_statements(declared, statements, present)
+    declared = with_statements(declared, statements, present, session.options.script_folders)
     return apply_declared(session, declared, is_check="check" in given, is_agreed=is_agreed)
 
 
@@ -94,7 +94,7 @@ def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_agreed: 
     present = session.cluster.configuration()
     if session.cluster.is_cib_partial:
         raise Refused(error("crm.partial", "apply needs the whole configuration", "ACLs hide a part of it", "run it as root"))
-    plan = plan_change(declared, present, providers)
+    plan = plan_change(declared, present, providers, session.mask_patterns)
     session.output.print_reports(plan.notices)
     if not plan.changes:
         _print_changes(session, (), ())

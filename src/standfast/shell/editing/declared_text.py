@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 from standfast.base.failover_addresses import failover_addresses
 from standfast.base.primitive_settings import parameters_of
@@ -45,14 +45,17 @@ def read_declared_statements(file_name: str, output: Output) -> DeclaredStatemen
     return parse_declared_text(text, source, providers)
 
 
-def with_statements(declared: DeclaredObjects, statements: DeclaredStatements, present: Configuration | None) -> DeclaredObjects:
+def with_statements(
+    declared: DeclaredObjects, statements: DeclaredStatements, present: Configuration | None, script_folders: str = ""
+) -> DeclaredObjects:
     """Return `declared` with the statements as its definitions, and each `script` line expanded. May raise Refused.
 
-    `present` is the cluster's configuration. It may be None if the declaration replaces all of it.
+    `present` is the cluster's configuration. It may be None if the declaration replaces all of it. `script_folders` is the
+    value of --scriptdir.
     """
     has_scripts = any(isinstance(each, ScriptLine) for each in statements)
     kept = _objects_that_stay(declared, present) if has_scripts and present is not None else None
-    text = expand_script_lines(statements, cache(_load_script), providers, declared.implied, kept)
+    text = expand_script_lines(statements, cache(partial(_load_script, script_folders)), providers, declared.implied, kept)
     return replace(
         declared,
         definitions=text.definitions,
@@ -62,8 +65,8 @@ def with_statements(declared: DeclaredObjects, statements: DeclaredStatements, p
     )
 
 
-def _load_script(name: str) -> Script:
-    files = ScriptFiles()
+def _load_script(folders: str, name: str) -> Script:
+    files = ScriptFiles(folders)
     if name not in files.names():  # An abbreviation would change its meaning when a script is added.
         remedy = did_you_mean(name, files.names(), f"one of {', '.join(files.names())}")
         raise Refused(error("script.none", f"there is no script {name}", "", remedy))

@@ -98,7 +98,6 @@ def reconcile(session: CommandContext, declaration: Declaration, status: StatusR
 
     confirm_decision(configuration)
     if is_news:
-        session.output.info(f"applying the declaration {digest}")
         objects = declaration.objects_for(configuration)
         plan = _approved_plan(session, declaration, objects)
         if declaration.implied_properties(plan.present) != declaration.implied_properties(configuration):
@@ -129,7 +128,9 @@ def reconcile(session: CommandContext, declaration: Declaration, status: StatusR
 def _approved_plan(session: CommandContext, declaration: Declaration, objects: DeclaredObjects) -> Plan:
     """Print and return the plan. Raise Refused if the declaration is in doubt, or deletes too much without consent."""
     if declaration.doubts:
-        raise Refused(*declaration.doubts)
+        first = declaration.doubts[0]  # The start of the container has printed all of them.
+        raise Refused(first._replace(what="nothing was changed", why=first.what))
+    session.output.info(f"applying the declaration {declaration.digest}")
     consent = f"if you mean that, add {FORCE_VARIABLE}=true"
     try:
         plan = show_plan(session, objects, is_agreed=declaration.is_forced)
