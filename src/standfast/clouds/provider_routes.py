@@ -24,6 +24,7 @@ from standfast.clouds.route_reconciler import (
     RouteReconciler,
 )
 from standfast.clouds.routed_addresses import RoutedAddress, reports_of_online_nodes, routed_addresses
+from standfast.scheduler.lone_boot import has_booted_alone
 from standfast.sharing.served_addresses import AddressStateChanges, ServedAddressTracker
 
 Input = KeeperRequest | NativeOperationDone | NativeResourceStateChanged | ProviderReplied | TimerFired
@@ -74,7 +75,8 @@ class ProviderRoutes:
         self._last_inputs = inputs
 
         is_sure = cluster.is_cib_synced and (cluster.has_sole_quorum or cluster.is_no_host_lost)
-        event = ClusterChanged(tuple(self._facts(cluster, each) for each in self._addresses), cluster.view_number, is_sure)
+        addresses = tuple(self._facts(cluster, each) for each in self._addresses)
+        event = ClusterChanged(addresses, cluster.view_number, is_sure, has_booted_alone(cib.root))
         if event == self._last_event:
             return ()
         self._last_event = event

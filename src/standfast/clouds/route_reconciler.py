@@ -9,6 +9,7 @@ both nodes hold the address, and neither can tell a live peer from a dead one:
 
 Only one side corrects, so the route does not go back and forth. If both have claimed, a small budget ends the contest.
 A restarted manager claims only if its predecessor had not finished the claim, and does not correct during that split.
+Nor does a host that has booted alone correct: no call of its peer can still be under way, so only a live peer moves the route.
 
 A node that leaves the route alone has *ceded* it. It keeps asking whether the other server is off, and takes the route if so.
 It makes no new claim when its address resumes after a pause, because the pause says nothing about the peer.
@@ -99,6 +100,7 @@ class ClusterChanged:
     addresses: tuple[AddressFacts, ...]
     view_number: int
     is_sure: bool
+    has_booted_alone: bool = False
 
 
 class Onset(Enum):
@@ -225,7 +227,7 @@ class RouteReconciler:
         self._routes: dict[RoutedAddress, _Route] = {}
         self._held_ips: dict[str, Onset] = {}
         self._view_number = 0
-        self._is_sure = False
+        self._is_sure = self._has_booted_alone = False
         self._in_flight: CallProvider | None = None
         self._is_reply_outdated = False
         self._takes = 0
@@ -259,6 +261,7 @@ class RouteReconciler:
     def _on_cluster_changed(self, now_us: int, event: ClusterChanged) -> Iterator[Effect]:
         is_disturbed = (event.view_number, event.is_sure) != (self._view_number, self._is_sure)
         self._view_number, self._is_sure = event.view_number, event.is_sure
+        self._has_booted_alone = event.has_booted_alone
         wanted = {facts.address: facts for facts in event.addresses}
         for address in [address for address in self._routes if address not in wanted]:
             del self._routes[address]
@@ -274,7 +277,9 @@ class RouteReconciler:
                 self._disturb(now_us, route)
             route.facts = facts
             if event.is_sure:
-                route.corrections_left, route.has_ceded = 0, False
+                route.has_ceded = False
+            if event.is_sure or event.has_booted_alone:
+                route.corrections_left = 0
 
     def _on_holding_changed(self, now_us: int, event: HoldingChanged) -> Iterator[Effect]:
         ip, is_held = event.ip, event.is_held
@@ -305,7 +310,8 @@ class RouteReconciler:
     def _begin_claim(self, now_us: int, route: _Route, onset: Onset) -> None:
         route.is_held = True
         route.is_claiming = route.facts.address.ip not in self._finished_claims
-        route.corrections_left = 0 if self._is_sure or onset is Onset.FOUND or not route.is_claiming else CORRECTIONS_IN_A_SPLIT
+        may_meet_late_call = not (self._is_sure or self._has_booted_alone or onset is Onset.FOUND)
+        route.corrections_left = CORRECTIONS_IN_A_SPLIT if route.is_claiming and may_meet_late_call else 0
         route.failures = route.releases_left = 0
         route.forget_route_to_here()
         self._disturb(now_us, route)

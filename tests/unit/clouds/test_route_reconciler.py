@@ -410,3 +410,12 @@ def test_restarted_manager_does_not_release_an_address_that_it_has_yet_to_find()
     pair.tell_nodes()
     pair.run(600)
     assert pair.moves == []
+
+
+def test_host_that_boots_unheard_claims_once_and_leaves_the_route_to_a_peer_that_takes_it_back() -> None:
+    pair = Pair()
+    pair.tell_nodes = lambda: None  # Node a stays sure, because it has seen node b shut down.
+    pair._step("b", ClusterChanged((AddressFacts(VIP),), 9, is_sure=False, has_booted_alone=True))
+    pair.hold("b")
+    pair.run(300)
+    assert pair.moves == ["b", "a"]
