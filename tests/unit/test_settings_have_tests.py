@@ -42,6 +42,7 @@ TESTS = {
     ),
     "test_cloud_worker_queries_the_url_in_standfast_metadata_url": "STANDFAST_METADATA_URL",
     "test_practice_cluster_accepts_commands_and_faults_from_another_terminal": "STANDFAST_PLAY_DIR",
+    "test_script_with_a_user_inherits_only_the_variables_that_every_user_may_read": "STANDFAST_PRIVATE_VARIABLES",
     "test_journal_gets_the_code_as_a_field_and_each_line_once": "STANDFAST_CODE",
 }
 """For each test, the settings whose effect it checks."""

@@ -322,7 +322,7 @@ class TakeoverTimeline:
         if self.outage.reason == MANAGER_UNRESPONSIVE_REASON:
             basis = f"from the moment when the manager of {self.outage.node} was declared lost to the service here"
         elif self.outage.unnoticed_us:
-            basis = f"from the last monitor that succeeded on {self.outage.node} to the service here"
+            basis = f"from the last sign of health on {self.outage.node} to the service here"
             facts["uncertain_ms"] = _us_to_rounded_ms(self.outage.unnoticed_us)
         elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"

@@ -100,6 +100,7 @@ class ResourceFacts:
     - `unmanaged_on` lists the members whose manager process is not running or is hung.
     - `is_routed` means that clients reach the failover IP only when its provider routes it to the holder.
     - `failed_run_ms` is how long the last failed operation ran, which is long if the service hung.
+    - `link_patience_us` is how long a failover IP's link may be dark or silent before the keeper reports it.
     """
 
     address: str = ""
@@ -108,6 +109,7 @@ class ResourceFacts:
     unmanaged_on: tuple[str, ...] = ()
     is_routed: bool = False
     failed_run_ms: int = 0
+    link_patience_us: int = 0
 
 
 class ResourceFactsIndex:
@@ -483,9 +485,7 @@ class HistoryObserver:
         resource, operation, node = event.resource, event.operation, event.node
         reason, outage = truncate_for_entry(event.reason.text), self._outages.get(resource)
         if operation == "monitor" and outage is None and not self._runs_on_other_member(resource_facts, node):
-            # The keeper reports the loss of an address at once. Anything else may have been down since its last monitor.
-            period_us = 0 if resource_facts.address else (event.interval_ms + resource_facts.failed_run_ms) * US_PER_MS
-            unnoticed_us = min(period_us, now_us - self._succeeded_us.get((resource, node), 0))
+            unnoticed_us = min(_unnoticed_us(event, resource_facts), now_us - self._succeeded_us.get((resource, node), 0))
             store_in_bounded_cache(self._outages, resource, OutageOnset(now_us, FAILED, node, reason, unnoticed_us=unnoticed_us))
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         elif operation == "start" and outage is not None and outage.cause == MOVED:
@@ -500,6 +500,13 @@ class HistoryObserver:
                 {**facts, **_failure_reason(event), **_remote_node_field(event), **({"output": output} if output else {})},
             ),
         )
+
+
+def _unnoticed_us(failure: OperationFinished, resource_facts: ResourceFacts) -> int:
+    """Return how long a resource may have been down before its monitor failed. The keeper does not wait for a monitor."""
+    if not resource_facts.address:
+        return (failure.interval_ms + resource_facts.failed_run_ms) * US_PER_MS
+    return resource_facts.link_patience_us if ReasonCode.CUT_OFF in failure.reason.codes else 0
 
 
 def _attribute_outage_to_health_check(outage: OutageOnset, node: str, resource_facts: ResourceFacts) -> OutageOnset:

@@ -3,6 +3,7 @@
 import pytest
 
 from standfast.base.cluster_events import OperationFinished, OperationStarted
+from standfast.base.exit_reasons import address_suspended_reason, no_carrier_reason
 from standfast.base.report import notice, warning
 from standfast.history.failover_list import failovers
 from standfast.history.history_entries import Entry
@@ -89,3 +90,11 @@ def test_unrouted_takeover_in_a_split_is_no_outage_because_the_old_holder_kept_t
     ]
     entries = [Entry(node, number, at_s * 1000 * MS, *rest) for number, (node, at_s, *rest) in enumerate(record, 1)]
     assert (failovers(entries)[0].cause, sum(each.unserved_ms for each in failovers(entries))) == ("parted", 0)
+
+
+def test_outage_of_a_suspended_address_includes_the_time_that_the_keeper_was_patient() -> None:
+    observer, facts = HistoryObserver("b"), ResourceFacts("192.0.2.100", link_patience_us=2_000 * MS)
+    reason = address_suspended_reason("192.0.2.100", no_carrier_reason("eth0"))
+    observer.on_event(60_000 * MS, OperationFinished("b", "vip", "monitor", 10_000, rc=190, reason=reason), facts)
+    (entry,) = observer.on_event(70_000 * MS, OperationFinished("b", "vip", "monitor", 10_000), facts)
+    assert (entry.facts({})["unserved_ms"], entry.facts({})["uncertain_ms"]) == (12_000, 2_000)

@@ -21,6 +21,7 @@ from standfast.cib.cib_document import Cib, Version
 from standfast.controller.controller import Controller
 from standfast.controller.node_effects import AnswerFromHost, ExitManager, Now
 from standfast.controller.observers import observer_effects as fx
+from standfast.controller.observers.service_watch import link_patience_us
 from standfast.executor.agent_metadata import printable_line
 from standfast.history.history_entries import (
     Entry,
@@ -209,6 +210,8 @@ class Recorder:
         if not isinstance(event, OperationEvent) or not self._observer.needs_resource_facts(event):
             return ResourceFacts()
         facts, holder = self._facts_index().facts_of(event.resource), self._fenced_holders.get(event.resource, "")
+        if facts.address:
+            facts = replace(facts, link_patience_us=link_patience_us(self._controller))
         return replace(facts, active_on=(*facts.active_on, holder)) if holder in self._lost_nodes else facts
 
     def _follow_fenced_holders(self, event: ClusterEvent) -> None:

@@ -140,16 +140,15 @@ class ServiceWatch:
         elif cause == UNROUTED:
             unnoticed_us = HOLDER_READ_PERIOD_US
         elif cause == DARK:
-            unnoticed_us = self._link_damping_us
+            unnoticed_us = link_patience_us(self._controller) or FAST_CLUSTER_DAMPING_US
             # An address that needs nothing else is watched only from now on. It has served since its start.
             if not (service.parts or service.checks or service.route):
                 served_since_us = self._started_us.get((service.resource, node), 0)
         unnoticed_us = 0 if served_since_us is None else min(unnoticed_us, now_us - served_since_us)
         return ServiceLapsed(service.resource, service.address, node, cause, lapse.text, unnoticed_us, served_since_us is None)
 
-    @property
-    def _link_damping_us(self) -> int:
-        """Return how long the keeper rides out a dark link before it reports it (agents/ip/reach.py)."""
-        settings = self._controller.managers.settings
-        patience_us = BLIP_US_MAX if settings.needs_patience else settings.short_patience_ms * US_PER_MS
-        return patience_us or FAST_CLUSTER_DAMPING_US
+
+def link_patience_us(controller: Controller) -> int:
+    """Return how long the keeper rides out a dark or silent link before it reports that, or 0 in a fast cluster."""
+    settings = controller.managers.settings
+    return BLIP_US_MAX if settings.needs_patience else settings.short_patience_ms * US_PER_MS
