@@ -9,7 +9,7 @@ import pytest
 
 from standfast.base.report import Refused
 from standfast.shell import past_decisions
-from standfast.shell.hosts import node_services
+from standfast.shell.hosts import cluster_members, node_services
 
 
 def deny(*_: object) -> None:
@@ -41,3 +41,11 @@ def test_unreadable_archive_of_scheduler_inputs_is_reported_as_needing_root(
         patched.setattr(os, "scandir", deny)
         with pytest.raises(Refused, match="only root may read them"):
             read()
+
+
+def test_setting_up_a_host_without_root_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patched:
+        patched.setattr(os, "stat", deny)
+        with pytest.raises(Refused) as refusal:
+            cluster_members.is_setup_unfinished()
+    assert refusal.value.reports[0].remedy == "this requires root: use sudo"
