@@ -223,3 +223,16 @@ def test_cluster_stop_does_not_warn_if_diskless_sbd_does_not_reset_on_quorum_los
     conf.write_text(f"{conf.read_text()}standfast {{\nengine: {engine}\n}}\n")
     good, _, err = Shell(answers=("n",)).run("cluster", "stop")
     assert (good, "will be reset" in err) == (True, False)
+
+
+@pytest.mark.parametrize(("is_forced", "is_running"), [(True, False), (False, False), (True, True)])
+def test_host_forgets_its_cluster_only_by_force_and_while_it_is_stopped(
+    is_forced: bool, is_running: bool, conf: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(remove_nodes.cluster_members, "host_name", lambda: "test-node-1")
+    monkeypatch.setattr(remove_nodes.cluster_members, "reset_host", lambda _session: conf.unlink())
+    monkeypatch.setattr(remove_nodes, "is_engine_running", lambda: is_running)
+    shell = Shell()
+    shell.session.options.is_forced = is_forced
+    is_removed = shell.run("cluster", "remove", "test-node-1", "--yes")[0]
+    assert (is_removed, conf.exists()) == ((True, False) if is_forced and not is_running else (False, True))

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
+from lxml import etree
 
 from standfast.tools import import_keepalived
-from tests.unit.crm_language.keepalived.imports import instance
+from tests.unit.crm_language.keepalived.imports import imported, instance
 
 LOAD_BALANCER = """\
 virtual_server 192.0.2.100 80 {
@@ -84,3 +86,21 @@ def test_keepalived_without_a_load_balancer_keeps_its_instance_name_and_somethin
     assert [line for line in remainder.splitlines() if not line.startswith("#")] == ["instance one", "static_routes {", "}"]
     conf.write_text(remainder + instance())
     assert run(capsys, conf)[0] == 0
+
+
+@pytest.mark.slow
+def test_apply_replaces_the_earlier_import_unless_the_files_have_errors(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cib, conf = tmp_path / "cib.xml", tmp_path / "conf"
+    cib.write_bytes(etree.tostring(imported(instance(name="old", address="192.0.2.7/24")).cib()))
+    monkeypatch.setenv("CIB_file", str(cib))
+    for text, options, exit_code in (
+        (instance(), ["--aply"], 64),
+        (instance(), ["--force"], 64),
+        (instance("use_vmac"), ["--apply", "--force"], 1),
+        (instance(), ["--apply"], 0),
+    ):
+        conf.write_text(text)
+        assert run(capsys, *options, f"lily={conf}", f"rose={conf}")[0] == exit_code
+        assert re.findall(r"192\.0\.2\.\d+", cib.read_text()) == ["192.0.2.7" if exit_code else "192.0.2.100"]

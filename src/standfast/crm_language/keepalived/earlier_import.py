@@ -101,9 +101,9 @@ class _Recogniser:
     def _alerts_of(self, addresses: list[Element]) -> Iterator[str]:
         """Yield the alerts with which release 0.6.0 ran the notify scripts of these addresses."""
         for alert in self._alerts:
-            values = {pair.get("name"): pair.get("value") for pair in alert.iterfind("instance_attributes/nvpair")}
+            values = {pair.get("name", ""): pair.get("value", "") for pair in alert.iterfind("instance_attributes/nvpair")}
             has_owner = "instance" in values or "group" in values
-            if has_owner and id_of(alert).endswith("-notify") and values.get("resource") in map(id_of, addresses):
+            if has_owner and id_of(alert).endswith("-notify") and values.get("resource", "") in map(id_of, addresses):
                 yield id_of(alert)
 
     def _constraints_and_helpers(self, service: Element) -> Iterator[str]:

@@ -77,7 +77,8 @@ class Replacement:
 
     def _prepare(self) -> DeclaredObjects:
         prepared = self._present.copy()
-        running = {id_of(each): each for each in notify_resources(prepared) if id_of(each) in self.owned}
+        ours = self.owned.union(map(id_of, notify_resources(self._declared)))
+        running = {id_of(each): each for each in notify_resources(prepared) if id_of(each) in ours}
         checks = {id_of(each) for each in self._owned_helpers()}
         added: set[str] = set()
         for notify in notify_resources(self._declared):
@@ -95,7 +96,7 @@ class Replacement:
         self._hold_groups(prepared)
         # The cluster's options hold more than the import has set, so they are stated in their new form.
         options = [item for item in self._declared.objects() if item.keyword == "property"]
-        stated = self.owned | added
+        stated = ours | added
         objects = [item for item in prepared.objects() if item.ident in stated and item.keyword != "property"]
         texts = (configuration_text.show(prepared, objects), configuration_text.show(self._declared, options))
         return self._declaration_of("\n".join(texts))
