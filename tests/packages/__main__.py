@@ -21,6 +21,7 @@ from tests.packages import (
     try_image,
     try_install,
     try_keepalived,
+    try_keepalived_twins,
     try_migration,
     try_packages,
     try_pcs,
@@ -41,6 +42,7 @@ PARTS = {
     "engine": try_packages.try_engine,
     "removal": try_packages.try_removal,
     "keepalived": try_keepalived.try_keepalived,
+    **{name: partial(try_keepalived_twins.try_twins, site) for name, site in try_keepalived_twins.SITES_BY_PART.items()},
     "service": try_first_service.try_first_service,
     "units": try_services.try_unit_shapes,
     **{name: partial(try_services.try_services, services) for name, services in try_services.SERVICES_BY_PART.items()},
@@ -57,10 +59,8 @@ PARTS = {
 }
 """Each function takes a Debian release, and returns how many of its steps failed."""
 
-IMPOSSIBLE_RUNS = (
-    ("trixie", "982d6828"),  # That commit's packages cannot be built on Debian 13, so nobody upgrades from them there.
-    *((release, part) for release in RELEASES[1:] for part in PARTS if part.startswith("rpm")),  # RPMs fit this machine's Python.
-)
+IMPOSSIBLE_RUNS = tuple((release, part) for release in RELEASES[1:] for part in PARTS if part.startswith("rpm"))
+"""RPMs fit only this machine's Python."""
 
 
 def passes_in_own_process(run: tuple[str, str]) -> bool:

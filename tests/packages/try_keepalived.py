@@ -67,7 +67,7 @@ class Keepalived:
         return ""
 
     def migrate(self) -> str:
-        """the five steps of the migration: no gap, and the notify script's last word on the active host is MASTER"""
+        """the steps of the migration: no gap, and the notify script's last word on the active host is MASTER"""
         self.holder.write("/root/other.conf", self.standby.read_bytes(CONF_PATH))
         self.holder.must(f"standfast import {CONF_PATH} {self.standby.name}=other.conf > web.crm")
         self.probe.wait_steady(UP_S)
@@ -81,6 +81,7 @@ class Keepalived:
             host.must(f"sed -i 's/notify /#notify /' {CONF_PATH} && {typed('systemctl reload keepalived')}")
         for host in (self.standby, self.holder):
             host.must(typed("systemctl disable --now keepalived"))
+            host.must(f"sed -i 's/#notify /notify /' {CONF_PATH}")
         return self._faults_since(since_s, GAP_S_MAX)
 
     def roll_back(self) -> str:
@@ -90,9 +91,9 @@ class Keepalived:
         for host in (self.holder, self.standby):
             host.must(typed("crm cluster stop"))
         for host in (self.holder, self.standby):
-            host.must(f"sed -i 's/#notify /notify /' {CONF_PATH} && {typed('systemctl enable --now keepalived')}")
+            host.must(f"{typed('systemctl enable keepalived')} && {typed('systemctl restart keepalived')}")
         for host in self.lab.nodes:
-            host.must(typed("crm cluster disable"))
+            host.must(typed("crm --force cluster remove HOST").replace("HOST", host.name))
             host.must("! systemctl is-enabled standfast standfast-engine && ! systemctl is-active standfast standfast-engine")
         if wrong := self._faults_since(since_s, ROLLBACK_GAP_S_MAX):
             return wrong

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import re
-import signal
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -78,7 +77,7 @@ class Twin:
         time.sleep(2)
         for host in (*others, first):
             if "--without-vrrp" in first.read("/run/web.crm"):
-                host.type(f"standfast import --without-vrrp {CONF} >/run/rest.conf && cp /run/rest.conf {CONF}")
+                host.type(f"mv {CONF} {CONF}.vrrp && standfast import --without-vrrp {CONF}.vrrp >{CONF}")
                 host.type("kill -HUP $(cat /run/keepalived.pid)")
                 time.sleep(2)
                 continue
@@ -115,9 +114,7 @@ class Twin:
 
     def power_off(self, number: int) -> None:
         host = self.hosts[number]
-        host.signal_all(signal.SIGSTOP)  # Freeze first, so that no daemon notices the end of another.
-        self.lab.cut(host.name)
-        host.signal_all(signal.SIGKILL)
+        self.lab.cut_power(host.name)
         host.type(
             f"ip addr flush dev eth0; ip addr add {host.address}/24 brd + dev eth0; rm -f /run/*.pid /run/resource-agents/*"
         )
@@ -125,7 +122,7 @@ class Twin:
 
     def power_on(self, number: int) -> None:
         host = self.hosts[number]
-        self.lab.heal(host.name)
+        self.lab.restore_power(host.name)
         if self.is_migrated:
             host.type("crm cluster start")
         else:
