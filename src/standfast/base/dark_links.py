@@ -8,9 +8,6 @@ from typing import NamedTuple
 DARK_LINKS_ATTRIBUTE = "#dark-links"
 """Its value reads like `eth0/no-carrier/vip,ip2 eth1/down/rep`. Older releases ignore it."""
 
-REACH_PROTOCOL_LEVEL = 6
-"""The lowest protocol level at which every coordinator moves an address off a dark link."""
-
 
 class LinkFault(StrEnum):
     """Why a link carries no traffic. The values are part of the attribute, and of the keeper's messages."""

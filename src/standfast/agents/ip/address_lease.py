@@ -15,6 +15,7 @@ from standfast.agents.ip.ipaddr2_parameters import LEASE_S_DEFAULT, Parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import lease_expiry_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.releases import LONG_LEASE_PROTOCOL_LEVEL
 
 RENEWAL_PERIOD_US = 3 * US_PER_S
 """The pause between two renewals. ntpd scans the addresses only after 2 s without a change, and 3 s in some versions."""
@@ -39,9 +40,6 @@ CAPPED_LEASE_GRACE_S_MIN = 5
 
 OVERHANG_US_MIN = 1_200 * US_PER_MS
 """The smallest allowance for a lifetime beyond the membership. It makes up for rounding down to whole seconds."""
-
-LONG_LEASE_PROTOCOL_LEVEL = 6
-"""The first level at which nodes wait for LEASE_S_DEFAULT before they take over. Earlier releases wait for RESERVE_S."""
 
 RENEWALS_PER_STEP_MAX = 128
 """The most addresses that are renewed in one step, which must take much less than PROBE_TIMER_LATENESS_US_MAX.

@@ -81,12 +81,12 @@ from standfast.agents.ip.phases.phase_types import Adding, Held, Leased, Removin
 from standfast.agents.ip.reach import ClientReach
 from standfast.base import exit_reasons
 from standfast.base.bounded_queue import BoundedQueue
-from standfast.base.dark_links import REACH_PROTOCOL_LEVEL
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.lost_memberships import LostMemberships
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
+from standfast.base.releases import REACH_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused, error, notice, warning
 
 REMEMBERED_IP_RESOURCES_MAX = 2 * FAILOVER_IPS_MAX
