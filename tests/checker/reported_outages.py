@@ -30,6 +30,7 @@ class ReportedOutage(NamedTuple):
 def true_outages(facts: Facts, address: str, until_s: float) -> Times:
     """Return when the client had no answer from a node that ran everything tied to the address, after it first had one."""
     parts = [role for role in facts.related(Role(address)) if not facts.is_address(role)]
+    parts += [role for name, role in facts.configuration.followed.items() if name == address]
     served = Times()
     for node in facts.nodes:
         here = facts.times(Seen.REACHED, node=node, subject=address) - facts.times(Fault.FROZEN, node=node)

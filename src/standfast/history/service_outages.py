@@ -12,9 +12,23 @@ from typing import Any, NamedTuple
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.history.history_entries import CHECKED, MOVED, PARTED, Entry, removed_object_ids, shows_resource_stopped
+from standfast.history.history_entries import (
+    CHECKED,
+    DARK,
+    LOST,
+    MOVED,
+    PARTED,
+    Entry,
+    removed_object_ids,
+    shows_resource_stopped,
+)
 
 LAPSE_BASIS = "from the last sign of health on {source} until {target} served"
+_SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
+"""The causes of a lapse and of the takeover after it that tell of one fault. The takeover's words are kept.
+
+They say how the check has failed. A node on a dark link may or may not report that link before it is lost.
+"""
 LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
 """A lapse that begins with a takeover is recorded within this time. A restarted manager marks later ones in the same way."""
 
@@ -164,8 +178,8 @@ def _on_takeover(service: _Service, entry: Entry) -> Entry:
     if entry.repeats > 1 or (goes_on and own is None):
         service.takeover, service.lapse = None, lapse if goes_on else None
         return entry
-    if lapse is not None and own is not None and lapse.cause == own.cause == CHECKED:
-        lapse = lapse._replace(reason=own.reason)  # It also says how the check has failed.
+    if lapse is not None and own is not None and (lapse.cause, own.cause) in _SAME_FAULTS:
+        lapse = lapse._replace(cause=own.cause, reason=own.reason)
     if lapse is not None and own is not None and entry.facts["cause"] != PARTED:
         entry = _with_outage(entry, own.joined_with(lapse) if lapse.node == entry.node and goes_on else lapse.joined_with(own))
     elif lapse is not None and not goes_on:

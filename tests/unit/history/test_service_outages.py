@@ -8,6 +8,8 @@ from standfast.agents.user_commands import COMMAND_VARIABLE
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.diagnosis.cluster_summary import cluster_status_headline
+from standfast.diagnosis.findings.checks import find_problems
+from standfast.diagnosis.findings.facts import Facts
 from standfast.history.failover_list import downtime_of_addresses, failovers, history_metrics
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry, without_duplicates
@@ -206,3 +208,20 @@ def test_lapse_does_not_outlive_the_manager_that_recorded_it() -> None:
     entries = record(("a", 1, "taken", VIP | {"cause": "started"}), ("a", 9, "unserved", REFUSED), ("a", 20, "begun", {}))
     (downtime,) = downtime_of_addresses(entries, 0, 1000 * SECOND)
     assert (downtime.unplanned_s, downtime.down_us) == (11, 0)
+
+
+def test_node_that_reports_its_dark_link_before_it_is_lost_still_counts_as_lost() -> None:
+    dark = VIP | {"cause": "dark-link", "reason": "eth0 has no carrier"}
+    taken = VIP | {"from": "a", "cause": "node-lost", "unserved_ms": 1000}
+    (outage,) = failovers(
+        record(("a", 1, "taken", VIP | {"cause": "started"}), ("a", 9, "unserved", dark), ("b", 11, "taken", taken))
+    )
+    assert (outage.cause, outage.unserved_ms) == ("node-lost", 2000)
+
+
+def test_stop_of_a_member_during_a_move_is_no_fault_of_its_node() -> None:
+    """A drill ends at the first fault of a node."""
+    site = Site(service("web"), "group site vip web")
+    site.services.takes_s["web stop"] = 5
+    site.cluster.shell.force("resource move site n2")
+    assert [(each.code, each.node) for each in find_problems(Facts(site.cluster.status("n1")))] == [("service.unserved", "")]

@@ -127,10 +127,12 @@ def lapses(facts: Facts) -> Iterator[Finding]:
             alike.setdefault((lapse["node"], lapse["text"]), []).append(lapse)
     for (node, _), found in alike.items():
         names = [lapse["resource"] for lapse in found]
-        subject = f"{english_list(names)} {'is' if len(names) == 1 else 'are'}"
-        state = f"{subject if len(names) <= LISTED_NAMES_MAX else f'{len(names)} addresses are'} not served on {node}"
+        subject = english_list(names) if len(names) <= LISTED_NAMES_MAX else f"{len(names)} addresses"
+        state = f"{subject} {'is' if len(names) == 1 else 'are'} not served on {node}"
         cause, advice = _cause_and_advice(facts, found[0])
-        yield Finding("service.unserved", state, advice, cause, resource=names[0], node=node, impact=Impact.OUTAGE)
+        # Like a service that is down, a stopped part is no fault of its node. Every move stops the parts before their address.
+        at_fault = "" if found[0]["kind"] == "part-stopped" else node
+        yield Finding("service.unserved", state, advice, cause, resource=names[0], node=at_fault, impact=Impact.OUTAGE)
 
 
 def _cause_and_advice(facts: Facts, lapse: LapseJson) -> tuple[str, Advice]:
