@@ -96,8 +96,8 @@ def _try_release(release: str, folder: Path) -> str:
         if finding.what != "dnf removes corosync, pacemaker, pacemaker-cli":
             return f"release {release}: {finding.as_one_line()}\n"
         shutil.rmtree(folder / "root")
-        _install("system", *ours)
-        return "" if "pacemaker-schemas" in _install("pcs", "booth-site") else f"release {release}: pcs lacks its schemas\n"
+        installed = _install("system", *ours) + _install("pcs", "booth-site")
+        return "" if "pacemaker-schemas" in installed else f"release {release}: pcs lacks its schemas\n"
 
 
 def beside_distribution() -> str:
