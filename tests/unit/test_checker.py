@@ -304,9 +304,9 @@ def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None
     assert "78%  R1 two copies" in text  # Two of three pairs are excused for 33.5 s.
 
 
-def route_harms(*entries: Entry) -> set[Harm]:
+def route_harms(*entries: Entry, **settings: bool) -> set[Harm]:
     """Return what these entries break in a pair whose address a provider routes."""
-    configuration = Configuration(("n1", "n2"), 1.5, 2, serves_alone=True, roles={Role("vip"): True})
+    configuration = Configuration(("n1", "n2"), 1.5, 2, serves_alone=True, roles={Role("vip"): True}, **settings)
     configuration.addresses, configuration.routed_addresses = {"vip": "192.0.2.100"}, {"vip"}
     return {each.claim.harm for each in findings(Trace(configuration, [command(1.85, "create vip"), *entries]), END_S)}
 
@@ -340,6 +340,14 @@ def test_failing_api_excuses_a_late_route_but_no_stop() -> None:
     assert route_harms(outage, *SPLIT_PAIR, *routes((52.5, "n2"), (108, "n1"))) == {Harm.MISROUTED}
     restarted = Entry(Seen.ADDRESS, 2, 60, "n1", "vip"), Entry(Seen.ADDRESS, 61, node="n1", subject="vip")
     assert route_harms(outage, *restarted, *routes()) == {Harm.NEEDLESS_STOP, Harm.OUTAGE}
+
+
+@pytest.mark.parametrize(("later_moves", "is_excused"), [([], True), ([(56, "n2"), (58, "n1")], False)])
+def test_holder_may_take_the_route_back_once_from_a_peer_that_has_booted_unheard(later_moves: list, is_excused: bool) -> None:
+    shutdown = Entry(Fault.SHUTDOWN, 40, 40.1, "n2"), Entry(Fault.DEAD, 40.1, 51, "n2", "engine")
+    entries = *SPLIT_PAIR, *shutdown, *routes((52.5, "n2"), (54, "n1"), *later_moves)
+    assert (route_harms(*entries, serves_after_lone_boot=True) == set()) == is_excused
+    assert route_harms(*entries) == {Harm.CONTESTED_ROUTE}
 
 
 def pair_harms(*entries: Entry, **settings: object) -> set[Harm]:

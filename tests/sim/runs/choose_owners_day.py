@@ -29,6 +29,8 @@ RELEASE_LEVELS = (5, 6)
 """The protocol levels of the last two releases, 0.6.0 and 0.7.0."""
 LONE_WAIT_MS = (28_000, 36_000)
 """Long enough for a host that has booted alone to stop waiting for its peer (dc-deadtime), and to act."""
+REROUTE_MS = 200
+"""The witness hears neither node for this long. The checker takes what happens in one moment for a single fault."""
 TAKEOVER_MS = (12_000, 25_000)
 """Long enough for another host to take over and serve."""
 
@@ -196,7 +198,7 @@ class _OwnersDay(Day):
             self._add(0, f"{chance.choice(('stop', 'stop', 'power'))} {first}", apart_ms + 500, f"start {first}")
         change_ms, end_ms = chance.between(*TAKEOVER_MS) + 5_000, chance.between(*TAKEOVER_MS)
         self._add(apart_ms, "cut A B", change_ms + end_ms, "mend A B")
-        self._add(apart_ms, f"cut {second} C", change_ms, f"mend {second} C")
+        self._add(apart_ms, f"cut {second} C", change_ms + REROUTE_MS, f"mend {second} C")
         self._add(apart_ms + change_ms, f"cut {first} C", end_ms, f"mend {first} C")
         if chance.happens(600):
             self._add(apart_ms + change_ms, "power C", chance.between(500, 3_000), "start C")
