@@ -8,7 +8,6 @@ from pathlib import Path
 
 from standfast.client.local_files import RUN_DIR
 from standfast.crm_language.configuration import Configuration
-from standfast.crm_language.declaration_plan import abridged_list
 from standfast.crm_language.declaration_record import read_declaration_record
 from standfast.crm_language.unfinished_apply import unfinished_apply
 from standfast.diagnosis.explain.english_grammar import english_list
@@ -26,6 +25,8 @@ def declaration_findings(configuration: Configuration, local_node: str, run_dir:
         yield Finding("declaration.refused", f"the declaration of {local_node} is not applied", advice, cause, node=local_node)
 
     if unfinished := unfinished_apply(configuration):
+        from standfast.crm_language.declaration_plan import abridged_list  # rarely needed, and slow to import
+
         state = f"an unfinished apply keeps {abridged_list(unfinished.resources)} stopped"
         cause = f"crm configure apply on {unfinished.node} was interrupted, or is still waiting"
         advice = Advice("apply the earlier file to go back, or the new one to finish")
