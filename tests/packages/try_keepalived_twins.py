@@ -205,6 +205,8 @@ class Twins:
         self.first.must(typed("crm configure property maintenance-mode=true"))
         for host in self.ours.nodes:
             host.must(typed("crm cluster stop"))
+        for command in re.findall(r"^# +(ip .*)", self.first.read("/etc/keepalived/web.crm"), re.MULTILINE):
+            self.second.must(command)
         for host in self.ours.nodes:
             if self.site.keeps_keepalived:
                 self._in_folder(host, typed("mv keepalived.conf.vrrp keepalived.conf"))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from standfast.agents.notify.parameters import GENERIC_SCRIPT, SPLIT_HEALED_SCRIPT, NotifyParameters, State
@@ -62,12 +62,15 @@ def add_routing(parameters: NotifyParameters) -> Iterator[Command]:
         yield Command("ip route, ip rule", shell_call(f"{script}exit ${{code:-0}}", ""))
 
 
-def remove_routing(parameters: NotifyParameters) -> Iterator[Command]:
-    """Yield the command that removes the routes and rules, if any are configured. Those that are already gone are no error."""
-    lines = [_ip("rule", "del", rule) for rule in parameters.rules]
-    lines += [_ip("route", "del", route) for route in reversed(parameters.routes)]
-    if lines:
+def remove_routing(routes: Sequence[str], rules: Sequence[str]) -> Iterator[Command]:
+    """Yield the command that removes the routes and rules, if there are any. Those that are already gone are no error."""
+    if lines := removal_lines(routes, rules):
         yield Command("ip route, ip rule", shell_call("; ".join((*lines, "true")), ""))
+
+
+def removal_lines(routes: Sequence[str], rules: Sequence[str]) -> list[str]:
+    """Return one shell command for the removal of each route and rule."""
+    return [*(_ip("rule", "del", rule) for rule in rules), *(_ip("route", "del", route) for route in reversed(routes))]
 
 
 def _ip(kind: str, verb: str, arguments: str) -> str:

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import NamedTuple
 
 from standfast.agents.local_resources import Presence
@@ -106,7 +105,7 @@ class HostState:
         if self.state is State.MASTER:
             routes = tuple(route for route in self.parameters.routes if route not in parameters.routes)
             rules = tuple(rule for rule in self.parameters.rules if rule not in parameters.rules)
-            self.queue.add(commands.remove_routing(replace(self.parameters, routes=routes, rules=rules)))
+            self.queue.add(commands.remove_routing(routes, rules))
             self._repair_due_us = now_us
         self.parameters = parameters
 
@@ -141,7 +140,7 @@ class HostState:
             self._add_routing(now_us)
         elif self.state is State.MASTER:
             self._is_stepping_down = True
-            self.queue.add(commands.remove_routing(self.parameters))
+            self.queue.add(commands.remove_routing(self.parameters.routes, self.parameters.rules))
         self.state = state
         self._backup_scripts_ended_us = None
         self.queue.add(commands.scripts_for_state(self.parameters, state, self._priority))

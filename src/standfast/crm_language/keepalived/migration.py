@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from standfast.agents.notify.commands import removal_lines
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
 from standfast.crm_language.keepalived.markers import marked
 from standfast.crm_language.keepalived.remainder import SOURCE_BESIDE_REMAINDER, conf_without_vrrp, has_load_balancer
@@ -82,6 +83,11 @@ def _steps(hosts: Sequence[Host], placeholders: Sequence[str], *, keeps_keepaliv
     yield "While keepalived runs, without an outage:"
     yield from (f"{number}. {step}" for number, step in enumerate(steps, start=1))
     yield "After a later edit of the files, repeat only the import, with --apply."
+    # keepalived removes only the routes and rules that carry its own protocol number.
+    removals = dict.fromkeys(line for host in hosts for each in host.instances for line in removal_lines(each.routes, each.rules))
+    if removals:
+        yield "For a rollback, after the cluster has stopped, on the host that has these routes and rules:"
+        yield from (f"       {line}" for line in removals)
 
 
 def _remainders(hosts: Sequence[Host]) -> Iterator[list[str]]:

@@ -53,6 +53,9 @@ def _review(session: CommandContext, imported: ImportedText, replacement: Replac
         why = "the files have notify lines that are commented out, as during the migration"
         raise Refused(error("keepalived.commented", what, why, "restore those lines or delete them, and import again"))
     plan = show_plan(session, final, is_agreed=False)
+    if not replacement.owned and not selected_cib_file():
+        # The forecast knows nothing of the addresses that keepalived holds, because no probe has run yet.
+        session.output.info("an address that keepalived holds now is taken over on that host")
     is_guarded = bool(replacement.owned) and not session.options.is_forced and not selected_cib_file()
     if is_guarded and _begins_to_need_stopped_keepalived(plan):
         what, why = "nothing was changed", "the new files need keepalived, and a host without it would hold no address"

@@ -101,6 +101,14 @@ def test_routes_and_rules_become_arguments_of_ip() -> None:
     assert found["rules"] == "from 10.1.0.0/24 table 1 priority 16384; -6 fwmark 1 table 2 priority 9"
 
 
+def test_text_says_how_a_rollback_removes_the_routes_and_rules() -> None:
+    text = pair(instance("virtual_routes {\n10.1.0.0/24 gw 192.0.2.1\n}", "virtual_rules {\nfrom 10.1.0.0/24 table 1\n}")).text
+    assert [line.lstrip("# ") for line in text.splitlines() if " del " in line] == [
+        "ip -4 rule del from 10.1.0.0/24 table 1 priority 16384",
+        "ip -4 route del 10.1.0.0/24 via 192.0.2.1",
+    ]
+
+
 def test_sync_group_is_one_group_and_drops_the_weights_of_its_members() -> None:
     group = "vrrp_sync_group both {\ngroup { 1-in out }\nnotify /etc/tell\n}\n"
     members = instance(TRACKS, name="1-in", address="10.0.0.1\n10.0.0.1/24") + instance(name="out", address="2001:db8::1/64")
