@@ -28,7 +28,13 @@ class ReportedOutage(NamedTuple):
 
 
 def true_outages(facts: Facts, address: str, until_s: float) -> Times:
-    """Return when the client had no answer from a node that ran everything tied to the address, after it first had one."""
+    """Return when the client was not served, from the first time that it was."""
+    served = _served(facts, address)
+    return (Times([(served.begins[0], until_s)]) - served).bridged(RESOLUTION_S) if served else served
+
+
+def _served(facts: Facts, address: str) -> Times:
+    """Return when the client reached a node that passed its checks, and ran everything that is tied to the address."""
     parts = [role for role in facts.related(Role(address)) if not facts.is_address(role)]
     parts += [role for name, role in facts.configuration.followed.items() if name == address]
     served = Times()
@@ -38,14 +44,15 @@ def true_outages(facts: Facts, address: str, until_s: float) -> Times:
         for part in parts:
             here &= facts.ready(part, node)
         served |= here
-    return (Times([(served.begins[0], until_s)]) - served).bridged(RESOLUTION_S) if served else served
+    return served
 
 
 def disagreements(facts: Facts, address: str, reported: Sequence[ReportedOutage], until_s: float) -> Iterator[str]:
     """Yield a sentence for each outage that is missing or invented, or whose length is off by more than the tolerance."""
     truth = true_outages(facts, address, until_s)
     possible = Times((each.begin_s, each.end_s) for each in reported)
-    certain = Times((each.begin_s + each.uncertain_s, each.end_s) for each in reported)
+    first_served_s = min(_served(facts, address).begins, default=until_s)
+    certain = Times((max(first_served_s, each.begin_s + each.uncertain_s), each.end_s) for each in reported)
     tolerance_s = MONITOR_INTERVAL_S + RESOLUTION_S
     for outage in _each_period(truth - truth.touching(_unknowable(facts))):
         if outage.seconds > RESOLUTION_S and not (outage & possible or _is_ridden_out(facts, outage)):

@@ -218,7 +218,7 @@ class ReplayedResourceState:
     """What the history entries read so far say about one resource.
 
     - `on` holds the nodes that reported the resource as running.
-    - `shown_on` is the node that the corrected history last shows as starting the resource or taking it over.
+    - `shown_on` is the node that the corrected history last shows as starting the resource or taking it over, at `shown_us`.
     - `ended` is the entry that began the current outage, if there is one.
     - `is_double` means that the resource runs on both sides of a partition.
     - `is_clone` means that the resource has several instances, so that stopping one is not an outage.
@@ -229,6 +229,7 @@ class ReplayedResourceState:
 
     on: dict[str, None] = field(default_factory=dict)
     shown_on: str = ""
+    shown_us: int = 0
     address: str = ""
     ended: Entry | None = None
     cause: str = ""
@@ -370,6 +371,7 @@ class PlacementReconstructor:
 
         state.on[entry.node] = None
         state.shown_on, state.ended, state.fenced = entry.node, None, ""
+        state.shown_us = entry.at_us
         state.has_failed_to_recover = False
         state.loss = None
         state.address = str(facts.get("address", state.address))
@@ -379,9 +381,12 @@ class PlacementReconstructor:
         """Return the entry of a start, with the outage according to all nodes if its own node has not seen all of it.
 
         A node's own measurement is preferred, because it needs only one clock. But a node that was absent or has restarted
-        has no measurement, or takes a failed attempt at recovery for the beginning of the outage.
+        has no measurement, or takes a failed attempt at recovery for the beginning of the outage. And a node that was cut off
+        does not know that another one has served in the meantime.
         """
         own_ms = start.facts["unserved_ms"] if _has_measured_outage(start.facts) else None
+        if own_ms is not None and _has_missed_a_holder(start, state):
+            own_ms = None
         if state.is_clone or start.repeats > 1 or (own_ms is not None and not state.has_failed_to_recover):
             return start
         whole = self._outage_in_merged_record(start, state)
@@ -449,6 +454,12 @@ class PlacementReconstructor:
             elif not served.on.keys().isdisjoint(members):
                 served.ended = None  # The lost node is back. Unless a start follows, it has run the resource all along.
                 del self._lost[resource]
+
+
+def _has_missed_a_holder(start: Entry, state: ReplayedResourceState) -> bool:
+    """Return True if another node has started the resource within the outage that `start` has measured."""
+    began_us = start.at_us - start.facts["unserved_ms"] * US_PER_MS
+    return state.shown_on not in ("", start.node, start.facts["from"]) and began_us < state.shown_us
 
 
 def _node_names_in_membership_entry(view: Entry, field_name: str) -> tuple[str, ...]:

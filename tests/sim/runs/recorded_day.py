@@ -1,6 +1,6 @@
 """Plays a day while the managers keep their history, and holds that record and `crm doctor` to the checker's trace.
 
-python -m tests.sim.runs.recorded_day FIRST LAST      the drawn days of these seeds, each with one incident
+python -m tests.sim.runs.recorded_day FIRST LAST      for each seed, an owner's day and a day with one incident
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from tests.checker.facts import Facts
 from tests.checker.named_causes import NOTICED_S, Diagnosis, wrong_cause
 from tests.checker.reported_outages import disagreements
 from tests.sim.runs.choose_day import CALM_MS, choose_day
+from tests.sim.runs.choose_owners_day import choose_owners_day
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import RunPlan
 from tests.sim.world.kept_record import KeptRecord, run_doctor
@@ -43,8 +44,8 @@ def faults_of_record(plan: RunPlan) -> list[str]:
 def main(first: int, last: int) -> int:
     failed = 0
     for seed in range(first, last + 1):
-        plan = choose_day(seed, is_live=True)
-        found = faults_of_record(replace(plan, safety_ms=plan.safety_ms - CALM_MS // 2))
+        plans = choose_owners_day(seed), choose_day(seed, is_live=True)
+        found = [fault for plan in plans for fault in faults_of_record(replace(plan, safety_ms=plan.safety_ms - CALM_MS // 2))]
         failed += bool(found)
         print(f"seed {seed}: {'; '.join(found) or 'the record is true'}", flush=True)
     return int(failed > 0)

@@ -225,3 +225,14 @@ def test_stop_of_a_member_during_a_move_is_no_fault_of_its_node() -> None:
     site.services.takes_s["web stop"] = 5
     site.cluster.shell.force("resource move site n2")
     assert [(each.code, each.node) for each in find_problems(Facts(site.cluster.status("n1")))] == [("service.unserved", "")]
+
+
+def test_outage_does_not_include_the_time_in_which_the_other_side_of_a_split_served() -> None:
+    entries = record(
+        ("a", 1, "taken", VIP | {"cause": "started"}),
+        ("a", 100, "released", VIP),
+        ("b", 107, "taken", VIP | {"from": "a", "cause": "node-lost", "unserved_ms": 7_000}),
+        ("b", 132, "released", VIP),
+        ("a", 139, "taken", VIP | {"from": "a", "cause": "moved", "unserved_ms": 39_000}),
+    )
+    assert [(each.source, each.unserved_ms) for each in failovers(entries)] == [("a", 7_000), ("b", 7_000)]
