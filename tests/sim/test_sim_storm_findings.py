@@ -80,8 +80,12 @@ def test_reinstalled_host_may_set_aside_the_changes_that_it_took_before_it_met_t
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash before a promotion")
 def test_replica_that_crashes_during_a_slow_demotion_is_not_promoted() -> None:
-    trace_without_findings("""nodes=2 two_node=yes resources=vip+db
+    run = play_day("""nodes=2 two_node=yes resources=vip+db
         at 3s cast db; at 3s slow db demote 13000; at 4s standby B A on; at 5s crash-service B db; safety 19s""")
+    trace = run.world.recorder.trace
+    (crash,) = trace.entries(Fault.CRASH)
+    calls = [call for call in trace.entries(Seen.CALL, node=crash.node, subject="db") if call.begin_s > crash.begin_s]
+    assert [call.action for call in calls if call.action != "monitor"][:1] != ["promote"]
 
 
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: deaf holder")

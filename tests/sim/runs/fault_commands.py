@@ -428,7 +428,9 @@ class FaultCommands:
 
     def source_routes(self, node: NodeId) -> None:
         kernel = self.world.machines[node].kernel
-        if kernel.is_running and ADDRESS in kernel.held and node not in self.world.invariants.by_hand:
+        held = kernel.held.get(ADDRESS)
+        is_in_subnet = held is not None and held.seen.interface == NIC and kernel.has_subnet  # IPsrcaddr needs that.
+        if kernel.is_running and is_in_subnet and node not in self.world.invariants.by_hand:
             kernel.routes = {network: replace(route, source=ADDRESS) for network, route in kernel.routes.items()}
             kernel.add_route(ADDED_ROUTE)
 
