@@ -101,6 +101,12 @@ def test_old_holder_that_resumes_during_a_split_leaves_the_route_to_its_peer(fau
     assert (site.provider.moves, len(site.holders())) == ([site.standby], 2)
 
 
+def test_thawed_holder_does_not_take_the_route_while_its_address_is_down() -> None:
+    site = Site(PAIR)
+    site.play("cast vip", "freeze A", "cut 1 2", 25_000, "thaw A", 1_500)
+    assert site.provider.moves == [site.standby]
+
+
 @pytest.mark.parametrize("split_ms", [2_700, 40_000])
 def test_old_holder_takes_the_route_back_from_a_peer_that_loses_its_power_during_a_split(split_ms: int) -> None:
     site = Site(PAIR)

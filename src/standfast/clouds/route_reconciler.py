@@ -9,7 +9,7 @@ both nodes hold the address, and neither can tell a live peer from a dead one:
 
 Only one side corrects, so the route does not go back and forth. If both have claimed, a small budget ends the contest.
 A restarted manager claims only if its predecessor had not finished the claim, and does not correct during that split.
-Nor does a host that has booted alone correct: no call of its peer can still be under way, so only a live peer moves the route.
+Nor does a host correct that has booted alone or resumed after a pause: it claims once, and a live peer then takes the route back.
 
 A node that leaves the route alone has *ceded* it. It keeps asking whether the other server is off, and takes the route if so.
 It makes no new claim when its address resumes after a pause, because the pause says nothing about the peer.
@@ -310,7 +310,7 @@ class RouteReconciler:
     def _begin_claim(self, now_us: int, route: _Route, onset: Onset) -> None:
         route.is_held = True
         route.is_claiming = route.facts.address.ip not in self._finished_claims
-        may_meet_late_call = not (self._is_sure or self._has_booted_alone or onset is Onset.FOUND)
+        may_meet_late_call = onset is Onset.STARTED and not (self._is_sure or self._has_booted_alone)
         route.corrections_left = CORRECTIONS_IN_A_SPLIT if route.is_claiming and may_meet_late_call else 0
         route.failures = route.releases_left = 0
         route.forget_route_to_here()

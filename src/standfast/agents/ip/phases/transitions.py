@@ -120,9 +120,12 @@ def suspend(step: Step, phase: Assigned, reason: ExitReason) -> Suspended:
 
 
 def suspend_after_lapse(step: Step, phase: Leased, reason: ExitReason) -> Suspended:
-    """Remove an address whose lease has run out. If it is back in a moment, the cluster has nothing to act on."""
+    """Remove an address whose lease has run out. If it is back in a moment, the cluster has nothing to act on.
+
+    An address with `routed_by` is reported at once. Otherwise the manager would take its route back from the new holder.
+    """
     suspended = _take_down(step, phase, reason, "it returns by itself, unless another node has taken it over")
-    if (run := pending_run(phase)) is None:
+    if (run := pending_run(phase)) is None and phase.assignment.parameters.routed_by is None:
         suspended.report_us = step.now_us + UNREPORTED_LAPSE_US_MAX
     else:
         report_suspension(step, suspended, run)
