@@ -13,7 +13,9 @@ _TIMEOUT_REASON_PATTERN = re.compile(
     rf"(?:{REQUEST_TIMEOUT_REASON}|Fence agent did not complete within \d+ ms|no answer in time to [^;]*)$"
 )
 NO_DEVICE_REASON = "No fence device"
-_NO_DEVICE_REASON_PATTERN = re.compile(rf"{NO_DEVICE_REASON}|(?:.*; )?\S+: \S+ does that on \S+ itself only")
+_NO_DEVICE_REASON_PATTERN = re.compile(
+    rf"{NO_DEVICE_REASON}|(?:.*; )?\S+: (?:\S+ does that on \S+ itself only|/\S+/fence_\S+: No such file or directory)"
+)
 
 
 def agent_timeout_reason(timeout_ms: int) -> str:
@@ -32,7 +34,7 @@ def only_on_target_reason(agent: str, target: str) -> str:
 
 
 def is_lack_of_device(reason: str) -> bool:
-    """Return True if the fencing failed because no device is configured for the target, or its device runs only there."""
+    """Return True if the fencing failed because the target has no device, or the agent is missing or runs only there."""
     return _NO_DEVICE_REASON_PATTERN.fullmatch(reason) is not None
 
 

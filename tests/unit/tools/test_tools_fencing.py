@@ -207,7 +207,12 @@ def test_stonith_admin_metadata_exits_with_no_such_object_for_an_unknown_agent(m
 
 @pytest.mark.parametrize(
     ("reason", "exit_code"),
-    [("No fence device", 105), ("n2: no; n2: fence_scsi does that on n1 itself only", 105), ("n2: the device says no", 1)],
+    [
+        ("No fence device", 105),
+        ("n2: /usr/sbin/fence_x: No such file or directory", 105),
+        ("n2: no; n2: fence_scsi does that on n1 itself only", 105),
+        ("n2: the device says no", 1),
+    ],
 )
 def test_stonith_admin_exits_with_105_only_if_no_device_can_act(
     reason: str, exit_code: int, monkeypatch: pytest.MonkeyPatch
