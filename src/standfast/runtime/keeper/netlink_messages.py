@@ -33,7 +33,7 @@ RENEWAL_SEQUENCE = 0xFFFF_FFFF
 
 _INFINITE_LIFETIME = 0xFFFF_FFFF
 INET, INET6 = 2, 10
-TABLE_MAIN, _UNICAST, _SCOPE_LINK = 254, 1, 253
+TABLE_MAIN, _UNICAST, _SCOPE_LINK, _SCOPE_HOST = 254, 1, 253, 254
 # These RTPROT_* values say who created a route: the kernel, a boot script, an administrator, DHCP or an IPv6 router.
 # Routes with other values belong to routing daemons, which restore their own routes.
 BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP, _BY_ROUTER = 2, 3, 4, 16, 9
@@ -384,7 +384,9 @@ def build_add_route_request(route: RouteWithSourceAddress, sequence: int) -> byt
 def _address_header_and_attributes(ip: str, prefix: int, interface_index: int) -> tuple[bytes, list[tuple[int, bytes]]]:
     family = INET6 if ":" in ip else INET
     packed = inet_pton(AF_INET6 if family == INET6 else AF_INET, ip)
-    return _IFADDRMSG.pack(family, prefix, 0, 0, interface_index), [(_IFA_LOCAL, packed), (_IFA_ADDRESS, packed)]
+    # The kernel refuses a second address in a subnet with another scope, and 127.0.0.1 has the scope `host` (ip-address(8)).
+    scope = _SCOPE_HOST if ip.startswith("127.") else 0
+    return _IFADDRMSG.pack(family, prefix, 0, scope, interface_index), [(_IFA_LOCAL, packed), (_IFA_ADDRESS, packed)]
 
 
 def _build_request(

@@ -210,6 +210,12 @@ def test_netlink_request_to_add_an_address_parses_back_into_the_same_address() -
     ) == netlink_messages.Address(7, "fd00::100", 64, "", None, frozenset())
 
 
+def test_netlink_request_gives_only_a_loopback_address_the_scope_host() -> None:
+    loopback = PutAddress("lo", "127.0.0.3", 8, None, None, None, None, noprefixroute=False, nodad=False, before_us=0)
+    scope_offset = 16 + 3  # After the netlink header, and the family, prefix and flags of `ifaddrmsg`.
+    assert [netlink_messages.build_add_address_request(put, 1, 1)[scope_offset] for put in (loopback, PUT)] == [254, 0]
+
+
 def test_netlink_cache_tracks_link_messages_but_ignores_bridge_port_messages() -> None:
     name = struct.pack("=HH", 9, 3) + b"eth0\0\0\0\0"
     mac = struct.pack("=HH", 10, 1) + MAC + b"\0\0"
