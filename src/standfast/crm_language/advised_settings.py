@@ -110,7 +110,8 @@ def _warn_of_missing_monitor(primitive: Element, agents: AgentMetadataLookup) ->
     if (monitor := next(advised, None)) is not None:
         name = primitive.get("id")
         timing = ":".join(map(_with_unit, filter(None, (monitor.interval, monitor.timeout))))
-        remedy = f"crm configure monitor {quoted(name)} {timing}, or from now on: crm options set core.has_ra_advised_op yes"
+        remedy = f"crm configure monitor {quoted(name)} {quoted(timing)}"
+        remedy += ", or from now on: crm options set core.has_ra_advised_op yes"
         yield warning("crm.no-monitor", f"{name} has no monitor", "its failure would go unnoticed", remedy)
 
 
