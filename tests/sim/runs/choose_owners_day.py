@@ -149,7 +149,7 @@ class _OwnersDay(Day):
                 self._add(0, SILENT[0].format(other), for_ms, SILENT[1].format(other))
             case "off" if other != node:
                 self._add(0, f"power {other}", for_ms, f"start {other}")
-        self._add(chance.below(for_ms), f"restart-engine {node} {chance.choice((150, 400, 700, 3_000))}")
+        self._add(chance.below(for_ms), f"restart-engine {node} {chance.choice((150, 700, 2_000, 3_000))}")
 
     def _holder_returns(self) -> None:
         """Let the holder be away until another host has taken over. Often it cannot hear that host when it is back."""
