@@ -86,7 +86,7 @@ def test_last_host_stays_the_last_if_an_operator_stops_the_service(stop: str, st
 def test_service_of_a_node_stopped_in_maintenance_starts_nowhere_else_after_a_restart(
     restart: tuple[str | int, ...], nodes: int
 ) -> None:
-    cluster = pair(nodes=nodes, two_node=nodes == 2)
+    cluster = pair("svc", nodes=nodes, two_node=nodes == 2)
     cluster.play("maintenance 1 n1 true", 1000, "stop 1", 4000)
     third_goes, third_returns = (["power 3"], ["start 3"]) if nodes == 3 else ([], [])
     cluster.play(*third_goes, *restart, 2000, *third_returns, DEADTIME_MS + 3000)
@@ -110,12 +110,10 @@ def test_absent_node_in_maintenance_that_ran_nothing_holds_nothing_up() -> None:
     assert runs_service_after_lone_boot(cluster, A)
 
 
-def test_node_that_wins_qnetd_waits_for_a_peer_that_it_once_saw_shut_down() -> None:
-    cluster = pair(two_node=False, qnetd=True, lan="apart")
-    cluster.play("stop 1", 3000, "cut 1 2", "qnetd cut 2", 30_000)
-    cluster.play("start 1", DEADTIME_MS)
-    cluster.play("qnetd cut 1", "qnetd mend 2")
-    for _ in range(3000):
-        cluster.play(10)
-        assert len(cluster.running()) <= 1
-    assert cluster.running() == [B]
+def test_node_that_regains_qnetd_no_longer_relies_on_having_seen_its_peer_shut_down() -> None:
+    cluster = pair("svc", two_node=False, qnetd=True, lan="apart")
+    cluster.play("stop 1", 10_000)
+    controller = cluster.world.machines[B].node.controller
+    assert controller.is_no_host_lost
+    cluster.play("qnetd cut 2", 25_000, "qnetd mend 2", 25_000)
+    assert (cluster.running(), controller.is_no_host_lost) == ([B], False)

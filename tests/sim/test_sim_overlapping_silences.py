@@ -27,13 +27,8 @@ def test_pause_of_all_hosts_moves_nothing_if_the_holder_resumes_first(holder_pau
     assert stays_put(cluster, "freeze all", holder_pause_ms, "thaw 1", 1000, "thaw 2", "thaw 3", 8000)
 
 
-@pytest.mark.parametrize(
-    ("nodes", "policy", "blipping", "frozen_ms"),
-    [(3, "stop", 1, 4500), (3, "stop", 1, 7000), (4, "stop", 1, 7000), (4, "ignore", 2, 7000)],
-)
-def test_node_that_falls_silent_during_another_nodes_blip_costs_that_node_nothing(
-    nodes: int, policy: str, blipping: int, frozen_ms: int
-) -> None:
-    cluster = Cluster(1, QUIET, ClusterSettings(nodes=nodes, policy=policy, resources="vip+svc"))
-    blip = f"isolate {blipping}", 1500, "freeze 3", 500, f"rejoin {blipping}"
-    assert stays_put(cluster, *blip, frozen_ms - 500, "thaw 3", 3000)
+@pytest.mark.parametrize("frozen_ms", [5000, 7000])
+def test_node_whose_link_has_returned_stays_a_member_if_another_fell_silent_meanwhile(frozen_ms: int) -> None:
+    """Alone in a view, node 4 would start a second copy."""
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=4, policy="ignore", resources="svc"))
+    assert stays_put(cluster, "isolate 4", 1000, "freeze 3", 1000, "rejoin 4", frozen_ms - 1000, "thaw 3", 3000)
