@@ -48,6 +48,7 @@ ALLOWED_LINES = {
     "executor/exit_status.py": "import signal",  # only looks up signal names
     "web/page_frame.py": "from urllib.parse",  # only quotes URLs
     "agents/check/health_checks.py": "from urllib.parse",  # only parses URLs
+    "base/secret_values.py": "from urllib.parse",  # only quotes a secret as a URL would
 }
 
 

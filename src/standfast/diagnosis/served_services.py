@@ -125,7 +125,8 @@ class _ServiceReader:
         self._checks = {check.attribute: check for check in self._configured_checks()}
         self._rule_attributes: dict[str, set[str]] = {}
         for location in root.iterfind("configuration/constraints/rsc_location[rule]") if self._checks else ():
-            names = {each.get("attribute", each.get("score-attribute")) or "" for each in location.iter("rule", "expression")}
+            names = [each.get("attribute", "") for each in location.iter("expression")]
+            names += [each.get("score-attribute", "") for each in location.iter("rule")]
             for owner in (location.get("rsc", ""), *(each.get("id", "") for each in location.iter("resource_ref"))):
                 self._rule_attributes.setdefault(owner, set()).update(names)
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import calendar
-import time
 from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
 
 from standfast.base import exit_reasons
 from standfast.base.agent_names import ADDRESS_AGENTS
@@ -161,7 +160,7 @@ def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_
 def _seconds_of(ctime: str) -> int:
     """Return the Unix time of the CIB's `cib-last-written`, which is in UTC, or 0 if it has another form."""
     try:
-        return calendar.timegm(time.strptime(ctime))
+        return int(datetime.strptime(ctime, "%a %b %d %H:%M:%S %Y").replace(tzinfo=UTC).timestamp())
     except ValueError:
         return 0
 
