@@ -6,7 +6,8 @@ afterwards, and a NOTICE names something that works.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import re
+from collections.abc import Callable, Iterator, Sequence
 
 from lxml.etree import _Element as Element
 
@@ -32,6 +33,13 @@ from standfast.scheduler.verify_configuration import verify_cib
 LISTED_NAMES_MAX = 8
 """A finding names at most this many resources or changes, so that it stays readable."""
 
+PARAMETERS_NEW_IN_0_7: dict[tuple[str, str, str], tuple[str, ...]] = {
+    FAILOVER_IP: ("routed_by", "api_token"),
+    HEALTH_CHECK_AGENT: ("user", "init_fail"),
+}
+"""The parameters of the built-in agents that releases before 0.7.0 lack."""
+
+_PACKAGE_VERSION_PATTERN = re.compile(r"[_-](?P<major>\d+)\.(?P<minor>\d+)\.(?P<patch>\d+)(?P<dev>[~.]dev)?")
 _KEEP_COROSYNC_REMEDY = "keep Corosync: add `standfast { engine: corosync }` to corosync.conf on every node (docs/engines.md)"
 _LAST_NODE_IS_RESET = "the last node of the old cluster loses quorum, and its watchdog would reset it"
 
@@ -89,7 +97,7 @@ def check_migration_to_pacemaker(facts: MigrationCheckInput) -> list[Report]:
 
 
 def check_downgrade(facts: MigrationCheckInput, *, is_running: bool) -> list[Report]:
-    """Return the findings for a move to the previous release of Standfast, which knows every setting of this one."""
+    """Return the findings for a move to any older release of Standfast. A stopped node has only its stored CIB."""
     if not is_running:
         return []
     remedy = "run crm cluster stop --all, then this command on every node"
@@ -98,6 +106,33 @@ def check_downgrade(facts: MigrationCheckInput, *, is_running: bool) -> list[Rep
     if _is_fenced_by_watchdog_alone(facts):
         return [error("downgrade.running", "the cluster fences by watchdog alone", _LAST_NODE_IS_RESET, remedy)]
     return [*_sbd_findings(facts), *_cluster_state_findings(facts), *_history_findings(facts, is_carried_over=True)]
+
+
+def check_settings_for_older_release(facts: MigrationCheckInput, package_names: Sequence[str]) -> list[Report]:
+    """Return a finding for each setting that the release in these package files would refuse or misread.
+
+    The findings are only warnings if no file's name shows a version.
+    """
+    versions = [found for name in package_names if (found := _PACKAGE_VERSION_PATTERN.search(name))]
+    if not versions:
+        return [report._replace(severity=Severity.WARNING) for report in _settings_new_in_0_7(facts)]
+    oldest = min((int(each["major"]), int(each["minor"]), int(each["patch"]), not each["dev"]) for each in versions)
+    return list(_settings_new_in_0_7(facts)) if oldest < (0, 7, 0, True) else []
+
+
+def _settings_new_in_0_7(facts: MigrationCheckInput) -> Iterator[Report]:
+    for witness in (node for node in facts.config.nodelist if node.is_witness):
+        what = "releases before 0.7.0 have no witness"
+        yield error("downgrade.feature", what, "", f"crm cluster remove {quoted(witness.name)}")
+    for primitive in facts.cib.iterfind("configuration/resources//primitive"):
+        resource_id, agent = primitive.get("id") or "", agent_of(primitive)
+        if agent == NOTIFY_AGENT:
+            what = f"releases before 0.7.0 lack the agent {':'.join(agent)} of {resource_id}"
+            yield error("downgrade.feature", what, "", f"crm configure delete --force {quoted(resource_id)}")
+        for name in PARAMETERS_NEW_IN_0_7.get(agent, ()):
+            if name in parameters_of(primitive):
+                what = f"releases before 0.7.0 lack the parameter {name} of {resource_id}"
+                yield error("downgrade.feature", what, "", f"crm resource param {quoted(resource_id)} delete {quoted(name)}")
 
 
 def _as_blocking_finding(report: Report) -> Report:

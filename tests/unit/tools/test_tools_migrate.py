@@ -18,6 +18,7 @@ from standfast.diagnosis.migration_check import (
     check_downgrade,
     check_migration_to_pacemaker,
     check_migration_to_standfast,
+    check_settings_for_older_release,
 )
 from standfast.engine.view_numbers import encode_view_number_file
 from standfast.tools.migrate import command, downgrade, move, stacks
@@ -330,24 +331,37 @@ def downgrade_blockers(found: MigrationCheckInput, *, is_running: bool) -> list[
     return [report.remedy for report in check_downgrade(found, is_running=is_running) if report.severity is Severity.ERROR]
 
 
-@pytest.mark.parametrize("is_running", [True, False])
 @pytest.mark.parametrize(
-    "resource",
+    ("resource", "remedies"),
     [
-        primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", routed_by="hetzner"),
-        primitive("ocf:standfast:check", check="true", user="nobody"),
-        primitive("ocf:standfast:notify"),
+        (primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9"), []),
+        (primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", routed_by="hetzner"), ["crm resource param x delete routed_by"]),
+        (primitive("ocf:standfast:check", check="true", user="nobody"), ["crm resource param x delete user"]),
+        (primitive("ocf:heartbeat:Dummy", user="nobody"), []),
+        (primitive("ocf:standfast:notify"), ["crm configure delete --force x"]),
     ],
 )
-def test_downgrade_is_not_blocked_by_what_the_last_release_has(resource: str, is_running: bool) -> None:
-    assert downgrade_blockers(facts(running_cib(resource)), is_running=is_running) == []
+def test_downgrade_is_blocked_only_by_what_the_older_release_lacks(resource: str, remedies: list[str]) -> None:
+    found = facts(running_cib(resource))
+    assert [report.remedy for report in check_settings_for_older_release(found, ["standfast_0.6.0_amd64.deb"])] == remedies
+    assert check_settings_for_older_release(found, ["standfast_0.7.0_amd64.deb"]) == []
+    assert downgrade_blockers(found, is_running=True) == []
 
 
-def test_downgrade_is_not_blocked_by_a_witness() -> None:
+@pytest.mark.parametrize(
+    ("packages", "severities"),
+    [
+        (["standfast-engine_0.6.0_all.deb"], [Severity.ERROR]),
+        (["standfast_0.7.0~dev0+git20261201.ge956a59f_amd64.deb"], [Severity.ERROR]),
+        (["standfast-0.7.0-1.x86_64.rpm"], []),
+        ([], [Severity.WARNING]),
+    ],
+)
+def test_witness_blocks_a_downgrade_to_a_release_before_0_7(packages: list[str], severities: list[Severity]) -> None:
     witness = "node {\nname: third\nnodeid: 3\nring0_addr: 192.0.2.3\nwitness: yes\n}\n"
     conf = f"totem {{\nversion: 2\n}}\nnodelist {{\n{NODES}{witness}}}\nquorum {{\nprovider: corosync_votequorum\n}}\n"
     found = replace(facts(running_cib()), config=parse_config(conf.encode(), "corosync.conf"))
-    assert downgrade_blockers(found, is_running=True) == []
+    assert [report.severity for report in check_settings_for_older_release(found, packages)] == severities
 
 
 @pytest.mark.parametrize("found", [facts(running_cib(second="offline")), replace(facts(running_cib()), sbd=SbdSettings())])

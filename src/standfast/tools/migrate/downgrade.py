@@ -22,7 +22,7 @@ from standfast.cli.option_parser import ParsedOptions, option, parse_options
 from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.local_files import STATE_DIR
 from standfast.config.cluster_config import ClusterConfig
-from standfast.diagnosis.migration_check import check_downgrade
+from standfast.diagnosis.migration_check import check_downgrade, check_settings_for_older_release
 from standfast.diagnosis.migration_state import CheckedPlan, is_cib_empty
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE
 from standfast.engine.embedded.lone_run import LONE_RUN_FILE
@@ -112,7 +112,11 @@ def _run_downgrade_command(argv: Sequence[str]) -> int:
     cib = this_release.cib() if is_running else _stored_cib()
     # If the node has restarted after an interrupted downgrade, its CIB is empty, and the saved one was checked before.
     is_resuming = UNFINISHED_MIGRATION_CIB_PATH.exists() and is_cib_empty(cib)
-    findings = [] if is_resuming else check_downgrade(command.gather_check_input(cib, config, files), is_running=is_running)
+    findings = []
+    if not is_resuming:
+        facts = command.gather_check_input(cib, config, files)
+        findings += check_settings_for_older_release(facts, [os.path.basename(path) for path in files])
+        findings += check_downgrade(facts, is_running=is_running)
     packages = command.packages_to_install(OlderRelease(config), config, files)
     findings += command.package_findings(OlderRelease(config), config, packages, is_downgrade=True)
     say(command.format_findings([report for report in findings if report.severity is not Severity.NOTICE]))
