@@ -11,8 +11,6 @@ before any operation that changes the resource.
 
 from __future__ import annotations
 
-from lxml.etree import _Element as Element
-
 from standfast.base.ids import NodeId
 from standfast.controller.manager_messages import (
     ExecuteOperation,
@@ -69,6 +67,6 @@ class PendingOperations:
         for operations in self._by_node.values():
             operations.pop(key, None)
 
-    def on_manager_present(self, sender: NodeId, present: ManagerPresent, _root: Element | None = None) -> None:
+    def on_manager_present(self, sender: NodeId, present: ManagerPresent) -> None:
         """Replace the operations of `sender` with those that it has announced."""
         self._by_node[sender] = {operation.key: operation for operation in present.operations}

@@ -81,7 +81,7 @@ class CoordinatorRole:
         self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start)
         if sender in self._managers.present_node_ids:
             self._managers.merge.on_manager_present(present, is_late=self._managers.coordinator is not None)
-        self.pending.on_manager_present(sender, present, self._replica.cib.root)
+        self.pending.on_manager_present(sender, present)
         if sender == self._managers.coordinator:
             self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
         if self._managers.is_coordinator:
