@@ -158,6 +158,11 @@ def test_address_that_is_up_stays_when_its_check_fails() -> None:
     assert not [each for each in schedule(root, 1_800_000_000).graph.actions if each.operation == "stop"]
 
 
+def test_status_gives_the_reason_of_the_service_for_an_address_that_waits_with_it() -> None:
+    advisor = Advisor(SchedulerInput(lone_cib(f'<group id="g">{IP.format("")}{SERVICE}</group>'), 1_800_000_000, str))
+    assert "its data may be older than that of b" in str(advisor.advise_on_outage("ip"))
+
+
 def test_status_says_that_an_address_waits_for_its_service() -> None:
     root = lone_cib(IP.format("") + CHECK.format(""), constraints=FOLLOWS_CHECK, started={"check": 0}, check_result="0")
     advisor = Advisor(SchedulerInput(root, 1_800_000_000, str))

@@ -193,7 +193,7 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
         peer = " and ".join(node.name for node in context.cluster.nodes if node.kind == "member" and not node.online)
         what = f"this host booted alone, and its data may be older than that of {peer}"
         remedy = f"start {peer}; only if it is off and has no newer data, run corosync-quorumtool -W here"
-        if rsc.uses_builtin_ipaddr2 and "requires" not in rsc.meta:
+        if rsc.uses_builtin_ipaddr2 and not rsc.waits_with_service and "requires" not in rsc.meta:
             what = f"this host booted alone, and {peer} may be serving {rsc.id}; it waits until its service works here"
         elif is_plain_clone(context.cluster, rsc):
             clone = rsc.outermost_parent().id
