@@ -145,7 +145,7 @@ def test_witness_that_is_turned_off_is_no_host() -> None:
     "name", ["STANDFAST_CHEK", "STANDFST_CHECK", "standfast_check", "STANDFAST-CHECK", "\ufeffSTANDFAST_CHECK", "STANDFASTCHECK"]
 )
 def test_mistyped_variable_is_an_error_but_those_of_kubernetes_are_not(name: str) -> None:
-    others = ("STANDFAST_PORT_80_TCP", "STANDFAST_WEB_SERVICE_HOST", "STANDFAST_CONFIG", "HOME", "STANDARD_OUTPUT", "_")
+    others = ("STANDFAST_PORT_80_TCP", "STANDFAST_WEB_SERVICE_HOST", "STANDFAST_METADATA_URL", "HOME", "STANDARD_OUTPUT", "_")
     (report,) = unknown_variable_errors(dict.fromkeys((name, *others), "x"))
     assert "STANDFAST_CHECK" in report.remedy
 

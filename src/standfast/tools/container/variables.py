@@ -24,7 +24,7 @@ WORDS_FOR_NONE = FALSE_SPELLINGS | {"none", "null", "~"}
 
 PREFIX_SIMILARITY_MIN = 0.85
 """A name whose first word has at least this similarity (0 to 1) to the prefix was meant for Standfast."""
-_OTHER_VARIABLES_PATTERN = re.compile(rf"{PREFIX}(CONFIG|RUN_DIR|STATE_DIR|(\w+_)?SERVICE_\w+|(\w+_)?PORT(_\w+)?)")
+_OTHER_VARIABLES_PATTERN = re.compile(rf"{PREFIX}(CONFIG|RUN_DIR|STATE_DIR|METADATA_URL|(\w+_)?SERVICE_\w+|(\w+_)?PORT(_\w+)?)")
 """Matches the variables of the daemons, and those that Kubernetes sets for services such as standfast or standfast-web."""
 _QUOTED_PATTERN = re.compile("\"([^\"]*)\"|'([^']*)'|\u201c([^\u201d]*)\u201d|\u2018([^\u2019]*)\u2019")
 
