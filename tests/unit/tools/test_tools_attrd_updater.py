@@ -45,3 +45,8 @@ def test_empty_node_name_is_refused_instead_of_meaning_the_local_node(cib: Manag
 def test_name_without_a_command_is_a_query(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["-n", "pingd", "-N", "node1"]) == 0
     assert capsys.readouterr().out == 'name="pingd" host="node1" value="100"\n'
+
+
+def test_doubled_delay_option_of_sysinfo_is_understood(cib: ManagerClient) -> None:
+    assert main(["-d", "-d", "0", "-S", "status", "-n", "pingd", "-B", "5", "-N", "node1"]) == 0
+    assert in_force(cib) == {"node1": "5"}

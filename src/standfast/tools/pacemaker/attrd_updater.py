@@ -95,7 +95,10 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
 def _update_if_private_or_dampened(manager: ManagerClient, options: ParsedOptions, command: str, node: str) -> bool:
     """Ask the manager to change a private or dampened attribute, and return True. A CIB file has no such attributes."""
     name = options.value("name")
-    delay = {"delay_ms": _parse_delay_ms(options.value("delay"))} if options.value("delay") else {}
+    delay_text = options.value("delay")
+    if delay_text == "-d" and options.rest:  # The agent SysInfo of Pacemaker 3.0.0 passes `-d -d 0`.
+        delay_text = options.rest[0]
+    delay = {"delay_ms": _parse_delay_ms(delay_text)} if delay_text else {}
     if manager.file or "utilization" in options:
         return False
     stored = _transient_attributes_xpath(node)
