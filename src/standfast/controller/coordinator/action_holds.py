@@ -62,8 +62,7 @@ class ActionHolds:
         was_quorate, self._is_quorate = self._is_quorate, event.quorum.quorate
         if self._is_quorate:
             self._clones_run_until_us = 0
-        elif was_quorate and (event.stopping_until_us or NO_CLUSTER_LAYER_FLAG in event.quorum.flags):
-            # Lost nodes or a crashed engine may be back in a moment, unlike nodes that have left gracefully.
+        elif was_quorate and _may_quorum_return_soon(event):
             self._clones_run_until_us = self._out.now.us + CLONE_STOP_DELAY_US
 
     def find_hold(self, action: Action) -> Hold | None:
@@ -162,6 +161,12 @@ class ActionHolds:
     def on_published(self, sender: NodeId, actions: tuple[HeldAction, ...]) -> None:
         if sender == self._managers.coordinator and not self._managers.is_coordinator:
             self.shown = actions
+
+
+def _may_quorum_return_soon(loss: ViewInstalled | QuorumChanged) -> bool:
+    """Return True if quorum has gone with a lost node, the witness or the engine, and not with a node that left gracefully."""
+    is_witness_lost = isinstance(loss, ViewInstalled) and not loss.view.left
+    return bool(loss.stopping_until_us) or is_witness_lost or NO_CLUSTER_LAYER_FLAG in loss.quorum.flags
 
 
 def _runs_on_every_node(action: Action, node_count: int) -> bool:
