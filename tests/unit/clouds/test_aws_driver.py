@@ -27,6 +27,7 @@ def aws(monkeypatch: pytest.MonkeyPatch) -> Iterator[SimpleNamespace]:
     monkeypatch.setenv("STANDFAST_METADATA_URL", api.url)
     monkeypatch.setenv("AWS_ENDPOINT_URL", api.url)
     admin = boto3.Session("admin-key", "admin-secret", region_name=REGION).client("ec2")
+    admin.describe_network_interfaces()  # moto loads its handlers at the first request, which outlasts the driver's timeout.
     yield SimpleNamespace(api=api, admin=admin, me=api.interface_id(1), peer=api.interface_id(2))
     api.close()
 
