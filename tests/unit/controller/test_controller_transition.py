@@ -62,10 +62,11 @@ def test_aborted_transition_ends_only_after_its_running_actions_finish() -> None
 
 
 ADDRESS_MOVE = Graph(tuple(each if each.id == 2 else replace(each, agent=FAILOVER_IP) for each in MOVE.actions))
+ADDRESS_RESTART = Graph(tuple(replace(each, node="n1") for each in ADDRESS_MOVE.actions))
 
 
-@pytest.mark.parametrize(("graph", "started"), [(ADDRESS_MOVE, ["start on n2"]), (MOVE, [])])
-def test_change_of_the_status_spares_only_the_start_of_an_address_whose_stop_has_begun(graph: Graph, started: list[str]) -> None:
+@pytest.mark.parametrize(("graph", "started"), [(ADDRESS_MOVE, ["start on n2"]), (ADDRESS_RESTART, []), (MOVE, [])])
+def test_change_of_the_status_spares_only_the_start_of_an_address_that_is_moving(graph: Graph, started: list[str]) -> None:
     run = RunningTransition(graph, 0, "u")
     run.start_ready_actions()
     for _ in range(2):

@@ -62,7 +62,7 @@ class RunningTransition:
     Pacemaker also starts a resource of priority INFINITY after the preceding stop has failed. In Standfast, only notifications
     can follow a failure.
 
-    An abort may spare the start of a failover IP whose stop has begun. The keepers may already have handed that address over
+    An abort may spare the start of a moving failover IP whose stop has begun. The keepers may already have handed it over
     (agents/ip/direct_handover.py), and a next plan that chose another node would take it from its clients a second time.
 
     Invariants (`check`):
@@ -196,8 +196,9 @@ class RunningTransition:
         for stop in stops:
             if stop.resource not in starts:  # Adjacent addresses share their answer.
                 starts |= self._starts_waiting_only_for(stop)
-        stopped = {each.resource for each in self.graph.actions if each.operation == "stop" and each.id in self._started}
-        return frozenset(start.id for name, start in starts.items() if start.uses_builtin_ipaddr2 and name in stopped)
+        begun = (each for each in self.graph.actions if each.operation == "stop" and each.id in self._started)
+        old_nodes = {stop.resource: stop.node for stop in begun if stop.uses_builtin_ipaddr2}
+        return frozenset(start.id for name, start in starts.items() if name in old_nodes and start.node != old_nodes[name])
 
     def _starts_unblocked_by(self, action: Action) -> dict[str, Action]:
         starts = {}
