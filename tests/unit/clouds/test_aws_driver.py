@@ -12,6 +12,8 @@ from standfast.runtime.route_drivers.route_calls import RouteCalls
 
 pytestmark = pytest.mark.slow
 SECONDARY_IP = "10.0.1.100"
+UNREACHED_TIMEOUT_S = 60
+"""moto answers in the test's own process, and may need seconds for that on a busy machine."""
 
 
 @pytest.fixture
@@ -26,8 +28,9 @@ def aws(monkeypatch: pytest.MonkeyPatch) -> Iterator[SimpleNamespace]:
     api.action_s = 0
     monkeypatch.setenv("STANDFAST_METADATA_URL", api.url)
     monkeypatch.setenv("AWS_ENDPOINT_URL", api.url)
+    for module in ("aws", "metadata_service"):
+        monkeypatch.setattr(f"standfast.runtime.route_drivers.{module}.REQUEST_TIMEOUT_S", UNREACHED_TIMEOUT_S)
     admin = boto3.Session("admin-key", "admin-secret", region_name=REGION).client("ec2")
-    admin.describe_network_interfaces()  # moto loads its handlers at the first request, which outlasts the driver's timeout.
     yield SimpleNamespace(api=api, admin=admin, me=api.interface_id(1), peer=api.interface_id(2))
     api.close()
 

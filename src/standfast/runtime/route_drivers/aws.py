@@ -50,6 +50,7 @@ class Ec2:
     def _client(self) -> Any:
         core = botocore.session.get_session()
         core.set_config_variable("ec2_metadata_service_endpoint", metadata_service_url())
+        core.set_config_variable("metadata_service_timeout", REQUEST_TIMEOUT_S)  # After its own 1 s, botocore sees no role.
         session = boto3.Session(botocore_session=core, region_name=self.metadata("placement/region"))
         if session.get_credentials() is None:  # A client without credentials would never look for them again.
             raise ProviderError("the instance has no role")
