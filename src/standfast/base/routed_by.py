@@ -80,7 +80,7 @@ class RoutedBy(NamedTuple):
         return self.driver is DriverName.AWS
 
     def routed_network(self, ip: str) -> str:
-        """Return what the provider moves when it is told to move `ip`. At Hetzner, that is the /64 of an IPv6 address."""
+        """Return the address or network that the provider moves for `ip`. Hetzner moves the whole /64 of an IPv6 address."""
         return str(ip_network(f"{ip}/64", strict=False)) if self.driver is DriverName.HETZNER and ":" in ip else ip
 
     @property

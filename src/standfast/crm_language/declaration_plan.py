@@ -97,9 +97,9 @@ class Consent(Enum):
 
     NONE = auto()
     ANSWER = auto()
-    """It deletes a running resource. A user at a terminal is asked, and a script goes on."""
+    """The change deletes a running resource. A user at a terminal is asked first, and a script continues."""
     FORCE = auto()
-    """It deletes every running resource, as a file does that was cut short."""
+    """The change deletes every running resource, as a file does that was cut short."""
 
 
 def plan_change(
