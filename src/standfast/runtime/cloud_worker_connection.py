@@ -35,6 +35,8 @@ from standfast.runtime.route_drivers.driver_contract import READ_TIMEOUT_S, ROUT
 WORKER_IDLE_TIMEOUT_S = 120.0
 WORKER_HUNG_AFTER_CALL_TIMEOUT_S = 15.0
 """The worker is considered hung if a call is still unanswered this long after the call's own timeout."""
+WORKER_EXIT_TIMEOUT_S = 10.0
+"""A killed worker ends at once, unless it is stuck in the kernel."""
 PENDING_CALLS_MAX = 256
 WORKER_REPLY_BYTES_MAX = 64 * 1024 * 1024
 
@@ -88,12 +90,18 @@ class CloudWorkerConnection:
             self._send_queued_requests()
 
     async def close(self) -> None:
-        """Stop the worker. Pending calls are never answered."""
+        """Stop the worker, and wait until it has ended. Pending calls are never answered."""
         self._answered = lambda _event: None
+        process = self._process
         if self._task is not None:
             self._task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await self._task
+        if process is not None:
+            # asyncio closes the pipes only when it sees the exit, and cannot do so once the loop is closed.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(WORKER_EXIT_TIMEOUT_S):
+                    await process.wait()
 
     async def _run_worker(self) -> None:
         reason = "the process that talks to the cloud has ended"

@@ -113,8 +113,9 @@ def test_call_travels_through_the_cloud_worker(tmp_path: Path) -> None:
         worker = CloudWorkerConnection(asyncio.get_running_loop(), replies.put_nowait, print)
         worker.perform(CallProvider(RoutedAddress("vip", "192.0.2.100", parse_routed_by(f"script:{script}")), takes_route=False))
         reply = await replies.get()
+        process = worker._process
         await worker.close()
-        await asyncio.sleep(0.2)  # Let the loop reap the worker.
+        assert process.returncode is not None, "a worker that outlives its loop fails a later test with a ResourceWarning"
         return reply
 
     assert asyncio.run(ask()) == ProviderReplied(RouteReport("a", "b"))
