@@ -14,6 +14,7 @@ from typing import NamedTuple, Protocol
 from standfast.agents.check.health_checks import parse_check_target
 from standfast.base.report import Report, Severity, error, notice, warning
 from standfast.crm_language.keepalived.remainder import KEEPALIVED_CHECK_NAME, has_load_balancer
+from standfast.crm_language.keepalived.script_code import plain_code, script_sources
 from standfast.crm_language.keepalived.services import Service
 from standfast.crm_language.keepalived.settings import Host, Instance, SyncGroup
 from standfast.crm_language.keepalived.syntax import Statement
@@ -24,11 +25,14 @@ DEFAULT_SCRIPT_USER = "keepalived_script"
 
 _PROCESS = r"[^\n;&|]*(?<![\w-])keepalived(?![\w/-]|\.log|\.conf)"
 _NEEDS_KEEPALIVED_PATTERN = re.compile(
-    rf"\b(?:stop|p?kill|killall|pidof|pgrep|ps|grep|is-active|status) {_PROCESS}|\bkeepalived(?:\s+(?:stop|status)|\.pid)\b"
+    rf"\b(?:stop|start|disable|mask|p?kill|killall|pidof|pgrep|ps|grep|is-active|is-failed|status) {_PROCESS}"
+    r"|\bkeepalived(?:\s+(?:stop|start|status)|\.pid)\b"
 )
-"""Matches a command that stops keepalived, which is a common way to give the address away, or that asks whether it runs."""
+"""Matches a command that stops keepalived, which is a common way to give the address away, or that asks whether it runs.
+
+A start counts too, because it would bring VRRP back if keepalived had only been disabled.
+"""
 _RESTARTS_KEEPALIVED_PATTERN = re.compile(rf"\b(?:restart|reload) {_PROCESS}|\bkeepalived\s+(?:restart|reload)\b")
-_COMMENT_OR_MESSAGE_PATTERN = re.compile(r"""(?:^|\s)#.*|\b(?:echo|printf|logger)\s(?:"[^"\n]*"|'[^'\n]*'|[^\n;&|])*""")
 _DRIVER_BY_PATTERN = {
     r"\bhcloud\b|api\.hetzner\.cloud": "hetzner",
     r"assign[-_]private[-_]ip[-_]addresses": "aws",
@@ -74,7 +78,8 @@ def review_scripts(hosts: Sequence[Host], services: Sequence[Service], machine: 
         for use in uses:
             is_local = use.host == hosts[0].name and machine.runs_first_file
             yield from _review(use, by_name[use.host], machine, is_local=is_local)
-        yield from _report_provider(service, [_source(use.command, machine) for use in uses if not use.is_check])
+        notified = (use.command for use in uses if not use.is_check)
+        yield from _report_provider(service, [text for each in notified for text in script_sources(each, machine.script_text)])
 
 
 def follow_keepalived(
@@ -90,7 +95,7 @@ def follow_keepalived(
         scripts += [(line.value, line.where) for line in _load_balancer_scripts(host.file.children_named("virtual_server"))]
     is_needed = any(has_load_balancer(host.file) for host in hosts)
     for command, where in scripts:
-        code = _COMMENT_OR_MESSAGE_PATTERN.sub("", _source(command, machine))
+        code = "\n".join(map(plain_code, script_sources(command, machine.script_text)))
         if _RESTARTS_KEEPALIVED_PATTERN.search(code):
             remedy = "to give the address away, let a vrrp_script without a weight exit with 1"
             reports.append(
@@ -149,11 +154,6 @@ def _review(use: _Use, host: Host, machine: ThisHost, *, is_local: bool) -> Iter
     report = warning("keepalived.script", what, why, "repair that on each host, or delete the script's line", use.where)
     # Another host may have the user or the script that this machine lacks. A way to become root is an error for any host's file.
     yield report._replace(severity=Severity.ERROR) if is_local or is_unsafe else report
-
-
-def _source(command: str, machine: ThisHost) -> str:
-    """Return the command, followed by the text of each script that it names."""
-    return "\n".join((command, *(machine.script_text(word.strip("'\"")) for word in command.split())))
 
 
 def _report_provider(service: Service, sources: Sequence[str]) -> Iterator[Report]:

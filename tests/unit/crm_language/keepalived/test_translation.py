@@ -225,6 +225,51 @@ def test_keepalived_stays_if_a_script_stops_it_or_asks_for_it(text: str) -> None
     assert "disable" not in result.text
 
 
+def with_check_script(body: str) -> Imported:
+    scripts = {
+        "/etc/keepalived/check.sh": f"#!/bin/sh\n{body}\n",
+        "/etc/keepalived/give-up.sh": "/etc/keepalived/check.sh --again\nkillall keepalived\n",
+        "/etc/init.d/keepalived": "#!/bin/sh\nNAME=keepalived\nsystemctl restart $NAME\n",
+        "/var/log/checks": "systemctl stop keepalived\n",
+    }
+    return pair(check(command="/etc/keepalived/check.sh") + instance(TRACKS), Machine(scripts))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "/etc/init.d/keepalived stop",
+        "service 'keepalived' stop",
+        "systemctl disable --now keepalived",
+        "systemctl start keepalived.service",
+        "systemctl stop \\\n  keepalived",
+        "systemctl stop\tkeepalived",
+        'UNIT="keepalived"\nsystemctl stop "${UNIT}"',
+        "INIT=/etc/init.d/keepalived\n$INIT stop",
+        'subprocess.call(["systemctl", "stop", "keepalived"])',
+        "pidof nginx || /etc/keepalived/give-up.sh",
+        '. "$(dirname "$0")/give-up.sh"',
+    ],
+)
+def test_keepalived_stays_however_a_script_spells_the_command(body: str) -> None:
+    result = with_check_script(body)
+    assert ("keepalived must run on" in result.said(Severity.WARNING), result.said(Severity.ERROR)) == (True, "")
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        'TAG=keepalived\nlogger -t $TAG "stop $TAG"\nsystemctl start nginx',
+        "systemctl start nginx >>/var/log/checks 2>/var/log/keepalived.log",
+        "# /etc/keepalived/give-up.sh",
+        'mail -s "keepalived is MASTER" root </etc/keepalived/keepalived.conf',
+        "start-stop-daemon --start --exec /etc/keepalived/helper",
+    ],
+)
+def test_keepalived_goes_if_a_script_only_mentions_it(body: str) -> None:
+    assert "keepalived-runs" not in with_check_script(body).text
+
+
 def test_host_without_its_load_balancer_holds_no_address_whatever_the_process_is_called() -> None:
     balancer = instance() + "virtual_server 192.0.2.100 80 { real_server 10.0.0.1 80 { weight 1 } }"
     result = imported(balancer, "global_defs { process_name balancer }\n" + balancer)
