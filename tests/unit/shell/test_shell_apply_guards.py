@@ -64,6 +64,14 @@ def test_deleting_every_running_resource_needs_force(cluster: Cluster, survivor:
     assert running(cluster) <= {"check"}
 
 
+def test_plan_before_a_refusal_is_worded_as_a_condition_except_in_json(cluster: Cluster) -> None:
+    heading, *forecast = cluster.apply(PROPERTIES)[1].partition("\n\n")[2].splitlines()
+    assert heading == "If this change is made:"
+    assert forecast
+    cluster.session.options.wants_json = True
+    assert json.loads(cluster.apply(PROPERTIES)[1])["plan"] == [line.removeprefix("  ") for line in forecast]
+
+
 def test_file_that_is_cut_at_any_byte_never_takes_every_resource_down(cluster: Cluster) -> None:
     text = f"{PROPERTIES}primitive db Dummy\n"
     assert cluster.apply(text)[0]

@@ -210,7 +210,9 @@ def _print_changes(session: CommandContext, changes: Sequence[ObjectChange], for
         objects = [{"id": change.name, "before": change.before, "after": change.after} for change in changes]
         session.write_json({"changed": bool(changes), "objects": objects, "plan": list(forecast)})
     elif changes:
-        session.output.write("\n".join([*(line for change in changes for line in change.diff_lines()), "", *forecast]))
+        diff = (line for change in changes for line in change.diff_lines())
+        # A question or a refusal may follow, so the forecast must not read like a report of what has happened.
+        session.output.write("\n".join([*diff, "", "If this change is made:", *(f"  {line}" for line in forecast)]))
     else:
         session.output.write("The cluster already matches the text.")
 
