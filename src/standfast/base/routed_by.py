@@ -79,6 +79,11 @@ class RoutedBy(NamedTuple):
         """True if a stopped address must be unassigned. EC2 images add each secondary address that the metadata lists."""
         return self.driver is DriverName.AWS
 
+    @property
+    def may_move_blocks(self) -> bool:
+        """True if it is unknown which addresses move together. A script's provider may route a whole subnet as one."""
+        return self.driver is DriverName.SCRIPT
+
     def routed_network(self, ip: str) -> str:
         """Return the address or network that the provider moves for `ip`. Hetzner moves the whole /64 of an IPv6 address."""
         return str(ip_network(f"{ip}/64", strict=False)) if self.driver is DriverName.HETZNER and ":" in ip else ip

@@ -75,26 +75,29 @@ class ProviderRoutes:
         self._last_inputs = inputs
 
         is_sure = cluster.is_cib_synced and (cluster.has_sole_quorum or cluster.is_no_host_lost)
-        addresses = tuple(self._facts(cluster, each) for each in self._addresses)
-        event = ClusterChanged(addresses, cluster.view_number, is_sure, has_booted_alone(cib.root))
+        event = ClusterChanged(tuple(self._facts(cluster)), cluster.view_number, is_sure, has_booted_alone(cib.root))
         if event == self._last_event:
             return ()
         self._last_event = event
         return tuple(self._reconcile(now_us, event))
 
-    def _facts(self, cluster: ClusterFacts, address: RoutedAddress) -> AddressFacts:
+    def _facts(self, cluster: ClusterFacts) -> Iterator[AddressFacts]:
         root = cluster.cib.root
-        peers = reports_of_online_nodes(root, address)
-        peers.pop(self._local_name, None)
-        moving_together = (each for each in self._addresses if each.routed_network == address.routed_network)
-        holders = {node for each in moving_together for node in nodes_running_resource(root, each.resource)}
-        return AddressFacts(
-            address,
-            is_managed=not cluster.is_unmanaged_here(address.resource),
-            is_contested=not cluster.is_cib_synced or not holders.isdisjoint(peers),
-            peer_reports=tuple(peers.values()),
-            is_unwanted=address.routed_by.is_released_when_stopped and not holders,
-        )
+        holders_of = {each: nodes_running_resource(root, each.resource) for each in self._addresses}
+        for address in self._addresses:
+            peers = reports_of_online_nodes(root, address)
+            peers.pop(self._local_name, None)
+            moving_together = (each for each in self._addresses if each.routed_network == address.routed_network)
+            holders = {node for each in moving_together for node in holders_of[each]}
+            rivals = {node for each in self._addresses if address.may_share_block_with(each) for node in holders_of[each]}
+            yield AddressFacts(
+                address,
+                is_managed=not cluster.is_unmanaged_here(address.resource),
+                is_contested=not cluster.is_cib_synced or not holders.isdisjoint(peers),
+                peer_reports=tuple(peers.values()),
+                is_unwanted=address.routed_by.is_released_when_stopped and not holders,
+                rival_servers=frozenset(report.server for node, report in peers.items() if node in rivals and report.server),
+            )
 
     def _on_addresses_changed(
         self, now_us: int, changes: AddressStateChanges, onset: Onset = Onset.STARTED

@@ -15,7 +15,8 @@ A node that leaves the route alone has *ceded* it. It keeps asking whether the o
 It makes no new claim when its address resumes after a pause, because the pause says nothing about the peer.
 
 Some providers route only one address to a server. An address that would push another one off this node is *displaced*, and is not
-taken until the node's addresses change.
+taken until the node's addresses change. Other providers move a block of addresses as one, so that two members can take it from each
+other. The member that keeps losing its route to such a *rival* treats its address as displaced too, while the rival has the route.
 """
 
 from __future__ import annotations
@@ -72,6 +73,12 @@ Two delayed calls of a lost peer can still move the route: the call that was in 
 """
 DISPLACEMENTS_MAX = 2
 """A node gives a route up after losing it this many times in a row, each time after it had taken another route."""
+LOSSES_TO_RIVALS_MAX = 3
+RIVALRY_US = 600 * US_PER_S
+"""A node gives a route up after losing it to a rival LOSSES_TO_RIVALS_MAX times, each within this time of the loss before.
+
+That is more often than the two late calls of a move can explain.
+"""
 
 RELEASE_DELAY_US = 5 * US_PER_S
 """How long a stopped address stays assigned, so that a restart or a planned move needs no further call."""
@@ -84,6 +91,7 @@ class AddressFacts(NamedTuple):
     `is_contested` is True while another member may also run the address, as after a split until the surplus copy has stopped.
     `peer_reports` are the other members' reports. A change shows that one of their calls may have moved the route.
     `is_unwanted` is True if no node runs the address, and its driver releases a stopped address.
+    `rival_servers` are the members that run another address which the provider may move together with this one.
     """
 
     address: RoutedAddress
@@ -91,6 +99,7 @@ class AddressFacts(NamedTuple):
     is_contested: bool = False
     peer_reports: tuple[RouteReport, ...] = ()
     is_unwanted: bool = False
+    rival_servers: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,6 +183,8 @@ class _Route:
     takes_at_last_arrival: int = 0
     """How many routes this node had taken when the provider last confirmed this one."""
     displacements: int = 0
+    losses_to_rivals: int = 0
+    lost_to_rival_us: int = 0
     is_displaced: bool = False
     releases_left: int = 0
     releases_from_us: int = 0
@@ -203,6 +214,16 @@ class _Route:
         is_exclusive = all(each.facts.address.routed_by.has_one_address_per_host for each in (self, other))
         may_be_here = self.report.is_routed_here or (self.report.routed_to is None and not self.failures)
         return is_exclusive and self is not other and self.is_held and may_be_here
+
+    @property
+    def is_left_to_rival(self) -> bool:
+        return self.losses_to_rivals >= LOSSES_TO_RIVALS_MAX and self.report.routed_to in self.facts.rival_servers
+
+    def count_loss_to_rival(self, now_us: int, before: RouteReport) -> None:
+        if before.is_routed_here and self.is_misrouted and self.report.routed_to in self.facts.rival_servers:
+            is_in_a_row = now_us - self.lost_to_rival_us < RIVALRY_US
+            self.losses_to_rivals = self.losses_to_rivals + 1 if is_in_a_row else 1
+            self.lost_to_rival_us = now_us
 
     def forget_route_to_here(self) -> None:
         """Forget that the route ends at this node, because another node may move it around the time of a start or a stop."""
@@ -312,7 +333,7 @@ class RouteReconciler:
         route.is_claiming = route.facts.address.ip not in self._finished_claims
         may_meet_late_call = onset is Onset.STARTED and not (self._is_sure or self._has_booted_alone)
         route.corrections_left = CORRECTIONS_IN_A_SPLIT if route.is_claiming and may_meet_late_call else 0
-        route.failures = route.releases_left = 0
+        route.failures = route.releases_left = route.losses_to_rivals = 0
         route.forget_route_to_here()
         self._disturb(now_us, route)
 
@@ -336,12 +357,15 @@ class RouteReconciler:
         for address, route in self._routes.items():
             was_displaced = route.is_displaced
             route.is_displaced = route.is_misrouted and (
-                route.displacements >= DISPLACEMENTS_MAX or any(each.is_in_the_way_of(route) for each in self._routes.values())
+                route.displacements >= DISPLACEMENTS_MAX
+                or route.is_left_to_rival
+                or any(each.is_in_the_way_of(route) for each in self._routes.values())
             )
             if was_displaced and not route.is_displaced:
                 route.due_us = min(route.due_us, now_us)
             if route.is_displaced and not was_displaced:
-                what = f"{address.ip} is not taken, because it would displace another address of this node"
+                owner = "another node" if route.is_left_to_rival else "this node"
+                what = f"{address.ip} is not taken, because it would displace another address of {owner}"
                 yield LogReport(warning("route.displaced", what, "", "crm doctor", where=address.resource))
 
     def _count_displacement(self, route: _Route, before: RouteReport, *, has_taken: bool) -> None:
@@ -455,6 +479,7 @@ class RouteReconciler:
         provider = address.routed_by.provider
         route.report, route.failures = report, 0
         self._count_displacement(route, before, has_taken=has_taken)
+        route.count_loss_to_rival(now_us, before)
         if before.fault:
             yield LogReport(notice("route.calls-work", f"calls to {provider} for {address.resource} work again"))
         if route.is_held and report.is_routed_here and not before.is_routed_here:

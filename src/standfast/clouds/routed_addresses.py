@@ -42,6 +42,10 @@ class RoutedAddress(NamedTuple):
         """What the provider moves. Addresses with the same value can only be routed to one host."""
         return self.routed_by.routed_network(self.ip)
 
+    def may_share_block_with(self, other: RoutedAddress) -> bool:
+        """Return True if the provider may move both addresses as one, although `routed_network` does not show that."""
+        return self.routed_by.may_move_blocks and self.routed_by == other.routed_by and self != other
+
 
 def routed_addresses(root: Element) -> tuple[RoutedAddress, ...]:
     """Return the failover IPs that a provider routes. One with invalid parameters is left out, because it cannot start."""

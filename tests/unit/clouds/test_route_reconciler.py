@@ -40,6 +40,10 @@ class Pair:
         self.is_managed = True
         self.has_room_for_one = False
         """Whether a server loses its address when it gets another."""
+        self.moves_all_as_one = False
+        """Whether the addresses are one block for the provider."""
+        self.rivals: dict[str, frozenset[str]] = {}
+        """What each node is told of the servers that hold other addresses of its script."""
         self.take_fault = ""
         """With "refused", each take fails. With "unconfirmed", it is reported as failed, but takes effect."""
         self.move_s = lambda: 0.5
@@ -72,7 +76,7 @@ class Pair:
 
     def tell_nodes(self) -> None:
         for node, peer in ("ab", "ba"):
-            is_contested = not self._is_split and peer in self._holders
+            is_contested = not self._is_split and peer in self._holders and not self.rivals
             facts = tuple(
                 AddressFacts(
                     each,
@@ -80,6 +84,7 @@ class Pair:
                     is_contested,
                     () if self._is_split else (self.reports[peer].get(each),),
                     is_unwanted=each.routed_by.is_released_when_stopped and not self._holders,
+                    rival_servers=self.rivals.get(node, frozenset()),
                 )
                 for each in self.routes
             )
@@ -127,7 +132,7 @@ class Pair:
         if call.takes_route and self.take_fault != "refused":
             if self.has_room_for_one:
                 self.routes |= {address: NOWHERE for address, server in self.routes.items() if server == node}
-            self.routes[call.address] = node
+            self.routes |= dict.fromkeys(self.routes if self.moves_all_as_one else [call.address], node)
             self.moves.append(node)
         if self.take_fault and (call.takes_route or call.releases_route):
             self._step(node, ProviderReplied(RouteReport(node, None, self.take_fault)))
@@ -376,6 +381,45 @@ def test_displaced_address_is_taken_as_soon_as_its_rival_stops() -> None:
     pair._step("b", HoldingChanged(first.ip, is_held=False))
     pair.run(1)
     assert pair.routes == {first: NOWHERE, second: "b"}
+
+
+def pair_with_one_address_each() -> tuple[Pair, RoutedAddress, RoutedAddress]:
+    on_a, on_b = addresses("script:/x", 2)
+    pair = Pair((on_a, on_b))
+    pair._step("a", HoldingChanged(on_b.ip, is_held=False))
+    pair.rivals = {"a": frozenset("b"), "b": frozenset("a")}
+    pair.tell_nodes()
+    return pair, on_a, on_b
+
+
+def start_on_b(pair: Pair, address: RoutedAddress) -> None:
+    pair._holders.add("b")
+    pair._step("b", HoldingChanged(address.ip, is_held=True))
+
+
+def test_two_nodes_stop_pulling_at_a_block_and_the_loser_takes_it_when_the_rival_is_gone() -> None:
+    pair, on_a, on_b = pair_with_one_address_each()
+    pair.moves_all_as_one = True
+    start_on_b(pair, on_b)
+    pair.run(3600)
+    assert len(pair.moves) <= 6
+    assert (pair.routes[on_a], pair.codes.count("route.displaced")) == ("b", 1)
+
+    pair._step("b", HoldingChanged(on_b.ip, is_held=False))
+    pair._holders.remove("b")
+    pair.rivals = {}
+    pair.tell_nodes()
+    pair.run(1)
+    assert pair.routes[on_a] == "a"
+
+
+def test_route_that_strays_to_a_busy_peer_now_and_then_is_always_taken_back() -> None:
+    pair, on_a, on_b = pair_with_one_address_each()
+    start_on_b(pair, on_b)
+    for _ in range(6):
+        pair.routes[on_a] = "b"
+        pair.run(700)
+        assert pair.routes == {on_a: "a", on_b: "b"}
 
 
 def test_addresses_that_an_administrator_keeps_unassigning_do_not_count_as_displaced() -> None:

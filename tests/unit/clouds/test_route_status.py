@@ -112,6 +112,7 @@ def test_closed_firewall_is_not_called_an_open_probe_port() -> None:
         ("aws-eip", ("192.0.2.1", "192.0.2.2"), "a", "room for one Elastic IP, and other is there"),
         ("hetzner", ("2001:db8::1", "2001:db8::2"), "b", "put them into one group"),
         ("hetzner", ("2001:db8::1", "2001:db8:1::2"), "b", "wait a moment"),
+        ("script:/x", ("192.0.2.1", "192.0.2.2"), "b", "if the provider moves vip and other as one, put them into one group"),
     ],
 )
 def test_doctor_names_the_address_that_displaces_another(routed_by: str, ips: tuple, other_holder: str, advice: str) -> None:
@@ -140,4 +141,20 @@ def test_address_is_contested_while_a_peer_holds_another_of_the_same_floating_ne
     cluster = SimpleNamespace(cib=SimpleNamespace(root=root), is_cib_synced=True, is_unmanaged_here=lambda _: False)
     routes = ProviderRoutes("a", frozenset())
     routes._addresses = routed_addresses(root)
-    assert routes._facts(cluster, routes._addresses[1]).is_contested is is_contested
+    assert list(routes._facts(cluster))[1].is_contested is is_contested
+
+
+@pytest.mark.parametrize(("routed_by", "rivals"), [("script:/x", {"droplet-2"}), ("hetzner", set())])
+def test_peer_with_another_address_is_a_rival_only_if_a_script_routes_both(routed_by: str, rivals: set[str]) -> None:
+    driver = f'<nvpair name="routed_by" value="{routed_by}"/>'
+    resources = IP.format("vip", "192.0.2.2", driver) + IP.format("mine", "192.0.2.1", driver)
+    report = f"<nvpair name='#route-mine' value='{RouteReport('droplet-2').encode()}'/>"
+    attributes = f"<transient_attributes><instance_attributes>{report}</instance_attributes></transient_attributes>"
+    peer = f'<node_state uname="b" crmd="online">{STARTED}{attributes}</node_state>'
+    root = etree.fromstring(
+        f"<cib><configuration><resources>{resources}</resources></configuration><status>{peer}</status></cib>"
+    )
+    cluster = SimpleNamespace(cib=SimpleNamespace(root=root), is_cib_synced=True, is_unmanaged_here=lambda _: False)
+    routes = ProviderRoutes("a", frozenset())
+    routes._addresses = routed_addresses(root)
+    assert list(routes._facts(cluster))[1].rival_servers == rivals

@@ -42,6 +42,9 @@ def _advice(facts: Facts, route: RouteJson) -> Advice:
         return Advice(f"{absent[0]} may be serving it; if you know that it is not, run: {restart}")
     if parse_routed_by(route["routed_by"]).driver is DriverName.SCRIPT and _served_beside(facts, route):
         return Advice("wait a moment; if the provider gives a server only one address, keep the two on different nodes")
+    if parse_routed_by(route["routed_by"]).may_move_blocks and (rivals := _held_elsewhere(facts, route)):
+        both = f"{route['resource']} and {rivals[0]['resource']}"
+        return Advice(f"wait a moment; if the provider moves {both} as one, put them into one group")
     return Advice("wait a moment: the holder is taking the route")
 
 
@@ -59,13 +62,16 @@ def _served_beside(facts: Facts, route: RouteJson) -> list[RouteJson]:
     return [each for each in served if (each["holder"], each["routed_by"]) == (route["holder"], route["routed_by"])]
 
 
+def _held_elsewhere(facts: Facts, route: RouteJson) -> list[RouteJson]:
+    """Return the addresses with the same driver as `route` that other nodes hold."""
+    apart = (each for each in facts.status.get("routes", ()) if each["holder"] not in ("", route["holder"]))
+    return [each for each in apart if each["routed_by"] == route["routed_by"]]
+
+
 def _moved_together_with(facts: Facts, route: RouteJson) -> list[RouteJson]:
     """Return the addresses that other nodes hold, although the provider can route them only together with `route`."""
     network_of = parse_routed_by(route["routed_by"]).routed_network
-    apart = (each for each in facts.status.get("routes", ()) if each["holder"] not in ("", route["holder"]))
-    return [
-        each for each in apart if each["routed_by"] == route["routed_by"] and network_of(each["ip"]) == network_of(route["ip"])
-    ]
+    return [each for each in _held_elsewhere(facts, route) if network_of(each["ip"]) == network_of(route["ip"])]
 
 
 def _advice_against_displacement(facts: Facts, route: RouteJson) -> Advice | None:
