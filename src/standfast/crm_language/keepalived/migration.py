@@ -33,7 +33,7 @@ def plan_migration(hosts: Sequence[Host], machine: ThisHost, mail_agent: str, re
     following = follow_keepalived(hosts, services, machine, reports)
     keeps_keepalived = following is not None
     translation = Translation(hosts, following or services, mail_agent, reports)
-    reports += review_scripts(hosts, services, machine)
+    reports += review_scripts(hosts, following or services, machine)
     reports += _report_hosts(hosts)
     reports += _report_differences_on_purpose(hosts)
     reports[:] = _without_repeats(reports)

@@ -80,6 +80,15 @@ def review_scripts(hosts: Sequence[Host], services: Sequence[Service], machine: 
             yield from _review(use, by_name[use.host], machine, is_local=is_local)
         notified = (use.command for use in uses if not use.is_check)
         yield from _report_provider(service, [text for each in notified for text in script_sources(each, machine.script_text)])
+    yield from _report_missing_pgrep(services, machine)
+
+
+def _report_missing_pgrep(services: Sequence[Service], machine: ThisHost) -> Iterator[Report]:
+    kinds = {each.kind for service in services for tracked in service.tracked.values() for each in tracked}
+    if "track_process" in kinds and not machine.can_run("pgrep"):
+        why = "the checks of processes would fail without it, and take the address down"
+        report = warning("keepalived.pgrep", "pgrep is missing on this host", why, "install the package procps on each host")
+        yield report._replace(severity=Severity.ERROR) if machine.runs_first_file else report
 
 
 def follow_keepalived(

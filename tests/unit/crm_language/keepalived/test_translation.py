@@ -225,6 +225,18 @@ def test_keepalived_stays_if_a_script_stops_it_or_asks_for_it(text: str) -> None
     assert "disable" not in result.text
 
 
+@pytest.mark.parametrize(
+    ("text", "is_refused"),
+    [
+        (check(command="/usr/bin/pkill keepalived") + instance(TRACKS), True),
+        ("vrrp_track_process p { process nginx }\n" + instance("track_process { p }"), True),
+        (instance(), False),
+    ],
+)
+def test_host_without_pgrep_is_refused_if_a_check_needs_it(text: str, is_refused: bool) -> None:
+    assert ("pgrep is missing" in pair(text, Machine(missing=("pgrep",))).said(Severity.ERROR)) is is_refused
+
+
 def with_check_script(body: str) -> Imported:
     scripts = {
         "/etc/keepalived/check.sh": f"#!/bin/sh\n{body}\n",
