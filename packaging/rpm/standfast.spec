@@ -45,7 +45,7 @@ Provides:       pacemaker = 3.0.0
 Provides:       pacemaker-cli = 3.0.0
 Provides:       pcmk-cluster-manager = 3.0.0
 %endif
-# booth's own spec file requires this.
+# SUSE's booth requires this.
 Provides:       pacemaker-ticket-support = 2.0
 Provides:       crmsh = 4.4.1
 # As in Debian, these are replaced only on request: dnf install --allowerasing. With Obsoletes, any `dnf upgrade` would erase a

@@ -1,7 +1,13 @@
-"""Lets dnf resolve our RPMs against empty ones with the relations of Enterprise Linux's cluster packages.
+"""Lets dnf resolve our RPMs against empty ones with the relations of the cluster packages of Enterprise Linux and SUSE.
 
-The sources are the spec files of pcs 0.11.8 and 0.12.2, booth, sbd, dlm, fence-agents, resource-agents and Pacemaker in Fedora,
-from which Enterprise Linux is made, and those in the repositories of pcs and booth. resource-agents requires neither stack.
+The relations come from these spec files. Enterprise Linux is made from Fedora, and SUSE from openSUSE.
+
+- Enterprise Linux 9: pcs 0.11.10, fence-agents 4.10.0, corosync 3.1.7, dlm 4.2.0.
+- Enterprise Linux 8 and Fedora, in place of 9 and 10: sbd, booth, resource-agents, Pacemaker, corosync-qdevice (only 8), and
+  pcs 0.12.2 (only Fedora).
+- openSUSE: sbd 1.5.1, booth 1.2, fence-agents 4.15.0, resource-agents 4.14.0. Its Pacemaker is modelled on the others.
+
+rpmbuild also makes a package require the libraries that it links with. The names of their packages stand for those.
 """
 
 from __future__ import annotations
@@ -17,36 +23,53 @@ from standfast.tools.migrate.dnf_commands import Dnf
 
 SPEC = Path(__file__).parents[2] / "packaging/rpm/standfast.spec"
 SYSTEM = "/bin/sh /usr/bin/python3.11 gnutls iputils iproute dbus logrotate libknet1-plugins-all corosynclib systemd = 252"
-PACEMAKER_BY_RELEASE = {"9": "2.1.10", "10": "3.0.1"}
+SUSE = "0"
+"""The value that spec files see for the macro `rhel` on SUSE."""
+PACEMAKER_BY_RELEASE = {"9": "2.1.10", "10": "3.0.1", SUSE: "2.1.7"}
 _PCS_BOUNDS_BY_RELEASE = {"9": (">= 2.1.0", "< 3.0.0"), "10": (">= 3.0.0",)}
-BESIDE_PACEMAKER = ("pcs", "pcs-snmp", "booth-site", "sbd", "fence-agents-sbd", "resource-agents", "corosync-qdevice", "dlm")
 _RELATIONS = ("Requires:", "Recommends:", "Provides:", "Conflicts:", "Obsoletes:")
 
 
-def distribution_packages(release: str) -> dict[str, tuple[str, str]]:
-    """Return the version and the relations of each package."""
+def stack_packages(release: str) -> dict[str, tuple[str, str]]:
+    """Return the version and the relations of each package of the system, Corosync and Pacemaker."""
     version = PACEMAKER_BY_RELEASE[release]
     libraries = f"Requires: pacemaker-libs = {version}"
     manager = f"Provides: pcmk-cluster-manager = {version}\n{libraries}, pacemaker-cli = {version}"
-    wanted = (
-        f"{name} {bound}" for name in ("pcmk-cluster-manager", "pacemaker-cli") for bound in _PCS_BOUNDS_BY_RELEASE[release]
-    )
     return {
         "system": ("1", f"Provides: {SYSTEM}"),
         "corosync": ("3.1.9", "Requires: corosynclib"),
         "pacemaker-schemas": (version, ""),
         "pacemaker-libs": (version, "Requires: pacemaker-schemas\nConflicts: sbd < 1.5.0, pcs < 0.11"),
+        "pacemaker-cluster-libs": (version, f"{libraries}, corosynclib"),
         "pacemaker-cli": (version, libraries),
         "pacemaker": (version, f"{manager}, corosync >= 3.1.1\nProvides: pacemaker-ticket-support = 2.0"),
         "pacemaker-remote": (version, manager),
-        "pcs": ("0.12", f"Requires: {', '.join(wanted)}, (corosync >= 3.0 if pacemaker), (libknet1-plugins-all if corosync)"),
+    }
+
+
+def packages_beside_stack(release: str) -> dict[str, tuple[str, str]]:
+    """Return the same for the packages that must be able to stay."""
+    sbd_libraries = "Requires: pacemaker-libs, pacemaker-cluster-libs, corosynclib"
+    if release == SUSE:
+        return {
+            "booth": ("1.2", "Requires: pacemaker-ticket-support >= 2.0"),
+            "sbd": ("1.5.1", f"{sbd_libraries}\nConflicts: libpacemaker3 < 2.1.0"),
+            "fence-agents": ("4.15.0", ""),
+            "resource-agents": ("4.14.0", ""),
+        }
+    bounds = _PCS_BOUNDS_BY_RELEASE[release]
+    wanted = ", ".join(f"{name} {bound}" for name in ("pcmk-cluster-manager", "pacemaker-cli") for bound in bounds)
+    return {
+        "pcs": ("0.12", f"Requires: {wanted}, (corosync >= 3.0 if pacemaker), (libknet1-plugins-all if corosync)"),
         "pcs-snmp": ("0.12", "Requires: pcs, pacemaker"),
-        "booth-site": ("1.2", "Requires: pacemaker >= 1.1.8, pacemaker-ticket-support >= 2.0"),
-        "sbd": ("1.5.2", "Requires: pacemaker-libs, corosynclib\nConflicts: fence-agents-sbd < 4.5.0"),
+        "booth-site": ("1.2", "Requires: pacemaker >= 1.1.8, resource-agents"),
+        "sbd": ("1.5.2", f"{sbd_libraries}\nConflicts: fence-agents-sbd < 4.5.0, pacemaker-libs < 2.1.0-6"),
         "fence-agents-sbd": ("4.10.0", "Requires: sbd"),
+        "fence-virtd-cpg": ("4.10.0", "Requires: corosynclib"),
         "resource-agents": ("4.10.0", ""),
-        "corosync-qdevice": ("3.0.4", "Requires: corosync >= 2.4.0"),
-        "dlm": ("4.3.0", "Requires: corosync >= 3.1.0"),
+        "pacemaker-nagios-plugins-metadata": (PACEMAKER_BY_RELEASE[release], "Requires: pcmk-cluster-manager"),
+        "corosync-qdevice": ("3.0.4", "Requires: corosync >= 2.4.0, corosynclib"),
+        "dlm": ("4.2.0", "Requires: corosync >= 3.1.0"),
     }
 
 
@@ -87,21 +110,23 @@ def _install(*packages: str) -> str:
 
 
 def _try_release(release: str, folder: Path) -> str:
-    repository = build_empty_rpms(folder / "distribution", distribution_packages(release))
+    beside = packages_beside_stack(release)
+    repository = build_empty_rpms(folder / "distribution", stack_packages(release) | beside)
     ours = list(map(str, build_empty_rpms(folder / "ours", standfast_packages(release)).iterdir()))
     subprocess.run(["createrepo_c", repository], check=True, capture_output=True)
     with mock.patch.dict(os.environ, _dnf_in_own_root(folder, release, repository)):
-        _install("system", "pacemaker", *BESIDE_PACEMAKER)
+        _install("system", "pacemaker", *beside)
         finding = Dnf().removal_finding(ours, (*Dnf.replaced_by_standfast, "corosync"))
         if finding.what != "dnf removes corosync, pacemaker, pacemaker-cli":
             return f"release {release}: {finding.as_one_line()}\n"
         shutil.rmtree(folder / "root")
-        installed = _install("system", *ours) + _install("pcs", "booth-site")
+        installed = _install("system", *ours)
+        _install(*beside)
         return "" if "pacemaker-schemas" in installed else f"release {release}: pcs lacks its schemas\n"
 
 
 def beside_distribution() -> str:
-    """on Enterprise Linux 9 and 10, the migration keeps pcs, booth, sbd and the agents, and pcs can be installed later"""
+    """on Enterprise Linux 9, 10 and SUSE, the migration keeps pcs, booth, sbd and the agents, and they can be installed later"""
     wrong = ""
     for release in PACEMAKER_BY_RELEASE:
         with tempfile.TemporaryDirectory() as folder:
