@@ -15,8 +15,8 @@ A node that leaves the route alone has *ceded* it. It keeps asking whether the o
 It makes no new claim when its address resumes after a pause, because the pause says nothing about the peer.
 
 Some providers route only one address to a server. An address that would push another one off this node is *displaced*, and is not
-taken until the node's addresses change. Other providers move a block of addresses as one, so that two members can take it from each
-other. The member that keeps losing its route to such a *rival* treats its address as displaced too, while the rival has the route.
+taken until the node's addresses change. Other providers move a block of addresses as one, so two members can take it from
+each other. A member that keeps losing a route to such a *rival* treats its address as displaced while the rival has the route.
 """
 
 from __future__ import annotations
