@@ -129,13 +129,12 @@ def test_node_that_is_cut_off_steps_down_in_time_although_its_engine_and_manager
     assert stop.end_s < start.begin_s
 
 
-def test_most_seeds_have_fencing_or_enforced_quorum_and_a_fifth_can_trust_their_fence_device() -> None:
-    """Most clusters that our own commands set up are pairs without either, so their seeds do not count."""
-    plans = [plan for seed in range(200) if not (plan := plan_of(seed, is_basic=False)).settings.setup]
+def test_most_seeds_have_fencing_or_enforced_quorum_and_a_third_can_trust_their_fence_device() -> None:
+    plans = [plan_of(seed, is_basic=False) for seed in range(200)]
     enforced = [plan for plan in plans if not plan.settings.goes_on_alone and " votes " not in plan.text()]
     fenced = [plan for plan in plans if plan.settings.fencing and "fence-device lies" not in plan.text()]
     assert len({plan.seed for plan in enforced + fenced}) > len(plans) / 2
-    assert len(fenced) > len(plans) / 5
+    assert len(fenced) > len(plans) / 3
 
 
 def test_days_draw_every_incident_and_can_be_played_from_their_text() -> None:

@@ -13,6 +13,7 @@ from standfast.sim.seeded_random import SeededRandom
 from tests.sim.runs.choose_faults import CONFIGURED_MS, choose_plan
 from tests.sim.runs.run_plan import Fault, RunPlan
 
+RELIABLY_FENCED_SEEDS = 350
 RESOURCE_SEEDS = 400
 QUORUM_SEEDS = 300
 TOKEN_SEEDS = 150
@@ -38,7 +39,7 @@ ADDRESS_COMMANDS = ("move", "role", "stranger", "add-address", "delete-address")
 
 
 def choose_varied_plan(seed: int) -> RunPlan:
-    plan = choose_plan(seed)
+    plan = choose_plan(seed, has_reliable_fencing=SeededRandom(seed, "reliable fencing").happens(RELIABLY_FENCED_SEEDS))
     for vary in (
         _with_resources,
         _with_quorum_option,

@@ -89,14 +89,15 @@ LONG_SEEDS = 250
 """Seeds per 1,000 that are long runs with rarer faults. A failure that takes minutes to develop cannot appear in 30 s."""
 
 
-def choose_plan(seed: int) -> RunPlan:
-    """Return the plan that `seed` determines."""
-    return _PlanChoice(seed).plan()
+def choose_plan(seed: int, *, has_reliable_fencing: bool = False) -> RunPlan:
+    """Return the plan that `seed` determines. With `has_reliable_fencing`, it has a fence device that may fail but never lies."""
+    return _PlanChoice(seed, has_reliable_fencing=has_reliable_fencing).plan()
 
 
 class _PlanChoice:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, *, has_reliable_fencing: bool) -> None:
         self._seed = seed
+        self._has_reliable_fencing = has_reliable_fencing
         self._chance = SeededRandom(seed, "plan")
         self._kinds: dict[str, Callable[[int], list[Fault]]] = {
             "crash": self._crash,
@@ -218,6 +219,9 @@ class _PlanChoice:
     def _with_power_switch(self, settings: ClusterSettings) -> ClusterSettings:
         """Return the settings with a fence device for some seeds, and unchanged for the others."""
         chance = SeededRandom(self._seed, "fencing")
+        if self._has_reliable_fencing:
+            is_pair = settings.nodes == 2
+            return replace(settings, fencing=True, policy="stop", two_node=is_pair, delay="base" if is_pair else "")
         if settings.nodes > 2:
             return replace(settings, fencing=settings.policy == "stop" and chance.happens(FENCED_SEEDS))
         if not settings.two_node or not chance.happens(FENCED_PAIR_SEEDS):
@@ -232,7 +236,9 @@ class _PlanChoice:
             return []
         out, at = [], CONFIGURED_MS + chance.below(6_000)
         while at < safety_ms:
-            behaviour = chance.choice(("works", "down", "hangs", "slow", "mute", "lies"))
+            behaviour = chance.choice(
+                ("works", "down", "hangs", "slow", "mute", "works" if self._has_reliable_fencing else "lies")
+            )
             out.append(Fault(at, f"fence-device {behaviour}", at + chance.between(2_000, 12_000), "fence-device works"))
             at += 4_000 + chance.below(16_000)
         return out
