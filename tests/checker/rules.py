@@ -186,7 +186,8 @@ def _need_not_wait(facts: Facts, roles: frozenset[Role], node: str) -> Times:
     """Return when a host of a pair could have run these roles although it had booted alone (docs/nodes.md)."""
     if not (facts.configuration.serves_after_lone_boot and facts.configuration.serves_alone):
         return NEVER
-    return last_to_run(facts, node) if any(has_data(facts, role) for role in roles) else ALWAYS
+    has_fenced_address = facts.configuration.has_fencing and any(map(facts.is_address, roles))
+    return last_to_run(facts, node) if has_fenced_address or any(has_data(facts, role) for role in roles) else ALWAYS
 
 
 def clients_reach_the_service(facts: Facts) -> Iterator[Claim]:

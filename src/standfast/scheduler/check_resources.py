@@ -34,7 +34,7 @@ class CheckResources:
     """The health checks and ping resources among `resources`. The location constraints of `cluster` must have been applied."""
 
     def __init__(self, cluster: Cluster, resources: Iterable[Resource]) -> None:
-        self.checks = [_build_check_resource(cluster, rsc) for rsc in resources if rsc.agent in (HEALTH_CHECK_AGENT, _PING_AGENT)]
+        self.checks = [_build_check_resource(cluster, rsc) for rsc in resources if is_check(rsc)]
         self._attributes_by_rule: dict[str, set[str]] = {}
         for location in cluster.root.iterfind("configuration/constraints/rsc_location[rule]") if self.checks else ():
             attributes = {each.get("attribute", "") for each in location.iter("expression")}
@@ -45,6 +45,11 @@ class CheckResources:
         """Return the checks that the location rules of the resource, its group or its clone refer to."""
         locations = [location.id for part in self_and_ancestors(rsc) for location in part.locations] if self.checks else []
         return [each for each in self.checks if any(each.attribute in self._attributes_by_rule.get(id_, ()) for id_ in locations)]
+
+
+def is_check(rsc: Resource) -> bool:
+    """Return True if the resource is a health check or a ping resource."""
+    return rsc.agent in (HEALTH_CHECK_AGENT, _PING_AGENT)
 
 
 def _build_check_resource(cluster: Cluster, rsc: Resource) -> CheckResource:

@@ -181,7 +181,8 @@ class Resource:
     needs_quorum: bool = False
     needs_fencing: bool = False
     needs_unfencing: bool = False
-    waits_with_service: bool = False
+    waits_for_peer: bool = False
+    needed_nodes: tuple[Node, ...] = ()  # Rejoined nodes that are not avoided, because the resource would work only there.
     exclusive_probes: bool = False
     unassigned: bool = True
     assigning: bool = False

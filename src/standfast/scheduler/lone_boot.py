@@ -5,7 +5,8 @@ without data run on every node anyway, so they count as `requires=nothing`. Othe
 (engine/embedded/lone_run.py).
 
 A failover IP may draw the clients from an unheard peer: no probe finds a holder behind a provider's route, BGP or a broken
-switch. An address therefore starts only once this host can serve those clients too.
+switch. An address therefore starts only once this host can serve those clients too. With fencing it waits like a service,
+because the owner has asked for a single holder, and a host that was fenced boots back into the split that it has lost.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ from lxml import etree
 from standfast.base.agent_names import HEALTH_CHECK_AGENT, NOTIFY_AGENT
 from standfast.base.node_attributes import BOOTED_ALONE_ATTRIBUTE
 from standfast.scheduler.check_resources import CheckResources
-from standfast.scheduler.cluster_model import Cluster, Resource, Variant, primitives, self_and_ancestors, walk_resources
+from standfast.scheduler.cluster_model import Cluster, Resource, Variant, walk_resources
+from standfast.scheduler.service_health import placed_with, would_work_on
 from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
 _BOOTED_ALONE_PATH = f"status/node_state/transient_attributes/instance_attributes/nvpair[@name='{BOOTED_ALONE_ATTRIBUTE}']"
@@ -52,10 +54,13 @@ def exempt_resources_without_data(cluster: Cluster) -> None:
     exempt = {rsc for rsc in resources if _has_no_data(cluster, rsc) and "requires" not in rsc.meta and not rsc.needs_unfencing}
     wanted = [rsc for rsc in resources if not rsc.children and not is_disabled_by_target_role(rsc)]
     services = (rsc for rsc in wanted if not rsc.fence_device and rsc not in exempt)
-    for address in exempt & _addresses_placed_with(rsc for rsc in services if rsc.needs_quorum or rsc.needs_fencing):
-        address.waits_with_service = True
+    waiting = [rsc for rsc in services if rsc.needs_quorum or rsc.needs_fencing]
+    if cluster.fencing_enabled:
+        waiting += [rsc for rsc in exempt if rsc.uses_builtin_ipaddr2]
+    for address in exempt & _addresses_placed_with(waiting):
+        address.waits_for_peer = True
     for rsc in exempt - _addresses_that_would_not_serve(cluster, wanted):
-        if not rsc.waits_with_service:
+        if not rsc.waits_for_peer:
             rsc.needs_quorum = rsc.needs_fencing = False
 
 
@@ -66,43 +71,13 @@ def _addresses_that_would_not_serve(cluster: Cluster, wanted: list[Resource]) ->
     """
     checks = CheckResources(cluster, wanted)
     movable = (rsc for rsc in wanted if rsc.outermost_parent().variant != Variant.CLONE)
-    unready = (rsc for rsc in movable if not _follows_only_healthy_resources(cluster, rsc, checks))
+    hosts = [node for node in cluster.nodes if node.online]
+    unready = (rsc for rsc in movable if not any(would_work_on(rsc, host, checks) for host in hosts))
     return {address for address in _addresses_placed_with(unready) if not address.active_nodes}
 
 
-def _follows_only_healthy_resources(cluster: Cluster, rsc: Resource, checks: CheckResources) -> bool:
-    """Return True if the clones that `rsc` is colocated with run on this host, and the checks in its rules pass here."""
-    ties = (tie for part in self_and_ancestors(rsc) for tie in part.this_with if tie.score > 0)
-    followed = (tie.primary.outermost_parent() for tie in ties)
-    if not all(_has_healthy_instance(top) for top in followed if top.variant == Variant.CLONE):
-        return False
-    hosts = [node for node in cluster.nodes if node.online]
-    return all(any(map(check.succeeds_on, hosts)) for check in checks.checks_used_by_location_rules(rsc))
-
-
-def _has_healthy_instance(clone: Resource) -> bool:
-    """Return True if one instance runs without a failure. Members that the operator has stopped do not count."""
-    return any(
-        all(is_disabled_by_target_role(leaf) or (leaf.active_nodes and not leaf.failed) for leaf in primitives(instance))
-        for instance in clone.children
-    )
-
-
 def _addresses_placed_with(services: Iterable[Resource]) -> set[Resource]:
-    """Return the failover IPs that groups and positive colocations tie to the services, directly or through others."""
-    found: set[Resource] = set()
-    pending = list(services)
-    while pending:
-        top = pending.pop().outermost_parent()
-        if top in found:
-            continue
-        for rsc in walk_resources([top]):
-            found.add(rsc)
-            pending += (each.dependent for each in rsc.with_this if each.score > 0)
-            # Unrelated services may follow the same clone, so a clone does not tie its dependents together.
-            primaries = (each.primary for each in rsc.this_with if each.score > 0)
-            pending += (each for each in primaries if each.outermost_parent().variant != Variant.CLONE)
-    return {rsc for rsc in found if rsc.uses_builtin_ipaddr2}
+    return {rsc for rsc in placed_with(services) if rsc.uses_builtin_ipaddr2}
 
 
 def _has_no_data(cluster: Cluster, rsc: Resource) -> bool:

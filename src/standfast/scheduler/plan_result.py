@@ -159,7 +159,7 @@ class Action:
     - `attributes` holds the instance parameters and CRM_meta_* values, sorted by name.
     - `inputs` holds the ids of the actions that must complete first.
     - `shutdown_lock_s` is when `shutdown-lock` locked the resource to the node, or 0. It must be recorded in the history.
-    - `waits_with_service` is True for a failover IP whose service has to wait after a lone boot (lone_boot.py).
+    - `waits_for_peer` is True for a failover IP that has to wait like a service after a lone boot (lone_boot.py).
     """
 
     id: int
@@ -181,7 +181,7 @@ class Action:
     downed: tuple[str, ...] = ()
     maintenance: tuple[tuple[str, str], ...] = ()  # The maintenance modes to record for remote nodes, as (node id, "1" or "0").
     shutdown_lock_s: int = 0
-    waits_with_service: bool = False
+    waits_for_peer: bool = False
 
     @property
     def is_post_notification(self) -> bool:

@@ -30,6 +30,7 @@ from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import interval_ms
+from standfast.scheduler.check_resources import is_check
 from standfast.scheduler.cluster_model import (
     Cluster,
     Node,
@@ -161,13 +162,14 @@ def _can_plan_resources_independently(cluster: Cluster) -> bool:
     """Return True if resources with no constraint between them cannot affect each other's placement or actions.
 
     That is not so if the cluster uses a feature such as utilization, shutdown locks, unfencing or remote nodes.
-    After a lone boot, an address also depends on the checks that its rules refer to.
+    After a lone boot or a rejoin, a resource also depends on the checks that its rules refer to.
     """
     return not (
         uses_utilization(cluster)
         or cluster.shutdown_lock
         or cluster.unfencing
         or is_serving_alone(cluster)
+        or (any(node.calm_from_s for node in cluster.nodes) and any(map(is_check, walk_resources(cluster.resources))))
         or interval_ms(cluster.option("priority-fencing-delay")) > 0
         or any(node.kind == "remote" for node in cluster.nodes)
         or any(op.rsc is None for op in cluster.actions)

@@ -180,7 +180,7 @@ def _build_graph_action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Ac
         downed=() if node is None else _node_ids_taken_offline(op, node),
         maintenance=_remote_maintenance_updates(cluster) if op.task == MAINTENANCE_NODES_ACTION else (),
         shutdown_lock_s=_shutdown_lock_time(op),
-        waits_with_service=rsc is not None and rsc.waits_with_service,
+        waits_for_peer=rsc is not None and rsc.waits_for_peer,
     )
 
 

@@ -105,6 +105,45 @@ def test_clone_instance_is_started_but_not_promoted_on_a_recently_rejoined_node(
     assert {verb for _, verb in moves(text.replace(f"{CALM_S}/7", ""))} == {"Demote", "Promote"}
 
 
+CHECK = '<clone id="checks"><primitive id="web-ok" class="ocf" provider="standfast" type="check"/></clone>'
+FOLLOWS_CHECK = """<rsc_location id="l" rsc="ip"><rule id="r" score="100000">
+<expression id="e" attribute="web-ok" operation="eq" value="1"/></rule></rsc_location>"""
+
+
+def with_check_results(text: str, *results: int) -> str:
+    for number, result in enumerate(results, start=1):
+        text = text.replace(
+            f'<nvpair id="m{number}"', f'<nvpair id="c{number}" name="web-ok" value="{result}"/><nvpair id="m{number}"'
+        )
+    return text
+
+
+@pytest.mark.parametrize(("rejoined", "holder", "is_moved"), [(1, 0, True), (1, 1, False), (0, 0, False)])
+def test_rejoined_node_takes_a_service_whose_check_passes_nowhere_else(rejoined: int, holder: int, is_moved: bool) -> None:
+    together = '<rsc_colocation id="c" rsc="ip" with-rsc="app" score="INFINITY"/>'
+    resources = DUMMY.format("ip") + DUMMY.format("app") + CHECK
+    text = cib(resources, FOLLOWS_CHECK + together + prefers("ip", "100"), running={"ip": "node2", "app": "node2"})
+    moved = {subject for subject, verb in moves(with_check_results(text, rejoined, holder)) if verb == "Move"}
+    assert moved == ({"ip", "app"} if is_moved else set())
+
+
+def test_rejoined_node_is_promoted_if_the_check_of_the_primarys_address_fails() -> None:
+    clone = '<clone id="c"><meta_attributes id="m"><nvpair id="p" name="promotable" value="true"/></meta_attributes>{}</clone>'
+    together = '<rsc_colocation id="t" rsc="ip" with-rsc="c" with-rsc-role="Promoted" score="INFINITY"/>'
+    resources = clone.format(STATEFUL.format("db")) + DUMMY.format("ip") + CHECK
+    text = cib(resources, FOLLOWS_CHECK + together, running={"db": "node2", "ip": "node2"})
+    assert ("ip", "Move") in moves(with_check_results(text, 1, 0))
+    assert ("ip", "Move") not in moves(with_check_results(text, 1, 1))
+
+
+def test_rejoined_node_takes_an_address_whose_server_runs_nowhere_else() -> None:
+    resources = DUMMY.format("ip") + f'<clone id="c">{DUMMY.format("web")}</clone>'
+    follows = '<rsc_colocation id="t" rsc="ip" with-rsc="c" score="100000"/>'
+    broken = '<rsc_location id="n" rsc="c" node="node2" score="-INFINITY"/>'
+    anywhere = '<rsc_location id="a" rsc="ip" node="node2" score="150000"/>' + prefers("ip", "150000")
+    assert moves(cib(resources, follows + broken + anywhere, running={"ip": "node2", "web": "node1"})) == [("ip", "Move")]
+
+
 def test_explanation_says_until_when_a_rejoined_node_is_avoided_and_how_to_override_it() -> None:
     root = etree.fromstring(cib(DUMMY.format("ip"), prefers("ip", "100"), running={"ip": "node2"}))
     (found,) = explain(SchedulerInput(root, NOW_S, clock=lambda second: f"+{second - NOW_S} s"), "ip")

@@ -63,7 +63,6 @@ def actions(resources: str, **settings: Any) -> list[str]:
 @pytest.mark.parametrize(
     ("resources", "started"),
     [
-        (IP.format("") + SERVICE, ["ip"]),
         (f'<group id="g">{SERVICE}{IP.format("")}</group>', []),
         (IP.format(meta("requires", "quorum")), []),
         (IP.format(meta("native", "false")), []),
@@ -76,6 +75,15 @@ def actions(resources: str, **settings: Any) -> list[str]:
 )
 def test_lone_host_starts_only_what_has_no_data_and_fences_nobody(resources: str, started: list[str], fencing: bool) -> None:
     assert actions(resources, fencing=fencing) == started
+
+
+def test_address_without_a_service_starts_unless_the_peer_would_have_to_be_fenced() -> None:
+    """A host that was fenced boots back into the split, in which its peer holds the address."""
+    assert actions(IP.format("") + SERVICE) == ["ip"]
+    assert actions(IP.format("") + SERVICE, fencing=True) == []
+    assert actions(IP.format(meta("requires", "nothing")), fencing=True) == ["ip"]
+    advice = Advisor(SchedulerInput(lone_cib(IP.format(""), fencing=True), 1_800_000_000, str)).advise_on_outage("ip")
+    assert "b may be serving ip, as it is not fenced" in str(advice)
 
 
 def test_nothing_starts_without_the_property_or_after_another_loss_of_quorum() -> None:

@@ -107,7 +107,7 @@ class ActionHolds:
         managers, root = self._managers, self._replica.cib.root
         if self._first_view_us is None or managers.quorum is None:
             return None
-        if not is_service_start_or_promote(action) and not (action.operation == "start" and action.waits_with_service):
+        if not is_service_start_or_promote(action) and not (action.operation == "start" and action.waits_for_peer):
             return None
         if managers.quorum.quorate and TWO_NODE_QUORUM_FLAG not in managers.quorum.flags:
             return None

@@ -28,8 +28,8 @@ from standfast.diagnosis.explain.explanation import (
 from standfast.scheduler.actions.current_locations import assigned_node, resource_nodes
 from standfast.scheduler.cluster_model import Colocation, Node, Resource, primitives, self_and_ancestors
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role
-from standfast.scheduler.placement.choose_node import is_failback_to_node_delayed
 from standfast.scheduler.placement.colocation_scores import colocations_as_dependent
+from standfast.scheduler.placement.failback_delay import is_failback_to_node_delayed
 from standfast.scheduler.placement.promotion import promotion_score
 from standfast.scheduler.placement.score_changes import add_scores, score_text
 from standfast.scheduler.plan_result import ScoreReason

@@ -42,6 +42,7 @@ from standfast.scheduler.lone_boot import is_plain_clone, is_serving_alone
 from standfast.scheduler.no_quorum_policy import NO_QUORUM_REASON, QUORUM_FREEZE_REASON
 from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Change
+from standfast.scheduler.service_health import placed_with
 
 _DEPENDENCY_DEPTH_MAX = 8
 _TASKS_THAT_CAN_BLOCK_START = ("start", "running", "promote", "promoted", "load_stopped", "stonith", "stop", "demote")
@@ -193,7 +194,10 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
         peer = " and ".join(node.name for node in context.cluster.nodes if node.kind == "member" and not node.online)
         what = f"this host booted alone, and its data may be older than that of {peer}"
         remedy = f"start {peer}; only if it is off and has no newer data, run corosync-quorumtool -W here"
-        if rsc.uses_builtin_ipaddr2 and not rsc.waits_with_service and "requires" not in rsc.meta:
+        if rsc.waits_for_peer and context.cluster.fencing_enabled and _has_no_service(rsc):
+            what = f"this host booted alone, and {peer} may be serving {rsc.id}, as it is not fenced"
+            remedy = f"start {peer}; only if it is off, run corosync-quorumtool -W here"
+        elif rsc.uses_builtin_ipaddr2 and not rsc.waits_for_peer and "requires" not in rsc.meta:
             what = f"this host booted alone, and {peer} may be serving {rsc.id}; it waits until its service works here"
         elif is_plain_clone(context.cluster, rsc):
             clone = rsc.outermost_parent().id
@@ -203,6 +207,10 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     up = sum(node.online for node in context.cluster.nodes)
     what = f"this partition has no quorum ({up} of {len(context.cluster.nodes)} nodes, no-quorum-policy={policy})"
     return [Cause("why.no-quorum", what, remedy="bring nodes back: crm corosync status shows votes")]
+
+
+def _has_no_service(address: Resource) -> bool:
+    return all(rsc.children or rsc.uses_builtin_ipaddr2 for rsc in placed_with([address]))
 
 
 def _find_action_on_assigned_node(rsc: Resource, task: str) -> Op | None:

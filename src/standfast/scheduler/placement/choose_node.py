@@ -1,7 +1,6 @@
 """Chooses the node for a resource: by highest score, then fewest resources, then current location, then node name.
 
-Failback to a node that has just rejoined the cluster is delayed. During that delay (`calm_from_s` is its end), the node is the
-last choice for every resource that does not already run there, regardless of score.
+A node that has just rejoined the cluster comes last, regardless of score (failback_delay.py).
 """
 
 from __future__ import annotations
@@ -13,6 +12,7 @@ from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.cluster_model import AllowedNode, Cluster, Node, Resource, Variant
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE
+from standfast.scheduler.placement.failback_delay import is_failback_to_node_delayed
 from standfast.scheduler.placement.glib_hash_order import keys_in_glib_hash_order
 from standfast.scheduler.placement.utilization import (
     adjust_capacity,
@@ -124,14 +124,6 @@ def assign_best_node(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_
             cluster.notes.tied = True
 
     assign_resource(cluster, rsc, chosen, force=False, stop_if_fail=stop_if_fail)
-
-
-def is_failback_to_node_delayed(rsc: Resource, node: Node) -> bool:
-    """Return True if `node` is the last choice for the resource because the node has only recently rejoined the cluster.
-
-    This does not apply if the resource is already active on that node.
-    """
-    return bool(node.calm_from_s) and node not in rsc.active_nodes
 
 
 def assign_resource(cluster: Cluster, rsc: Resource, chosen: AllowedNode | None, force: bool, stop_if_fail: bool) -> bool:

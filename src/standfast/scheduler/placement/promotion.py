@@ -222,10 +222,13 @@ def _was_last_recorded_primary(cluster: Cluster, instance: Resource) -> bool:
 def _is_last_choice_for_promotion(instance: Resource) -> bool:
     """Return True if this clone instance should be promoted only if no other instance can be.
 
-    That is the case if its node has only recently rejoined the cluster, and the instance is not promoted already.
+    That is the case if its node has only recently rejoined the cluster, and the instance is not promoted already
+    (failback_delay.py).
     """
     node = assigned_node(instance)
-    return node is not None and bool(node.calm_from_s) and highest_role(instance, current=True) != Role.PROMOTED
+    if node is None or not node.calm_from_s or node in instance.needed_nodes:
+        return False
+    return highest_role(instance, current=True) != Role.PROMOTED
 
 
 def _assigned_node_if_promotable(clone: Resource, rsc: Resource) -> AllowedNode | None:

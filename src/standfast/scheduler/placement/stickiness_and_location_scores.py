@@ -11,6 +11,7 @@ from standfast.scheduler.cluster_model import AllowedNode, Cluster, LocationScor
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_policies import ProbeMode
 from standfast.scheduler.placement.client_reach import ban_nodes_with_dark_links
+from standfast.scheduler.placement.failback_delay import find_needed_nodes
 from standfast.scheduler.placement.migration_threshold import ban_if_threshold_reached
 from standfast.scheduler.placement.score_changes import add_location_score, add_scores, ban, record_score_reason
 from standfast.scheduler.placement.shutdown_lock import apply_shutdown_lock
@@ -49,6 +50,7 @@ def set_initial_node_scores(cluster: Cluster) -> None:
             if rsc.exclusive_probes:
                 _apply_exclusive_discovery(cluster, rsc, node)
     ban_nodes_with_dark_links(cluster)
+    find_needed_nodes(cluster)
 
 
 def apply_location(cluster: Cluster, rsc: Resource, location: LocationScores) -> None:

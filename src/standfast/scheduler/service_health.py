@@ -1,0 +1,47 @@
+"""Says which resources are placed together, and on which nodes they would work.
+
+A resource *would work* on a node if the clones that it is colocated with run there, and the checks in its location rules pass
+there. Scores say where an owner wants a resource, but not why. The rules that may overrule scores ask here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from standfast.scheduler.check_resources import CheckResources
+from standfast.scheduler.cluster_model import Node, Resource, Variant, primitives, self_and_ancestors, walk_resources
+from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
+
+
+def placed_with(resources: Iterable[Resource]) -> set[Resource]:
+    """Return the resources, and all that groups and positive colocations tie to them, directly or through others."""
+    found: set[Resource] = set()
+    pending = list(resources)
+    while pending:
+        top = pending.pop().outermost_parent()
+        if top in found:
+            continue
+        for rsc in walk_resources([top]):
+            found.add(rsc)
+            pending += (each.dependent for each in rsc.with_this if each.score > 0)
+            # Unrelated services may follow the same clone, so a clone does not tie its dependents together.
+            primaries = (each.primary for each in rsc.this_with if each.score > 0)
+            pending += (each for each in primaries if each.outermost_parent().variant != Variant.CLONE)
+    return found
+
+
+def would_work_on(rsc: Resource, node: Node, checks: CheckResources) -> bool:
+    """Return True if the clones that `rsc` is colocated with run on `node`, and the checks in its rules pass there."""
+    ties = (tie for part in self_and_ancestors(rsc) for tie in part.this_with if tie.score > 0)
+    followed = (tie.primary.outermost_parent() for tie in ties)
+    if not all(_has_healthy_instance(top, node) for top in followed if top.variant == Variant.CLONE):
+        return False
+    return all(check.succeeds_on(node) for check in checks.checks_used_by_location_rules(rsc))
+
+
+def _has_healthy_instance(clone: Resource, node: Node) -> bool:
+    """Return True if one instance runs on `node` without a failure. Members that the operator has stopped do not count."""
+    return any(
+        all(is_disabled_by_target_role(leaf) or (node in leaf.active_nodes and not leaf.failed) for leaf in primitives(instance))
+        for instance in clone.children
+    )
