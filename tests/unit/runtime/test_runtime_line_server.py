@@ -34,7 +34,8 @@ def run(folder: Path, talk: Callable[[Path], Awaitable[None]]) -> list[str]:
         server = JsonLineServer(folder / "s.sock", 0o600, handle, lambda _: seen.append("closed"))
         await server.start()
         await asyncio.wait_for(talk(folder / "s.sock"), 20)
-        await asyncio.sleep(0.05)
+        if connections := asyncio.all_tasks() - {asyncio.current_task()}:
+            await asyncio.wait(connections, timeout=20)
         await server.stop()
 
     asyncio.run(serve())

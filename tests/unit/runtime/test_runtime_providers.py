@@ -74,7 +74,7 @@ def talk(serve: Serve, story: Callable[[EtcdClient], Awaitable[None]], access: E
 
     async def run() -> None:
         async def guarded(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
+            with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
                 await serve(reader, writer)
             writer.close()
             with contextlib.suppress(ConnectionError):
@@ -88,7 +88,11 @@ def talk(serve: Serve, story: Callable[[EtcdClient], Awaitable[None]], access: E
         finally:
             endpoint.close()
             server.close()
-            await asyncio.sleep(0.05)  # give the closed connections time to shut down
+            connections = asyncio.all_tasks() - {asyncio.current_task()}
+            for connection in connections:
+                connection.cancel()
+            await asyncio.gather(*connections, return_exceptions=True)
+            await asyncio.sleep(0)  # A transport closes its socket in the loop's next turn.
 
     asyncio.run(run())
 

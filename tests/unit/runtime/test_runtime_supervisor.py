@@ -38,8 +38,9 @@ def steady(name):
 
 def slow():
     run_until_sigterm("manager")
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR2})
     say("stops manager")
-    time.sleep(0.5)
+    signal.sigwait({signal.SIGUSR2})
     say("ended manager")
     return 0
 
@@ -197,12 +198,13 @@ def test_stop_signal_makes_the_supervisor_stop_both_children_cleanly(sign: signa
 def test_ctrl_c_stops_the_manager_before_the_engine() -> None:
     """The kernel sends SIGINT to every process in the terminal's foreground group. Users also often press Ctrl-C twice."""
     with Supervised("engine", "slow") as it:
-        engine, _ = it.pid_of("engine"), it.pid_of("manager")
+        engine, manager = it.pid_of("engine"), it.pid_of("manager")
         os.killpg(it.process.pid, signal.SIGINT)
         it.until("stops manager")
         os.killpg(it.process.pid, signal.SIGINT)
         time.sleep(0.2)
         assert is_alive(engine)
+        os.kill(manager, signal.SIGUSR2)
         it.until("ended manager")
         assert it.process.wait(20) == 0
         assert gone(engine)
