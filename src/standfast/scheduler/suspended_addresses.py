@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from standfast.base.cib_values import INFINITY
-from standfast.base.exit_reasons import ReasonCode
+from standfast.base.operations import Rc
 from standfast.base.report import notice
 from standfast.scheduler.actions.action_table import get_or_create_pseudo_action
 from standfast.scheduler.cluster_model import Cluster, Node, Ordering, Resource, op_key, primitives
@@ -77,10 +77,13 @@ def _is_suspended_failover_ip(cluster: Cluster, rsc: Resource) -> bool:
 
 
 def is_address_suspended_on(cluster: Cluster, rsc: Resource, node: Node) -> bool:
-    """Return True if the latest result of `rsc` on `node` reports a suspended failover IP."""
+    """Return True if the latest result of `rsc` on `node` reports a suspended failover IP.
+
+    The built-in IPaddr2 of every release returns OCF_DEGRADED for a suspension, and for nothing else.
+    """
     entries = cluster.history.get((node.name, rsc.history_id or rsc.id), ())
     latest = max(entries, key=lambda entry: (entry.call, entry.last_change_s), default=None)
-    return latest is not None and ReasonCode.SUSPENDED in latest.parsed_exit_reason.codes
+    return rsc.uses_builtin_ipaddr2 and latest is not None and latest.rc == Rc.DEGRADED
 
 
 def _resource_and_ancestors(rsc: Resource) -> Iterator[Resource]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
-from standfast.base.exit_reasons import describe_suspended_address
 from standfast.scheduler.duplicates_after_split_brain import plan_to_stop_duplicates
 from standfast.scheduler.plan_result import Plan
 
@@ -35,7 +34,7 @@ def plan(
     options: str = "",
     promoted: str = "",
     demoted_on: str = "",
-    suspended: tuple[str, str] | None = None,
+    degraded: tuple[str, str] | None = None,
     starting_on: str = "",
     failed_on: str = "",
     transitions: dict[str, int] | None = None,
@@ -65,10 +64,13 @@ def plan(
         f'<cib have-quorum="1" dc-uuid="1"><configuration><crm_config>{options}</crm_config><nodes>{nodes}</nodes>'
         f"<resources>{resources}</resources><constraints>{constraints}</constraints></configuration><status>{states}</status></cib>"
     )
-    if suspended is not None:
-        resource, node = suspended
+    if degraded is not None:
+        resource, node = degraded
         entry = cib.find(f"status/node_state[@uname='{node}']//lrm_rsc_op[@id='{resource}_last_0']")
-        entry.attrib.update({"rc-code": "190", "exit-reason": f"{describe_suspended_address('10.0.0.9')}: no carrier"})
+        agent = cib.find(f"configuration//primitive[@id='{resource}']").attrib
+        for history in cib.iterfind(f"status//lrm_resource[@id='{resource}']"):
+            history.attrib.update(agent)
+        entry.attrib.update({"rc-code": "190", "exit-reason": "any wording"})
     for entry in cib.findall(f"status/node_state[@uname='{starting_on}']//lrm_rsc_op[@rc-code='0']"):
         entry.attrib.update({"op-status": "-1", "rc-code": "193", "call-id": "-1"})
     for entry in cib.findall(f"status/node_state[@uname='{failed_on}']//lrm_rsc_op"):
@@ -117,8 +119,14 @@ def test_node_from_the_larger_partition_keeps_the_duplicated_resource(came_with:
 
 
 def test_node_with_a_suspended_address_loses_even_against_a_node_that_has_just_started() -> None:
-    made = plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, came_with={"n2": 0}, suspended=("a", "n1"))
+    address = dummy("a").replace('"pacemaker" type="Dummy"', '"heartbeat" type="IPaddr2"')
+    made = plan(address, {"n1": {"a": 5}, "n2": {"a": 9}}, came_with={"n2": 0}, degraded=("a", "n1"))
     assert stops(made) == ["a_stop_0 n1"]
+
+
+def test_degraded_service_does_not_count_as_a_suspended_address() -> None:
+    made = plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, came_with={"n2": 0}, degraded=("a", "n1"))
+    assert stops(made) == ["a_stop_0 n2"]
 
 
 def test_running_copy_wins_against_a_start_that_is_still_in_progress() -> None:

@@ -6,9 +6,8 @@ from collections.abc import Collection, Iterator, Mapping
 
 from lxml.etree import _Element as Element
 
-from standfast.base import exit_reasons
+from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, resource_of_failure_attribute
 from standfast.base.operations import OperationRequest, Rc
@@ -137,7 +136,8 @@ class LocalOperationHistory:
         take it over.
         """
         latest = {name: tuple(entries.values())[-1] for name, entries in self._entries.items() if entries}
-        suspended = [name for name, entry in latest.items() if _is_monitor_of_suspended_address(entry)]
+        addresses = (name for name in latest if self._agents[name] == FAILOVER_IP)
+        suspended = [name for name in addresses if _is_monitor_of_suspended_address(latest[name])]
         return tuple(cancel for name in suspended for cancel in self.forget_resource_history(name))
 
     def promotion_score_attribute_names(self) -> frozenset[str]:
@@ -165,7 +165,7 @@ class LocalOperationHistory:
 
 def _is_monitor_of_suspended_address(entry: lrm_rsc_op.LrmRscOp) -> bool:
     """Only a recurring monitor counts, because no later result would replace that of a start when the address comes back."""
-    return entry.get("interval") != "0" and ReasonCode.SUSPENDED in exit_reasons.of_history_entry(entry).codes
+    return entry.get("interval") != "0" and entry.get("rc-code") == str(int(Rc.DEGRADED))
 
 
 def _has_last_operation_failed(resource: str, entries: tuple[lrm_rsc_op.LrmRscOp, ...]) -> bool:
