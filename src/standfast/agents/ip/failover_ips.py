@@ -623,8 +623,8 @@ class FailoverIps:
             parameters = parse(request.parameters)
             self._refuse_own_address(parameters.ip_text)
             self._remember_address_parameters(request.resource, parameters)
-            is_probe = isinstance(request, RunIpOperation) and request.probe
-            self.reach.on_request(self._now_us, request.resource, parameters, is_probe=is_probe)
+            is_resource_probe = isinstance(request, RunIpOperation) and request.is_resource_probe
+            self.reach.on_request(self._now_us, request.resource, parameters, is_resource_probe=is_resource_probe)
             if isinstance(request, AdoptAddress) or request.action != "start":
                 self._effects += self._early_probes.discard(parameters.ip_text)
             if isinstance(request, AdoptAddress):
@@ -693,7 +693,9 @@ class FailoverIps:
             ip = str(parse_ip_only(request.parameters) or "")
             self._stop(request, "" if self._is_own_address(ip) else ip)
         else:
-            self._report_operation_result(request, Rc.NOT_RUNNING if request.probe else refused.exit_code, str(refused))
+            self._report_operation_result(
+                request, Rc.NOT_RUNNING if request.is_resource_probe else refused.exit_code, str(refused)
+            )
 
     def _start(self, operation: RunIpOperation, parameters: Parameters) -> None:
         owner = self._resolve_other_owner(operation, parameters.ip_text)

@@ -19,8 +19,8 @@ from standfast.base.operations import (
 )
 from standfast.base.report import LogReport
 
-PROBED_NEIGHBOURS_PER_INTERFACE_MAX = 16
-"""The maximum number of hosts per interface that this node remembers and probes to find out whether it is cut off."""
+SURVEYED_NEIGHBOURS_MAX = 16
+"""The maximum number of hosts per interface that this node remembers and asks to find out whether it is cut off."""
 
 HANDOVER_SIGNAL_BYTES = 16
 
@@ -166,6 +166,11 @@ class RunIpOperation:
     handover_key: str = ""
     is_no_host_lost: bool = False
     known_claimant: bytes = b""
+
+    @property
+    def is_resource_probe(self) -> bool:
+        """Return `probe`, by a name that cannot be taken for the keeper's own probes, which ask who has an address."""
+        return self.probe
 
 
 @dataclass(frozen=True, slots=True)
@@ -517,7 +522,7 @@ class SurveyReachability:
     """Effect: test this node's network by finding out whether any other host answers on the interface.
 
     ReachabilitySurveyDone follows the first answer, or the timeout. Requests go to `ips`, to the kernel's neighbours and to
-    hosts that are heard meanwhile, up to PROBED_NEIGHBOURS_PER_INTERFACE_MAX in all. A new survey replaces the running one
+    hosts that are heard meanwhile, up to SURVEYED_NEIGHBOURS_MAX in all. A new survey replaces the running one
     on the same interface.
 
     A virtual switch may answer ARP on behalf of a host that is unreachable. `is_strict` guards against that:

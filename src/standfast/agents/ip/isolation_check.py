@@ -34,7 +34,7 @@ from enum import Enum, auto
 from standfast.agents.ip.address_place import find_interface, is_ethernet
 from standfast.agents.ip.ip_effects import (
     EXPECTED_ARP_REPLY_TIME_MS,
-    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
+    SURVEYED_NEIGHBOURS_MAX,
     ClientOverheard,
     Interface,
     Neighbour,
@@ -107,7 +107,7 @@ LASTING_ONE_WAY_CUT_US_MIN = 3 * US_PER_S
 A one-way cut that ends sooner has really ended.
 """
 
-OVERHEARD_CLIENTS_MAX = PROBED_NEIGHBOURS_PER_INTERFACE_MAX // 2
+OVERHEARD_CLIENTS_MAX = SURVEYED_NEIGHBOURS_MAX // 2
 """How many overheard clients are remembered for each interface. The limit leaves room in a survey for the node's neighbours."""
 
 MACS_PER_PEER_MAX = 8
@@ -207,11 +207,11 @@ class IsolationCheck:
         assert self.is_split_possible or self._surveys.keys() <= self._settling_since_us.keys(), self._surveys
         assert len(self._peer_macs) <= MACS_PER_PEER_MAX * len(self.peers), self._peer_macs
         for census in self._censuses.values():
-            assert len(census.expected) <= (PROBED_NEIGHBOURS_PER_INTERFACE_MAX if census.is_virtual else 0), census
+            assert len(census.expected) <= (SURVEYED_NEIGHBOURS_MAX if census.is_virtual else 0), census
         for clients in self._overheard.values():
             assert len(clients) <= OVERHEARD_CLIENTS_MAX, clients
         for survey in self._surveys.values():
-            assert len(survey.expected) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX, survey
+            assert len(survey.expected) <= SURVEYED_NEIGHBOURS_MAX, survey
             assert not set(survey.expected) & set(self.peers), survey
             assert survey.result is not ReachabilityResult.CUT_OFF or survey.expected, survey
 
@@ -479,7 +479,7 @@ class IsolationCheck:
         if self.is_split_possible or now_us < self._peers_asked_until_us.get(interface, 0):
             return ()
         self._peers_asked_until_us[interface] = now_us + EXPECTED_ARP_REPLY_TIME_MS * US_PER_MS
-        return (SurveyReachability(interface, self.peers[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX], EXPECTED_ARP_REPLY_TIME_MS),)
+        return (SurveyReachability(interface, self.peers[:SURVEYED_NEIGHBOURS_MAX], EXPECTED_ARP_REPLY_TIME_MS),)
 
     def start_due_surveys(
         self, now_us: int, interfaces: tuple[str, ...], network: NetworkState, failover_ips: Collection[str] = ()
@@ -670,7 +670,7 @@ class IsolationCheck:
 
 
 def _unique_ips_up_to_neighbour_limit(*ips: str) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(ips))[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX]
+    return tuple(dict.fromkeys(ips))[:SURVEYED_NEIGHBOURS_MAX]
 
 
 def _ethernet_interfaces_with_routable_address(network: NetworkState) -> set[str]:

@@ -99,9 +99,9 @@ class ClientReach:
 
     # ---- Changes ----
 
-    def on_request(self, now_us: int, resource: str, parameters: Parameters, *, is_probe: bool) -> None:
-        """Learn of an address. A probe, as after `crm resource refresh`, gives a missing interface a new chance."""
-        if is_probe:
+    def on_request(self, now_us: int, resource: str, parameters: Parameters, *, is_resource_probe: bool) -> None:
+        """Learn of an address. A resource probe, as after `crm resource refresh`, gives a missing interface a new chance."""
+        if is_resource_probe:
             self._faults.pop(resource, None)
         if self._parameters.get(resource) != parameters:
             self._parameters[resource] = parameters

@@ -18,7 +18,7 @@ from pathlib import Path
 from standfast.agents.ip.address_place import is_unleased_host_address
 from standfast.agents.ip.ip_effects import (
     EXPECTED_ARP_REPLY_TIME_MS,
-    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
+    SURVEYED_NEIGHBOURS_MAX,
     Interface,
     InterfaceAddress,
     Neighbour,
@@ -126,9 +126,9 @@ class NeighbourSurvey:
 
     def _begin_window(self) -> None:
         window_s, round_count = self._survey.window_ms / 1000, self._survey.request_round_count
-        self._probe_all_neighbours(0)
+        self._ask_all_neighbours(0)
         self._timers = [
-            self._loop.call_later(window_s * at / round_count, self._probe_all_neighbours, at) for at in range(1, round_count)
+            self._loop.call_later(window_s * at / round_count, self._ask_all_neighbours, at) for at in range(1, round_count)
         ]
         self._timers.append(self._loop.call_later(window_s, self._end_window))
 
@@ -158,7 +158,7 @@ class NeighbourSurvey:
     def _gateways(self) -> frozenset[str]:
         return read_gateway_ips()
 
-    def _probe_all_neighbours(self, round_number: int) -> None:
+    def _ask_all_neighbours(self, round_number: int) -> None:
         """Send one ARP or neighbour discovery request to each host under test, after adding those that the kernel now knows.
 
         `round_number` says how many rounds of requests have been sent before.
@@ -168,16 +168,16 @@ class NeighbourSurvey:
         self.seen = self._known()
         recent = sorted(self.seen, key=lambda seen: seen.age_s)
         for ip in (*self._survey.ips, *(seen.ip for seen in recent)):
-            if len(self._asked) < PROBED_NEIGHBOURS_PER_INTERFACE_MAX and not (self._survey.is_strict and ":" in ip):
+            if len(self._asked) < SURVEYED_NEIGHBOURS_MAX and not (self._survey.is_strict and ":" in ip):
                 self._asked.setdefault(ip, self._loop.time())
         if self._unfiltered_frames_left <= 0:
             self._listen_only_to_asked_hosts()
         macs = {} if self._survey.is_strict and round_number % 2 == 0 else {seen.ip: seen.mac for seen in self.seen}
         done = self._ips_answered_by_real_hosts() if self._survey.is_strict else ()
         for ip in [ip for ip in self._asked if ip not in done]:
-            self._probe_neighbour(ip, macs.get(ip, b""))
+            self._ask_neighbour(ip, macs.get(ip, b""))
 
-    def _probe_neighbour(self, ip: str, target_mac: bytes = b"") -> None:
+    def _ask_neighbour(self, ip: str, target_mac: bytes = b"") -> None:
         kind, question = (ETH_IPV6, arp_ndp.nd_solicitation) if ":" in ip else (ETH_ARP, arp_ndp.arp_request)
         self._send(kind, arp_ndp.as_unicast(question(self._link.mac, source_address_for(self._own, ip), ip), target_mac))
 
@@ -216,13 +216,13 @@ class NeighbourSurvey:
         own = source_address_for(self._own, ip)
         if is_answer and ip in self._asked and (is_to_us or own is None):
             self._on_neighbour_reply(ip, own, frame)
-        elif ip not in self._asked and len(self._asked) < PROBED_NEIGHBOURS_PER_INTERFACE_MAX and own is not None:
+        elif ip not in self._asked and len(self._asked) < SURVEYED_NEIGHBOURS_MAX and own is not None:
             self._asked[ip] = self._loop.time()
-            self._probe_neighbour(ip)
+            self._ask_neighbour(ip)
 
     def _on_neighbour_reply(self, ip: str, own_ip: str | None, frame: bytes) -> None:
         mac, is_strict = frame[6:12], self._survey.is_strict
-        if (is_strict or ip in self._survey.ips) and len(self._answerers) < 2 * PROBED_NEIGHBOURS_PER_INTERFACE_MAX:
+        if (is_strict or ip in self._survey.ips) and len(self._answerers) < 2 * SURVEYED_NEIGHBOURS_MAX:
             self._answerers[Neighbour(ip, mac, 0)] = None
         if arp_ndp.is_arp_reply_made_by_switch(frame):
             self._mirrored[ip] = None
@@ -250,7 +250,7 @@ class NeighbourSurvey:
                     self._finish_early_if_answered,
                 )
             )
-            self._probe_all_neighbours(1)  # Give hosts that have not replied yet another chance.
+            self._ask_all_neighbours(1)  # Give hosts that have not replied yet another chance.
 
     def _finish_early_if_answered(self) -> None:
         self._is_ending = False

@@ -8,7 +8,7 @@ from itertools import count
 
 from standfast.agents.ip.failover_ips import FailoverIps
 from standfast.agents.ip.ip_effects import (
-    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
+    SURVEYED_NEIGHBOURS_MAX,
     AddressesRevoked,
     AdoptAddress,
     AnnounceAddress,
@@ -213,7 +213,7 @@ class FailoverIpRig:
                     entry for entry in self.queue if not isinstance(entry[2], ReachabilitySurveyDone)
                 ]  # A new survey replaces the one in progress.
                 heapq.heapify(self.queue)
-                assert len(effect.ips) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX
+                assert len(effect.ips) <= SURVEYED_NEIGHBOURS_MAX
                 self.surveys[effect.interface] = effect
                 is_prompt = bool(self.answered(effect))
                 reply_us = MS if effect.ends_at_first_answer else 21 * MS

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from standfast.agents.ip.ip_effects import (
-    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
+    SURVEYED_NEIGHBOURS_MAX,
     AddressesRevoked,
     ArpOrNdpFrameReceived,
     Interface,
@@ -710,9 +710,7 @@ def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> Non
     isolation.check()
     assert isolation.result("eth0") is ReachabilityResult.CUT_OFF
     (again,) = isolation.start_due_surveys(S, ("eth0",), network)
-    assert again == SurveyReachability(
-        "eth0", tuple(f"172.16.1.{n}" for n in range(199, 199 - PROBED_NEIGHBOURS_PER_INTERFACE_MAX, -1)), 300
-    )
+    assert again == SurveyReachability("eth0", tuple(f"172.16.1.{n}" for n in range(199, 199 - SURVEYED_NEIGHBOURS_MAX, -1)), 300)
     assert isolation.cut_off_reason("eth0").text.endswith(
         "neither 172.16.1.199, 172.16.1.198, 172.16.1.197, 172.16.1.196, ... nor any other node answers there"
     )

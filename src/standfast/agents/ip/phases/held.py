@@ -46,7 +46,7 @@ CLAIMANT_SEARCH_INTERVAL_US_MIN = 5 * US_PER_S
 def on_monitor(step: Step, phase: Held, monitor: MonitorOperation) -> Held:
     assignment, defence = phase.assignment, phase.defence
     assignment.orphan_us = assignment.start_awaited_until_us = None
-    if monitor.operation.probe:
+    if monitor.operation.is_resource_probe:
         step.answer(monitor.operation.run, Rc.OK)
         return phase
     if defence.announcements is not None and assignment.parameters.arp_count_refresh:

@@ -112,11 +112,11 @@ def on_monitor(step: Step, phase: Phase, monitor: MonitorOperation) -> Phase:
     if isinstance(phase, Assigned):
         phase.assignment.orphan_us = None
     run, ip = monitor.operation.run, monitor.parameters.ip_text
-    does_copy_count = monitor.operation.probe or isinstance(phase, Adopting | Unmanaged)
+    does_copy_count = monitor.operation.is_resource_probe or isinstance(phase, Adopting | Unmanaged)
     if does_copy_count and places.interface_addresses_with_ip(ip, step.network):
         step.answer(run, Rc.OK)
         return phase
-    if isinstance(phase, Adding) and phase.suspension.text and not monitor.operation.probe:
+    if isinstance(phase, Adding) and phase.suspension.text and not monitor.operation.is_resource_probe:
         step.answer(run, Rc.OK)  # The address counts as started, and the kernel is about to report it.
         return phase
     reason = phase.reason if isinstance(phase, Stopped | Removing) else NO_EXIT_REASON

@@ -43,7 +43,7 @@ def on_monitor(step: Step, phase: Stopped, monitor: MonitorOperation) -> Phase:
     """Take charge of an address that is up anyway, left by the IPaddr2 shell agent or by a stop during maintenance."""
     operation, parameters = monitor.operation, monitor.parameters
     found = places.interface_addresses_with_ip(parameters.ip_text, step.network)
-    if not found or operation.probe or phase.reason.text:
+    if not found or operation.is_resource_probe or phase.reason.text:
         return operations.on_monitor(step, phase, monitor)
     place = places.placement_of(found[0])
     if step.is_unmanaged:

@@ -118,7 +118,7 @@ def _end(step: Step, phase: Suspended, reason: ExitReason) -> Stopped:
 def on_monitor(step: Step, phase: Suspended, monitor: MonitorOperation) -> Suspended | Stopped:
     phase.assignment.orphan_us = None
     run = monitor.operation.run
-    if monitor.operation.probe or not _may_resume(step, phase):
+    if monitor.operation.is_resource_probe or not _may_resume(step, phase):
         step.answer(run, Rc.NOT_RUNNING, phase.reason)
         return transitions.forget(step, phase.assignment)
     if phase.report_us is None:
