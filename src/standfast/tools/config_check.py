@@ -26,9 +26,9 @@ HELP = """\
 usage: standfast config check [--json] [FILE]
 
 Reads FILE (default /etc/corosync/corosync.conf, - for standard input) as the daemon would: errors with line and column,
-unknown keys, keys without effect, and the cluster that results. Exit code 0 when the daemon would start with it, otherwise 78.
-Without FILE it also checks this host: the key, programs that need Corosync, and the addresses (until the host has one, the
-daemon waits). On a node that still runs Pacemaker, `standfast migrate --check` examines the resources too.
+unknown keys, keys without effect, and the cluster that results, with its deadlines. Exit code 0 when the daemon would start
+with it, otherwise 78. Without FILE it also checks this host: the key, programs that need Corosync, and the addresses (until the
+host has one, the daemon waits). On a node that still runs Pacemaker, `standfast migrate --check` examines the resources too.
 """
 
 
@@ -135,7 +135,8 @@ def summary(config: ClusterConfig) -> str:
         lines.append(f"  node {node.id} {node.name or '(name taken from uname -n)'}: {places}")
     if config.own.engine != "embedded":
         return "\n".join([*lines, f"{config.own.engine} decides when an unresponsive node is declared down"]) + "\n"
-    return "\n".join([*lines, *_timeout_lines(timeouts_from_config(config))]) + "\n"
+    times = timeouts_from_config(config)
+    return "\n".join([*lines, *_timeout_lines(times), "", *_deadline_table(times, is_two_node=config.quorum.two_node)]) + "\n"
 
 
 def _timeout_lines(times: EngineTimeouts) -> list[str]:
@@ -152,10 +153,30 @@ def _timeout_lines(times: EngineTimeouts) -> list[str]:
     if times.grace_us and times.frozen_us_max > times.learned_us_max:
         lines.append(f"a node whose host still answers pings is declared down after {times.frozen_us_max // US_PER_MS} ms")
     if times.grace_us:
-        lines.append(f"a lost node is fenced after {times.fencing_us / US_PER_S:.1f} s of silence, if fencing is enabled")
+        fencing_us = times.with_patience().fencing_us
+        lines.append(f"a lost node is fenced after {fencing_us / US_PER_S:.1f} s of silence, if fencing is enabled")
     if times.bound_us_min > DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS:
         lines.append(f"to move failover IPs sooner, set standfast.silence_floor_ms: {DEFAULT_FAILURE_TIMEOUT_FLOOR_MS}")
     return lines
+
+
+def _deadline_table(times: EngineTimeouts, *, is_two_node: bool) -> list[str]:
+    """Return how long each part may be away, and what follows when, without and with services (docs/protocol.md)."""
+    patient = times.with_patience()
+    # Neither node of a pair steps down. So nobody waits for a lost one to stop, and it must have stopped by the timeout.
+    engine_us = patient.lone_engine_outage_us_max if is_two_node else 0
+    takeover_us = patient.bound_us_min if is_two_node else patient.takeover_us
+    rows = (
+        ("a node or its link may be silent for", times.bound_us_min, patient.bound_us_min),
+        ("a crashed engine may be away for", times.restart_us_max, engine_us or patient.restart_us_max),
+        ("a crashed manager may be away for", times.manager_outage_us_max, patient.manager_outage_us_max),
+        ("an isolated node drops its failover IPs within", times.lease_us, patient.lease_us),
+        ("a lost node is fenced no sooner than", None, patient.fencing_us),
+        ("without fencing, its services move no sooner than", None, takeover_us),
+    )
+    cells = [("deadlines", "failover IPs only", "services or fencing")]
+    cells += [(f"  {title}", *("-" if us is None else f"{us // US_PER_MS} ms" for us in row)) for title, *row in rows]
+    return [f"{title:<51} {fast:>17} {slow:>21}" for title, fast, slow in cells]
 
 
 def _report_as_dict(report: Report) -> dict[str, str]:

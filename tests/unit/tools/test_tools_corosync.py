@@ -211,6 +211,19 @@ def test_keygen_keeps_the_old_key_if_the_disk_is_full(
 # ---- config check ----------------------------------------------------------------------------------------------------------
 
 
+def test_config_check_gives_the_deadlines_of_a_pair_with_a_token(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    pair = tmp_path / "pair.conf"
+    nodes = "node {\nring0_addr: 10.0.0.1\n}\nnode {\nring0_addr: 10.0.0.2\n}\n"
+    quorum = "quorum {\nprovider: corosync_votequorum\ntwo_node: 1\n}\n"
+    pair.write_text(f"totem {{\nversion: 2\ncluster_name: c\ntoken: 5000\n}}\n{quorum}nodelist {{\n{nodes}}}\n")
+    assert config_check.main([str(pair)]) == 0
+    lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
+    assert "a crashed engine may be away for 5000 ms 6546 ms" in lines
+    assert "without fencing, its services move no sooner than - 7875 ms" in lines
+    assert "a lost node is fenced no sooner than - 8078 ms" in lines
+    assert "a lost node is fenced after 8.1 s of silence, if fencing is enabled" in lines
+
+
 def test_config_check_reports_warnings_and_errors_with_exit_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     good = tmp_path / "good.conf"
     good.write_text("totem {\nversion: 2\ncluster_name: c\ntokn: 5\n}\nnodelist {\nnode {\nring0_addr: 10.0.0.1\nname: a\n}\n}\n")
@@ -222,6 +235,14 @@ def test_config_check_reports_warnings_and_errors_with_exit_codes(tmp_path: Path
         "an unresponsive node is declared down after 375 to 1000 ms\n"
         "an isolated node drops its failover IPs within 1.75 s\n"
         "with services or fencing, a node is declared down after 5375 ms\n"
+        "\n"
+        "deadlines                                           failover IPs only   services or fencing\n"
+        "  a node or its link may be silent for                         375 ms               5375 ms\n"
+        "  a crashed engine may be away for                            1000 ms               5375 ms\n"
+        "  a crashed manager may be away for                           5000 ms               5375 ms\n"
+        "  an isolated node drops its failover IPs within              1750 ms               6750 ms\n"
+        "  a lost node is fenced no sooner than                              -               5553 ms\n"
+        "  without fencing, its services move no sooner than                 -               6558 ms\n"
     )
     bad = tmp_path / "bad.conf"
     bad.write_text(good.read_text().replace("version: 2", "version: 3"))
