@@ -18,9 +18,9 @@ from pathlib import Path
 
 from lxml import etree
 
-from standfast.compat.simulation_text import score_lines, simulate_and_format
 from standfast.scheduler.plan_result import Action, Graph
 from tests.differential.drawing.settings import NOW_S
+from tests.suite.simulation_text import score_lines, simulate_and_format
 
 PARTS = ("status", "scores", "transition", "execution", "revised", "graph")
 _HEADS = {

@@ -23,12 +23,12 @@ from typing import TYPE_CHECKING
 
 from lxml import etree
 
-from standfast.compat.simulation_text import simulate_and_format
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.verify_configuration import verify_cib
 from standfast.tools.xml_input import parse_or_none
 from tests.differential.drawing.cluster import draw_cluster
 from tests.differential.drawing.settings import NOW_S
+from tests.suite.simulation_text import simulate_and_format
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -8,11 +8,11 @@ from collections import Counter
 from lxml import etree
 
 from standfast.base.cib_values import INFINITY, parse_score
-from standfast.compat.simulation_text import score_lines
 from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 from standfast.scheduler.simulate import simulate_graph_execution
 from tests.differential.drawing.settings import NOW_S
+from tests.suite.simulation_text import score_lines
 
 
 class LawBroken(AssertionError):

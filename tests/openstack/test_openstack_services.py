@@ -21,6 +21,11 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarn
 HA = DesiredAddress(VIP, "ha-vip")
 
 
+def is_converged(outcome) -> bool:
+    """Return True if a reconciliation found nothing to change and no problems."""
+    return outcome.outage is None and not outcome.writes and not outcome.troubles
+
+
 def test_adding_an_allowed_address_pair_is_faster_than_with_the_openstack_cli(cloud: OpenStackLab) -> None:
     importlib.import_module("openstack.config")
     times = []
@@ -48,7 +53,7 @@ def test_reconciling_a_healthy_cluster_takes_one_api_call(cloud: OpenStackLab) -
     go(cloud.owner, cloud.desired(HA), memory)
     go(cloud.owner, cloud.desired(HA), memory, is_thorough=False)
     before = len(cloud.owner.wire)
-    assert go(cloud.owner, cloud.desired(HA), memory, is_thorough=False).is_converged
+    assert is_converged(go(cloud.owner, cloud.desired(HA), memory, is_thorough=False))
     assert len(cloud.owner.wire) - before == 1
 
 
@@ -72,7 +77,7 @@ def test_allowed_address_pairs_written_concurrently_by_another_tool_are_preserve
     writer.join()
     for _ in range(3):
         outcome = go(cloud.owner, cloud.desired(HA), memory)
-    assert outcome.is_converged
+    assert is_converged(outcome)
     port = cloud.ports()["node-a"]
     assert port.has_address_pair_for(VIP)
     assert port.has_address_pair_for("10.9.0.0/16")
@@ -174,11 +179,11 @@ def test_exclusive_mode_moves_the_fixed_ip_so_that_only_one_port_owns_it(cloud: 
         desired = cloud.desired(DesiredAddress(VIP, "ha-vip", holder=holder), mode=AddressAllowMode.EXCLUSIVE)
         for _ in range(3):
             outcome = go(cloud.owner, desired, memory)
-        assert outcome.is_converged
+        assert is_converged(outcome)
         assert [name for name, port in cloud.ports().items() if VIP in port.addresses] == [holder]
     for _ in range(3):
         outcome = go(cloud.owner, cloud.desired(DesiredAddress(VIP, "ha-vip", holder="node-a")), memory)
-    assert outcome.is_converged
+    assert is_converged(outcome)
     assert all(port.has_address_pair_for(VIP) and VIP not in port.addresses for port in cloud.ports().values())
     assert cloud.vip() is not None
 
@@ -216,7 +221,7 @@ def test_exclusive_mode_moves_the_floating_ip_with_its_address(cloud: OpenStackL
             desired = cloud.desired(DesiredAddress(VIP, "ha-vip", holder=holder), mode=AddressAllowMode.EXCLUSIVE)
             for _ in range(3):
                 outcome = go(cloud.owner, desired, memory)
-            assert outcome.is_converged
+            assert is_converged(outcome)
             assert leads_to() == (cloud.ports()[holder].id, VIP, "web")
         port = cloud.ports()["node-a"]
         rest = tuple(fixed for fixed in port.fixed_ips if fixed.ip != VIP)

@@ -29,7 +29,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from lxml import etree
 
-from standfast.compat.simulation_text import cib_warning_lines, score_lines, simulation_lines
+from standfast.compat.simulation_text import cib_warning_lines, simulation_lines
 from standfast.scheduler.graph_xml_and_dot import transition_graph_xml
 from standfast.scheduler.plan import schedule
 from tests.differential.known import WORDINGS, starts_with
@@ -37,6 +37,7 @@ from tests.repeats import examples, repeats
 from tests.suite.cases_folder import MISSING, SUITE
 from tests.suite.graph_compare import difference, exact
 from tests.suite.scheduler_cases import NOW_S, index, needs_suite, simulated
+from tests.suite.simulation_text import score_lines
 
 DIFFERS = Path(__file__).with_name("differs.txt")
 

@@ -10,8 +10,8 @@ A new message type belongs to the first level that has not been released yet. Re
 
 Any other new behaviour gets a line in the table below.
 
-Messages that are newer than the cluster's level are not sent. Code that must explain this to a user checks the level first,
-with `ClusterProtocolLevel.require_level` (engine/embedded/cluster_level.py) or `PresentManagers.level`.
+Messages that are newer than the cluster's level are not sent. Other code compares its entry of that table with
+`ClusterProtocolLevel.in_use` (engine/embedded/cluster_level.py) or `PresentManagers.level`.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ parent's path, a position and the element), `modify` (the new attributes), `move
 paired by tag and id. A path consists of tags, with `[@id='...']` for elements that have an id (lib/common/patchset.c and
 xml.c in Pacemaker 3).
 
-`make_patchset` verifies each patchset by applying it. If the result differs, it falls back to a patchset that replaces all
+Each new patchset is verified by applying it. If the result differs, the fallback is a patchset that replaces all
 children of the root. This happens if paths are ambiguous (siblings with the same tag and no id, or an id that contains a
 quote), or if the format's move rules cannot reproduce a reordering.
 """
@@ -24,7 +24,6 @@ from lxml.etree import _Element as Element
 from standfast.base.report import Refused
 from standfast.cib.cib_document import (
     VERSION_COUNTERS,
-    Cib,
     CibTransaction,
     Version,
     compact_xml,
@@ -51,12 +50,6 @@ class AttributeOrderHandling(Enum):
 
 
 # ---- creating patchsets ---------------------------------------------------------------------------------------------
-
-
-def make_patchset(before: Cib, after: Cib) -> bytes | None:
-    """Return the patchset that turns `before` into `after` as compact XML, or None if the documents are equal."""
-    patchset = make_patchset_between_elements(before.root, after.root, with_digest=True)
-    return None if patchset is None else compact_xml(patchset)
 
 
 def make_patchset_between_elements(before: Element, after: Element, *, with_digest: bool) -> Element | None:

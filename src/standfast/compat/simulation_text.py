@@ -54,13 +54,6 @@ class SimulateOptions:
     as_xml: bool = False
 
 
-def simulate_and_format(cib: etree._Element, now_s: int) -> tuple[Plan, list[str]]:
-    """Simulate the transition for `cib`, and return the plan and the lines that `crm_simulate -S` prints."""
-    found = simulate(cib, Scenario(), now_s)
-    assert found.plan is not None
-    return found.plan, [*cib_warning_lines(cib), *simulation_lines(found)]
-
-
 def cib_warning_lines(cib: etree._Element) -> list[str]:
     """Return the warnings about the CIB that crm_simulate prints on stderr before it simulates."""
     if cib.get("validate-with") != "none":
@@ -166,11 +159,6 @@ def _plan_summary_lines(plan: Plan) -> list[str]:
         elif change.reason:
             lines.append(f"  * {change.verb} {change.subject} '{change.reason}'")
     return lines
-
-
-def score_lines(plan: Plan) -> list[str]:
-    """Return the scores as `crm_simulate -sS -Q` prints them."""
-    return [_score_or_utilization_line(score) for score in plan.scores]
 
 
 def scores_and_utilization(plan: Plan, output_parts: OptionalOutputFlags) -> list[AllocationScore | UtilizationRecord]:

@@ -6,7 +6,6 @@ Invalid input raises Refused (exit code 78) with all errors, each located as FIL
 
     parse_corosync_conf.parse_config(data, file, resolve=None) -> ClusterConfig     log its `.notices` once
     nodelist.local_node(config, host_addresses, uname) -> NodeConfig
-    corosync_conf_edit.serialize_config(config) -> str            parse_config(serialize_config(c)) == c
     corosync_conf_edit.set_value(text, path, value) -> str    changes one key and keeps comments, order and unknown keys
     service_defaults.parse_sbd_settings(text) -> SbdSettings      parses /etc/default/sbd or /etc/sysconfig/sbd
     authkey_check.check_authkey(data, mode, owner, reader, file) -> bytes

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import fields, replace
 from ipaddress import ip_address, ip_interface
 from typing import Any
@@ -20,19 +20,6 @@ from standfast.config.cluster_config import LINE_BYTES_MAX, ClusterConfig, KeyVa
 from standfast.config.corosync_timers import COROSYNC_PONG_COUNT
 
 _KEY_PATH_COMPONENT_PATTERN = re.compile(r"(?P<name>[A-Za-z0-9_]+)(?:\[(?P<number>[0-9]{1,3})\])?")
-
-
-def serialize_config(config: ClusterConfig) -> str:
-    """Serialize a configuration with all its keys, including unknown ones, in their original order. Comments are lost."""
-    return "".join(f"{line}\n" for line in _section_lines(config.tree, ""))
-
-
-def _section_lines(section: Section, indent: str) -> Iterator[str]:
-    for item in section.items:
-        if isinstance(item, KeyValueLine):
-            yield f"{indent}{item.key}: {item.value}".rstrip(" ")
-        else:
-            yield from (f"{indent}{item.name} {{", *_section_lines(item, indent + "  "), f"{indent}}}")
 
 
 def set_value(text: str, path: str, value: str | None) -> str:

@@ -113,10 +113,6 @@ class Controller:
         return self._replica.is_synced
 
     @property
-    def has_enough_managers_for_cib_changes(self) -> bool:
-        return self._replica.has_enough_running_managers
-
-    @property
     def is_coordinator(self) -> bool:
         return self.managers.is_coordinator
 

@@ -147,11 +147,6 @@ class Configuration:
         """Return the object with this id, or else the node with this name."""
         return self.find(name) or self.find_node(name)
 
-    def find_property_set(self, keyword: str, ident: str) -> ConfigObject | None:
-        """Return the property or defaults set with this id, or None."""
-        item = self.find(ident)
-        return item if item is not None and item.keyword == keyword else None
-
     def find_resource(self, ident: str) -> etree._Element | None:
         """Return the primitive, group, clone, bundle or template with this id, or None."""
         item = self.find(ident)

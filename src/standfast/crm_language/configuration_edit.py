@@ -63,20 +63,10 @@ _CONSTRAINT_TARGET_KEYWORDS = (*grammar_tables.RESOURCE_KEYWORDS, "tag")
 ConfigurationAndReports = tuple[Configuration, tuple[Report, ...]]
 
 
-def apply_definition(configuration: Configuration, definition: Definition) -> ConfigurationAndReports:
-    """Return a copy of the configuration with one crm statement applied, and notices for the user.
-
-    Most statements create a new object. The statements `node`, `property` and `monitor` can add to an existing one.
-    """
-    draft = WorkingCopy(configuration.copy())
-    notices = apply_definition_in_place(draft, definition)
-    return draft.finish(), notices
-
-
 def apply_definition_in_place(draft: WorkingCopy, definition: Definition) -> tuple[Report, ...]:
     """Apply one statement to the working copy itself. If Refused is raised, the working copy is unchanged.
 
-    For many statements, this is faster than `apply_definition`, which copies the configuration each time.
+    Most statements create a new object. The statements `node`, `property` and `monitor` can add to an existing one.
     """
     _restore_masked_secrets(draft.document, (definition,))
     renamed, notices = modernise_properties(definition, drops=False)

@@ -280,12 +280,6 @@ class FencingHistory:
         for record in records:
             self.add_or_update_record(record)
 
-    def fail_pending_records(self, now_s: int, reason: str, *, but: frozenset[str] = frozenset()) -> None:
-        """Mark all pending records as failed, except those whose ids are in `but`."""
-        for record in list(self._records.values()):
-            if record.phase is FencingPhase.PENDING and record.id not in but:
-                self._records[record.id] = replace(record, phase=FencingPhase.FAILED, completed_s=now_s, reason=reason)
-
     def delete_finished_records(self, target: str = "") -> None:
         """Delete the finished records of `target`, or of all nodes if `target` is empty."""
         for record in list(self._records.values()):

@@ -88,11 +88,6 @@ class ReconcileRoundOutcome:
     The field is set as soon as that step ends, before the other ports have been corrected.
     """
 
-    @property
-    def is_converged(self) -> bool:
-        """Return True if this reconciliation pass found nothing to change and no problems."""
-        return self.outage is None and not self.writes and not self.troubles
-
 
 NEUTRON_POLICY_RULES = {
     CreateVipPort: "create_port:fixed_ips:ip_address",

@@ -248,16 +248,12 @@ class LogOutput:
 
 
 class SubsystemLogger:
-    """The logger of one subsystem, such as MAIN or TOTEM. Loggers made with `for_subsystem` share this one's output."""
+    """The logger of one subsystem, such as MAIN or TOTEM."""
 
     def __init__(self, config: LoggingConfig, subsystem: str, output: LogOutput | None = None, *, name: str = "corosync") -> None:
         """Create a logger. `subsystem` is a name as used in logger_subsys, such as MAIN, TOTEM or QUORUM."""
         self.subsystem = subsystem.upper()
         self.output = output or LogOutput(config, name)
-
-    def for_subsystem(self, subsystem: str) -> SubsystemLogger:
-        """Return a logger for another subsystem that shares this logger's output."""
-        return SubsystemLogger(self.output.config, subsystem, self.output)
 
     def report(self, report: Report) -> None:
         """Log a report at the level of its severity."""

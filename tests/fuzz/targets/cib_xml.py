@@ -6,7 +6,7 @@ import contextlib
 
 from standfast.base.report import Refused
 from standfast.base.byte_reader import Malformed
-from standfast.cib.cib_diff import make_patchset
+from tests.unit.cib.patchsets import make_patchset
 from standfast.cib.cib_document import Cib
 from standfast.cib.schema_table import VERSIONS
 from standfast.cib.schema_validation import schema_violations, version_from_schema_name

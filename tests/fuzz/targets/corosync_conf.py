@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from standfast.config.known_keys import cmap_keys
-from standfast.config.corosync_conf_edit import serialize_config
+from tests.unit.config.serialized_config import serialize_config
 from standfast.config.known_keys import SECTIONS
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.config.cluster_config import parse_section_tree

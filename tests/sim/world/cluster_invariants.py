@@ -263,7 +263,7 @@ class ClusterInvariants:
         quorum = controller.managers.quorum
         if quorum is None or not quorum.quorate or self._world.goes_on_alone:
             return  # Both sides of a partition may continue, and give their changes the same version numbers.
-        if not controller.has_enough_managers_for_cib_changes:
+        if not controller._replica.has_enough_running_managers:
             return  # Too few managers to have every change. Their CIB is replaced when the others are back.
 
         here = self._read_to[machine.id]

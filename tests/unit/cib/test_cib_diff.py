@@ -12,9 +12,9 @@ from lxml import etree
 from standfast.base.report import Refused
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
-from standfast.cib.cib_diff import make_patchset
 from standfast.cib.cib_document import Cib
 from tests.repeats import examples
+from tests.unit.cib.patchsets import make_patchset
 
 
 def cib_of(resources: str, epoch: int = 1, status: str = "") -> Cib:

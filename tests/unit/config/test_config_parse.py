@@ -11,11 +11,12 @@ from hypothesis import strategies as st
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused
 from standfast.config.cluster_config import LinkConfig, NodeConfig, parse_section_tree
-from standfast.config.corosync_conf_edit import serialize_config, set_value
+from standfast.config.corosync_conf_edit import set_value
 from standfast.config.known_keys import SECTIONS, cmap_keys
 from standfast.config.nodelist import local_node
 from standfast.config.parse_corosync_conf import parse_config
 from tests.repeats import examples
+from tests.unit.config.serialized_config import serialize_config
 
 SEED = """\
 totem {

@@ -13,7 +13,7 @@ from lxml import etree
 from standfast.base.report import Refused
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_changes import changed_ids, cib_operations_between, merge
-from standfast.crm_language.configuration_edit import LoadMethod, apply_definition, delete, load, rename
+from standfast.crm_language.configuration_edit import LoadMethod, WorkingCopy, apply_definition_in_place, delete, load, rename
 from standfast.crm_language.configuration_text import format_as_xml, select, show
 from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.statement_parser import parse, parse_text
@@ -36,6 +36,12 @@ property cib-bootstrap-options: stonith-enabled=false
 def made(text: str = BASE) -> Configuration:
     empty = Configuration(etree.fromstring(EMPTY))
     return load(empty, parse_text(text), LoadMethod.UPDATE)[0]
+
+
+def applied(before: Configuration, line: str) -> Configuration:
+    draft = WorkingCopy(before.copy())
+    apply_definition_in_place(draft, parse(split_into_statements(line)[0]))
+    return draft.finish()
 
 
 def told(before: Configuration, text: str, method: LoadMethod = LoadMethod.UPDATE) -> tuple[Configuration, list[str]]:
@@ -284,14 +290,14 @@ def test_single_configure_command_extends_an_existing_object_instead_of_replacin
         "monitor d 15s:7s",
         "op_defaults timeout=30s",
     ):
-        configuration, _ = apply_definition(configuration, parse(split_into_statements(line)[0]))
+        configuration = applied(configuration, line)
     text = show(configuration)
     assert "stonith-enabled=false \\\n\tmaintenance-mode=true" in text
     assert "node 1: node1 \\\n\tattributes a=b c=d" in text
     assert "op monitor interval=15s timeout=7s" in text
     assert "op_defaults op-options: \\\n\ttimeout=30s" in text
     with pytest.raises(Refused, match="already in use"):
-        apply_definition(configuration, parse(split_into_statements("primitive d Dummy")[0]))
+        applied(configuration, "primitive d Dummy")
 
 
 def test_ids_are_kept_when_an_object_changes() -> None:

@@ -148,9 +148,10 @@ def test_logging_settings_apply_per_destination_and_per_subsystem(tmp_path: Path
     rig.log.report(notice("", "too quiet"))
     rig.log.report(warning("", "to the file"))
     rig.log.report(error("", "to both"))
-    rig.log.for_subsystem("totem").debug("totem's debug")
-    rig.log.for_subsystem("totem").trace("unheard")
-    rig.log.for_subsystem("quorum").trace("quorum's trace")
+    totem, quorum = (SubsystemLogger(rig.output.config, name, rig.output) for name in ("totem", "quorum"))
+    totem.debug("totem's debug")
+    totem.trace("unheard")
+    quorum.trace("quorum's trace")
     assert rig.syslog.recv(1000).startswith(b"<155>")  # local3 (19) x 8 + err
     assert rig.done() == ""
     lines = masked(rig.file.read_text()).replace("[PID] test-node-1 corosync ", "").splitlines()

@@ -10,11 +10,11 @@ from lxml import etree
 from standfast.base.report import Refused
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
-from standfast.cib.cib_diff import make_patchset
 from standfast.cib.cib_document import Cib
 from standfast.scheduler.incremental_planner import IncrementalPlanner
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.plan_result import Plan
+from tests.unit.cib.patchsets import make_patchset
 
 NOW_S = 1_782_000_000
 BY_HAND = Origin("root", "test", "node1", NOW_S)

@@ -15,12 +15,12 @@ from hypothesis import strategies as st
 from lxml import etree
 
 from standfast.base.cib_values import INFINITY
-from standfast.compat.simulation_text import simulate_and_format
 from standfast.scheduler.graph_xml_and_dot import transition_graph_xml
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan, schedule, unpack
 from standfast.scheduler.plan_result import ActionKind, Plan
 from standfast.scheduler.simulate import simulate_graph_execution
 from tests.repeats import examples
+from tests.suite.simulation_text import simulate_and_format
 from tests.unit.scheduler.small_cib import NOW_S, add, cib
 
 UUID = "01234567-89ab-cdef-0123-456789abcdef"
@@ -355,7 +355,7 @@ def test_graph_xml_has_one_synapse_per_action_with_its_inputs() -> None:
 @pytest.mark.slow
 def test_plan_does_not_depend_on_the_python_hash_seed() -> None:
     code = (
-        "import sys,hashlib;from lxml import etree;from standfast.compat.simulation_text import simulate_and_format as report;"
+        "import sys,hashlib;from lxml import etree;from tests.suite.simulation_text import simulate_and_format as report;"
         "p,l=report(etree.fromstring(sys.stdin.read()),1782000000);"
         "print(hashlib.sha256(repr((p,l)).encode()).hexdigest())"
     )
@@ -364,7 +364,7 @@ def test_plan_does_not_depend_on_the_python_hash_seed() -> None:
     plan, lines = simulate_and_format(root, NOW_S)
     digests = {hashlib.sha256(repr((plan, lines)).encode()).hexdigest()}
     for seed in ("0", "1", "4711"):
-        environment = {**os.environ, "PYTHONHASHSEED": seed}
+        environment = {**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": str(Path(__file__).parents[3])}
         out = subprocess.run(
             [sys.executable, "-c", code], input=text, capture_output=True, text=True, env=environment, check=True
         )

@@ -81,12 +81,5 @@ class ClusterProtocolLevel:
         """
         return not self._links.has_heard_peer_with_too_old_release(now_us)
 
-    def require_level(self, level: int, feature: str) -> None:
-        """Raise Refused if the cluster's protocol level is below `level`. `feature` names the feature that needs the level."""
-        if self.in_use < level:
-            why = f"the cluster speaks level {self.in_use} until every node in the nodelist has joined with a newer release"
-            remedy = "crm cluster upgrade shows which nodes still need the upgrade"
-            raise Refused(error("engine.level", f"{feature} needs level {level}", why, remedy))
-
     def check(self) -> None:
         assert LOWEST_PROTOCOL_LEVEL <= self.in_use <= self.newest

@@ -200,22 +200,6 @@ def test_node_with_a_corrupt_protocol_level_file_rejoins_at_the_level_of_its_pee
 
 
 @pytest.mark.slow
-def test_feature_of_a_newer_protocol_level_is_refused_until_all_nodes_are_upgraded() -> None:
-    cluster = Cluster()
-    cluster.install(A, newest=NEXT)
-    engine = cluster.hosts[A].engine
-    assert engine is not None
-    with pytest.raises(
-        Refused,
-        match=f"a change of the nodelist needs level {NEXT}: the cluster speaks level {LOWEST_PROTOCOL_LEVEL} until every node",
-    ):
-        engine.level.require_level(NEXT, "a change of the nodelist")
-    cluster.install(B, newest=NEXT)
-    cluster.install(C, newest=NEXT)
-    engine.level.require_level(NEXT, "a change of the nodelist")
-
-
-@pytest.mark.slow
 def test_membership_stays_stable_if_nodes_have_different_engine_restart_timeouts() -> None:
     cluster = Cluster()
     cluster.times = replace(cluster.times, restart_ms=1)

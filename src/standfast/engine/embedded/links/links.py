@@ -260,11 +260,6 @@ class Links:
         return self._peers[peer].is_stuck_in_handshake(now_us)
 
     @property
-    def max_payload_bytes(self) -> int:
-        """Return the configured maximum size of a datagram's payload."""
-        return self._config.mtu_bytes
-
-    @property
     def rejection_counters(self) -> tuple[tuple[str, int], ...]:
         """Return the counts of rejected datagrams by reason, and the count of messages that were never fully reassembled."""
         dropped = sum(p.assembly.dropped for p in self._peers.values())
