@@ -87,7 +87,7 @@ from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.lost_memberships import LostMemberships
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.releases import REACH_PROTOCOL_LEVEL
-from standfast.base.report import LogReport, Refused, error, notice, warning
+from standfast.base.report import LogReport, Refused, Report, Severity, error, notice, warning
 
 REMEMBERED_IP_RESOURCES_MAX = 2 * FAILOVER_IPS_MAX
 """The most addresses that the keeper remembers. One commit may replace every address of a full configuration."""
@@ -435,6 +435,9 @@ class FailoverIps:
             return
         if link.carrier:
             self._effects.append(LogReport(notice("ip.carrier-back", f"{link.name} has its carrier again")))
+            for machine in machines:  # The history counts an outage for each.
+                report = Report("ip.reachable-again", Severity.DEBUG, "its link is back", where=machine.resource)
+                self._effects.append(LogReport(report))
             self._deliver(machines, CarrierReturned())
         else:
             why = "its failover IPs move only if another node reaches their clients"

@@ -29,7 +29,7 @@ def test_short_loss_of_carrier_is_logged_and_fails_nothing(patience_us, is_alone
     rig.announced.clear()
     rig.set_link(carrier=True)
     rig.run(2 * S)
-    assert (rig.is_up, rig.changed, rig.told) == (True, [], ["ip.blip", "ip.carrier-back"])
+    assert (rig.is_up, rig.changed, rig.told) == (True, [], ["ip.blip", "ip.carrier-back", "ip.reachable-again"])
     assert rig.announced
 
 
