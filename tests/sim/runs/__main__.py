@@ -13,6 +13,7 @@
 ./run sim --seed 31 --seeds 1 --basic     without the variations of resources, quorum options, token and maintenance
 ./run sim --exhaustive [--nodes 3]        every schedule of up to three faults (takes hours, so use --tally FILE, or --short)
 ./run sim --seeds 4 --every-change        after every change of the CIB the scheduler's plan is the one from scratch
+./run sim --guesses                       the same short days with and without each guess of the product
 """
 
 from __future__ import annotations

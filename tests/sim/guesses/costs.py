@@ -1,0 +1,73 @@
+"""Plays a short day, and measures what it has cost the cluster's owner."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from standfast.base.ids import NodeId
+from tests.checker.configuration import Role
+from tests.checker.facts import Facts
+from tests.checker.times import Times, instants, union
+from tests.checker.trace import Fault, Seen
+from tests.sim.guesses.neighbour import Neighbour
+from tests.sim.guesses.short_days import Day
+from tests.sim.runs.play_run import ClusterRun
+from tests.sim.world.simulated_people import VIP
+
+
+class Costs(NamedTuple):
+    """The costs of a day, or of several.
+
+    - `unserved_s`: the client reached no node that ran the service and passed its check.
+    - `two_holders_s`: two hosts had the address. One of them may be cut off, frozen or foreign.
+    - `two_copies_s`: two hosts ran a service that must run only once.
+    - `stops`: how often the cluster took a working address or service away. Only the difference between two plays is needless.
+    """
+
+    unserved_s: float = 0
+    two_holders_s: float = 0
+    two_copies_s: float = 0
+    stops: int = 0
+    fencings: int = 0
+
+
+class DayRun(ClusterRun):
+    def __init__(self, day: Day) -> None:
+        super().__init__(day.plan)
+        self._day = day
+        self._neighbour = Neighbour(self.world)
+        self._announce = self.world.segment.announce
+        self.world.segment.announce = self._announce_and_record
+
+    def _announce_and_record(self, node: NodeId, address: str) -> None:
+        """Record at once where the client now sends. Its next ping would be too late for gains of milliseconds."""
+        self._announce(node, address)
+        self.world.recorder.observe()
+
+    def _do(self, verb: str) -> None:
+        if verb in self._neighbour.commands:
+            self._neighbour.commands[verb]()
+        else:
+            super()._do(verb)
+
+    def costs(self) -> Costs:
+        """Play the day, and return its costs."""
+        self.world.is_judged_at_end = True
+        self.safety()
+        facts, address = Facts(self.world.recorder.trace), Role(VIP)
+        counted = Times([(self._day.incident_ms / 1000, self.world.recorder.now_s)])
+        services = [role for role in facts.configuration.roles if role.resource == "app"]
+
+        served = []
+        for node in facts.workers:
+            failing = union(~facts.ready(role, node) for role in services) | facts.sick(address, node)
+            served.append(facts.times(Seen.REACHED, node=node) - failing)
+        beside_foreign_host = facts.times(Fault.FOREIGN_HOLDER) & facts.times(Seen.ADDRESS, subject=VIP)
+        stops = [at_s for role in (address, *services) for node in facts.workers for at_s in facts.stops(role, node).begins]
+        return Costs(
+            unserved_s=(counted - union(served)).seconds,
+            two_holders_s=(counted & (facts.doubled(address) | beside_foreign_host)).seconds,
+            two_copies_s=(counted & union(map(facts.doubled, services))).seconds,
+            stops=len(counted & instants(stops)),
+            fencings=len(counted & instants(facts.times(Seen.FENCING).begins)),
+        )
