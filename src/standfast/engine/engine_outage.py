@@ -94,7 +94,7 @@ class EngineOutageHandler:
             self._terms = event
             if event.hung_us and self._deadline_us is None:
                 self._was_extended = False
-                return (SetTimer(self._hang_deadline_us, Timer.ENGINE_GRACE),)
+                return (SetTimer(self._last_chance_us, Timer.ENGINE_GRACE),)
         elif isinstance(event, ViewInstalled):
             self._may_run_services = True
             self._last_view_seq = event.view.id.seq
@@ -105,14 +105,18 @@ class EngineOutageHandler:
         return ()
 
     @property
-    def _hang_deadline_us(self) -> int:
+    def _last_chance_us(self) -> int:
+        """Return when the last part of the wait for new terms begins. That part is timed by itself.
+
+        The whole host may have been paused until just now, so the engine gets that time while the manager is known to run.
+        """
         # A manager that is working off a backlog reads old terms, and must get the chance to read the newer ones.
-        return max(self._terms.hung_us, self._heard_us + MANAGER_STALL_THRESHOLD_US)
+        return max(self._terms.hung_us - MANAGER_STALL_THRESHOLD_US, self._heard_us)
 
     def _detach_from_hung_engine(self, now_us: int) -> tuple[SetTimer | DetachManager, ...]:
-        if now_us < self._hang_deadline_us:
-            return (SetTimer(self._hang_deadline_us, Timer.ENGINE_GRACE),)
-        if now_us > self._hang_deadline_us + MANAGER_STALL_THRESHOLD_US and not self._was_extended:
+        if now_us < self._last_chance_us:
+            return (SetTimer(self._last_chance_us, Timer.ENGINE_GRACE),)
+        if not self._was_extended:
             self._was_extended = True
             return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, Timer.ENGINE_GRACE),)
         self._deadline_us = now_us

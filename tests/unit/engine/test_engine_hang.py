@@ -1,0 +1,33 @@
+"""The manager takes its engine for hung only after it has itself been running while the engine was silent."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.effects import SetTimer
+from standfast.base.ids import US_PER_MS, NodeId
+from standfast.engine.engine_contract import DetachManager, StepDownTerms
+from standfast.engine.engine_outage import MANAGER_STALL_THRESHOLD_US, EngineOutageHandler
+
+HUNG_US = 7_000 * US_PER_MS
+
+
+def detached_us(resumed_us: int) -> int:
+    """Return when a manager that is paused until `resumed_us` gives up an engine that sends nothing."""
+    handler = EngineOutageHandler(NodeId(1), 1000, [(NodeId(1), "n1")])
+    (effect,), now_us = handler.on_engine_event(0, StepDownTerms(hung_us=HUNG_US)), resumed_us
+    while isinstance(effect, SetTimer):
+        now_us = max(now_us, effect.at_us)
+        (effect,) = handler.on_timer(now_us)
+    assert effect == DetachManager()
+    return now_us
+
+
+def test_running_manager_gives_up_its_engine_at_the_deadline() -> None:
+    assert detached_us(0) == HUNG_US
+
+
+@pytest.mark.parametrize("late_ms", [-100, 0, 100, 199, 5000])
+def test_engine_gets_time_to_speak_after_a_pause_of_the_host(late_ms: int) -> None:
+    resumed_us = HUNG_US + late_ms * US_PER_MS
+    assert detached_us(resumed_us) == resumed_us + MANAGER_STALL_THRESHOLD_US
