@@ -137,8 +137,8 @@ class StepDownTimer:
 def restart_allowance_us(now_us: int, times: EngineTimeouts, peers: Iterable[Peer]) -> int:
     """Return how long a node that never steps down may keep its services after a crash of its engine, or 0.
 
-    The services must have stopped when a peer's timeout ends. During a blip, part of that timeout is already used up.
+    The services must have stopped when a peer's timeout ends. During a blip, part of that timeout is already used up. The
+    result shrinks in steps, because each new value wakes the manager.
     """
-    if any(p.is_reachable and now_us - p.acknowledged_us > BLIP_US_MIN for p in peers):
-        return 0
-    return times.lone_engine_outage_us_max
+    silent_us = max((now_us - p.acknowledged_us for p in peers if p.is_reachable), default=0)
+    return max(0, times.lone_engine_outage_us_max - max(0, silent_us) // BLIP_US_MIN * BLIP_US_MIN)
