@@ -88,3 +88,29 @@ def test_qnetd_may_be_away_for_longer_than_any_timeout() -> None:
     cluster = Cluster(1, QUIET, KINDS["qnetd"].settings, ready_ms=3000)
     cluster.do("qnetd away")
     assert_undisturbed(cluster, 15_000)
+
+
+@pytest.mark.parametrize("blip_ms", [600, 2000])
+def test_engine_of_a_pair_that_crashes_in_a_blip_has_the_rest_of_its_time(blip_ms: int) -> None:
+    cluster = Cluster(1, QUIET, PAIR, ready_ms=3000)
+    cluster.play("cut 1 2", blip_ms, "restart-engine 1 1500")
+    assert_undisturbed(cluster, 1800)
+    cluster.do("mend")
+    assert_undisturbed(cluster, 3000)
+
+
+@pytest.mark.parametrize("blip_ms", [400, 900, 1900, 3400])
+def test_engine_of_a_pair_that_dies_in_a_blip_stops_the_service_before_the_peer_starts_it(blip_ms: int) -> None:
+    cluster = Cluster(1, QUIET, PAIR, ready_ms=3000)
+    cluster.play("cut 1 2", blip_ms, "restart-engine 1 600000", 5375 - MARGIN_MS - blip_ms)
+    assert cluster.running() == []
+
+
+@pytest.mark.parametrize("ready_ms", [3000, 3400, 3800])
+@pytest.mark.parametrize(("holder_ms", "others_ms"), [(4300, 5300), (5300, 6300)])
+def test_holder_may_resume_a_second_before_the_other_hosts(holder_ms: int, others_ms: int, ready_ms: int) -> None:
+    cluster = Cluster(1, QUIET, KINDS["three"].settings, ready_ms=ready_ms)
+    cluster.play("freeze 1", "freeze 2", "freeze 3", holder_ms, "thaw 1")
+    assert_undisturbed(cluster, others_ms - holder_ms)
+    cluster.play("thaw 2", "thaw 3")
+    assert_undisturbed(cluster, 3000)

@@ -18,6 +18,8 @@ from standfast.sim.rehearsal_world import simulate_partitions
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 from standfast.startup.main import quorum_settings
+from tests.checker.trace import Seen
+from tests.sim.runs.written_day import trace_without_findings
 from tests.unit.config.witness_conf import conf_with_witness
 
 pytestmark = pytest.mark.slow
@@ -290,3 +292,27 @@ def test_node_that_was_shut_down_still_counts_as_such_after_an_outage_of_the_wit
     world.network.heal()
     world.wait(10_000)
     assert (world.places()[1], expected_state_of_first_node(world)) == ([B], "down")
+
+
+SHORT_PATIENCE = {
+    "routed_by": "clients=0 parts=routing-provider+single-address-card setup=init",
+    "notify scripts": "clients=1 resources=vip+check+notify setup=import",
+}
+
+
+@pytest.mark.parametrize("fault", ["power 1", "isolate 1"])
+@pytest.mark.parametrize("cluster", SHORT_PATIENCE.values(), ids=SHORT_PATIENCE)
+def test_witness_follows_the_short_patience_of_the_nodes(cluster: str, fault: str) -> None:
+    trace = trace_without_findings(f"nodes=2 witness=yes {cluster}; at 6s {fault}; safety 10s")
+    assert trace.times(Seen.ADDRESS, node="n2").begins[0] < 9.5
+
+
+def test_witness_stays_with_a_holder_that_is_briefly_silent_when_its_peer_declares_it_down() -> None:
+    world = Witnessed()
+    world.cut(A, B)
+    world.wait(4800, on=A)
+    world.cut(A, WITNESS)
+    world.wait(750, on=A)
+    world.network.heal()
+    world.cut(A, B)
+    world.wait(5000, on=A)

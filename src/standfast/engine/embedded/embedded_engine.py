@@ -21,7 +21,7 @@ from standfast.base.report import error, node_name_or_id, notice, warning
 from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE, ClusterProtocolLevel
 from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, CorosyncConfSynchronizer
-from standfast.engine.embedded.engine_settings import EngineConfig, EngineTimeouts, NodelistIndex
+from standfast.engine.embedded.engine_settings import SHORT_PATIENCE_MS_MIN, EngineConfig, EngineTimeouts, NodelistIndex
 from standfast.engine.embedded.engine_status import build_engine_status, peer_display_names
 from standfast.engine.embedded.failure_detector import FailureDetector, PeerState
 from standfast.engine.embedded.graceful_leave import GracefulLeave
@@ -319,7 +319,7 @@ class Engine:
     def _report_silent_peers_to_keeper(self) -> None:
         """Tell the address keeper (the process that holds the failover IPs) whether a peer has fallen silent.
 
-        The keeper then prepares the takeover. It probes before the peer is declared down only if corosync.conf sets
+        The keeper then prepares the takeover. It sends ARP probes before the peer is declared down only if corosync.conf sets
         `early_takeover`. That is not the default, because probing later gives a paused peer 80 ms more to answer.
 
         Early probes also require two_node or no-quorum-policy=ignore. In other clusters, the peer needs those 80 ms to release
@@ -329,9 +329,9 @@ class Engine:
         may_lose_peer = (
             self._is_client_member_silent if self._listed.witnesses else may_serve_alone and self._detector.has_suspects
         )
-        may_probe = may_lose_peer and may_serve_alone and self.times.has_early_takeover
-        window_us = self._detector.early_arp_probe_window_us if may_probe else 0
-        self._output.report_suspected_peers(window_us, may_lose_peer=may_lose_peer, has_suspects=may_probe)
+        may_send_arp_probes = may_lose_peer and may_serve_alone and self.times.has_early_takeover
+        window_us = self._detector.early_arp_probe_window_us if may_send_arp_probes else 0
+        self._output.report_suspected_peers(window_us, may_lose_peer=may_lose_peer, has_suspects=may_send_arp_probes)
 
     @property
     def _is_client_member_silent(self) -> bool:
@@ -375,6 +375,9 @@ class Engine:
         self._client.compensate_for_local_stall(late_us)
         is_alone = self._view is not None and len(self._view.members) == 1 and not self._detector.hears
         if self._stall.peers_may_notice_stall(late_us, is_alone=is_alone):
+            if late_us < self._times.bound_us_min and len(self.members()) > 1:
+                # The peers tolerate this stall like a blip, so use up the earlier acknowledgements as in a blip.
+                self._renew_membership_lease(now_us, is_last=True)
             self._on_stall(now_us, late_us)
 
     def _on_stall(self, now_us: int, stall_us: int) -> None:
@@ -456,7 +459,7 @@ class Engine:
             terms = StepDownTerms()
         else:
             terms = StepDownTerms(restart_us=restart_allowance_us(now_us, self._times, self._detector.peers.values()))
-        # The keeper's lease already removes the failover IPs of a hung engine, so only services need the manager to watch.
+        # The address lease already removes the failover IPs of a hung engine, so only services need the manager to watch.
         if self._patience.is_needed and not self._ignores_quorum and self._may_peers_take_over:
             terms = StepDownTerms(
                 terms.wait_us, terms.due_us, self._step_down.hang_deadline_us(now_us, self._times), terms.restart_us
@@ -605,7 +608,15 @@ class Engine:
             self._detector.end_hold_down(now_us, sender.node)
             self._sync_reachable_peers(now_us)
         self._membership.on_gossip(now_us, self._output, sender, gossip)
-        self._detector.on_declared_down_by_peer(now_us, self._table.lost_elsewhere)
+        if self._table.lost_elsewhere:
+            self._detector.on_declared_down_by_peer(now_us, self._table.lost_elsewhere, self._shortest_times_of_peers)
+
+    @property
+    def _shortest_times_of_peers(self) -> EngineTimeouts:
+        """Return the shortest timeouts that a peer may be using. No manager tells a witness the length of patience."""
+        if self._config.local_node.is_witness and self._patience.is_patient:
+            return self._config.times.with_patience(SHORT_PATIENCE_MS_MIN)
+        return self._times
 
     def _resume_after_stall(self, now_us: int) -> None:
         self._output.log(self._stall.end_wait_after_stall())

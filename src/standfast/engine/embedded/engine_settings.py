@@ -30,6 +30,9 @@ CONFIGURED_TIMEOUT_MS_MAX = 3_600_000
 PATIENT_TIMEOUT_MS = BLIP_US_MAX // US_PER_MS + DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
 """The timeout of a cluster with services or fencing (patience.py). It covers a blip and the heartbeats on both sides of it."""
 
+SHORT_PATIENCE_MS_MIN = 1000
+"""The shortest timeout that a manager asks for in a cluster with less at stake (scheduler/stakes.py)."""
+
 STEP_DOWN_MARGIN_HEARTBEATS = 5
 """The minimum extra time, in heartbeat intervals, that an isolated node waits before it leaves the membership by itself.
 
@@ -51,8 +54,8 @@ The delay gives the node time to rejoin, which takes at most 10 s if it can rejo
 FROZEN_PEER_TIMEOUT_US_MIN = DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS
 """The silence that is tolerated from a peer whose host still answers pings, however short `token` is.
 
-Such a host keeps answering for its failover IPs until their lease ends, so an earlier decision would not move them sooner. It
-would only turn each short stall of the peer's engine into a failover.
+Such a host keeps answering for its failover IPs until their address lease ends, so an earlier decision would not move them
+sooner. It would only turn each short stall of the peer's engine into a failover.
 """
 
 SUSPECT_PING_INTERVAL_US_MAX = 45 * US_PER_MS

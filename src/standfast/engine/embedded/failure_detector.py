@@ -17,8 +17,8 @@ quiet network the timeout is the floor, and it never exceeds `token`. A configur
 A silence within the upper limit raises the timeout even if the peer was declared down meanwhile. A
 longer silence does not, because it was an outage, and the next outage should be detected just as quickly.
 
-The timeout neither speeds up a takeover nor lets a node keep an address longer. A node's lease ends `lease` after the last
-heartbeat that its peers acknowledged, however long they tolerate its silence (membership_lease.py). A lost node's services
+The timeout neither speeds up a takeover nor lets a node keep an address longer. A node's membership lease ends `lease` after the
+last heartbeat that its peers acknowledged, however long they tolerate its silence (membership_lease.py). A lost node's services
 start elsewhere only after it has stepped down (step_down.py, lost_nodes.py). A node's lease outlasts its own timeout, so no
 host loses its address because another host died.
 
@@ -33,7 +33,8 @@ for `restart_us_max` (1 s by default), and its next incarnation replaces it imme
 Each member has its own timeout, so the members could disagree about a peer for up to `token`. The first member to detect the
 failure would meanwhile be alone in its view, and this healthy host would lose its address. So once another member has declared
 a peer down, this node uses the minimum timeout for that peer. It does not wait at all if the peer's port is closed, which the
-other member may not know.
+other member may not know. A witness does not know whether the nodes have chosen a short patience, so its minimum is the shortest
+one that they can choose.
 
 A blip of this node's own link does not count against a peer that falls silent during it. Otherwise this node would declare that
 peer down long before the other members do, and would be the one to leave the view.
@@ -294,11 +295,12 @@ class FailureDetector:
         if self.peers[node].state is not PeerState.ABSENT:
             self.peers[node].on_port_closed(now_us)
 
-    def on_declared_down_by_peer(self, now_us: int, nodes: Sequence[NodeId]) -> None:
-        """Record that another member has declared `nodes` down, which shortens their timeouts on this node."""
+    def on_declared_down_by_peer(self, now_us: int, nodes: Sequence[NodeId], times: EngineTimeouts) -> None:
+        """Record that another member has declared `nodes` down. `times` are the shortest timeouts that it may have used."""
         for node in nodes:
             if node in self.peers:
                 self.peers[node].lost_elsewhere_us = now_us
+                self.peers[node].times_elsewhere = times
 
     def apply_new_timeouts(self, now_us: int, times: EngineTimeouts) -> None:
         """Switch to new timeouts. Restart every peer's silence timer, and probe all reachable peers immediately."""
@@ -661,11 +663,14 @@ class Peer:
     ping_answered_us: int = 0
     refused_us: int | None = None
     lost_elsewhere_us: int = 0
+    times_elsewhere: EngineTimeouts = field(init=False)
+    """The timeouts that apply to a silence in which another member has declared the peer down."""
     timeout_start_us: int = 0
     """The peer's silence before this time does not count, because this node's own link was down."""
 
     def __post_init__(self) -> None:
         self.timeout_us = self.times.bound_us_min
+        self.times_elsewhere = self.times
 
     @property
     def is_reachable(self) -> bool:
@@ -689,11 +694,12 @@ class Peer:
             if is_missed:
                 return 0
             return self.times.restart_us_max
-        bound_us = self.times.bound_us_min if is_missed else self.timeout_us + max(0, self.timeout_start_us - self.heard_us)
+        times = self.times_elsewhere if is_missed else self.times
+        bound_us = times.bound_us_min if is_missed else self.timeout_us + max(0, self.timeout_start_us - self.heard_us)
         if self.state is not PeerState.SUSPECT or self.ping_answered_us <= self.heard_us:
             return bound_us
-        answered_us = self.ping_answered_us - self.heard_us + self.times.bound_us_min
-        return max(bound_us, min(answered_us, self.times.frozen_us_max))
+        answered_us = self.ping_answered_us - self.heard_us + times.bound_us_min
+        return max(bound_us, min(answered_us, times.frozen_us_max))
 
     @property
     def has_answered_ping(self) -> bool:
@@ -879,7 +885,7 @@ class Peer:
 
     def apply_new_timeouts(self, now_us: int, times: EngineTimeouts) -> None:
         """Switch to new timeouts. Unless the peer is down, restart its silence timer and probe it."""
-        self.times = times
+        self.times = self.times_elsewhere = times
         if self.peak_us > times.learned_us_max:
             self.peak_us = 0  # Under the new timeouts, that stall would have counted as an outage.
         if self.state is not PeerState.ABSENT:
