@@ -156,10 +156,15 @@ def frozen_host(facts: Facts, claim: Claim) -> Times:
     return frozen.extended(2.65 + facts.configuration.timeout_s, facts.at_work()) - claim.seen.touching(stale_starts)
 
 
+def _kernel_lease_s(facts: Facts) -> float:
+    """Return how long an address stays up if no keeper removes it."""
+    return max(1.8 + facts.configuration.timeout_s, DEFAULT_LIFETIME_S + EXPIRY_S)
+
+
 @excuses(Harm.TWO_HOLDERS)
 def minority_holder(facts: Facts, claim: Claim) -> Times:
     lease_s = 0.05 if facts.configuration.has_third_vote else 0.35 + facts.configuration.timeout_s
-    kernel_s = max(1.8 + facts.configuration.timeout_s, DEFAULT_LIFETIME_S + EXPIRY_S)
+    kernel_s = _kernel_lease_s(facts)
     no_keeper = _on_nodes(facts, claim, Fault.HUNG, Fault.DEAD, subject="keeper").extended(kernel_s)
     overlap = claim.seen.first(lease_s) | claim.seen.touching(no_keeper).first(kernel_s)
     return overlap.touching(_split(facts, claim).extended(1)) - _taken_from_heard_holder(facts, claim)
@@ -366,7 +371,9 @@ def ban_without_quorum(facts: Facts, claim: Claim) -> Times:
         commands = facts.trace.entries(Seen.COMMAND, subject=setting)
         lifted = [each for each in commands if facts.may_merge_undo(each)]
         resolved = [each for each in commands if each not in lifted and each.exit_code == SUCCESS]
-        found.append(between((each.begin_s for each in lifted), (facts.arrival_s(each, *claim.nodes) for each in resolved)))
+        for ban in lifted:
+            arrivals_s = (facts.arrival_s(each, *claim.nodes) for each in resolved if each.begin_s > ban.begin_s)
+            found.append(between([ban.begin_s], arrivals_s))
     return union(found)
 
 
@@ -424,9 +431,20 @@ def unseen_node(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.TWO_HOLDERS)
 def two_routed_holders(facts: Facts, claim: Claim) -> Times:
-    if claim.role.resource not in facts.configuration.routed_addresses or not facts.configuration.serves_alone:
+    if claim.role.resource not in facts.configuration.routed_addresses:
         return NEVER
-    return _until_rejoined(facts, claim, _unfenced(facts, claim, facts.outlasting(_away(facts, claim))))
+    given_up = _unfenced(facts, claim, facts.outlasting(_away(facts, claim)))
+    if facts.configuration.serves_alone:
+        return _until_rejoined(facts, claim, given_up)
+    found = []
+    for node in claim.nodes:
+        hung = facts.times(Fault.HUNG, node=node, subject="engine").touching(given_up)
+        no_keeper = hung.touching(facts.times(Fault.HUNG, node=node, subject="keeper"))
+        found += [
+            claim.seen.touching(hung).first(MEMBERSHIP_LEASE_S),
+            claim.seen.touching(no_keeper).first(_kernel_lease_s(facts)),
+        ]
+    return union(found)
 
 
 @excuses(Harm.MISROUTED, Harm.MISDIRECTED)

@@ -142,6 +142,14 @@ RIGHT = {
         call(70, "n1", "vm", "stop"),
         call(70.2, "n2", "vm", "start"),
     ],
+    "a merge undoes a minority's ban that follows an unheard command": [
+        *silence("n1", 40, 44),
+        command(41, "ban vm n2", "off"),
+        command(42, "ban vm n2"),
+        command(69.9, "ban vm n1"),
+        call(70, "n1", "vm", "stop"),
+        call(70.2, "n2", "vm", "start"),
+    ],
     "a crashed replica is promoted and answers": [
         Entry(Fault.CRASH, 2.15, 2.15, "n1", "db"),
         call(2.31, "n1", "db", "monitor", 0.05, exit_code=8),
@@ -348,6 +356,20 @@ def test_holder_may_take_the_route_back_once_from_a_peer_that_has_booted_unheard
     entries = *SPLIT_PAIR, *shutdown, *routes((52.5, "n2"), (54, "n1"), *later_moves)
     assert (route_harms(*entries, serves_after_lone_boot=True) == set()) == is_excused
     assert route_harms(*entries) == {Harm.CONTESTED_ROUTE}
+
+
+@pytest.mark.parametrize(("daemons", "overlap_s"), [(["engine"], 1.5), (["engine", "keeper"], 6)])
+def test_hung_holder_keeps_a_routed_address_only_until_its_lease_ends(daemons: list[str], overlap_s: float) -> None:
+    def has_two_holders(for_s: float, *, is_routed: bool = True) -> bool:
+        configuration = Configuration(("n1", "n2", "n3"), 1.5, 2, roles={Role("vip"): True}, addresses={"vip": "192.0.2.100"})
+        configuration.routed_addresses = {"vip"} if is_routed else set()
+        holders = Entry(Seen.ADDRESS, 2, 52 + for_s, "n1", "vip"), Entry(Seen.ADDRESS, 52, node="n2", subject="vip")
+        trace = Trace(configuration, [*holders, *(hang(50, 100, daemon) for daemon in daemons)])
+        return Harm.TWO_HOLDERS in {each.claim.harm for each in findings(trace, END_S)}
+
+    assert not has_two_holders(overlap_s)
+    assert has_two_holders(overlap_s + 0.5)
+    assert has_two_holders(0.1, is_routed=False)
 
 
 def pair_harms(*entries: Entry, **settings: object) -> set[Harm]:
