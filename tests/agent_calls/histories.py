@@ -7,10 +7,13 @@ A history consists of a configuration and steps. Commands are run on n1. After e
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 AGENT = "Stateful"
 """The test agent is installed in place of ocf:heartbeat:Stateful."""
+
+USUAL_PROPERTIES = {"stonith-enabled": "false", "no-quorum-policy": "ignore"}
 
 ONCE = 600
 """A monitor interval in seconds, so long that the monitor runs only once. A recording then does not depend on timing."""
@@ -64,13 +67,17 @@ Step = str | Order | Cut | Wait | Meanwhile
 
 @dataclass(frozen=True)
 class History:
-    """A configuration and the steps to play on it. The agent gets `orders` before the resources first start."""
+    """A configuration and the steps to play on it. The agent gets `orders` before the resources first start.
+
+    `properties` are set before that too, and in addition to USUAL_PROPERTIES.
+    """
 
     name: str
     resources: str
     steps: tuple[Step, ...] = ()
     constraints: str = ""
     orders: tuple[Order, ...] = ()
+    properties: Mapping[str, str] = field(default_factory=dict)
 
 
 # ---- configurations -------------------------------------------------------------------------------------------------------
@@ -193,6 +200,51 @@ def _deaf(name: str, *steps: Step) -> History:
     resources = clone("ms", primitive("db", *operations), promotable="true", notify="true")
     return History(name, resources, steps, PROMOTED_ON_N1, fails)
 
+
+def _health(colour: str) -> str:
+    return f"crm_attribute -N n1 -l reboot -n '#health-disk' -v {colour}"
+
+
+OPTION_HISTORIES = (
+    History("option symmetric-cluster", R, (add("constraints", prefers("r", "n2")),), properties={"symmetric-cluster": "false"}),
+    History("option stop-all-resources", R, (option("stop-all-resources", "true"), option("stop-all-resources", "false")), ON_N1),
+    History("option start-failure-is-fatal", R, (), ON_N1, (Order("r", "start", 1),), {"start-failure-is-fatal": "false"}),
+    History("option enable-startup-probes", R, (), ON_N1, properties={"enable-startup-probes": "false"}),
+    History(
+        "option stop-orphan-resources",
+        R,
+        ("cibadmin -D -A //rsc_location", "cibadmin -D -o resources -X '<primitive id=\"r\"/>'"),
+        ON_N1,
+        properties={"stop-orphan-resources": "false"},
+    ),
+    History(
+        "option stop-orphan-actions",
+        primitive("r", "monitor 1"),
+        ("cibadmin -D -X '<op id=\"r-monitor-1\"/>'", Order("r", "monitor", 1), Wait(2)),
+        ON_N1,
+        properties={"stop-orphan-actions": "false"},
+    ),
+    History(
+        "option node-health-strategy",
+        R + primitive("anywhere", meta={"allow-unhealthy-nodes": "true"}),
+        (_health("yellow"), _health("green"), _health("red")),
+        ON_N1 + prefers("anywhere", "n1"),
+        properties={
+            "node-health-strategy": "progressive",
+            "node-health-base": "50",
+            "node-health-green": "10",
+            "node-health-yellow": "-200",
+            "node-health-red": "-INFINITY",
+        },
+    ),
+    History(
+        "option container",
+        primitive("box") + primitive("r", "monitor 1", meta={"container": "box"}),
+        (Order("r", "monitor", 1), Wait(2)),
+        prefers("box", "n1"),
+    ),
+)
+"""Options that no seed draws, because the checker does not know what they promise."""
 
 HISTORIES = (
     # one service
@@ -463,6 +515,7 @@ HISTORIES = (
         (Cut(), Order("db", "promote", seconds=4), Meanwhile(meta("ms", "target-role", "Promoted")), Cut(healed=True)),
         PROMOTED_ON_N1,
     ),
+    *OPTION_HISTORIES,
 )
 
 SURROUNDINGS = History("what else an agent sees", "")

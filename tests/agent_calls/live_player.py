@@ -20,7 +20,19 @@ from standfast.lab.cluster_stacks import Pacemaker, Standfast
 from standfast.lab.lab_network import Host, Lab, wait_until
 from tests.agent_calls.calls_text import Calls, noted, seen, surroundings
 from tests.agent_calls.comparison import RECORDED, differences, write_recorded
-from tests.agent_calls.histories import AGENT, HISTORIES, SURROUNDINGS, Cut, History, Meanwhile, Order, Step, Wait
+from tests.agent_calls.histories import (
+    AGENT,
+    HISTORIES,
+    SURROUNDINGS,
+    USUAL_PROPERTIES,
+    Cut,
+    History,
+    Meanwhile,
+    Order,
+    Step,
+    Wait,
+    option,
+)
 
 NAMES = ("n1", "n2")
 NOTES = "/run/noting"
@@ -63,13 +75,15 @@ class LivePlayer:
         wait_until("both hosts are online", self.stack.is_settled, ONLINE_S, 0.3)
         for host in lab.hosts.values():
             install_agent(host)
-        unhurried = ("load-threshold", "100000%")  # Otherwise Pacemaker serializes operations on a busy machine.
-        for name, value in (("stonith-enabled", "false"), ("no-quorum-policy", "ignore"), unhurried):
-            self.type(f"crm_attribute -t crm_config -n {name} -v {value}")
+        unhurried = {"load-threshold": "100000%"}  # Otherwise Pacemaker serializes operations on a busy machine.
+        for name, value in (USUAL_PROPERTIES | unhurried).items():
+            self.type(option(name, value))
         self.settle()
 
     def play(self, history: History) -> Calls:
         """Play one history, and return all calls that the agents received."""
+        for name, value in history.properties.items():
+            self.type(option(name, value))
         for order in history.orders:
             self.take(order)
         parts = f"<constraints>{history.constraints}</constraints><resources>{history.resources}</resources>"
@@ -78,7 +92,7 @@ class LivePlayer:
         for step in history.steps:
             self.take(step)
         calls = self.calls()
-        self.clear()
+        self.clear(history)
         return calls
 
     def take(self, step: Step) -> None:
@@ -140,7 +154,7 @@ class LivePlayer:
                     found[f"{name} {file.removeprefix('calls.')}"] = [(operation, seen(values)) for operation, values in calls]
         return found
 
-    def clear(self) -> None:
+    def clear(self, history: History) -> None:
         """Reset the cluster and the agent's files for the next history."""
         for host in self.lab.hosts.values():
             host.type(f"rm -f {NOTES}/orders.*")
@@ -152,9 +166,12 @@ class LivePlayer:
                 ("forever", "maintenance"),
                 ("reboot", "standby"),
                 ("reboot", "note"),
+                ("reboot", "'#health-disk'"),
             ):
                 self.type(f"crm_attribute -N {name} -l {lifetime} -n {attribute} -D")
-        self.type("crm_attribute -t crm_config -n maintenance-mode -D")
+        for name in ("maintenance-mode", *history.properties):
+            usual = USUAL_PROPERTIES.get(name)
+            self.type(option(name, usual) if usual else f"crm_attribute -t crm_config -n {name} -D")
         self.settle()
         left = self.type("cibadmin -Q -o status | grep '<lrm_resource '")
         if left.strip():

@@ -10,7 +10,7 @@ from typing import Any
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from tests.agent_calls.calls_text import Calls, seen
-from tests.agent_calls.histories import Cut, History, Meanwhile, Order, Step, Wait
+from tests.agent_calls.histories import USUAL_PROPERTIES, Cut, History, Meanwhile, Order, Step, Wait, option
 from tests.support.cluster import SimulatedCluster, simulated_cluster
 from tests.support.hosts import Host
 from tests.support.part import Part, Proceed
@@ -91,8 +91,8 @@ def with_noting_agent() -> SimulatedCluster:
 def play(history: History) -> Calls:
     """Play a history, and return all calls that the agents received."""
     cluster = with_noting_agent()
-    for name, value in (("stonith-enabled", "false"), ("no-quorum-policy", "ignore")):
-        cluster.shell.tool(f"crm_attribute -t crm_config -n {name} -v {value}")
+    for name, value in {**USUAL_PROPERTIES, **history.properties}.items():
+        cluster.shell.tool(option(name, value))
     for step in _steps(history):
         _take(cluster, step)
     return cluster.part(NotingAgent).calls

@@ -11,7 +11,7 @@ import pytest
 
 from standfast.lab.lab_network import is_possible
 from tests.agent_calls.comparison import differences
-from tests.agent_calls.histories import HISTORIES
+from tests.agent_calls.histories import HISTORIES, OPTION_HISTORIES
 from tests.agent_calls.live_player import play
 
 pytestmark = [
@@ -28,9 +28,16 @@ NAMES = (
     "a live migration",
     "a reloadable parameter changes",
     "a stop fails",
+    "a disabled monitor",
+    "unmanaged for a while",
+    "a monitor fails, on-fail=standby",
+    "two are promoted",
+    "fewer clones",
+    *(history.name for history in OPTION_HISTORIES),
 )
 
 
+@pytest.mark.timeout(600)
 def test_agents_get_the_same_calls_as_under_pacemaker() -> None:
     chosen = [history for history in HISTORIES if history.name in NAMES]
     assert len(chosen) == len(NAMES)
