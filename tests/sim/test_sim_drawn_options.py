@@ -48,19 +48,20 @@ TESTED_ELSEWHERE = {
     "live/migration/test_live_long_keepalived_twins.py": "notify.preempt_delay notify.notify notify.nopreempt",
     "live/diagnosis/test_live_long_verdict_times.py": "load-threshold",
     "openstack/test_openstack_faults.py": "openstack-allow",
-    # The checker does not know what these options promise. Pacemaker is their judge instead.
-    "agent_calls/histories.py": "is-managed clone-max op.on-fail",
-    "suite/option_cases.py": """
-        symmetric-cluster stop-all-resources start-failure-is-fatal stonith-action priority-fencing-delay startup-fencing
-        enable-startup-probes shutdown-lock shutdown-lock-limit node-pending-timeout node-health-strategy node-health-base
-        node-health-green node-health-yellow node-health-red stop-orphan-resources stop-orphan-actions critical requires
-        multiple-active allow-unhealthy-nodes clone-min provides container op.enabled
+    "live/rigs/shared_disk.py": "provides",
+    "live/guides/azure-sles-hana.toml": "priority-fencing-delay",
+    "live/guides/suse-nfs-drbd.toml": "promoted-max promoted-node-max",
+    # The checker does not know what these options promise. test_live_long_agent_calls.py holds them to Pacemaker's calls.
+    "agent_calls/histories.py": """
+        is-managed clone-max op.on-fail op.enabled symmetric-cluster stop-all-resources start-failure-is-fatal
+        enable-startup-probes stop-orphan-resources stop-orphan-actions node-health-strategy node-health-base node-health-green
+        node-health-yellow node-health-red allow-unhealthy-nodes container
     """,
-    "suite/test_suite_options.py": "fence-remote-without-quorum promoted-max promoted-node-max op.start-delay op.interval-origin",
-    # Neither a seed nor a live test has these.
+    # Neither a seed nor a live test has these. The first two files compare plans with Pacemaker's.
+    "suite/option_cases.py": "startup-fencing shutdown-lock shutdown-lock-limit requires",
+    "suite/test_suite_options.py": "fence-remote-without-quorum op.interval-origin",
     "unit/controller/test_option_effects.py": """
-        fence-reaction shutdown-escalation transition-delay restart-type container-attribute-target remote-node remote-addr
-        remote-port remote-connect-timeout remote-allow-migrate
+        container-attribute-target remote-node remote-addr remote-port remote-connect-timeout remote-allow-migrate
     """,
     "unit/agents/check/test_health_checks.py": "check.init_fail",
     "unit/test_settings_have_tests.py": "openstack-dvr",
@@ -90,7 +91,8 @@ def options_of(plan: RunPlan) -> Iterator[str]:
         if getattr(settings.quorum, field.name) != getattr(QuorumSettings(), field.name):
             yield f"quorum.{field.name}"
     for operation in CheckedCluster(plan.seed, settings).people.first_operations():
-        yield from _options_in(etree.fromstring(operation["xml"]))
+        prefix = "op." if "tuning-op_defaults" in operation["xml"] else ""
+        yield from (f"{prefix}{name}" for name in _options_in(etree.fromstring(operation["xml"])))
 
 
 def _options_in(xml: etree._Element) -> Iterator[str]:

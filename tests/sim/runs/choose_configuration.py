@@ -12,6 +12,7 @@ from standfast.base.ids import NodeId
 from standfast.sim.seeded_random import SeededRandom
 from tests.sim.runs.choose_faults import CONFIGURED_MS, choose_plan
 from tests.sim.runs.run_plan import Fault, RunPlan
+from tests.sim.world.tuning_options import STORM_OPTIONS
 
 RELIABLY_FENCED_SEEDS = 350
 RESOURCE_SEEDS = 400
@@ -21,6 +22,7 @@ MAINTENANCE_SEEDS = 200
 WRITE_CRASH_SEEDS = 200
 FAST_SEEDS = 300
 HUNG_MANAGER_SEEDS = 200
+TUNED_SEEDS = 300
 EARLY_TAKEOVER_SEEDS = 500
 """Each of these is the number of seeds in 1,000 that get the variation."""
 
@@ -48,6 +50,7 @@ def choose_varied_plan(seed: int) -> RunPlan:
         _with_maintenance,
         _with_write_crashes,
         _with_hung_manager,
+        _with_tuning,
     ):
         plan = vary(plan)
     return replace(plan, faults=tuple(sorted(plan.faults, key=lambda fault: fault.at_ms)))
@@ -87,6 +90,14 @@ def _with_long_token(plan: RunPlan) -> RunPlan:
 def _with_early_takeover(plan: RunPlan) -> RunPlan:
     is_set = SeededRandom(plan.seed, "early takeover").happens(EARLY_TAKEOVER_SEEDS)
     return replace(plan, settings=replace(plan.settings, has_early_takeover=is_set))
+
+
+def _with_tuning(plan: RunPlan) -> RunPlan:
+    chance = SeededRandom(plan.seed, "tuning")
+    if not chance.happens(TUNED_SEEDS):
+        return plan
+    names = chance.shuffled(list(STORM_OPTIONS))[: chance.between(1, 4)]
+    return replace(plan, settings=replace(plan.settings, tuning="+".join(names)))
 
 
 def _with_maintenance(plan: RunPlan) -> RunPlan:
