@@ -18,6 +18,9 @@ from tests.checker.trace import Fault, Seen
 ROUTE_S = 3
 """A provider that needs half a second for a move routes an address to its only holder within this time."""
 
+FENCING_PAUSE_S = 1.05
+"""A fence agent that has failed is called again within this time."""
+
 
 class Harm(Enum):
     """The ways to break a rule, each with the rule's number."""
@@ -121,7 +124,9 @@ def placement_holds(facts: Facts) -> Iterator[Claim]:
     for role, node in product(facts.configuration.roles, facts.nodes):
         banned = union(facts.surely(setting, node) for setting in bans(role, node))
         claim = Claim(Harm.BANNED, role, (node,), facts.ready(role, node) & banned, _may_act(facts, facts.related(role), node))
-        yield _after_deadline(facts, claim, instants(banned.begins))
+        # As under Pacemaker, no plan is made during a fencing, which includes the pauses between its attempts.
+        fencings = facts.times(Seen.FENCING).bridged(FENCING_PAUSE_S + facts.configuration.lag_s)
+        yield _after_deadline(facts, claim, instants(banned.begins) | fencings.touching(instants(banned.begins)))
 
 
 def service_returns(facts: Facts) -> Iterator[Claim]:

@@ -108,3 +108,13 @@ def test_standby_that_is_stopped_and_started_behind_a_blocked_port_waits_for_its
     cluster.play("stop 2", 500, "port 2 blocks", 1_000, "start 2")
 
     assert_first_node_serves_alone(cluster, 28_000)
+
+
+@pytest.mark.parametrize("holder", [2, 3])
+def test_holder_that_reports_late_after_a_restart_keeps_its_routed_address(holder: int) -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, parts="routing-provider"))
+    cluster.play(f"move 1 {holder}", 2_000, "clear 1", 500, f"disk {holder} stalls 4000", f"restart-manager {holder} 500")
+
+    for _ in range(8_000 // 20):
+        cluster.play(20)
+        assert cluster.world.invariants.counts.holders == [holder]

@@ -13,6 +13,7 @@ from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_A
 from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.holds import HeldAction, Hold, HoldReason
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.cib.address_lookup import nodes_running_resource
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import AddressStart
 from standfast.controller import cib_queries
@@ -90,11 +91,16 @@ class ActionHolds:
         The coordinator records such a member as offline. Without fencing, the plan then starts the member's services elsewhere,
         although the member has quorum and stops nothing. A slow disk is enough to make a member late.
 
-        A failover IP does not wait, because its new holder probes for the address first.
+        A failover IP waits only for a member that last had it, so that a late bystander delays no takeover. Probes would not
+        protect that member, because they miss it during a blip and behind a provider's route.
         """
-        managers = self._managers
+        managers, root = self._managers, self._replica.cib.root
         late = managers.members_still_awaited(self._out.now.us, self._replica.members_without_manager)
-        if not late or not is_service_start_or_promote(action):
+        if action.operation == "start" and action.uses_builtin_ipaddr2:
+            late = tuple(node for node in late if managers.name(node) in nodes_running_resource(root, action.resource))
+        elif not is_service_start_or_promote(action):
+            return None
+        if not late:
             return None
         return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(map(managers.name, late)), managers.join_announcement_deadline_us)
 
