@@ -32,7 +32,7 @@ from standfast.shell.hosts import create_cluster
 from standfast.sim.cluster.simulated_kernel import permanent_address_of
 from standfast.sim.rehearsal_world import WARM_UP_US, RehearsalWorld
 from standfast.sim.rehearsed_cluster import RehearsedCluster, build_rehearsed_cluster
-from standfast.startup.main import quorum_settings
+from standfast.startup.quorum_section import quorum_settings
 
 FIRST, SECOND = NodeId(1), NodeId(2)
 

@@ -24,7 +24,7 @@ from standfast.sim.rehearsed_cluster import (
     with_fencing,
     with_quorum_device,
 )
-from standfast.startup.main import quorum_settings
+from standfast.startup.quorum_section import quorum_settings
 
 DEFAULT_FENCING_DURATION_MS = 5000
 """The assumed duration of a fencing operation if the history has no measurement."""

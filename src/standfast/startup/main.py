@@ -4,6 +4,7 @@ Exit codes:
 
     0    clean shutdown
     1    an error; the daemon should be restarted
+    2    the command line is invalid
     3    the address keeper is idle and not needed
     75   the manager has stopped for a restart of the engine, and should be started again
     78   a configuration error that a restart would not fix
@@ -11,7 +12,6 @@ Exit codes:
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import contextlib
 import fcntl
@@ -31,18 +31,14 @@ from typing import TYPE_CHECKING
 
 from standfast.base.agent_names import OWN_FENCE_AGENTS
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_TEMPORARY_FAILURE
-from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
+from standfast.cli.option_parser import option, parse_options
 from standfast.client import local_files
 from standfast.config.authkey_check import parse_inline_key
 from standfast.config.cluster_config import ClusterConfig, DeviceConfig, NodeConfig
-from standfast.config.cluster_config import QuorumConfig as QuorumSection
 from standfast.config.known_keys import cmap_keys
 from standfast.config.nodelist import is_host_name
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.engine.engine_effects import Address, HaltEngine
-from standfast.engine.engine_effects import NodeConfig as EngineNode
-from standfast.engine.quorum_settings import QuorumSettings, TieBreaker
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
 from standfast.host.node_lock import hold_node_lock, refuse_if_remote_daemon_runs
 from standfast.host.process_priority import raise_process_priority
@@ -76,11 +72,14 @@ from standfast.runtime.supervisor import (
     set_process_name,
     stop_previous_daemon,
 )
+from standfast.startup.quorum_section import quorum_settings
 
 if TYPE_CHECKING:
     from standfast.controller.node_effects import ExitManager
     from standfast.engine.embedded.engine_settings import EngineConfig
     from standfast.engine.embedded.links.encryption import KeyRing
+    from standfast.engine.engine_effects import Address, HaltEngine
+    from standfast.engine.engine_effects import NodeConfig as EngineNode
     from standfast.executor.agent_environment import Settings
     from standfast.executor.executor_effects import InheritedOperation
     from standfast.processes.manager import ManagerStartupSettings
@@ -105,6 +104,7 @@ The other nodes wait equally long before they declare this node lost (`restart_m
 CACHED_CONFIG_AGE_S_MAX = 5.0
 """A child process rereads corosync.conf if the supervisor's copy is older than this."""
 
+EXIT_INVALID_COMMAND_LINE = 2
 KEEPER_IDLE_EXIT_CODE = 3
 ORPHANED_DAEMON_LIFETIME_S = 30
 """How long a daemon keeps running after its supervisor is gone.
@@ -116,6 +116,16 @@ HUNG_DAEMON_KILL_DELAY_S = 4.0
 
 The delay must be shorter than TimeoutStopSec in the systemd units of these daemons.
 """
+
+_COMMON_OPTIONS = (
+    option("config", "c", "config", value="FILE", text=f"the cluster's configuration ({local_files.CONFIG_FILE})"),
+    option("run-dir", "run-dir", value="DIR", text=f"the folder for sockets ({local_files.RUN_DIR})"),
+    option("state-dir", "state-dir", value="DIR", text=f"the folder for the journal and the history ({local_files.STATE_DIR})"),
+    option("help", "h", "help", text="print this text"),
+)
+_SUPERVISED = option("supervised", "supervised", text="restart the daemon at once if it dies")
+_ENDS_WHEN_IDLE = option("ends-when-idle", "ends-when-idle", text="exit when no manager is running and no address is held")
+_OPTIONS_BY_DAEMON = {"engine": (_SUPERVISED,), "keeper": (_SUPERVISED, _ENDS_WHEN_IDLE)}
 
 
 def main(subcommand: str, argv: list[str]) -> int:
@@ -133,9 +143,13 @@ def main(subcommand: str, argv: list[str]) -> int:
             _refuse_daemon_on_witness(subcommand, start)
             return _run_supervised(subcommand, run, start) if paths.is_supervised else run(start)
     except Refused as refusal:
-        for report in refusal.reports:
-            print(f"standfast {subcommand}: {report.severity}: {report.as_one_line()}", file=sys.stderr)  # noqa: T201
+        _print_reports(subcommand, *refusal.reports)
         return EXIT_NO_RESTART if refusal.exit_code == EXIT_CONFIG else 1
+
+
+def _print_reports(subcommand: str, *reports: Report) -> None:
+    for report in reports:
+        print(f"standfast {subcommand}: {report.severity}: {report.as_one_line()}", file=sys.stderr)  # noqa: T201
 
 
 def _refuse_daemon_on_witness(name: str, startup: StartupConfig) -> None:
@@ -240,7 +254,10 @@ def _import_all_daemons() -> None:
 
 
 def _import_engine() -> None:
-    import standfast.runtime.engine.engine_process  # noqa: F401
+    """Import what every engine needs. An engine that imported it after the fork could get the code of a newer package."""
+    import standfast.runtime.engine.engine_process
+    import standfast.runtime.engine.heartbeat_loop
+    import standfast.runtime.engine.orderly_restart  # noqa: F401
 
 
 def _import_keeper() -> None:
@@ -667,6 +684,8 @@ def _engine_config(startup: StartupConfig, keys: KeyRing) -> EngineConfig:
 
 def engine_nodes_from_config(config: ClusterConfig) -> tuple[EngineNode, ...]:
     """Convert the node list of corosync.conf to the engine's node records."""
+    from standfast.engine.engine_effects import NodeConfig as EngineNode
+
     return tuple(
         EngineNode(node.id, node.name, _node_addresses_by_link(config, node), node.votes, node.is_witness)
         for node in config.nodelist
@@ -687,26 +706,6 @@ def _config_source(startup: StartupConfig) -> CorosyncConfFile:
         )
 
     return CorosyncConfFile(path, load, lambda config: (engine_nodes_from_config(config), quorum_settings(config.quorum)))
-
-
-def quorum_settings(section: QuorumSection) -> QuorumSettings:
-    """Convert the `quorum { }` section of corosync.conf to the engine's quorum settings."""
-    words = section.auto_tie_breaker_node.split()
-    breaker: TieBreaker = "highest" if words == ["highest"] else "lowest"
-    if words and all(word.isdigit() for word in words):
-        breaker = tuple(NodeId(int(word)) for word in words)
-    return QuorumSettings(
-        expected_votes=section.expected_votes or 0,
-        two_node=section.two_node,
-        wait_for_all=section.wait_for_all,
-        last_man_standing=section.last_man_standing,
-        last_man_standing_window_ms=section.last_man_standing_window_ms,
-        auto_tie_breaker=section.auto_tie_breaker,
-        auto_tie_breaker_node=breaker,
-        allow_downscale=section.allow_downscale,
-        expected_votes_tracking=section.expected_votes_tracking,
-        device_votes=1 if section.device is not None and section.device.is_usable else 0,
-    )
 
 
 def _lock_memory_and_raise_priority(process: str, startup: StartupConfig) -> tuple[Report, ...]:
@@ -793,22 +792,29 @@ def _read_saved_state(folder: Path) -> dict[str, bytes]:
 
 
 def parse_daemon_arguments(subcommand: str, argv: list[str]) -> NodePaths:
-    """Parse a daemon's command line into its file locations and options."""
-    parser = argparse.ArgumentParser(prog=f"standfast {subcommand}", description=_run_all_daemons.__doc__)
-    parser.add_argument("-c", "--config", default=local_files.CONFIG_FILE, metavar="FILE")
-    parser.add_argument("--run-dir", default=local_files.RUN_DIR, metavar="DIR")
-    parser.add_argument("--state-dir", default=local_files.STATE_DIR, metavar="DIR")
-    if subcommand in ("engine", "keeper"):
-        parser.add_argument("--supervised", action="store_true", help="restart it at once if it dies")
-    if subcommand == "keeper":
-        parser.add_argument(
-            "--ends-when-idle", action="store_true", help="exit when no manager is running and no address is held"
-        )
-    given = parser.parse_args(argv)
+    """Parse a daemon's command line into its file locations and options. Exit after --help, or if the line is invalid.
+
+    argparse is not used, because it would stay in the memory of every daemon, together with the compression libraries.
+    """
+    options = (*_COMMON_OPTIONS, *_OPTIONS_BY_DAEMON.get(subcommand, ()))
+    try:
+        given = parse_options(argv, options)
+    except Refused as refusal:
+        _print_reports(subcommand, *refusal.reports)
+        sys.exit(EXIT_INVALID_COMMAND_LINE)
+    if given.rest:
+        _print_reports(subcommand, error("node.usage", f"unexpected argument {given.rest[0]!r}", "", "--help lists the options"))
+        sys.exit(EXIT_INVALID_COMMAND_LINE)
+    if "help" in given:
+        sys.stdout.write(f"usage: standfast {subcommand} [OPTIONS]\n\n")
+        for each in options:
+            names = ", ".join(f"-{name}" if len(name) == 1 else f"--{name}" for name in each.names)
+            sys.stdout.write(f"  {f'{names} {each.value}':20} {each.text}\n")
+        sys.exit(0)
     return NodePaths(
-        Path(given.config),
-        Path(given.run_dir),
-        Path(given.state_dir),
-        ends_when_idle=getattr(given, "ends_when_idle", False),
-        is_supervised=getattr(given, "supervised", False),
+        Path(given.value("config", local_files.CONFIG_FILE)),
+        Path(given.value("run-dir", local_files.RUN_DIR)),
+        Path(given.value("state-dir", local_files.STATE_DIR)),
+        ends_when_idle="ends-when-idle" in given,
+        is_supervised="supervised" in given,
     )

@@ -99,7 +99,7 @@ def _run_rehearsal(argv: Sequence[str]) -> int:
     from standfast.sim.rehearsal import format_report_html, format_report_text, rehearse, report_as_json
     from standfast.sim.rehearsal_faults import FAULT_KINDS
     from standfast.sim.rehearsed_cluster import build_rehearsed_cluster
-    from standfast.startup.main import quorum_settings
+    from standfast.startup.quorum_section import quorum_settings
 
     kinds = tuple(kind for kind in options.value("faults").split(",") if kind)
     if unknown := [kind for kind in kinds if kind not in FAULT_KINDS]:
@@ -178,7 +178,7 @@ def _simulate_network_splits(corosync_conf_path: str, state: MembershipSimulatio
     if len(config.nodelist) > SPLIT_SIMULATION_NODES_MAX:
         return ()
     from standfast.sim.rehearsal_world import simulate_partitions
-    from standfast.startup.main import quorum_settings
+    from standfast.startup.quorum_section import quorum_settings
 
     splits = simulate_partitions(config, quorum_settings(config.quorum), state)
     return tuple(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib import import_module
 
 from standfast import __version__
@@ -86,9 +86,28 @@ def main(argv: Sequence[str] | None = None) -> int:
         _exit_on_stop_signals()
     if is_daemon:
         raise_session_priority()  # raise the priority before the slow imports
-    run = import_module(f"standfast.{COMMANDS[name]}").main
-    code: int = run(name, words) if is_daemon else run(words)
+        return import_daemon_main(name)(name, words)
+    code: int = import_module(f"standfast.{COMMANDS[name]}").main(words)
     return code
+
+
+def import_daemon_main(daemon: str) -> Callable[[str, list[str]], int]:
+    """Import the daemons' main function, without the optional modules that libraries would load in vain for `daemon`.
+
+    msgspec needs typing_extensions only before Python 3.11, and asyncio needs ssl only for TLS, which the keeper never uses.
+    Each would take over half a MiB.
+    """
+    unneeded = {"typing_extensions", "ssl"} if daemon == "keeper" else {"typing_extensions"}
+    hidden = unneeded - sys.modules.keys()
+    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # An entry of None makes the import fail.
+    try:
+        import msgspec  # noqa: F401
+
+        from standfast.startup import main as startup
+    finally:
+        for module in hidden:
+            del sys.modules[module]
+    return startup.main
 
 
 def _exit_on_stop_signals() -> None:
