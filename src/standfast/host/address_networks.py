@@ -13,7 +13,7 @@ import struct
 import subprocess
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_interface, ip_network
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -130,6 +130,7 @@ def network_type_reports(addresses: Mapping[str, Mapping[str, str]], links: Sequ
     A finding that applies to several addresses on one interface is reported once.
     """
     told: set[tuple[str, str]] = set()
+    advertised_ips = {link["ifname"]: _advertised_ips(link) for link in links}
     for resource, ip, link, near in _interfaces_of_failover_ips(addresses, links):
         parameters = addresses[resource]
         if link is None:
@@ -137,7 +138,7 @@ def network_type_reports(addresses: Mapping[str, Mapping[str, str]], links: Sequ
             why = "if it was renamed, name it the same on all nodes, or let the routes choose it"
             yield warning("network.no-interface", what, why, f"crm resource param {quoted(resource)} delete nic")
             continue
-        of_address = _address_reports(resource, ip, parameters, link, near)
+        of_address = _address_reports(resource, ip, parameters, link, near, advertised_ips[link["ifname"]])
         for report in (*_interface_reports(resource, link), *of_address, *_sysctl_reports(resource, ip, link)):
             is_fixed_per_resource = bool(report.remedy) and report.code in _REPORT_CODES_FIXED_PER_RESOURCE
             if is_fixed_per_resource or (report.code, link["ifname"]) not in told:
@@ -175,6 +176,27 @@ def closed_port_warnings(rules: str, ports: Collection[int]) -> Iterator[Report]
             yield warning("network.firewalld", f"firewalld blocks UDP port {port}", why, remedy)
 
 
+class _ConnectedNetworks:
+    """The networks of an interface's addresses. The holder has thousands of addresses, so a lookup does not visit them all."""
+
+    def __init__(self, link: InterfaceJson) -> None:
+        self.link = link
+        self._addresses_by_network: dict[IPv4Network | IPv6Network, set[str]] = {}
+        for each in link["addr_info"]:
+            if "local" in each:
+                self._addresses_by_network.setdefault(_network_of_address(each), set()).add(each["local"])
+        self._sizes = dict.fromkeys((network.version, network.prefixlen) for network in self._addresses_by_network)
+
+    def prefix_length_for(self, ip: IPv4Address | IPv6Address) -> int | None:
+        """Return the prefix length of a network that contains `ip` and another address of the interface, or None."""
+        for version, length in self._sizes:
+            if version == ip.version:
+                own = self._addresses_by_network.get(ip_network((ip, length), strict=False), ())
+                if any(each != str(ip) for each in own):
+                    return length
+        return None
+
+
 def _interfaces_of_failover_ips(
     addresses: Mapping[str, Mapping[str, str]], links: Sequence[InterfaceJson]
 ) -> Iterator[tuple[str, IPv4Address | IPv6Address, InterfaceJson | None, list[InterfaceJson]]]:
@@ -182,12 +204,13 @@ def _interfaces_of_failover_ips(
 
     Its interface is None if the resource's parameter `nic` names one that does not exist.
     """
+    networks = [_ConnectedNetworks(link) for link in links]
     for resource, parameters in addresses.items():
         try:
             ip = ip_address(parameters.get("ip", "").strip())
         except ValueError:
             continue  # Skip an invalid address, because the configuration check already reports it.
-        near = [link for link in links if any(ip in _network_of_address(own) for own in _link_addresses_except(link, ip))]
+        near = [each.link for each in networks if each.prefix_length_for(ip) is not None]
         if nic := parameters.get("nic", "").partition(":")[0]:
             yield resource, ip, next((each for each in links if each["ifname"] == nic), None), near
         elif near:
@@ -285,10 +308,12 @@ def _address_reports(
     parameters: Mapping[str, str],
     link: InterfaceJson,
     same_subnet_links: Sequence[InterfaceJson],
+    advertised_ips: Collection[str],
 ) -> Iterator[Report]:
     """Yield reports about problems with the subnet and the interface of the failover IP `ip`.
 
     `link` is the interface for that IP. `same_subnet_links` holds the interfaces that have an address in the same subnet.
+    `advertised_ips` are the addresses that router advertisements have configured on `link`.
     """
     name = link["ifname"]
     if link.get("linkinfo", {}).get("info_slave_kind") == "vrf":
@@ -296,9 +321,7 @@ def _address_reports(
         if parameters.get("nic") and (parameters.get("cidr_netmask") or parameters.get("netmask")):
             yield notice("network.vrf", what, f"its services must run there, too (ip vrf exec {link['master']})")
         else:
-            prefix = next(
-                (own["prefixlen"] for own in _link_addresses_except(link, ip) if ip in _network_of_address(own)), ip.max_prefixlen
-            )
+            prefix = _ConnectedNetworks(link).prefix_length_for(ip) or ip.max_prefixlen
             set_nic = _crm_command_to_set_parameter(resource, "nic", name)
             set_netmask = _crm_command_to_set_parameter(resource, "cidr_netmask", prefix)
             remedy = f"{set_nic}; {set_netmask}"
@@ -313,9 +336,7 @@ def _address_reports(
         why = "each answers ARP for the other's addresses, so clients may use either cable"
         yield warning("network.two-cards", what, why, "bond them, or: sysctl -w net.ipv4.conf.all.arp_ignore=1")
 
-    if ip.version == 6 and any(
-        own.get("mngtmpaddr") or own.get("protocol") == "kernel_ra" for own in _link_addresses_except(link, ip)
-    ):
+    if ip.version == 6 and any(own != str(ip) for own in advertised_ips):
         what = f"{resource} is on {name}, which is configured by router advertisements"
         if parameters.get("preferred_lft") == "0" or not is_false(parameters.get("lvs_ipv6_addrlabel", "")):
             yield notice("network.slaac", what)
@@ -324,9 +345,9 @@ def _address_reports(
             yield notice("network.slaac", what, why, _crm_command_to_set_parameter(resource, "lvs_ipv6_addrlabel", "true"))
 
 
-def _link_addresses_except(link: InterfaceJson, ip: IPv4Address | IPv6Address) -> Iterator[Mapping[str, Any]]:
-    """Return the interface's addresses, except the failover IP `ip`."""
-    return (each for each in link["addr_info"] if each.get("local", str(ip)) != str(ip))
+def _advertised_ips(link: InterfaceJson) -> list[str]:
+    """Return the addresses that router advertisements have configured on the interface."""
+    return [each["local"] for each in link["addr_info"] if each.get("mngtmpaddr") or each.get("protocol") == "kernel_ra"]
 
 
 def _network_of_address(address: Mapping[str, Any]) -> Any:

@@ -248,9 +248,13 @@ def _address_views(
     """Yield the display data of each failover IP, starting with those that have a problem."""
     addresses = failover_ips_by_resource(root)
     starts = {(op.resource, op.node): op.last_rc_change_s for op in situation.operations if op.task == "start" and not op.rc}
+    entries_by_resource: dict[str, list[Entry]] = {}
+    for entry in replay.entries:
+        if entry.kind in ("taken", "served", "released"):
+            entries_by_resource.setdefault(str(entry.facts.get("resource")), []).append(entry)
     for service in sorted((each for each in services if each.id in addresses), key=lambda each: each.tone != BAD):
         holders = () if service.is_suspended else service.nodes
-        spans = _periods_on_each_node(replay, service.id, now_us)
+        spans = _periods_on_each_node(entries_by_resource.get(service.id, ()), now_us)
         ended = replay.resources.get(service.id, ReplayedResourceState()).ended
         if not holders:
             since_us = ended.at_us if ended is not None else 0
@@ -280,12 +284,10 @@ def _with_lapse(view: FailoverIpView, reason: str, replay: PlacementReconstructo
     return replace(view, tone=BAD, spans=spans, route=view.route or f"not served: {reason}")
 
 
-def _periods_on_each_node(replay: PlacementReconstructor, resource: str, now_us: int) -> list[IpHoldingPeriod]:
-    """Return the periods during which each node served the resource, oldest first."""
+def _periods_on_each_node(entries: Sequence[Entry], now_us: int) -> list[IpHoldingPeriod]:
+    """Return the periods during which each node served a resource, oldest first. `entries` are its starts and stops."""
     spans: list[IpHoldingPeriod] = []
-    for entry in replay.entries:
-        if entry.facts.get("resource") != resource or entry.kind not in ("taken", "served", "released"):
-            continue
+    for entry in entries:
         node, gap_ms = str(entry.facts.get("on", entry.node)), entry.facts.get("unserved_ms")
         if spans and (entry.kind != "released" or spans[-1].node == node):
             ended_us = entry.at_us - (int(gap_ms * US_PER_MS) if isinstance(gap_ms, int | float) else 0)

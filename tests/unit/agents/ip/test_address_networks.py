@@ -176,3 +176,22 @@ def test_slaac_warning_suggests_enabling_lvs_ipv6_addrlabel_only_when_needed(par
     advertised = {**link(), "addr_info": [{"local": "fd00::7", "prefixlen": 64, "mngtmpaddr": True}]}
     (report,) = network_type_reports({"vip": {"ip": "fd00::100", **parameters}}, [advertised])
     assert (report.code, report.remedy) == ("network.slaac", remedy)
+
+
+@pytest.mark.parametrize(("pattern", "prefix"), [("10.9.0.{}", 32), ("fd00:9::{}", 128)])
+def test_health_check_reads_each_address_of_the_holder_a_fixed_number_of_times(pattern: str, prefix: int) -> None:
+    def count_reads(size: int) -> int:
+        reads = []
+
+        class CountingAddress(dict):
+            def __getitem__(self, key: str) -> Any:
+                reads.append(key)
+                return super().__getitem__(key)
+
+        ips = [pattern.format(number) for number in range(1, size + 1)]
+        card = {**link(), "addr_info": [CountingAddress(local=ip, prefixlen=prefix) for ip in ips]}
+        reports = network_type_reports({ip: {"ip": ip, "nic": "eth0"} for ip in ips}, [card])
+        assert [report.code for report in reports] == ["network.routed"]
+        return len(reads)
+
+    assert count_reads(100) <= 10 * count_reads(10)
