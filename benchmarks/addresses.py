@@ -186,8 +186,12 @@ def _daemons_cpu_s(host: Host) -> dict[int, float]:
     used_s = {}
     for pid in set(host.processes()).difference(*map(host.named, BACKGROUND_JOB_NAMES)):
         with contextlib.suppress(OSError):
-            used_s[pid] = time.clock_gettime(~pid << 3 | 2)  # This is the id that clock_getcpuclockid(3) returns.
+            used_s[pid] = process_cpu_s(pid)
     return used_s
+
+
+def process_cpu_s(pid: int) -> float:
+    return time.clock_gettime(~pid << 3 | 2)  # This is the id that clock_getcpuclockid(3) returns.
 
 
 def _answers(lab: Lab, host: Host, case: Case) -> contextlib.AbstractContextManager[dict[str, float]]:

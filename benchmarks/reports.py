@@ -1,20 +1,23 @@
 """`./run bench reports`: whether the commands that report on a cluster take time in proportion to its size.
 
 A pair runs failover IPs, as single resources or in one group. Each report is timed for a small and a large configuration.
+On a busy machine, use --cpu-time. It counts the command and the page's server, but not the manager's share of the work.
 """
 
 from __future__ import annotations
 
 import argparse
+import resource
 import shlex
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from rich.console import Console
 from rich.table import Table
 
-from benchmarks.addresses import SHAPES, Case, StandfastWithAddresses, prepare_network
+from benchmarks.addresses import SHAPES, Case, StandfastWithAddresses, prepare_network, process_cpu_s
 from standfast.lab.engine_clusters import NAMES
 from standfast.lab.lab_network import Host, Lab, try_building_a_host, wait_until
 
@@ -33,7 +36,7 @@ REPORTS = {
 }
 
 
-def time_reports(case: Case, runs: int) -> dict[str, float]:
+def time_reports(case: Case, runs: int, *, is_cpu_time: bool) -> dict[str, float]:
     """Start a pair with the addresses of `case`, and return the shortest time of each report in seconds."""
     with Lab(list(NAMES)) as lab:
         stack = StandfastWithAddresses(lab, case)
@@ -43,7 +46,8 @@ def time_reports(case: Case, runs: int) -> dict[str, float]:
         stack.configure()
         host = lab.hosts[NAMES[0]]
         _log_in_to_page(lab, host)
-        return {name: min(_seconds(host, command) for _ in range(runs)) for name, command in REPORTS.items()}
+        clock_s = partial(_cpu_s_of_commands_and_page, *host.named("standfast-web")) if is_cpu_time else time.monotonic
+        return {name: min(_seconds(host, command, clock_s) for _ in range(runs)) for name, command in REPORTS.items()}
 
 
 def _log_in_to_page(lab: Lab, host: Host) -> None:
@@ -54,10 +58,15 @@ def _log_in_to_page(lab: Lab, host: Host) -> None:
     host.type(f"{CURL} --header 'Origin: {origin}' --data ticket={shlex.quote(ticket)} {origin}/login")
 
 
-def _seconds(host: Host, command: str) -> float:
-    began_s = time.monotonic()
+def _cpu_s_of_commands_and_page(page_server_pid: int) -> float:
+    commands = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return commands.ru_utime + commands.ru_stime + process_cpu_s(page_server_pid)
+
+
+def _seconds(host: Host, command: str, clock_s: Callable[[], float]) -> float:
+    began_s = clock_s()
     host.type(f"{{ {command}; }} >/dev/null")
-    return time.monotonic() - began_s
+    return clock_s() - began_s
 
 
 def main() -> int:
@@ -71,7 +80,8 @@ def main() -> int:
     table = Table("report", "as", f"{small} resources", f"{large} resources", "ratio", title=f"Shortest of {options.runs} runs")
     missed = []
     for shape in options.shape:
-        small_s, large_s = (time_reports(Case(4, size, shape), options.runs) for size in (small, large))
+        cases = (Case(4, size, shape) for size in (small, large))
+        small_s, large_s = (time_reports(case, options.runs, is_cpu_time=options.cpu_time) for case in cases)
         sys.stderr.write(f"bench: measured the resources as {shape}\n")
         for name in REPORTS:
             ratio = large_s[name] / small_s[name]
@@ -87,6 +97,7 @@ def _parse_options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--count", type=int, nargs=2, default=[200, 2000], help="the two numbers of resources (200 2000)")
     parser.add_argument("--shape", nargs="+", choices=SHAPES, default=SHAPES, help="how the resources are configured (both)")
     parser.add_argument("--runs", type=int, default=3, help="calls of each report (3)")
+    parser.add_argument("--cpu-time", action="store_true", help="measure CPU time instead of the time that passes")
     options = parser.parse_args(words)
     if min(options.runs, *options.count) < 1:
         parser.error("--runs and --count must be at least 1")

@@ -1,6 +1,7 @@
 """A live cluster leaks no memory, descriptors or files under constant changes and occasional network cuts.
 
-With LIFE_CHANGES=1440 LIFE_PAUSE_S=60 the test runs for a day, with one change a minute. With `-s` it prints its measurements.
+With LIFE_PAUSE_S=15 the test runs for an hour, and with LIFE_CHANGES=1440 LIFE_PAUSE_S=60 for a day. With `-s` it prints its
+measurements.
 """
 
 from __future__ import annotations
