@@ -595,8 +595,8 @@ class Coordinator:
             text = f"transition {run.number} was aborted"
             if goes_on:
                 text += f"; still in progress: {goes_on}"
-            severity = Severity.NOTICE if goes_on else Severity.DEBUG  # An abort is routine, and a failure has its own line.
-            out = (*out, LogReport(Report("controller.transition-aborted", severity, text, run.abort_reason)))
+            # An abort is routine, and a failure has a line of its own.
+            out = (*out, LogReport(Report("controller.transition-aborted", Severity.DEBUG, text, run.abort_reason)))
 
         if self._replan_reason:
             return (*out, *self._request_plan(now_us, self._replan_reason))
