@@ -174,7 +174,7 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         advice = case[0].advice
         yield ""
         for finding in case:
-            failure = ShortFailureReason(finding.resource, finding.detail, finding.output)
+            failure = ShortFailureReason(finding.resource.partition(":")[0], finding.detail, finding.output)
             if finding.failed_at_s and failure in case[0].quoted_failures:
                 continue  # Skip this failed operation: the group's first finding already quotes it.
             yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)

@@ -70,7 +70,7 @@ def find_problems(facts: Facts) -> list[Finding]:
     found = [*dict.fromkeys(finding for check in CHECKS for finding in check(facts))]
     for cause in partition_causes(facts.status, facts.engine):
         found = network.with_partition_cause_first(facts, cause, found)
-    return without_symptoms(found, found)
+    return without_symptoms(network.with_cut_off_first(facts, found), found)
 
 
 def find_outages(facts: Facts) -> list[Finding]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple
 
-from standfast.base.agent_output import reason_from_output
 from standfast.diagnosis.explain.english_grammar import join_without_repeating_subject
 from standfast.diagnosis.explain.explanation import Advice, ShortFailureReason
 
@@ -75,7 +74,7 @@ class Finding(NamedTuple):
 
     def sentence(self) -> str:
         text = f"{self.headline()}: {self.detail}" if self.detail else self.headline()
-        return f"{text}; {reason_from_output(self.output)}" if self.output else text
+        return f"{text}; its output: {' | '.join(self.output)}" if self.output else text
 
     def as_one_line(self) -> str:
         return f"{self.sentence()} ({self.advice.sentence()})"

@@ -53,6 +53,18 @@ def isolated_host(facts: Facts) -> Iterator[Finding]:
         yield Finding(CUT_OFF_CODE, f"this host is cut off ({fault}): it neither fences nor takes over services", advice)
 
 
+def with_cut_off_first(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
+    """Return `findings` with this host's own isolation at the top, if they have it. No outage is then blamed on the peers."""
+    cut_off = next((each for each in findings if each.code == CUT_OFF_CODE), None)
+    if cut_off is None:
+        return list(findings)
+    others = [each for each in findings if each is not cut_off]
+    for place, each in enumerate(others):
+        if each.code == "service.down" and (each.advice.absent_nodes or not facts.status["quorate"]):
+            others[place] = Finding(each.code, each.state, cut_off.advice, resource=each.resource, impact=Impact.OUTAGE)
+    return [cut_off._replace(impact=Impact.OUTAGE) if any(each.is_outage for each in others) else cut_off, *others]
+
+
 def with_partition_cause_first(facts: Facts, cause: PartitionCause, findings: Sequence[Finding]) -> list[Finding]:
     """Return `findings` with the known cause of a network partition at the top.
 
