@@ -13,9 +13,8 @@ import msgspec
 from standfast.base import exit_reasons
 from standfast.base.api_message import ApiMessage
 from standfast.base.decoding import DECODE_ERRORS
-from standfast.base.exit_reasons import ReasonCode
+from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode
 from standfast.base.secret_values import SECRET_MASK, masked_node_attribute, masked_text, masked_value
-from standfast.history.history_entries import MANAGER_UNRESPONSIVE_REASON
 
 _STATUS_KEYS_WITH_NAME_VALUE_PAIRS = ("meta", "options")
 _FREE_TEXT_HISTORY_FIELDS = ("output", "text")

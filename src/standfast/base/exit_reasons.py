@@ -17,6 +17,12 @@ from standfast.base.quoting import quoted
 CHECK_TEXT_CHARS_MAX = 120
 """A health check's command and its error are each cut to this length in an exit reason."""
 
+MANAGER_UNRESPONSIVE_REASON = "its manager did not answer"
+"""The reason recorded for an outage if a node stayed a cluster member but its manager process was gone or hung.
+
+The node's failover IPs were then released, but its other services kept running.
+"""
+
 _ADDRESS_SUSPENDED_TEXT = " is suspended on this node"
 _IN_USE_INFIX = " is in use by "
 _ADDRESS_ALSO_CLAIMED_TEXT = "also claimed by "
@@ -166,6 +172,12 @@ def lease_expiry_reason(since_renewal_s: float, *, was_paused: bool) -> str:
     if was_paused:
         return f"{_PAUSED_PREFIX} for about {since_renewal_s:.1f} s"
     return f"{_UNCONFIRMED_PREFIX} (last renewal {since_renewal_s:.1f} s ago)"
+
+
+def pause_s_in(reason: ExitReason) -> float:
+    """Return how long the node was paused if that has ended the lease of a failover IP, and otherwise 0."""
+    seconds = reason.text.partition(f"{_PAUSED_PREFIX} for about ")[2].partition(" ")[0]
+    return float(seconds) if seconds.replace(".", "", 1).isdecimal() else 0
 
 
 def no_carrier_reason(interface: str) -> ExitReason:

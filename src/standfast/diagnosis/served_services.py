@@ -251,7 +251,7 @@ def _read_record(history: Element) -> _Record:
             finished.append(entry)
         elif state := _STATE_WHILE_PENDING.get(entry.get("operation", "")):
             return _Record(state)
-    last = max(finished, key=lambda entry: _number(entry.get("call-id")), default=None)
+    last = max(finished, key=_recency, default=None)
     if last is None:
         return _Record(_State.UNKNOWN)
     operation, rc, interval_ms = last.get("operation"), _number(last.get("rc-code")), _number(last.get("interval"))
@@ -263,9 +263,18 @@ def _read_record(history: Element) -> _Record:
         return _Record(_State.PROMOTED if rc in _PROMOTED_EXIT_CODES or operation == "promote" else _State.RUNNING)
     if operation != "monitor":
         return _Record(_State.FAILED)
-    if interval_ms and last.get("id", "").endswith("_last_failure_0"):
+    if interval_ms and _is_last_failure(last):
         return _Record(_State.FAILED, interval_ms + _number(last.get("exec-time")))
     return _Record(_State.STOPPED)
+
+
+def _recency(entry: Element) -> tuple[int, int, bool]:
+    """Order the entries of a history. A monitor that fails keeps its call id, and the entry of its last success stays."""
+    return _number(entry.get("call-id")), _number(entry.get("last-rc-change")), _is_last_failure(entry)
+
+
+def _is_last_failure(entry: Element) -> bool:
+    return entry.get("id", "").endswith("_last_failure_0")
 
 
 def _is_failed_start_before(entry: Element, stop: Element) -> bool:

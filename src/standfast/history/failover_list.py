@@ -26,8 +26,10 @@ from standfast.history.history_entries import (
     MOVED,
     OUTAGE_MEASUREMENT_TEXT_BY_CAUSE,
     PARTED,
+    SIMULTANEOUS_EVENTS_GAP_US_MAX,
     UNROUTED,
     Entry,
+    host_stopped_by_fencing,
     removed_object_ids,
     shows_resource_stopped,
 )
@@ -35,13 +37,6 @@ from standfast.history.service_outages import with_service_outages
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""
-
-_FENCING_ACTIONS_THAT_STOP_HOST = ("off", "reboot")
-SIMULTANEOUS_EVENTS_GAP_US_MAX = 5 * US_PER_S
-"""Events on different members count as simultaneous if they are at most this far apart.
-
-The value allows for clock skew, and for the time that an isolated node takes to release its addresses.
-"""
 
 METRIC_PERIODS_DAYS = (1, 30)
 FAILOVER_METRIC_RETENTION_US = 600 * US_PER_S
@@ -217,7 +212,7 @@ def downtime_of_addresses(
 class ReplayedResourceState:
     """What the history entries read so far say about one resource.
 
-    - `on` holds the nodes that reported the resource as running.
+    - `on` holds the nodes that reported the resource as running, each with the time of that entry.
     - `shown_on` is the node that the corrected history last shows as starting the resource or taking it over, at `shown_us`.
     - `ended` is the entry that began the current outage, if there is one.
     - `is_double` means that the resource runs on both sides of a partition.
@@ -227,7 +222,7 @@ class ReplayedResourceState:
     - `loss` is the view in which the resource's node was lost, until the resource next starts or stops.
     """
 
-    on: dict[str, None] = field(default_factory=dict)
+    on: dict[str, int] = field(default_factory=dict)
     shown_on: str = ""
     shown_us: int = 0
     address: str = ""
@@ -262,11 +257,16 @@ class PlacementReconstructor:
         self._losses: dict[tuple[str, str], list[int]] = {}  # The times at which one node lost contact with another.
         self._ends: dict[tuple[str, str], list[int]] = {}  # The times at which a node released a resource.
         self._stops: dict[str, list[int]] = {}  # The times at which a node's manager ended.
+        self._starts: dict[str, list[int]] = {}  # The times at which a node's manager started.
+        self._entries_by_node: dict[str, list[Entry]] = {}
         for entry in entries:
-            if entry.kind == "ended":
+            self._entries_by_node.setdefault(entry.node, []).append(entry)
+            if entry.kind == "begun":
+                self._starts.setdefault(entry.node, []).append(entry.at_us)
+            elif entry.kind == "ended":
                 self._stops.setdefault(entry.node, []).append(entry.at_us)
             elif entry.kind == "view":
-                for lost in _node_names_in_membership_entry(entry, "left"):
+                for lost in entry.node_names("left"):
                     self._losses.setdefault((entry.node, lost), []).append(entry.at_us)
             elif shows_resource_stopped(entry):
                 self._ends.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry.at_us)
@@ -309,12 +309,8 @@ class PlacementReconstructor:
                     self.resources[name], self._removed[name] = ReplayedResourceState(), None
                     self._lost.pop(name, None)
                     self.primaries.pop(name, None)
-        elif (
-            entry.kind == "fencing"
-            and entry.facts.get("state") == "success"
-            and entry.facts.get("operation") in _FENCING_ACTIONS_THAT_STOP_HOST
-        ):
-            self._on_node_fenced(str(entry.facts.get("node")))
+        elif fenced := host_stopped_by_fencing(entry):
+            self._on_node_fenced(fenced)
         elif entry.kind == "begun":
             for each in (*self.resources.values(), *self.primaries.values()):
                 if len(each.on) > 1:
@@ -327,7 +323,7 @@ class PlacementReconstructor:
         if entry.kind == "promoted":
             outage = self._outage_in_merged_record(entry, state)
             others = {} if outage else state.on
-            self.primaries[resource] = ReplayedResourceState({**others, entry.node: None})
+            self.primaries[resource] = ReplayedResourceState({**others, entry.node: entry.at_us})
             # The demotion before a folded promotion may have been folded away, so its outage is unknown.
             return entry if entry.repeats > 1 else replace(entry, facts={**entry.facts, **outage})
         if entry.node in state.on and (entry.kind == "demoted" or shows_resource_stopped(entry)):
@@ -355,21 +351,22 @@ class PlacementReconstructor:
         is_loss = facts.get("cause") == LOST and source not in (entry.node, state.fenced)
         ended = state.ended
         had_stopped = ended is not None and ended.node == source and ended.at_us <= entry.started_us and not state.on
-        lost = str(source) if is_loss and not had_stopped and self._kept_running_while_partitioned(str(source), entry) else ""
+        lost = str(source) if is_loss and not had_stopped and self._kept_running(str(source), entry, state) else ""
         if facts.get("address") and facts.get("cause") == "started":
             # No member had the address. Its last holder may have lost power without a witness.
-            for member in self._members.get(entry.node, ()):
-                state.on.pop(member, None)
+            for node in tuple(state.on):
+                if node in self._members.get(entry.node, ()) or not self._has_outlived(node, entry.at_us):
+                    del state.on[node]
         others = [node for node in state.on if node not in (entry.node, source) and facts.get("address")]
         if other := lost or next(iter(others), ""):
             state.is_double = True
             more = {"from": other, "cause": PARTED, "unserved_ms": 0.0, "basis": f"{other} kept serving it"}
-            entry = replace(entry, facts={name: value for name, value in facts.items() if name != "phases"} | more)
+            entry = replace(entry, facts={name: facts[name] for name in facts if name not in ("phases", "uncertain_ms")} | more)
         else:
             state.on.pop(str(source), None)
             state.is_double = False
 
-        state.on[entry.node] = None
+        state.on[entry.node] = entry.at_us
         state.shown_on, state.ended, state.fenced = entry.node, None, ""
         state.shown_us = entry.at_us
         state.has_failed_to_recover = False
@@ -419,21 +416,34 @@ class PlacementReconstructor:
         stops_us = self._stops.get(entry.node, ())
         return entry.kind == "released" and bisect_right(stops_us, entry.at_us + AFTER_US) > bisect_left(stops_us, entry.at_us)
 
-    def _kept_running_while_partitioned(self, source: str, takeover: Entry) -> bool:
+    def _kept_running(self, source: str, takeover: Entry, state: ReplayedResourceState) -> bool:
         """Return True if the supposedly lost node `source` was only partitioned and kept running the resource."""
         at_us = takeover.started_us
-        was_there = _is_any_time_near(self._losses.get((source, takeover.node), ()), at_us)
-        return was_there and not _is_any_time_near(self._ends.get((source, str(takeover.facts["resource"])), ()), at_us)
+        if _is_any_time_near(self._ends.get((source, str(takeover.facts["resource"])), ()), at_us):
+            return False
+        if _is_any_time_near(self._losses.get((source, takeover.node), ()), at_us):
+            return True
+        # The takeover came long after the split, as when it has waited for a route. The source must have run all that time.
+        if source not in state.on or not self._has_outlived(source, takeover.at_us):
+            return False
+        has_restarted = any(state.on[source] < begun_us < at_us for begun_us in self._starts.get(source, ()))
+        return takeover.node not in self._members.get(source, (takeover.node,)) and not has_restarted
+
+    def _has_outlived(self, node: str, at_us: int) -> bool:
+        """Return True if the manager that ran on `node` at this time has recorded something later."""
+        own = self._entries_by_node.get(node, [])
+        later = bisect_left(own, at_us, key=lambda entry: entry.at_us)
+        return later < len(own) and own[later].kind != "begun"
 
     def _on_membership_change(self, view: Entry) -> None:
-        left, members = _node_names_in_membership_entry(view, "left"), _node_names_in_membership_entry(view, "members")
+        left, members = view.node_names("left"), view.node_names("members")
         self._members[view.node] = members
         for node in left:
             self._loss_views.setdefault(node, view)
         for node in members:
             if node != view.node:
                 self._loss_views.pop(node, None)
-        if _node_names_in_membership_entry(view, "joined") and len(members) > 1:
+        if view.node_names("joined") and len(members) > 1:
             self._merged_us = view.at_us
         elif not left:
             return
@@ -460,15 +470,6 @@ def _has_missed_a_holder(start: Entry, state: ReplayedResourceState) -> bool:
     """Return True if another node has started the resource within the outage that `start` has measured."""
     began_us = start.at_us - start.facts["unserved_ms"] * US_PER_MS
     return state.shown_on not in ("", start.node, start.facts["from"]) and began_us < state.shown_us
-
-
-def _node_names_in_membership_entry(view: Entry, field_name: str) -> tuple[str, ...]:
-    """Return the node names that a history entry about a membership change lists under `field_name`, such as "members".
-
-    Return no names if the value is not a list, because another release may have stored it differently.
-    """
-    found = view.facts.get(field_name)
-    return tuple(map(str, found)) if isinstance(found, list | tuple) else ()
 
 
 def _silence_before_node_loss_ms(view: Entry, node: str) -> int:

@@ -1,19 +1,21 @@
-"""Folds the entries that belong together into one event for people: a drill, a repeating failure, a lost host with its takeovers.
+"""Folds entries that belong together into one event: a drill, a repeating failure, a node's stop or start, an outage.
 
 `crm history`, the web page and alert mails all list these events. The store and `-o json` keep the single entries.
 """
 
 from __future__ import annotations
 
-from bisect import bisect
+from bisect import bisect, bisect_left
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from itertools import takewhile
+from operator import attrgetter
 from typing import NamedTuple
 
 from standfast.base.durations import format_duration
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.history.history_entries import DRILL_CONSTRAINT_ID_PREFIX, LOST, MOVED, Entry
-from standfast.history.history_text import CAUSE_LABELS, TimeFormatter, describe_entry
+from standfast.history.history_entries import DRILL_CONSTRAINT_ID_PREFIX, LOST, MOVED, SIMULTANEOUS_EVENTS_GAP_US_MAX, Entry
+from standfast.history.history_text import CAUSE_LABELS, TimeFormatter, describe_entry, describe_members
 from standfast.history.repeats import is_part_of_recovery, likeness, without_covered
 
 REPEATS_MIN = 3
@@ -27,6 +29,9 @@ RESOURCE_GAP_US_MAX = 60 * US_PER_S
 The starts after the loss of a host can be far apart, because services wait for fencing and for each other.
 """
 NAMED_RESOURCES_MAX = 3
+_KINDS_OF_CAUSES = ("configuration", "order", "failed", "begun", "ended")
+"""A start or stop beyond an entry of these kinds may have another cause than the start or stop of its node."""
+_CUT_OFF_CODES = ("ip.blip", "engine.cut-off")
 _VERB_BY_KIND = {"taken": "started", "released": "stopped", "promoted": "promoted", "demoted": "demoted"}
 
 
@@ -46,7 +51,8 @@ def fold_events(entries: Sequence[Entry]) -> list[HistoryEvent]:
     """Return the events for `entries`, oldest first. Each entry is in exactly one event."""
     events: list[HistoryEvent] = []
     rest = list(entries)
-    for rule in (_drills, _repeated_failures, _repeated_reports, _events_of_many_resources):
+    rules = (_drills, _repeated_failures, _repeated_reports, _node_stops, _node_starts, _events_of_many_resources, _takeovers)
+    for rule in rules:
         found = list(rule(rest))
         taken = {id(entry) for event in found for entry in event.entries}
         rest = [entry for entry in rest if id(entry) not in taken]
@@ -85,10 +91,16 @@ def _runs_of(entries: Iterable[Entry], key: Callable[[Entry], Hashable], gap_us:
     return runs
 
 
+def _between(entries: Sequence[Entry], first_us: int, last_us: int) -> Sequence[Entry]:
+    times = attrgetter("at_us")
+    return entries[bisect_left(entries, first_us, key=times) : bisect(entries, last_us, key=times)]
+
+
 def _name_resources(entries: Sequence[Entry]) -> str:
     names = [str(entry.facts.get("resource")) for entry in entries]
-    more = f" and {len(names) - NAMED_RESOURCES_MAX} more" if len(names) > NAMED_RESOURCES_MAX else ""
-    return f"{len(names)} resources ({', '.join(names[:NAMED_RESOURCES_MAX])}{more})"
+    if len(names) <= NAMED_RESOURCES_MAX:
+        return " and ".join(names) if len(names) == 2 else ", ".join(names)
+    return f"{len(names)} resources ({', '.join(names[:NAMED_RESOURCES_MAX])} and {len(names) - NAMED_RESOURCES_MAX} more)"
 
 
 # ---- drills ----
@@ -174,6 +186,78 @@ def _repeats_suffix(entries: Sequence[Entry]) -> str:
 def _how_often(entries: Sequence[Entry]) -> str:
     count = sum(entry.repeats for entry in without_covered(entries))
     return f"{count} times within {format_duration((entries[-1].at_us - entries[0].first_us) / US_PER_MS)}"
+
+
+# ---- a node stops or starts ----
+
+
+def _node_stops(entries: Sequence[Entry]) -> Iterator[HistoryEvent]:
+    """Yield each clean stop of the cluster on a node, with the stops of its resources and the view without it."""
+    for ended in (entry for entry in entries if entry.kind == "ended" and entry.facts.get("reason") == "stopped"):
+        after = _between(entries, ended.at_us, ended.at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
+        view = next((each for each in after if each.kind == "view" and each.node_names("left") == (ended.node,)), None)
+        if view is None:
+            continue
+        before = _steps_of(ended, reversed(_between(entries, ended.at_us - RESOURCE_GAP_US_MAX, ended.at_us - 1)))
+        stops = [each for each in reversed(before) if each.kind == "released"]
+        along = f", with {_name_resources(stops)}" if stops else ""
+        text = f"the cluster was stopped on {ended.node}{along}; {describe_members(view.facts)}"
+        yield HistoryEvent(ended.at_us, text, (*stops, ended, view))
+
+
+def _node_starts(entries: Sequence[Entry]) -> Iterator[HistoryEvent]:
+    """Yield each start of a manager that has joined other nodes, with that view and the first starts of its resources."""
+    used: set[int] = set()
+    for begun in (entry for entry in entries if entry.kind == "begun"):
+        near = _between(entries, begun.at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX, begun.at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
+        joins = (each for each in near if each.kind == "view" and each.node_names("joined") == (begun.node,))
+        view = next((each for each in joins if each.node != begun.node and not each.node_names("left")), None)
+        if view is None or id(view) in used:
+            continue
+        used.add(id(view))
+        after = _steps_of(begun, _between(entries, begun.at_us + 1, begun.at_us + RESOURCE_GAP_US_MAX))
+        starts = [each for each in after if each.kind == "taken" and "from" not in each.facts]
+        along = f"; it started {_name_resources(starts)}" if starts else ""
+        members = sorted((view, begun, *starts), key=attrgetter("at_us"))
+        yield HistoryEvent(begun.at_us, f"{describe_entry(begun)}; {describe_members(view.facts)}{along}", tuple(members))
+
+
+def _steps_of(change: Entry, neighbours: Iterable[Entry]) -> list[Entry]:
+    """Return the entries of the node of `change` among `neighbours`, up to the first one that may be another cause."""
+    return [each for each in takewhile(lambda each: each.kind not in _KINDS_OF_CAUSES, neighbours) if each.node == change.node]
+
+
+# ---- the steps of an outage ----
+
+
+def _takeovers(entries: Sequence[Entry]) -> Iterator[HistoryEvent]:
+    """Yield each takeover of an address with the lapses and stops in its outage, and with what a lost holder said meanwhile."""
+    used: set[int] = set()
+    starts = (entry for entry in entries if entry.kind == "taken" and entry.facts.get("address"))
+    for takeover in (entry for entry in starts if entry.total_unserved_ms and entry.repeats == 1):
+        began_us = takeover.at_us - int(takeover.total_unserved_ms * US_PER_MS)
+        own = [each for each in _between(entries, began_us, takeover.at_us) if _is_step_of(takeover, each)]
+        text = describe_entry(takeover)
+        if takeover.facts.get("cause") == LOST:
+            near = _between(entries, began_us, takeover.at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
+            said = [each for each in near if each.node == takeover.facts.get("from") and _tells_of_cut(takeover, each)]
+            if suspension := next((each for each in said if each.kind == "failed"), None):
+                text += f"; on {suspension.node}, {suspension.facts['reason']}"
+                own += said
+        if own := [each for each in own if id(each) not in used]:
+            used.update(map(id, own))
+            yield HistoryEvent(takeover.at_us, text, tuple(sorted((*own, takeover), key=attrgetter("at_us"))))
+
+
+def _is_step_of(takeover: Entry, entry: Entry) -> bool:
+    return entry.kind in ("unserved", "released") and entry.facts.get("resource") == takeover.facts.get("resource")
+
+
+def _tells_of_cut(takeover: Entry, entry: Entry) -> bool:
+    """Return True if the entry of the lost node shows its side of the cut that has led to `takeover`."""
+    if entry.kind == "failed":
+        return entry.is_about_suspended_ip and entry.facts.get("resource") == takeover.facts.get("resource")
+    return entry.facts.get("code") in _CUT_OFF_CODES or (entry.kind == "view" and takeover.node in entry.node_names("left"))
 
 
 # ---- many resources at once ----

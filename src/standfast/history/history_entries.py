@@ -30,6 +30,8 @@ Both kinds of a drill's entries may have `outage {resource, unserved_ms}`, the l
 `unserved_ms` counts from the last sign of health. The outage may have begun up to `uncertain_ms` later, which a `taken` entry
 can have too. An `unserved` entry is made that long after the last sign of health.
 
+A derived `taken` entry has `is_lower_bound` if its outage began while no node ran, at an unknown time before `unserved_ms`.
+
 `on` names the remote node on which the event happened. Such an entry is recorded by the member that holds its connection.
 
 A `taken` entry has `unrouted_ms` if its address or its manager ended before the provider had confirmed the route. The entry is
@@ -52,8 +54,8 @@ from lxml import etree
 from standfast.base import exit_reasons
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ExitReason, ReasonCode
-from standfast.base.ids import US_PER_MS
+from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ExitReason, ReasonCode
+from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_FILE_PLACEHOLDER, SECRET_MASK, masked_value
 
 ENTRY_FACTS_BYTES_MAX = 4096
@@ -85,12 +87,6 @@ two from the entries of all members.
 DARK, UNROUTED = "dark-link", "unrouted"
 """Two more causes of an outage: the holder's link carried no traffic, or the provider did not route the address there."""
 
-MANAGER_UNRESPONSIVE_REASON = "its manager did not answer"
-"""The reason recorded for an outage if a node stayed a cluster member but its manager process was gone or hung.
-
-The node's failover IPs were then released, but its other services kept running.
-"""
-
 ADDRESS_RELEASED_REPORT_CODES = ("ip.lost", "ip.suspended")
 """The codes of the log messages which say that this node has given up a failover IP."""
 
@@ -100,6 +96,12 @@ OUTAGE_MEASUREMENT_TEXT_BY_CAUSE = {
     MOVED: "from the order to stop on {node} to the service here",
     CHECKED: "from the order to stop on {node} to the service here; the checked service may have failed earlier",
 }
+
+SIMULTANEOUS_EVENTS_GAP_US_MAX = 5 * US_PER_S
+"""Events on different members count as simultaneous if they are at most this far apart.
+
+The value allows for clock skew, and for the time that an isolated node takes to release its addresses.
+"""
 
 DRILL_CONSTRAINT_ID_PREFIX = "cli-drill-"
 """The ids of the constraints with which a drill moves services begin with this."""
@@ -160,6 +162,11 @@ class Entry:
         """Return how much later than its last sign of health the entry's outage may have begun."""
         return self._number("uncertain_ms", 0)
 
+    def node_names(self, fact: str) -> tuple[str, ...]:
+        """Return the nodes that a `view` entry lists under `fact`, or none if another release has stored something else there."""
+        found = self.facts.get(fact)
+        return tuple(map(str, found)) if isinstance(found, list | tuple) else ()
+
     def _number(self, name: str, default: float) -> float:
         value = self.facts.get(name)
         return value if isinstance(value, int | float) else default
@@ -187,6 +194,13 @@ def shows_resource_stopped(entry: Entry) -> bool:
     if entry.kind == "failed":
         return entry.facts.get("operation") == "monitor" or entry.is_about_suspended_ip
     return entry.kind == "released" or entry.facts.get("code") in ADDRESS_RELEASED_REPORT_CODES
+
+
+def host_stopped_by_fencing(entry: Entry) -> str:
+    """Return the node that the entry shows as switched off or rebooted by fencing, or ""."""
+    facts = entry.facts
+    has_stopped = entry.kind == "fencing" and facts.get("state") == "success" and facts.get("operation") in ("off", "reboot")
+    return str(facts.get("node")) if has_stopped else ""
 
 
 def exit_reason_in(facts: Mapping[str, Any]) -> ExitReason:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
-from standfast.base import node_attributes
+from standfast.base import exit_reasons, node_attributes
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.cluster_events import (
     ClusterEvent,
@@ -23,7 +23,7 @@ from standfast.base.cluster_events import (
     ViewChanged,
 )
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode
+from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode, pause_s_in
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.primitive_settings import agent_of, parameters_of, uses_builtin_ipaddr2
 from standfast.base.report import Report, Severity
@@ -33,7 +33,6 @@ from standfast.history.history_entries import (
     CHECKED,
     FAILED,
     LOST,
-    MANAGER_UNRESPONSIVE_REASON,
     MOVED,
     NodeLossTimestamps,
     OutageOnset,
@@ -211,6 +210,7 @@ class HistoryObserver:
         self._members: tuple[str, ...] = ()
         self._lost: dict[str, int] = {}
         self._outages: dict[str, OutageOnset] = {}
+        self._ended_leases: dict[str, OutageOnset] = {}
         self._asked: dict[str, int] = {}
         self._succeeded_us: dict[tuple[str, str], int] = {}
         """When an operation of a resource was last reported as a success on a node. A monitor reports only its changes."""
@@ -252,7 +252,7 @@ class HistoryObserver:
             return event.operation == "stop"
         if is_failure(event):
             return True
-        is_start = event.operation == "start" or self._is_down_after_failure_on(event.resource, event.node)
+        is_start = self._shows_start(event) or self._is_down_after_failure_on(event.resource, event.node)
         return is_start and self._is_local_event(event)
 
     # The shared default argument is safe, because ResourceFacts is immutable.
@@ -286,6 +286,8 @@ class HistoryObserver:
         """Return the entry, if any, that records a report from this node's log."""
         if report.code == "controller.manager-absent":
             self._manager_lost_us = now_us
+        elif report.code == "ip.suspended":
+            self._on_address_suspended(now_us, report)
         elif report.code == "route.arrived":
             return self._on_route_arrived(now_us, report.where)
         elif report.code == "route.lost":
@@ -309,6 +311,21 @@ class HistoryObserver:
         text = truncate_for_entry(report.as_one_line())
         about = {"resource": report.where} if report.code in ADDRESS_RELEASED_REPORT_CODES else {}
         return (PendingHistoryEntry("report", {"code": report.code, "severity": report.severity.value, "text": text, **about}),)
+
+    def on_address_resumed(self, now_us: int, resource: str, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
+        """Return the entry for an address that was back so soon after its lease ran out that its monitor has reported nothing."""
+        outage = self._ended_leases.pop(resource, None)
+        if outage is None or resource_facts.is_routed or self._is_down_after_failure_on(resource, self.local):
+            return ()
+        takeover = TakeoverTimeline(resource, resource_facts.address, outage, 0, 0, 0, now_us)
+        return (PendingHistoryEntry("taken", {}, (), takeover),)
+
+    def _on_address_suspended(self, now_us: int, report: Report) -> None:
+        reason = exit_reasons.parse(report.why)
+        self._ended_leases.pop(report.where, None)
+        if ReasonCode.LEASE_ENDED in reason.codes:
+            outage = OutageOnset(now_us, FAILED, self.local, reason.text, unnoticed_us=int(pause_s_in(reason) * US_PER_S))
+            store_in_bounded_cache(self._ended_leases, report.where, outage)
 
     def on_agent_failed(self, resource: str, operation: str, output: str) -> None:
         """Remember a failed agent's output, so that it can be added to the entry for the failure."""
@@ -398,7 +415,7 @@ class HistoryObserver:
             return self._on_failure(now_us, event, resource_facts)
         store_in_bounded_cache(self._succeeded_us, (resource, node), now_us)
         self._extend_recovery_window(now_us, resource, node)
-        if operation == "start":
+        if self._shows_start(event):
             return self._on_resource_started(now_us, event, resource_facts)
         if operation in ("promote", "demote") and self._is_local_event(event):
             return (PendingHistoryEntry(f"{operation}d", {"resource": resource, **_remote_node_field(event)}),)
@@ -416,6 +433,12 @@ class HistoryObserver:
                 PendingHistoryEntry("released", {"resource": resource, **_failure_reason(event), **_remote_node_field(event)}),
             )
         return ()
+
+    def _shows_start(self, success: OperationFinished) -> bool:
+        """Return True for a start, and for the probe that finds its outcome if the start's result was lost with a coordinator."""
+        outage = self._outages.get(success.resource)
+        is_found = success.is_probe and success.rc == 0 and outage is not None and outage.node != success.node
+        return success.operation == "start" or is_found
 
     def _extend_recovery_window(self, now_us: int, resource: str, node: str) -> None:
         """Note that the cluster is still recovering `resource`, if that resource has failed on `node`.
@@ -506,7 +529,9 @@ def _unnoticed_us(failure: OperationFinished, resource_facts: ResourceFacts) -> 
     """Return how long a resource may have been down before its monitor failed. The keeper does not wait for a monitor."""
     if not resource_facts.address:
         return (failure.interval_ms + resource_facts.failed_run_ms) * US_PER_MS
-    return resource_facts.link_patience_us if ReasonCode.CUT_OFF in failure.reason.codes else 0
+    if ReasonCode.CUT_OFF in failure.reason.codes:
+        return resource_facts.link_patience_us
+    return int(pause_s_in(failure.reason) * US_PER_S)
 
 
 def _attribute_outage_to_health_check(outage: OutageOnset, node: str, resource_facts: ResourceFacts) -> OutageOnset:

@@ -15,7 +15,7 @@ from standfast.base import exit_reasons
 from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.durations import format_duration
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
-from standfast.base.exit_reasons import ReasonCode
+from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode
 from standfast.base.quoting import quoted
 from standfast.history.failover_list import Downtime, Failover, PlacementReconstructor
 from standfast.history.history_entries import (
@@ -25,7 +25,6 @@ from standfast.history.history_entries import (
     FAILED,
     HEALED,
     LOST,
-    MANAGER_UNRESPONSIVE_REASON,
     MOVED,
     PARTED,
     UNROUTED,
@@ -59,16 +58,25 @@ def format_outage_length(ms: float, uncertain_ms: float = 0) -> str:
     return longest if shortest == longest else f"{shortest} to {longest}"
 
 
-def format_downtime(ms: float, uncertain_ms: float = 0) -> str:
+def _length_of_outage(facts: EntryFacts) -> str:
+    length = format_outage_length(facts["unserved_ms"], facts.get("uncertain_ms", 0))
+    return f"at least {length}" if facts.get("is_lower_bound") else length
+
+
+def format_downtime(failover: Failover) -> str:
     """Format a downtime for the failover table.
 
     Zero is shown as "served all along". It means that the previous node kept the resource running, as during a partition.
     """
-    return format_outage_length(ms, uncertain_ms) if ms else "served all along"
+    return _length_of_outage(failover.entry.facts) if failover.unserved_ms else "served all along"
 
 
 def format_outage_phrase(ms: float, uncertain_ms: float = 0) -> str:
     return f"not served for {format_outage_length(ms, uncertain_ms)}" if ms else "served all along"
+
+
+def format_failover_phrase(failover: Failover) -> str:
+    return f"not served for {format_downtime(failover)}" if failover.unserved_ms else format_downtime(failover)
 
 
 def describe_entry(entry: Entry) -> str:
@@ -99,9 +107,12 @@ def _describe_membership_change(node: str, facts: EntryFacts) -> str:
         parts.append(f"{node} is in the cluster")
     else:
         parts += [f"{name} joined" for name in joined]
-    here = f"members now: {', '.join(members)}"
-    quorum = "" if facts["quorate"] else f"; without quorum: {facts['reason']}"
-    return "; ".join([*parts, here]) + quorum
+    return "; ".join([*parts, describe_members(facts)])
+
+
+def describe_members(view: EntryFacts) -> str:
+    quorum = "" if view.get("quorate") else f"; without quorum: {view.get('reason')}"
+    return f"members now: {', '.join(map(str, view.get('members', ())))}{quorum}"
 
 
 def _resource_with_address(facts: EntryFacts) -> str:
@@ -112,7 +123,8 @@ def _describe_end_of_lapse(node: str, facts: EntryFacts) -> str:
     resource, outage = _resource_with_address(facts), format_outage_phrase(facts["unserved_ms"], facts.get("uncertain_ms", 0))
     if facts.get("is_cut_short"):
         return f"{resource} had been {outage} when the manager of {node} started again"
-    return f"{resource} is served again on {node}: {outage}"
+    why = f" ({facts['reason']})" if facts.get("reason") else ""
+    return f"{resource} is served again on {node}: {outage}{why}"
 
 
 def _describe_start(node: str, facts: EntryFacts) -> str:
@@ -127,7 +139,7 @@ def _describe_start(node: str, facts: EntryFacts) -> str:
 
 
 def _describe_takeover(node: str, resource: str, facts: EntryFacts) -> str:
-    source, gap = facts["from"], format_outage_length(facts["unserved_ms"], facts.get("uncertain_ms", 0))
+    source, gap = facts["from"], _length_of_outage(facts)
     why = f" ({reason_without_output(facts['reason'])})" if facts.get("reason") else ""
     match facts["cause"], source == node:
         case "parted", _:
@@ -390,7 +402,7 @@ def failover_table_text(all_failovers: Sequence[Failover], clock: TimeFormatter)
             cause += f", the last of {failover.entry.repeats}"
         what = f"{failover.resource} {failover.address}".strip()
         when = clock(failover.entry.at_us)
-        gap = format_downtime(failover.unserved_ms, failover.entry.uncertain_ms)
+        gap = format_downtime(failover)
         rows.append((str(failover.number), when, what, cause, gap, failover.source, failover.target))
     return format_table(rows)
 

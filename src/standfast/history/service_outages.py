@@ -10,18 +10,24 @@ from collections.abc import Iterable, Iterator
 from dataclasses import field, replace
 from typing import Any, NamedTuple
 
+from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import ReasonCode, pause_s_in
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import (
     CHECKED,
     DARK,
+    FAILED,
+    HEALED,
     LOST,
     MOVED,
     PARTED,
+    SIMULTANEOUS_EVENTS_GAP_US_MAX,
     Entry,
     removed_object_ids,
     shows_resource_stopped,
 )
+from standfast.history.node_times import NodeTimes
 
 LAPSE_BASIS = "from the last sign of health on {source} until {target} served"
 _SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
@@ -29,6 +35,8 @@ _SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
 
 They say how the check has failed. A node on a dark link may or may not report that link before it is lost.
 """
+RANGE_US_MIN = US_PER_S
+"""A lost node that has served for less than this after its last heartbeat does not turn the outage into a range."""
 LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
 """A lapse that begins with a takeover is recorded within this time. A restarted manager marks later ones in the same way."""
 
@@ -48,90 +56,145 @@ class Onset(NamedTuple):
         earliest_us, latest_us = min(self.earliest_us, later.earliest_us), min(self.latest_us, later.latest_us)
         return Onset(earliest_us, latest_us, self.node, blamed.cause, blamed.reason)
 
+    def moved_to(self, at_us: int) -> Onset:
+        return self._replace(earliest_us=at_us, latest_us=at_us)
+
+    def not_before(self, at_us: int) -> Onset:
+        return self._replace(earliest_us=max(at_us, self.earliest_us), latest_us=max(at_us, self.latest_us))
+
 
 @dataclass(slots=True)
 class _Service:
-    """What the entries so far say about the service behind one address.
+    """What the entries so far say about the service behind one address. In a split, several nodes can have the address.
 
-    - `lapse` is the onset of the time that no returned entry accounts for yet, while the service is not served.
+    - `servers` are the nodes that serve, and `last_server` has begun to serve last, at `served_us`.
+    - `lapses` has the onset for each node that has the address and does not serve.
+    - `outage` is the onset of the time that no returned entry accounts for yet, if a lapse is a part of that time.
+    - `release` is when the last server gave the address up. A takeover usually has a better measurement of its own.
     - `takeover` is the last returned takeover, if the service may not have been served since.
-    - `lapsing_holder` is the node that has the address and does not serve, or "" once it has given the address up.
-    - `is_first_start` is True if the lapse began when its node got the address.
-    - `counted_until_us` is the end of the last lapse that a restart of the manager has cut short.
+    - `is_first_start` is True if the outage began when a node got the address.
     """
 
     address: str = ""
-    holders: set[str] = field(default_factory=set)
-    lapse: Onset | None = None
+    servers: set[str] = field(default_factory=set)
+    last_server: str = ""
+    served_us: int = 0
+    lapses: dict[str, Onset] = field(default_factory=dict)
+    outage: Onset | None = None
+    release: Onset | None = None
     takeover: Entry | None = None
-    lapsing_holder: str = ""
     is_first_start: bool = False
-    counted_until_us: int = 0
+
+    def begin_serving(self, node: str, at_us: int) -> None:
+        self.servers.add(node)
+        self.lapses.pop(node, None)
+        self.last_server, self.served_us = node, at_us
+        self.outage = self.release = None
+
+    def keep_only(self, node: str) -> None:
+        """Forget that any other node has the address."""
+        self.servers &= {node}
+        self.lapses = {each: onset for each, onset in self.lapses.items() if each == node}
 
 
 class OutageJoiner:
     """Reads entries in the order of their times, and returns each as it should be shown.
 
-    Invariant: the outages in the returned entries of one address do not overlap, except that a takeover (`superseded`)
-    is returned a second time when its new holder serves, with that time and the whole outage.
+    Invariants: a service has an `outage` only while it has no server. The outages in the returned entries of one address do not
+    overlap, except that a takeover (`superseded`) is returned a second time when its new holder serves, with the whole outage.
     """
 
     def __init__(self) -> None:
         self.superseded: Entry | None = None
         self._services: dict[str, _Service] = {}
+        self._nodes = NodeTimes()
 
     @property
     def open_lapses(self) -> dict[str, Onset]:
         """Return the onset of each service that is not served after the last entry, although its address was up."""
-        return {name: each.lapse for name, each in self._services.items() if each.lapse is not None}
+        return {name: each.outage for name, each in self._services.items() if each.outage is not None}
 
     def add(self, entry: Entry) -> list[Entry]:
         self.superseded = None
+        self._nodes.add(entry)
         if entry.kind == "begun":
             return [*self._cut_lapses_short(entry), entry]
         if entry.kind == "configuration":
             for name in removed_object_ids(entry.facts.get("changes")):
                 self._services.pop(name, None)
         resource = str(entry.facts.get("resource"))
-        if entry.facts.get("address"):
-            self._services.setdefault(resource, _Service()).address = str(entry.facts["address"])
+        if entry.kind == "taken" or entry.facts.get("address"):
+            self._services.setdefault(resource, _Service())
         service = self._services.get(resource)
         if service is None:
             return [entry]
+        service.address = str(entry.facts.get("address", service.address))
         if entry.kind == "unserved":
+            service.servers -= self._nodes.settled_peers(entry.node, entry.at_us)
             return _on_lapse(service, entry)
         if entry.kind == "served":
             return self._on_served(service, entry)
         if entry.kind == "taken":
-            return [_on_takeover(service, entry)]
+            return [_on_takeover(service, self._with_loss_as_its_node_saw_it(service, self._with_unseen_loss(service, entry)))]
         if shows_resource_stopped(entry):
-            service.holders.discard(entry.node)
-            service.takeover = None if service.takeover and service.takeover.node == entry.node else service.takeover
-            if service.lapsing_holder == entry.node:
-                service.lapsing_holder = ""
+            _on_release(service, entry)
         return [entry]
 
+    def _with_unseen_loss(self, service: _Service, start: Entry) -> Entry:
+        """Return the start of an address with its known outage, if its holder has died while no other node ran."""
+        if "from" in start.facts or start.repeats > 1 or not service.address or not service.last_server:
+            return start
+        missed_us = self._nodes.missed_since_us(service.last_server, start, after_us=service.served_us)
+        if missed_us is None or service.release is not None:
+            return start
+        entry = _with_outage(start, Onset(missed_us, missed_us, service.last_server, LOST, ""))
+        basis = f"from the first start of a node that found {service.last_server} gone; no node ran when it was lost"
+        return replace(entry, facts={**entry.facts, "basis": basis, "is_lower_bound": True})
+
+    def _with_loss_as_its_node_saw_it(self, service: _Service, takeover: Entry) -> Entry:
+        """Return a takeover from a lost node with what that node has recorded since its last heartbeat.
+
+        A node that was only cut off from its peers may have served until it gave the resource up, or was fenced.
+        """
+        own = _onset_of(takeover)
+        if own is None or own.cause != LOST or own.earliest_us < service.served_us:
+            return takeover
+        lost = self._nodes[own.node]
+        end = service.outage if service.outage is not None and service.outage.node == own.node else service.release
+        if end is None and own.node in service.servers and lost.parted_us > own.latest_us:
+            end = own.moved_to(lost.fenced_us if lost.fenced_us > own.latest_us else takeover.at_us)
+        if end is None or end.node != own.node or end.earliest_us - own.latest_us < RANGE_US_MIN:
+            return takeover
+        if own.latest_us < lost.quorate_us < end.earliest_us - SIMULTANEOUS_EVENTS_GAP_US_MAX:
+            # The node has gone on with quorum. It needed as long to notice its last silence as to notice the first.
+            own = own.not_before(end.earliest_us - max(0, lost.parted_us - own.earliest_us))
+        elif end.cause == DARK:
+            return takeover
+        return _with_outage(takeover, own._replace(latest_us=end.latest_us))
+
     def _on_served(self, service: _Service, entry: Entry) -> list[Entry]:
-        lapse, takeover = service.lapse, service.takeover
-        if entry.repeats > 1:  # The entry has its own sum, and the other entries of its lapses are gone.
-            service.lapse = service.takeover = None
+        outage, takeover = service.outage, service.takeover
+        stands_alone = service.servers == {entry.node} or entry.repeats > 1
+        service.begin_serving(entry.node, entry.at_us)
+        service.takeover = None
+        if stands_alone:  # The entry has its own figure. Its lapse was over before it was announced, or is folded away.
             return [entry]
-        if lapse is None or service.lapsing_holder != entry.node:
+        if outage is None:
             return []
-        service.lapse = service.takeover = None
-        if takeover is not None and (before := _onset_of(takeover)) is not None:
+        if takeover is not None and takeover.node == entry.node and (before := _onset_of(takeover)) is not None:
             self.superseded = takeover
-            return [_with_outage(replace(takeover, at_us=entry.at_us), before.joined_with(lapse))]
-        return [] if service.is_first_start and lapse.cause == MOVED else [_with_outage(entry, lapse)]
+            return [_with_outage(replace(takeover, at_us=entry.at_us), before.joined_with(outage))]
+        return [] if service.is_first_start and outage.cause == MOVED else [_with_outage(entry, outage)]
 
     def _cut_lapses_short(self, begun: Entry) -> Iterator[Entry]:
         """End the lapses on a node whose manager has restarted. The new manager records them again if they go on."""
         for name, service in self._services.items():
-            if service.lapse is not None and service.lapsing_holder == begun.node:
-                facts = {"resource": name, "address": service.address, "is_cut_short": True}
-                yield _with_outage(replace(begun, kind="served", facts=facts), service.lapse)
-                service.lapse = service.takeover = None
-                service.counted_until_us = begun.at_us
+            if service.lapses.pop(begun.node, None) is None or service.outage is None:
+                continue
+            facts = {"resource": name, "address": service.address, "is_cut_short": True}
+            yield _with_outage(replace(begun, kind="served", facts=facts), service.outage)
+            service.release = service.outage.moved_to(begun.at_us)
+            service.served_us, service.outage, service.takeover = begun.at_us, None, None
 
 
 def with_service_outages(entries: Iterable[Entry]) -> tuple[tuple[Entry, ...], dict[str, Onset]]:
@@ -146,49 +209,74 @@ def with_service_outages(entries: Iterable[Entry]) -> tuple[tuple[Entry, ...], d
 
 
 def _on_lapse(service: _Service, entry: Entry) -> list[Entry]:
-    is_from_start = bool(entry.facts.get("from_start"))  # The entry of that start may come later, and tells of a split.
-    if service.holders - {entry.node} and not is_from_start:
-        return []  # Another node has the address too, as in a split, and may well be serving.
+    is_from_start = bool(entry.facts.get("from_start"))
     cause, reason = str(entry.facts.get("cause")), str(entry.facts.get("reason", ""))
     onset = Onset(entry.at_us - int(entry.uncertain_ms * US_PER_MS), entry.at_us, entry.node, cause, reason)
-    if service.lapse is None:
-        service.is_first_start = is_from_start
-    if service.takeover is not None and not _is_continued_by(service.takeover, entry, is_lapsing=service.lapse is not None):
-        service.takeover = None
-    service.lapse = onset if service.lapse is None else service.lapse.joined_with(onset)
-    service.lapsing_holder = entry.node
+    if service.takeover is not None and service.takeover.node == entry.node and entry.node not in service.lapses:
+        is_at_once = is_from_start and entry.at_us - service.takeover.at_us < LAPSE_AFTER_START_US_MAX
+        service.takeover = service.takeover if is_at_once else None
+    service.servers.discard(entry.node)
+    service.lapses[entry.node] = service.lapses.get(entry.node, onset).joined_with(onset)
+    if service.servers and not is_from_start:
+        return []
+    if not service.servers:
+        if service.outage is None:
+            service.is_first_start = is_from_start and service.release is None
+            service.outage = service.release if is_from_start else None
+        onset = onset.not_before(service.served_us)
+        service.outage = (service.outage or onset).joined_with(onset)
     return [] if cause == MOVED else [entry]
 
 
-def _is_continued_by(takeover: Entry, lapse: Entry, *, is_lapsing: bool) -> bool:
-    """Return True if the node of `takeover` has not served between that entry and `lapse`."""
-    is_at_once = bool(lapse.facts.get("from_start")) and lapse.at_us - takeover.at_us < LAPSE_AFTER_START_US_MAX
-    return takeover.node == lapse.node and (is_lapsing or is_at_once)
+def _on_release(service: _Service, entry: Entry) -> None:
+    service.lapses.pop(entry.node, None)
+    if service.takeover is not None and service.takeover.node == entry.node:
+        service.takeover = None
+    if service.servers == {entry.node}:
+        service.release = _onset_of_release(entry)
+        if lapse := next(iter(service.lapses.values()), None):  # Another node has the address too, but does not serve.
+            service.outage, service.is_first_start = lapse.moved_to(entry.at_us), False
+    service.servers.discard(entry.node)
 
 
 def _on_takeover(service: _Service, entry: Entry) -> Entry:
-    lapse, own = service.lapse, _onset_of(entry)
-    if entry.facts.get("cause") != PARTED:
-        service.holders.clear()
-    service.holders.add(entry.node)
-    goes_on = lapse is not None and service.lapsing_holder == entry.node
-    if goes_on and entry.facts.get("cause") == PARTED:
-        service.lapse = service.takeover = None  # The other side of the split serves.
-        return entry
-    if entry.repeats > 1 or (goes_on and own is None):
-        service.takeover, service.lapse = None, lapse if goes_on else None
-        return entry
-    if lapse is not None and own is not None and (lapse.cause, own.cause) in _SAME_FAULTS:
-        lapse = lapse._replace(cause=own.cause, reason=own.reason)
-    if lapse is not None and own is not None and entry.facts["cause"] != PARTED:
-        entry = _with_outage(entry, own.joined_with(lapse) if lapse.node == entry.node and goes_on else lapse.joined_with(own))
-    elif lapse is not None and not goes_on:
-        entry = _with_outage(entry, lapse)
-    elif own is not None and own.earliest_us < service.counted_until_us:
-        entry = _with_outage(entry, own._replace(earliest_us=service.counted_until_us, latest_us=service.counted_until_us))
-    service.takeover = entry
-    service.lapse = lapse._replace(earliest_us=entry.at_us, latest_us=entry.at_us, node=entry.node) if lapse and goes_on else None
+    own, lapse = _onset_of(entry), service.lapses.get(entry.node)
+    if entry.facts.get("cause") in (PARTED, HEALED) and not entry.total_unserved_ms:
+        own = None  # The other side has kept the address. Its own entries say whether it has served.
+    elif own is not None:
+        service.keep_only(entry.node)
+    if entry.repeats > 1:
+        service.keep_only(entry.node)
+    elif lapse is None or own is not None:
+        entry = _with_whole_outage(service, entry, own)
+    service.takeover = entry if entry.repeats == 1 and (lapse is None or own is not None) else None
+    if lapse is None:
+        service.begin_serving(entry.node, entry.at_us)
+    elif service.takeover is not None or (entry.repeats > 1):
+        service.outage, service.release = lapse.moved_to(entry.at_us), None
     return entry
+
+
+def _with_whole_outage(service: _Service, takeover: Entry, own: Onset | None) -> Entry:
+    """Return `takeover` with the lapses that belong to its outage `own`, and without the time in which some node served."""
+    lapse = service.outage or service.lapses.get(takeover.node)
+    if own is None:
+        return takeover if service.outage is None else _with_outage(takeover, service.outage)
+    if own.earliest_us < service.served_us:
+        return _with_outage(takeover, (service.outage or service.release or own).not_before(service.served_us))
+    if lapse is None:
+        return takeover
+    if (lapse.cause, own.cause) in _SAME_FAULTS:
+        lapse = lapse._replace(cause=own.cause, reason=own.reason)
+    is_of_new_holder = lapse.node == takeover.node and takeover.node in service.lapses
+    return _with_outage(takeover, own.joined_with(lapse) if is_of_new_holder else lapse.joined_with(own))
+
+
+def _onset_of_release(entry: Entry) -> Onset:
+    logged = str(entry.facts.get("text", "")).removeprefix(f"{entry.facts.get('resource')}: ")  # The keeper's line comes first.
+    reason = exit_reasons.parse(str(entry.facts.get("reason") or logged))
+    cause = MOVED if entry.kind == "released" else DARK if ReasonCode.CUT_OFF in reason.codes else FAILED
+    return Onset(entry.at_us - int(pause_s_in(reason) * US_PER_S), entry.at_us, entry.node, cause, reason.text)
 
 
 def _onset_of(takeover: Entry) -> Onset | None:

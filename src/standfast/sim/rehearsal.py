@@ -15,6 +15,7 @@ from typing import Any
 from lxml import etree
 
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Refused, error
 from standfast.crm_language.move_constraints import BAN, PREFER, MoveOrBanRequest
@@ -27,7 +28,6 @@ from standfast.history.history_entries import (
     FAILED,
     HEALED,
     LOST,
-    MANAGER_UNRESPONSIVE_REASON,
     MOVED,
     PARTED,
     UNROUTED,

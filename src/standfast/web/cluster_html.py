@@ -15,7 +15,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.findings.finding import Finding
 from standfast.history.failover_list import Failover
 from standfast.history.folded_events import incidents
-from standfast.history.history_text import CAUSE_LABELS, format_outage_length
+from standfast.history.history_text import CAUSE_LABELS, format_downtime
 from standfast.web.cluster_view import (
     BAD,
     FAILOVERS_MAX,
@@ -265,7 +265,7 @@ def _failover_row(failovers: Sequence[tuple[str, Failover]]) -> tuple[Content, .
         element("a", when, href=page_url("failover", last.id)),
         resources,
         CAUSE_LABELS.get(longest.cause, longest.cause),
-        format_outage_length(longest.unserved_ms, longest.entry.uncertain_ms) if longest.unserved_ms else "none",
+        format_downtime(longest) if longest.unserved_ms else "none",
         f"{longest.source} → {', '.join(dict.fromkeys(each.target for _, each in failovers))}",
     )
 

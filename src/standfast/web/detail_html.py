@@ -13,7 +13,7 @@ from standfast.base.secret_values import masked_text
 from standfast.history.failover_list import Failover
 from standfast.history.folded_events import fold_events
 from standfast.history.history_entries import Entry
-from standfast.history.history_text import PHASE_DESCRIPTIONS, TimeFormatter, describe_entry, format_outage_phrase
+from standfast.history.history_text import PHASE_DESCRIPTIONS, TimeFormatter, describe_entry, format_failover_phrase
 from standfast.web.cluster_html import actions_offered_for_service, node_link, resource_link
 from standfast.web.cluster_view import BAD, GOOD, NOTE, ClusterView
 from standfast.web.constraint_list import ConstraintView, constraints_section
@@ -215,7 +215,7 @@ def failover_page(failover: Failover, entries: Sequence[Entry], clock: TimeForma
     rows = [(name, format_duration(ms), PHASE_DESCRIPTIONS.get(name, "")) for name, ms in phases]
     basis = failover.entry.facts.get("basis")
     measured = side_note(f"Measured by {failover.target}, {basis}.") if basis else None
-    outage = format_outage_phrase(failover.unserved_ms, failover.entry.uncertain_ms)
+    outage = format_failover_phrase(failover)
     head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {outage}")
     parts = [
         element("section", head, element("p", f"{clock(failover.entry.at_us)} · {describe_entry(failover.entry)}")),

@@ -13,7 +13,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.failover_list import Failover, count_incidents
 from standfast.history.history_entries import MOVED
-from standfast.history.history_text import CAUSE_LABELS, format_outage_phrase
+from standfast.history.history_text import CAUSE_LABELS, format_failover_phrase, format_outage_phrase
 from standfast.web.cluster_view import ClusterView, FailoverIpView
 from standfast.web.page_frame import Html, element, join_html, page_url, side_note
 
@@ -151,7 +151,7 @@ def _render_failover_marker(when: str, failover: Failover, axis: TimeAxis) -> Ht
     """
     cause = CAUSE_LABELS.get(failover.cause, failover.cause)
     x = f"{axis.position_percent(failover.entry.at_us):.2f}%"
-    outage = format_outage_phrase(failover.unserved_ms, failover.entry.uncertain_ms)
+    outage = format_failover_phrase(failover)
     tooltip = f"{when} {failover.resource}: {failover.source} → {failover.target} ({cause}), {outage}"
     line = element("line", x1=x, x2=x, y1="30%", y2="100%")
     sign = element("text", "▽" if failover.cause == MOVED else "▼", x=x, y="28%")

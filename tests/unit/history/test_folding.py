@@ -150,3 +150,32 @@ def test_starts_are_not_folded_into_an_event_from_before_the_change_that_caused_
 
 def test_failure_without_a_reason_says_what_its_exit_code_means():
     assert texts(crash(0, reason=""))[0].startswith("monitor of app failed on a: not running, exit code 7 (")
+
+
+def test_night_with_a_pulled_cable_and_a_restart_of_the_peer_is_one_line_for_each_step():
+    vip, cable = {"resource": "vip", "address": "10.0.0.1"}, "10.0.0.1 is suspended on this node: interface eth0 is gone"
+
+    def view(at_s, by, members, joined="", left=""):
+        return entry(at_s, "view", by, members=[*members], joined=[*joined], left=[*left], quorate=True, reason="")
+
+    night = [
+        entry(10, "report", "b", code="ip.blip", text="eth0 has lost its carrier"),
+        view(10.3, "b", "b", left="a"),
+        view(10.3, "a", "a", left="b"),
+        entry(10.4, "failed", "b", resource="vip", operation="monitor", rc=190, reason=cable),
+        entry(10.5, "taken", **vip, from_="b", cause="node-lost", unserved_ms=530),
+        view(30, "a", "ab", joined="b"),
+        entry(50, "released", "b", resource="web"),
+        entry(51, "ended", "b", reason="stopped"),
+        view(51.1, "a", "a", left="b"),
+        view(70, "a", "ab", joined="b"),
+        entry(71, "begun", "b", release="1"),
+        entry(72, "taken", "b", resource="web", cause="started"),
+    ]
+    assert texts(night) == [
+        "a lost b; members now: a",
+        f"a took over vip (10.0.0.1) from b, which was lost: not served for 0.53 s; on b, {cable}",
+        "a and b can reach each other again; members now: a, b",
+        "the cluster was stopped on b, with web; members now: a",
+        "the manager of b was started (release 1); members now: a, b; it started web",
+    ]

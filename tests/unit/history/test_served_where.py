@@ -276,4 +276,5 @@ def test_start_after_a_power_cut_of_all_hosts_is_no_split_brain() -> None:
     together = {**view("a", "b"), "joined": ("a", "b")}
     boots = ((100.0, "a", "begun", {}), (101.0, "b", "begun", {}), (102.0, "b", "view", together))
     entries = record(*BEGINNING, *boots, (103.0, "b", "taken", {**VIP, "cause": "started"}))
-    assert (failovers(entries), list(PlacementReconstructor(entries).resources["vip"].on)) == ((), ["b"])
+    assert [each.cause for each in failovers(entries)] == ["node-lost"]
+    assert list(PlacementReconstructor(entries).resources["vip"].on) == ["b"]

@@ -198,7 +198,7 @@ def record(*rows: tuple[str, int, str, dict]) -> list[Entry]:
 def test_refused_token_is_an_unplanned_outage_until_the_route_arrives() -> None:
     waiting = [("a", 1, "taken", VIP | {"cause": "started"}), ("a", 100, "released", VIP), ("b", 101, "unserved", REFUSED)]
     (downtime,) = downtime_of_addresses(record(*waiting), 0, 150 * SECOND)
-    assert (downtime.unplanned_s, downtime.down_us) == (49, 101 * SECOND)
+    assert (downtime.unplanned_s, downtime.down_us) == (50, 100 * SECOND)
     taken = ("b", 160, "taken", VIP | {"from": "a", "cause": "moved", "unserved_ms": 60_000})
     (outage,) = failovers(record(*waiting, taken, ("b", 160, "served", REFUSED | {"from": "b", "unserved_ms": 59_000})))
     assert (outage.cause, outage.source, outage.unserved_ms) == ("unrouted", "a", 60_000)
@@ -236,3 +236,60 @@ def test_outage_does_not_include_the_time_in_which_the_other_side_of_a_split_ser
         ("a", 139, "taken", VIP | {"from": "a", "cause": "moved", "unserved_ms": 39_000}),
     )
     assert [(each.source, each.unserved_ms) for each in failovers(entries)] == [("a", 7_000), ("b", 7_000)]
+
+
+def view(*members: str, left: tuple[str, ...] = (), quorate: bool = True) -> dict:
+    return {"members": members, "joined": [], "left": left, "quorate": quorate, "reason": ""}
+
+
+def lengths_s(entries: list[Entry]) -> list[tuple[float, float]]:
+    """Return the shortest and longest possible length of each outage."""
+    return [((each.unserved_ms - each.entry.uncertain_ms) / 1000, each.unserved_ms / 1000) for each in failovers(entries)]
+
+
+STARTED = ("a", 1, "taken", VIP | {"cause": "started"})
+PARTED_AT_105 = (("b", 105, "view", view("b", left=("a",))),)
+
+
+def lost_since_100(at_s: int) -> tuple[str, int, str, dict]:
+    return "b", at_s, "taken", VIP | {"from": "a", "cause": "node-lost", "unserved_ms": 1000 * (at_s - 100)}
+
+
+@pytest.mark.parametrize(
+    ("own_side", "expected"),
+    [
+        pytest.param([], (40, 40), id="dead"),
+        pytest.param(
+            [("a", 105, "view", view("a", left=("b",), quorate=False)), ("a", 106, "released", VIP)], (34, 40), id="cut"
+        ),
+        pytest.param([("a", 105, "view", view("a", left=("b",))), ("a", 138, "released", VIP)], (2, 7), id="kept quorum"),
+        pytest.param(
+            [
+                ("a", 105, "view", view("a", left=("b",))),
+                ("b", 110, "fencing", {"node": "a", "operation": "off", "state": "success"}),
+            ],
+            (30, 40),
+            id="fenced",
+        ),
+    ],
+)
+def test_outage_after_a_loss_follows_what_the_lost_node_has_recorded(own_side: list, expected: tuple[int, int]) -> None:
+    assert lengths_s(record(STARTED, *PARTED_AT_105, *own_side, lost_since_100(140))) == [expected]
+
+
+def test_takeover_that_has_waited_for_its_route_is_no_outage_if_the_other_side_served() -> None:
+    split = (("a", 105, "view", view("a", left=("b",))), *PARTED_AT_105, ("b", 106, "unserved", REFUSED))
+    assert lengths_s(record(STARTED, *split, lost_since_100(140), ("a", 150, "view", view("a", "b")))) == [(0, 0)]
+
+
+def test_lapse_of_the_second_holder_ends_with_its_address() -> None:
+    entries = record(STARTED, ("b", 10, "unserved", REFUSED), ("b", 20, "released", VIP))
+    assert downtime_of_addresses(entries, 0, 1000 * SECOND)[0].unplanned_s == 0
+
+
+@pytest.mark.parametrize(("boots", "known_s"), [({"b": 100, "a": 150}, 52), ({"a": 100, "b": 150}, 52), ({"b": 120}, 32)])
+def test_outage_after_a_power_cut_of_all_hosts_is_known_from_the_first_boot(boots: dict[str, int], known_s: int) -> None:
+    rows = [row for node, at_s in boots.items() for row in ((node, at_s, "begun", {}), (node, at_s, "view", view(node)))]
+    rows += [(node, 151, "view", view(*boots)) for node in boots]
+    (outage,) = failovers(record(STARTED, *rows, ("b", 152, "taken", VIP | {"cause": "started"})))
+    assert describe_entry(outage.entry).endswith(f"from a, which was lost: not served for at least {known_s} s")

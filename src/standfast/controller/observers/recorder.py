@@ -164,6 +164,8 @@ class Recorder:
                 return (PendingHistoryEntry("begun", {"release": __version__, "id": str(self._controller.identity.id)}),)
             case ExitManager(_, report):
                 return (PendingHistoryEntry("ended", {"reason": report.as_one_line()}),)
+            case LogReport(report) if report.code == "ip.resumed":
+                return self._observer.on_address_resumed(now_us, report.where, self._facts_index().facts_of(report.where))
             case LogReport(report):
                 return self._observer.on_report(now_us, self._with_names_and_masked_secrets(report))
             case fx.ChangeRequested():

@@ -12,8 +12,9 @@ from standfast.agents.ip.reach import FAST_CLUSTER_DAMPING_US
 from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.cluster_events import CibChanged, OperationFinished
 from standfast.base.effects import TimerFired
-from standfast.base.ids import US_PER_MS
+from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.operations import Rc
+from standfast.base.report import LogReport, Report
 from standfast.clouds.route_reconciler import HOLDER_READ_PERIOD_US
 from standfast.controller.controller import Controller
 from standfast.controller.observers.observer_effects import ObserverEvent, ServiceLapsed, ServiceResumed
@@ -23,6 +24,9 @@ from standfast.history.history_observer import is_failure, store_in_bounded_cach
 
 PAUSE_PER_RESOURCE_US = 200
 """The pause between two looks at the status, for each configured resource. A large failover changes it thousands of times."""
+
+BLIP_OUTAGE_US_MIN = US_PER_S
+"""A shorter loss of the carrier is no outage. TCP's first retransmission covers it (RFC 6298, 2.1)."""
 
 _CAUSE_BY_KIND = {
     LapseKind.DARK_LINK: DARK,
@@ -45,8 +49,9 @@ class _OpenLapse(NamedTuple):
 class ServiceWatch:
     """Turns changes of the CIB into ServiceLapsed and ServiceResumed, for the holders on all nodes.
 
-    Invariants: a lapse is announced once, and once more if a planned one turns into a fault. ServiceResumed follows only a
-    ServiceLapsed of the same place. A lapse that ends with its address has no ServiceResumed, because the outage goes on.
+    Invariants: a lapse is announced once, and once more if a planned one turns into a fault. ServiceResumed follows a
+    ServiceLapsed of the same place, except after a short loss of the carrier. A lapse that ends with its address has no
+    ServiceResumed, because the outage goes on.
     """
 
     def __init__(self, controller: Controller) -> None:
@@ -59,12 +64,16 @@ class ServiceWatch:
         self._lapses: dict[Place, _OpenLapse] = {}
         self._served_since_us: dict[Place, int] = {}
         self._started_us: dict[Place, int] = {}
+        self._carrier_loss: tuple[int, str] | None = None
+        """When a link of this node last lost its carrier, and the words for that."""
         self._failed: dict[Place, int] = {}
         """The last sign of health of each resource that has failed on a node, and has not started there since."""
 
     def step(self, now_us: int, event: ObserverEvent) -> list[ServiceLapsed | ServiceResumed]:
         if isinstance(event, OperationFinished):
             self._on_operation_finished(now_us, event)
+        elif isinstance(event, LogReport):
+            return list(self._follow_carrier(now_us, event.report))
         is_due = isinstance(event, TimerFired) and self.due_us is not None and self.due_us <= now_us
         if not (is_due or isinstance(event, CibChanged)):
             return []
@@ -87,6 +96,18 @@ class ServiceWatch:
         elif event.operation in ("start", "promote"):
             self._failed.pop(place, None)
             store_in_bounded_cache(self._started_us, place, now_us)
+
+    def _follow_carrier(self, now_us: int, report: Report) -> Iterator[ServiceResumed]:
+        """Yield the outage of an address that has ridden out a loss of the carrier, which the CIB never shows."""
+        if report.code == "ip.blip":
+            self._carrier_loss = now_us, report.what
+        if report.code != "ip.reachable-again" or self._carrier_loss is None:
+            return
+        (lost_us, reason), node = self._carrier_loss, self._controller.identity.name
+        service = self._services.get(report.where)
+        if service is not None and now_us - lost_us >= BLIP_OUTAGE_US_MIN and (service.resource, node) not in self._lapses:
+            lapse = ServiceLapsed(service.resource, service.address, node, DARK, reason, 0, is_from_start=False)
+            yield ServiceResumed(lapse, now_us - lost_us)
 
     def _follow_configuration(self) -> None:
         root = self._controller.cib.root

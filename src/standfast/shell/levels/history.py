@@ -71,7 +71,7 @@ class HistoryLevel(Level):
     def do_events(self, call: CommandCall) -> bool:
         """Print the latest events, or all events since TIME.
 
-        What belongs together is one line: a lost host with its takeovers, a failure that repeats, a drill. --all unfolds it.
+        What belongs together is one line: an outage, the stop of a node, a failure that repeats, a drill. --all unfolds it.
 
         Examples of TIME: yesterday, monday, 3 days, 20m, 03:12, 2026-11-22T03:12.
         """
@@ -418,7 +418,10 @@ class HistoryLevel(Level):
         if is_json:
             self.session.write_json([_entry_as_json(entry) for entry in entries if entry.at_us >= since_us][-last:])
             return True
-        events = fold_events([entry for entry in without_duplicates(entries) if entry.at_us >= since_us])[-last:]
+        events = fold_events([entry for entry in without_duplicates(entries) if entry.at_us >= since_us])
+        if 0 < last < len(events):
+            self.output.info(f"these are the last {last} of {len(events)} events; --since TIME shows more")
+            events = events[-last:]
         if is_unfolded:
             events = sorted(unfolded_events(entry for event in events for entry in event.entries), key=lambda each: each.at_us)
         if events:
