@@ -87,6 +87,8 @@ class Configuration:
     announced_addresses: set[str] = field(default_factory=set)
     """The addresses on `lo` that a routing daemon announces."""
     checks: set[str] = field(default_factory=set)
+    monitor_intervals_s: dict[str, float] = field(default_factory=dict)
+    """For each primitive, the longest time between two monitors. For a check, that times the failures which it tolerates."""
     checked_addresses: dict[str, bool] = field(default_factory=dict)
     """The addresses that follow a health check, and whether a failed check bans them."""
     followed: dict[str, Role] = field(default_factory=dict)
@@ -112,6 +114,9 @@ class Configuration:
         cloned = {each: clone for clone in xml.iter("clone") for each in clone.iter("primitive")}
         for primitive in xml.iter("primitive"):
             name = primitive.attrib.get("id", "")
+            for monitor in primitive.iterfind("operations/op[@name='monitor']"):
+                interval_s = _seconds(monitor.attrib["interval"]) * int(_value(primitive, "fall") or 1)
+                self.monitor_intervals_s[name] = max(interval_s, self.monitor_intervals_s.get(name, 0))
             if primitive.get("type") == "check":
                 self.checks.add(name)
             is_built_in_helper = primitive.get("provider") == "standfast"
@@ -185,3 +190,7 @@ class Configuration:
 
 def _value(parent: Element, name: str) -> str:
     return next((pair.get("value", "") for pair in parent.iterfind(f"*/nvpair[@name='{name}']")), "")
+
+
+def _seconds(duration: str) -> float:
+    return float(duration.removesuffix("ms")) / 1000 if duration.endswith("ms") else float(duration.removesuffix("s"))

@@ -3,32 +3,37 @@
 from __future__ import annotations
 
 import re
+from itertools import product
 from typing import NamedTuple
 
-from tests.checker.facts import Facts
-from tests.checker.trace import Fault
+from tests.checker.facts import REJOIN_S, Facts
+from tests.checker.times import Times
+from tests.checker.trace import Entry, Fault, Seen, times_of
 
-NOTICED_S = 7
-"""A fault that has lasted this long is known to every node, even in a patient cluster."""
+NOTICED_S = 8
+"""A fault that has lasted this long is known to every node, even in a patient cluster with a third vote."""
+SAME_MOMENT_S = 0.1
+CALM_S = 30
+"""A fault is an incident by itself if no other fault or command was in force for this long before it."""
 
-_ABSENCE = ("node.offline", "node.unfenced", "node.rejoining", "quorum.none", "links.", "service.down", "quorum.witness-lost")
+_ABSENCE = ("node.offline", "node.unfenced", "node.rejoining", "quorum.", "links.", "service.down", "route.elsewhere")
 CODES_BY_FAULT = {
     Fault.POWER_OFF: _ABSENCE,
     Fault.FROZEN: _ABSENCE,
     Fault.HUNG: _ABSENCE,
     Fault.DEAD: _ABSENCE,
     Fault.CUT: _ABSENCE,
-    Fault.NO_CARRIER: ("node.", "links.partition", "quorum.none", "service.down", "address.dark-link", "address.suspended"),
+    Fault.NO_CARRIER: (*_ABSENCE, "node.", "address.dark-link", "address.suspended"),
     Fault.SICK: ("check.failed", "service.unserved", "service.down"),
 }
-"""For each fault that the other nodes must notice, how the codes of the findings begin that it can truly cause."""
+"""For each fault that the nodes must notice, how the codes of the findings begin that it can truly cause."""
 FAULTS_BY_CLAIM = {
     "the cluster was stopped on {}": (Fault.SHUTDOWN,),
     "the manager of {} has stopped or hangs": (Fault.HUNG, Fault.DEAD),
     "the cluster is not running on {}": (Fault.DEAD,),
-    "the witness {} is offline": (Fault.POWER_OFF, Fault.FROZEN, Fault.HUNG, Fault.DEAD, Fault.NO_CARRIER),
+    "the witness {} is offline": (Fault.POWER_OFF, Fault.FROZEN, Fault.HUNG, Fault.DEAD, Fault.CUT),
 }
-"""The sentences that state a cause, and the faults of which the named node must then have had one."""
+"""The sentences that state a cause, and the faults of which the named node must have had one since it was last a member."""
 
 
 class Diagnosis(NamedTuple):
@@ -40,27 +45,54 @@ class Diagnosis(NamedTuple):
 
 
 def wrong_cause(facts: Facts, diagnosis: Diagnosis) -> str:
-    """Return what is wrong with a diagnosis of a day with one incident, or "" if it is true."""
+    """Return what is wrong with a diagnosis, or "" if it is true. Its first cause is judged only during a single incident."""
     said = f"at {diagnosis.at_s:.1f} s, crm doctor on {diagnosis.node}"
-    for _, sentence in diagnosis.problems:
-        for claim, faults in FAULTS_BY_CLAIM.items():
-            for node in (node for node in facts.nodes if claim.format(node) in sentence):
-                if not any(begin_s <= diagnosis.at_s for begin_s in facts.times(*faults, node=node).begins):
-                    return f"{said} invents a cause: {sentence}"
-    faults_by_node = {
-        node: lasting
-        for node in facts.nodes
-        if (lasting := [fault for fault in CODES_BY_FAULT if diagnosis.at_s in facts.times(fault, node=node).after(NOTICED_S)])
-    }
-    # A cut is recorded on both sides, and a node that is cut off cannot know on which side the fault is.
-    suspects = [node for node, lasting in faults_by_node.items() if lasting != [Fault.CUT]]
-    if len(suspects) != 1 or (suspects == [diagnosis.node] and faults_by_node[diagnosis.node] != [Fault.SICK]):
+    for (_, sentence), claim, node in product(diagnosis.problems, FAULTS_BY_CLAIM, facts.nodes):
+        if claim.format(node) in sentence and not _has_had(facts, diagnosis, node, FAULTS_BY_CLAIM[claim]):
+            return f"{said} invents a cause: {sentence}"
+    injected = _single_incident(facts, diagnosis)
+    if not injected:
         return ""
-    faulty_node, lasting = suspects[0], faults_by_node[suspects[0]]
+    truth = f"{injected[0].node} has the fault {injected[0].kind}"
     if not diagnosis.problems:
-        return f"{said} finds nothing, although {faulty_node} has the fault {lasting[0]}"
+        return f"{said} finds nothing, although {truth}"
     code, sentence = diagnosis.problems[0]
-    is_possible = any(code.startswith(CODES_BY_FAULT[fault]) for fault in lasting)
-    if not (is_possible and re.search(rf"\b{faulty_node}\b", sentence)):
-        return f"{said} begins with {code} ({sentence}), although {faulty_node} has the fault {lasting[0]}"
+    if code != "links.cut-off" and any(each == "links.cut-off" for each, _ in diagnosis.problems):
+        return f"{said} begins with {code} ({sentence}), although it knows that its own cable is out"
+    if code == "links.cut-off" and diagnosis.at_s in facts.times(Seen.LINK_DOWN, node=diagnosis.node):
+        return ""
+    # A finding about a route names the other node as its provider does, and the lack of quorum may name no node.
+    needs_name = not code.startswith(("route.", "quorum.none"))
+    named = [fault for fault in injected if not needs_name or re.search(rf"\b{fault.node}\b", sentence)]
+    if not any(code.startswith(CODES_BY_FAULT[fault.kind]) for fault in named):
+        return f"{said} begins with {code} ({sentence}), although {truth}"
     return ""
+
+
+def _has_had(facts: Facts, diagnosis: Diagnosis, node: str, faults: tuple[Fault, ...]) -> bool:
+    past = Times([(0, diagnosis.at_s)])
+    left_s = max((facts.together(node, diagnosis.node).after(REJOIN_S) & past).ends, default=0)
+    own = [each for each in facts.trace.entries(*faults, node=node) if _concerns(each, diagnosis.node)]
+    return bool((times_of(own) - facts.before_boot) & Times([(left_s - 1, diagnosis.at_s)]))
+
+
+def _concerns(fault: Entry, observer: str) -> bool:
+    return fault.kind is not Fault.CUT or fault.subject == observer
+
+
+def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
+    """Return the faults that the diagnosing node must have noticed, if they began at one moment in a calm cluster."""
+    now_s, noticed_s = diagnosis.at_s, diagnosis.at_s - NOTICED_S
+    lasting = [each for each in facts.trace.entries(*CODES_BY_FAULT) if each.begin_s <= noticed_s and now_s < each.end_s]
+    began_s = min((each.begin_s for each in lasting), default=now_s)
+    recent = Times([(began_s - CALM_S, now_s)]) - facts.before_boot
+    settings = [each for each in facts.trace.entries(Seen.COMMAND) if not each.subject.startswith("create ")]
+    disturbances = [each for each in (*facts.trace.entries(*Fault), *settings) if times_of([each]) & recent]
+    # A shutdown takes time, and fencing switches a lost node off later.
+    consequences = (Fault.SHUTDOWN, Fault.POWER_OFF, Fault.DEAD) if facts.configuration.has_fencing else (Fault.SHUTDOWN,)
+    if any(abs(each.begin_s - began_s) > SAME_MOMENT_S and each.kind not in consequences for each in disturbances):
+        return []
+    if recent & facts.unwell(diagnosis.node):
+        return []
+    # A node that is cut off cannot know on which side the fault is, so it may name its peers.
+    return [each for each in lasting if _concerns(each, diagnosis.node) and each.subject != "keeper"]

@@ -1,22 +1,23 @@
 """Holds the outages that the history reports to those that a client had, according to the trace.
 
-docs/monitoring.md lists the outages that no node can know. `_unknowable` says when each of them applies.
+docs/monitoring.md lists the outages that no node can know. `_unseen_outage` and `_unseen_service` say when each case applies.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from tests.checker.configuration import Role
 from tests.checker.facts import Facts
-from tests.checker.times import Times, union
+from tests.checker.times import Times, between, union
 from tests.checker.trace import Fault, Seen
 
-MONITOR_INTERVAL_S = 5
-"""The interval at which the services of a simulated day are monitored."""
 RESOLUTION_S = 1
-"""A client asks four times a second and needs an announcement, so shorter outages and gaps are not compared."""
+"""A client asks four times a second and needs an announcement, so shorter outages are not compared."""
+ROUTE_RETRY_S = 4
+"""A holder repeats a failed call to its provider within this time."""
 
 
 class ReportedOutage(NamedTuple):
@@ -27,56 +28,82 @@ class ReportedOutage(NamedTuple):
     uncertain_s: float = 0
 
 
-def true_outages(facts: Facts, address: str, until_s: float) -> Times:
-    """Return when the client was not served, from the first time that it was."""
-    served = _served(facts, address)
-    return (Times([(served.begins[0], until_s)]) - served).bridged(RESOLUTION_S) if served else served
+def disagreements(facts: Facts, address: str, reported: Sequence[ReportedOutage], until_s: float) -> Iterator[str]:
+    """Yield a sentence for each outage that is missing or invented, or whose length is off by more than the tolerance."""
+    served, tolerance_s = _served(facts, address), _monitor_interval_s(facts, address) + RESOLUTION_S
+    unserved = Times([(0, until_s)]) - served
+    possible = Times((each.begin_s, each.end_s) for each in reported)
+    for outage in _each_period(unserved & between(served.begins, ())):
+        knowable = outage - _unseen_outage(facts, address, outage)
+        if knowable.seconds > RESOLUTION_S and not outage & possible:
+            yield f"the outage of {address} {_text(outage)} is not reported"
+        elif (missing_s := (knowable - possible).seconds) > tolerance_s:
+            yield f"the outage of {address} {_text(outage)} is reported {missing_s:.1f} s too short"
+
+    unseen_service = _unseen_service(facts, address)
+    for each in reported:
+        outage = Times([(each.begin_s + each.uncertain_s, each.end_s)])
+        extra_s = (outage - unserved - unseen_service).seconds
+        if extra_s > RESOLUTION_S and not Times([(each.begin_s, each.end_s)]) & unserved.extended(RESOLUTION_S):
+            yield f"the reported outage of {address} {_text(outage)} did not happen"
+        elif extra_s > tolerance_s:
+            yield f"the reported outage of {address} {_text(outage)} is {extra_s:.1f} s too long"
+    for earlier, later in pairwise(sorted(reported, key=lambda each: each.end_s)):
+        if (twice_s := earlier.end_s - max(earlier.begin_s, later.begin_s)) > tolerance_s:
+            yield f"{twice_s:.1f} s before {earlier.end_s:.1f} s are counted in two outages of {address}"
+
+
+def _parts(facts: Facts, address: str) -> list[Role]:
+    parts = [role for role in facts.related(Role(address)) if not facts.is_address(role)]
+    return parts + [role for name, role in facts.configuration.followed.items() if name == address]
+
+
+def _monitor_interval_s(facts: Facts, address: str) -> float:
+    """Return the longest interval of the service's monitors and checks. A bare address has none: its keeper watches it."""
+    configuration = facts.configuration
+    watched = [*(part.resource for part in _parts(facts, address)), *configuration.checks]
+    return max((configuration.monitor_intervals_s.get(name, 0) for name in watched), default=0)
 
 
 def _served(facts: Facts, address: str) -> Times:
     """Return when the client reached a node that passed its checks, and ran everything that is tied to the address."""
-    parts = [role for role in facts.related(Role(address)) if not facts.is_address(role)]
-    parts += [role for name, role in facts.configuration.followed.items() if name == address]
     served = Times()
     for node in facts.nodes:
         here = facts.times(Seen.REACHED, node=node, subject=address) - facts.times(Fault.FROZEN, node=node)
         here -= facts.sick(Role(address), node)
-        for part in parts:
+        for part in _parts(facts, address):
             here &= facts.ready(part, node)
         served |= here
     return served
 
 
-def disagreements(facts: Facts, address: str, reported: Sequence[ReportedOutage], until_s: float) -> Iterator[str]:
-    """Yield a sentence for each outage that is missing or invented, or whose length is off by more than the tolerance."""
-    truth = true_outages(facts, address, until_s)
-    possible = Times((each.begin_s, each.end_s) for each in reported)
-    first_served_s = min(_served(facts, address).begins, default=until_s)
-    certain = Times((max(first_served_s, each.begin_s + each.uncertain_s), each.end_s) for each in reported)
-    tolerance_s = MONITOR_INTERVAL_S + RESOLUTION_S
-    for outage in _each_period(truth - truth.touching(_unknowable(facts))):
-        if outage.seconds > RESOLUTION_S and not (outage & possible or _is_ridden_out(facts, outage)):
-            yield f"the outage of {address} {_text(outage)} is not reported"
-        elif (outage - possible).seconds > tolerance_s:
-            yield f"the outage of {address} {_text(outage)} is reported {(outage - possible).seconds:.1f} s too short"
-    for outage in _each_period(certain):
-        if outage.seconds > RESOLUTION_S and not outage & truth:
-            yield f"the reported outage of {address} {_text(outage)} did not happen"
-        elif (outage - truth).seconds > tolerance_s:
-            yield f"the reported outage of {address} {_text(outage)} is {(outage - truth).seconds:.1f} s too long"
+def _unseen_outage(facts: Facts, address: str, outage: Times) -> Times:
+    """Return the part of a true outage of which no node can know."""
+    timeout_s = facts.configuration.timeout_s
+    # The holder was the last node to run, or the others stopped before they could miss it. Nobody has noted when it ended.
+    stopped = {
+        node: facts.times(Fault.FROZEN, node=node) | facts.times(Fault.DEAD, node=node, subject="manager")
+        for node in facts.workers
+    }
+    unrecorded = (~union(~times for times in stopped.values())).touching(outage.first(timeout_s))
+    unseen = Times((outage.begins[0], end_s) for end_s in unrecorded.ends) | facts.times(Fault.LAN_CUT, subject="client")
+    for node in facts.workers:
+        blocked = facts.times(Fault.NO_CARRIER, node=node) - facts.times(Seen.LINK_DOWN, node=node)
+        silence = (blocked | facts.times(Fault.FROZEN, node=node)) & facts.active(Role(address), node)
+        unseen |= silence - silence.touching(silence.after(timeout_s))
+    return unseen
 
 
-def _unknowable(facts: Facts) -> Times:
-    """Return when clients were filtered, a monitor lied, or no node was there to keep the record."""
-    recording = union(~facts.unwell(node) for node in facts.nodes if node != facts.configuration.witness)
-    filtered = facts.times(Fault.LAN_CUT, subject="client") | facts.times(Fault.PACKET_LOSS, Fault.FOREIGN_HOLDER)
-    return ~recording | filtered | facts.times(Fault.LYING_AGENT)
-
-
-def _is_ridden_out(facts: Facts, outage: Times) -> bool:
-    """Return True if a host was silent for less than the timeout. No node knows whether the clients noticed that."""
-    is_silence = bool(outage & facts.times(Fault.FROZEN, Fault.NO_CARRIER))
-    return is_silence and outage.seconds <= facts.configuration.timeout_s + RESOLUTION_S
+def _unseen_service(facts: Facts, address: str) -> Times:
+    """Return when the client may have been served although no node could tell."""
+    unseen = Times()
+    for node in facts.workers:  # The kernel answers until the lease ends. For the others, the host is lost.
+        hung = facts.times(Fault.HUNG, Fault.DEAD, node=node, subject="manager")
+        hung |= facts.times(Fault.HUNG, Fault.DEAD, node=node, subject="keeper")
+        unseen |= hung & facts.active(Role(address), node)
+    if address in facts.configuration.routed_addresses:  # Only the provider knows where the route points.
+        unseen |= facts.times(Fault.BAD_CLOUD).extended(ROUTE_RETRY_S)
+    return unseen
 
 
 def _each_period(times: Times) -> Iterator[Times]:

@@ -52,6 +52,7 @@ class Seen(StrEnum):
     ROUTE = auto()  # The provider sends the address's traffic to the node.
     REACHED = auto()  # The node answers a client of the address, which follows ARP, a router's table or a provider's route.
     UNANSWERED = auto()  # The client gets no answer from the address.
+    LINK_DOWN = auto()  # The node's kernel sees its NO_CARRIER. It does not if a switch port only ceases to forward.
     FENCING = auto()  # A fence agent works against the node.
     WATCHDOG_RESET = auto()
     NO_DISK_ACCESS = auto()  # Fencing keeps the node from the shared disk.

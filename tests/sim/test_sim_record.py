@@ -10,7 +10,8 @@ from tests.checker.facts import Facts
 from tests.checker.named_causes import Diagnosis, wrong_cause
 from tests.checker.reported_outages import ReportedOutage, disagreements
 from tests.checker.trace import Entry, Fault, Seen, Trace
-from tests.sim.runs.recorded_day import faults_of_record
+from tests.sim.runs.play_run import ClusterRun
+from tests.sim.runs.recorded_day import RecordedDay
 from tests.sim.runs.run_plan import read
 
 PAIR = "nodes=2 two_node=yes addresses=1 clients=1"
@@ -20,11 +21,25 @@ DAYS = {
     "lost holder": f"{PAIR} resources=vip+app; at 6s power 1 until 16s start 1; safety 18s",
     "dark link": f"{PAIR} resources=vip parts=direct-cable; at 6s carrier 1 off until 15s carrier 1 on; safety 16s",
     "crash on the last node": f"{PAIR} resources=vip+app; at 5s stop 2; at 9s crash-service 1 app; safety 20s",
+    "ridden-out loss of the carrier": f"{PAIR} resources=vip+app; at 6s carrier 1 off until 9s carrier 1 on; safety 11s",
+    "pause that ends the lease": f"{PAIR} resources=vip; at 4s stop 2; at 6s freeze 1 until 16s thaw 1; safety 18s",
+    "unplugged holder": f"{PAIR} resources=vip+app; at 6s carrier 1 off until 16s carrier 1 on; safety 17s",
+    "lost result": f"{PAIR} resources=vip+app; at 6s stop 1; at 16s standby 2 2 on until 18s standby 2 2 off; safety 20s",
+    "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 
 
+def run_of(day: str) -> ClusterRun:
+    run = ClusterRun(read("\n".join(f"> {line.strip()}" for line in f"cluster {day}".split(";"))))
+    run.world.is_judged_at_end = True
+    return run
+
+
 def faults_of(day: str) -> list[str]:
-    return faults_of_record(read("\n".join(f"> {line.strip()}" for line in f"cluster {day}".split(";"))))
+    run = run_of(day)
+    record = RecordedDay(run.world, run.plan)
+    run.safety()
+    return record.untruths()
 
 
 @pytest.mark.slow
@@ -39,8 +54,9 @@ def test_history_that_counts_only_the_address_is_caught(monkeypatch: pytest.Monk
         return tuple(entry for entry in entries if entry.kind not in ("unserved", "served")), {}
 
     monkeypatch.setattr(failover_list, "with_service_outages", without_lapses)
-    (fault,) = faults_of(SLOW_MOVE)
-    assert "too short" in fault
+    failure = run_of(f"{SLOW_MOVE}; core 1 2").play().failure
+    assert failure.startswith("R8: the outage of vip")
+    assert failure.endswith("too short")
 
 
 def facts_with(*entries: Entry) -> Facts:
@@ -55,6 +71,8 @@ def facts_with(*entries: Entry) -> Facts:
         ([], "is not reported"),
         ([(30, 40)], "10.0 s too short"),
         ([(10, 40)], "10.0 s too long"),
+        ([(21.5, 40)], "1.5 s too short"),
+        ([(20, 30), (20, 40)], "two outages of vip"),
         ([(20, 40), (60, 62)], "did not happen"),
     ],
 )
@@ -69,6 +87,7 @@ def test_missing_invented_and_mistimed_outages_are_found(reported: list[tuple], 
         ((("node.offline", "node n1 is offline"),), ""),
         ((), "finds nothing"),
         ((("node.clock", "the clock of n1 is wrong"),), "begins with node.clock"),
+        ((("node.offline", "node n1 is offline"), ("links.cut-off", "this host is cut off")), "its own cable"),
         ((("node.offline", "the cluster was stopped on n1"),), "invents a cause"),
     ],
 )

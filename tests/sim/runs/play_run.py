@@ -25,6 +25,7 @@ from tests.checker.trace import Fault, Seen
 from tests.checker.verdict import Finding, judge
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.reached_situations import ReachedSituations
+from tests.sim.runs.recorded_day import RecordedDay
 from tests.sim.runs.run_plan import RunPlan
 from tests.sim.runs.undisturbed_holder import UndisturbedHolder
 from tests.sim.world.checked_cluster import CheckedCluster
@@ -99,6 +100,7 @@ class Outcome:
     overlap_us: int = 0
     situations: dict[str, int] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+    untruths: list[str] = field(default_factory=list)
     coverage: dict[str, float] = field(default_factory=dict)
 
 
@@ -119,13 +121,20 @@ class ClusterRun:
         self.commands = FaultCommands(self.world)
         self.situations = ReachedSituations()
         self.world.heard.append(self.situations.heard)
+        self.record: RecordedDay | None = None
         self._is_over = False
         self._outsiders_when_tidied: set[tuple[NodeId, str]] | None = None
+
+    @property
+    def _is_ordinary_day(self) -> bool:
+        """Whether the plan has a few incidents with calm between them. Otherwise it is a storm."""
+        return bool(self.plan.settings.addresses) or self.world.provider is not None
 
     def play(self) -> Outcome:
         """Run the plan to its end, or to the first violated invariant, and judge its trace."""
         outcome = Outcome(self.plan)
         self.world.is_judged_at_end = True
+        self.record = RecordedDay(self.world, self.plan) if self._is_ordinary_day else None
         try:
             self.safety()
             self.liveness()
@@ -134,7 +143,8 @@ class ClusterRun:
         world = self.world
         verdict = judge(world.recorder.trace, world.recorder.now_s)
         outcome.findings, outcome.coverage = verdict.findings, verdict.coverage
-        outcome.failure = "; ".join(filter(None, [*map(str, verdict.findings[:1]), outcome.failure]))
+        outcome.untruths = self.record.untruths() if self.record else []
+        outcome.failure = "; ".join(filter(None, [*map(str, verdict.findings[:1]), outcome.failure, *outcome.untruths[:1]]))
         outcome.trace = world.trace.hexdigest() if world.is_traced else ""
         outcome.simulated_us, outcome.events = world.now_us, world.events
         self.situations.ended(self.plan, self.world, self.commands.done)
@@ -186,7 +196,7 @@ class ClusterRun:
         )  # A lone node has no peer that could confirm that its switch port forwards again.
         self._run_while(self._is_a_service_down, OUTAGE_US_MAX, CALM_US)
         self._until(SERVED_US + settling_us + (ALLOWED_US if self.plan.settings.cloud else 0), self._not_served)
-        if self.plan.settings.addresses or world.provider is not None:
+        if self._is_ordinary_day:
             self._comes_to_rest()
             return  # An ordinary day has had its incidents in a calm cluster already.
         if world.neutron is not None:

@@ -1,26 +1,31 @@
-"""Lets the managers of a simulated cluster keep their history, without any effect on what the cluster does."""
+"""Lets the managers of a simulated cluster keep their history and answer `crm doctor`, without any effect on the cluster."""
 
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.controller.node_effects import ReplyToClient
+from standfast.base.report import LogReport
+from standfast.controller.node_effects import ClientRequested, ReplyToClient
 from standfast.controller.observers import observer_effects as fx
+from standfast.controller.requests.pending_answers import Requester
+from standfast.controller.requests.tool_requests import ApiRequest
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
 from standfast.history.failover_list import PlacementReconstructor, outages
 from standfast.history.history_entries import Entry, NodeLossTimestamps
+from standfast.scheduler.plan import cluster_status_from_cib
 from standfast.sim.cluster.simulated_observers import SimulatedObservers
 from tests.checker.named_causes import Diagnosis
 from tests.checker.reported_outages import ReportedOutage
 
 if TYPE_CHECKING:
+    from standfast.controller.controller import Controller
+    from standfast.engine.engine_contract import EngineStatus
     from tests.sim.world.checked_cluster import CheckedCluster
     from tests.sim.world.checked_host import CheckedHost
 
@@ -50,10 +55,12 @@ class KeptRecord:
     """The history of all hosts, as each of them has it once they have exchanged their entries."""
 
     def __init__(self, world: CheckedCluster) -> None:
+        self.diagnoses: list[Diagnosis] = []
         self._world = world
         self._observers: dict[object, PassiveObservers] = {}
         for machine in world.machines.values():
             machine._decide = partial(self._decide_and_observe, machine, machine._decide)
+            machine.keeper._decide = partial(self._decide_and_forward_reports, machine, machine.keeper._decide)
 
     def _decide_and_observe(self, machine: CheckedHost, decide, event):
         if machine.node not in self._observers:
@@ -61,6 +68,14 @@ class KeptRecord:
         observers = self._observers[machine.node]
         effects = decide(event)
         observers.after_step()
+        return effects
+
+    def _decide_and_forward_reports(self, machine: CheckedHost, decide, event):
+        """Give the keeper's log to the observers, as the real keeper does through its connection to the manager."""
+        effects = decide(event)
+        for report in (effect for effect in effects if isinstance(effect, LogReport)):
+            if machine.node in self._observers and not machine.is_paused:
+                self._observers[machine.node].feed(report)
         return effects
 
     @property
@@ -81,22 +96,22 @@ class KeptRecord:
         since_us, _ = record.current_outage(resource)
         return [*found, ReportedOutage(seconds(since_us), self._world.now_us / US_PER_S)] if since_us else found
 
+    def run_doctor(self) -> None:
+        """Add to `diagnoses` what `crm doctor` would say now on each host that can answer."""
+        for machine in self._world.machines.values():
+            manager, engine = machine.node, machine.host.engine
+            if manager is None or engine is None or machine.is_paused or machine.host.is_paused:
+                continue
+            if manager.controller.is_cib_synced:
+                problems = _present_problems(manager.controller, engine.status(machine.now.us), machine.now.wall_s)
+                self.diagnoses.append(Diagnosis(self._world.now_us / US_PER_S, machine.name, problems))
 
-def run_doctor(machine: CheckedHost, on_diagnosis: Callable[[Diagnosis], None]) -> None:
-    """Run the checks of `crm doctor` on the host. Unlike `KeptRecord`, this is a request, which can change the rest of a run."""
 
-    def on_status(reply: dict) -> None:
-        engine, manager = machine.host.engine, machine.node
-        if not reply.get("ok") or engine is None or manager is None:
-            return
-        status, engine_status = (
-            msgspec.json.decode(msgspec.json.encode(each)) for each in (reply, engine.status(machine.now.us))
-        )
-        found = find_problems(
-            Facts(status, engine_status, lambda: copy.deepcopy(manager.controller.cib.root), skips_failback=True)
-        )
-        problems = tuple((each.code, each.sentence()) for each in found if not each.is_forecast)
-        on_diagnosis(Diagnosis(machine.world.now_us / US_PER_S, machine.name, problems))
-
-    if not machine.is_paused:
-        machine.ask(on_status, "status", {})
+def _present_problems(controller: Controller, engine_status: EngineStatus, wall_s: int) -> tuple[tuple[str, str], ...]:
+    """Return the code and sentence of each problem. The status is built outside the manager's loop, so the run is unchanged."""
+    cib = copy.deepcopy(controller.cib.root)
+    request = ApiRequest(controller._tools, Requester(0, 0), ClientRequested(0, 0, 0, {"verb": "status"}))
+    reply = request.status(msgspec.json.encode(cluster_status_from_cib(copy.deepcopy(cib), wall_s)))
+    status, engine = (msgspec.json.decode(msgspec.json.encode(each)) for each in (reply, engine_status))
+    found = find_problems(Facts(status, engine, lambda: cib, skips_failback=True))
+    return tuple((each.code, each.sentence()) for each in found if not each.is_forecast)

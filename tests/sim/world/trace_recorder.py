@@ -209,6 +209,7 @@ class TraceRecorder:
             yield Fault.DEAD, name, not process.is_running
             yield Fault.HUNG, name, process.is_paused and not machine.is_frozen
         yield Fault.NO_CARRIER, "", not machine.kernel.interfaces[0].is_forwarded
+        yield Seen.LINK_DOWN, "", not machine.kernel.interfaces[0].carrier
         yield Fault.NO_SECOND_CARRIER, "", not all(each.is_forwarded for each in machine.kernel.interfaces[1:2])
         for other in ("client", *self.trace.configuration.nodes):
             yield Fault.LAN_CUT, other, machine.id in world.segment.firewalled
