@@ -183,7 +183,8 @@ class ClusterRun:
         for node in core:
             self._repair(node)  # Restart a node that was still leaving when the faults ended.
         # A node survives its fencing if the device lies, or only cuts it off from the disks. It leaves when it meets the others.
-        if world.switch.has_confirmed_falsely or world.switch.disks:
+        # With stonith-action=off, a late fencing leaves its target off until the owner switches it on.
+        if world.switch.has_confirmed_falsely or world.switch.disks or "stonith-action" in world.settings.tuning:
             world.run(CALM_US)
             for node in core:
                 self._repair(node)
