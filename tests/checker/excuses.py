@@ -146,6 +146,17 @@ def split_brain(facts: Facts, claim: Claim) -> Times:
     return _until_rejoined(facts, claim, split)
 
 
+@excuses(Harm.TWO_HOLDERS)
+def deaf_holder(facts: Facts, claim: Claim) -> Times:
+    """Return when one node heard no peer, while the other heard it and had a majority, and until the next announcement."""
+    found = []
+    for deaf, peer in (claim.nodes, claim.nodes[::-1]) if facts.configuration.ignores_quorum else ():
+        majorities = (members for members in facts.partitions if peer in members and 2 * len(members) > len(facts.nodes))
+        has_majority = union(facts.together(*members) for members in majorities)
+        found.append(facts.times(Fault.ONE_WAY, node=deaf, subject=peer) & facts.alone(deaf) & has_majority)
+    return _unfenced(facts, claim, union(found).extended(ANNOUNCED_S))
+
+
 @excuses(*DOUBLED)
 def frozen_host(facts: Facts, claim: Claim) -> Times:
     frozen = _unfenced(facts, claim, _on_nodes(facts, claim, Fault.FROZEN) & facts.outlasting(_away(facts, claim)))

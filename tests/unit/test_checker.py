@@ -372,6 +372,17 @@ def test_hung_holder_keeps_a_routed_address_only_until_its_lease_ends(daemons: l
     assert has_two_holders(0.1, is_routed=False)
 
 
+def test_deaf_holder_is_excused_only_beside_a_majority_that_lets_it_keep_resources() -> None:
+    def has_two_holders(*faults: Entry, ignores_quorum: bool = True) -> bool:
+        deaf = [Entry(kind, 50, 200, "n1", peer) for kind in (Fault.CUT, Fault.LAN_CUT, Fault.ONE_WAY) for peer in ("n2", "n3")]
+        second = Entry(Seen.ADDRESS, 57, 200, "n2", "vip")
+        return Harm.TWO_HOLDERS in harms(*deaf, second, *faults, has_fencing=False, ignores_quorum=ignores_quorum)
+
+    assert not has_two_holders()
+    assert has_two_holders(ignores_quorum=False)
+    assert has_two_holders(Entry(Fault.POWER_OFF, 100, node="n3"))
+
+
 def pair_harms(*entries: Entry, **settings: object) -> set[Harm]:
     """Return what these entries break in a pair as `crm cluster init` makes it. n1 has started its service, and is reached."""
     defaults = {"serves_alone": True, "waits_for_all": True, "serves_after_lone_boot": True, "watched_address": "vip"}
