@@ -22,6 +22,8 @@ usage: crm cluster init [OPTIONS]
   -y, --yes                  do not ask for confirmation
   -n, --name NAME            name of the cluster (default hacluster)
   -i, --interface IF         interface or address for the traffic between the nodes; a second -i makes a second link
+  -M, --multi-heartbeats     make a second link in this host's other network
+  -I, --ipv6                 use IPv6 addresses for the links
   -A, --vip ADDRESS/PREFIX   the failover IP
       --routed-by DRIVER     tell the provider where it is (docs/clouds.md):
                              {", ".join(DRIVER_SYNTAX.values())}
@@ -50,9 +52,6 @@ _REPLACEMENT_HINTS: Mapping[str, str] = {
         ("--ocfs2-device", "--cluster-lvm2", "--mount-point", "ocfs2", "vgfs", "gfs2"), _UNSUPPORTED_STORAGE_OPTION_HINT
     ),
     **dict.fromkeys(("--qdevice", "qdevice"), _QUORUM_DEVICE_HINT),
-    "--multi-heartbeats": "-i IF -i IF makes two links",
-    "--multicast": "nodes use only unicast",
-    "--ipv6": "-i with an address of that kind",
     "admin": "crm configure primitive admin-ip IPaddr2 params ip=ADDRESS",
 }
 """For each unsupported crmsh option or stage, a hint about what to use instead."""
@@ -84,9 +83,9 @@ INIT_OPTIONS = (
     option("--ocfs2-device", "o", "ocfs2-device", takes="value"),
     option("--cluster-lvm2", "C", "cluster-lvm2"),
     option("--mount-point", "m", "mount-point", takes="value"),
-    option("--multi-heartbeats", "M", "multi-heartbeats"),
-    option("--multicast", "U", "multicast"),
-    option("--ipv6", "I", "ipv6"),
+    option("second-link", "M", "multi-heartbeats"),
+    option("multicast", "U", "multicast"),
+    option("ipv6", "I", "ipv6"),
 )
 _JOIN_OPTIONS = (
     _YES_OPTION,
@@ -171,6 +170,9 @@ class InitArguments:
     check: Mapping[str, str]
     is_agreed: bool
     routed_by: str = ""
+    is_ipv6: bool = False
+    wants_second_link: bool = False
+    wants_multicast: bool = False
 
 
 def parse_init_arguments(words: Sequence[str], default_name: str) -> InitArguments:
@@ -188,7 +190,19 @@ def parse_init_arguments(words: Sequence[str], default_name: str) -> InitArgumen
     nodes = tuple(node for value in given.values("node") for node in value.split())
     links = tuple(given.values("address"))
     name, vip = given.value("name", default_name), given.value("vip")
-    return InitArguments(name, vip, links, nodes, sbd, check, "yes" in given, given.value("routed-by"))
+    return InitArguments(
+        name,
+        vip,
+        links,
+        nodes,
+        sbd,
+        check,
+        is_agreed="yes" in given,
+        routed_by=given.value("routed-by"),
+        is_ipv6="ipv6" in given,
+        wants_second_link="second-link" in given,
+        wants_multicast="multicast" in given,
+    )
 
 
 class JoinArguments(NamedTuple):

@@ -213,7 +213,6 @@ def test_cluster_init_parses_the_command_line_options_of_crmsh(typed: str, meant
         ("qdevice --qnetd-hostname q", "corosync.conf"),
         ("--qnetd-hostname=q --qdevice-algo ffsplit -y", "docs/third-vote.md"),
         ("-o /dev/b -C", "crm script list"),
-        ("-M", "-i IF -i IF makes two links"),
         ("admin -A 192.0.2.9 -y", "crm configure primitive admin-ip"),
         ("csync2 -y", "crm cluster init does them all"),
         ("node1 node2", "crm cluster init -N HOST"),

@@ -34,8 +34,10 @@ from standfast.shell.hosts.own_networks import (
     choose_cluster_address,
     default_route_interface,
     interface_ipv4_address,
+    ipv6_link_address,
     own_addresses,
     own_networks,
+    second_link_address,
 )
 from standfast.shell.levels.corosync import read_cluster_config, read_corosync_conf
 
@@ -171,6 +173,17 @@ def create(
         _commit_initial_configuration(session, wanted, first, token)
     write(f"To undo this, run: crm cluster remove {quoted(name)}")
     return True
+
+
+def requested_links(arguments: InitArguments) -> tuple[str, ...]:
+    """Return the `links` for `create`: those of `-i`, completed as `-I` and `-M` ask. Raise Refused if that is ambiguous."""
+    links = arguments.links
+    if arguments.is_ipv6:
+        links = tuple(map(ipv6_link_address, links or ("",)))
+    if arguments.wants_second_link and len(links) < 2:
+        (first,) = _local_link_addresses(None if arguments.routed_by else _parse_failover_ip(arguments.vip), links)
+        links = (str(first.ip), second_link_address(first))
+    return links
 
 
 def _refuse_bad_options(first: InitialFailoverIp, cluster: str) -> None:

@@ -13,6 +13,8 @@ from standfast.base.report import Refused, error
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 SIOCGIFADDR, SIOCGIFNETMASK = 0x8915, 0x891B  # netdevice(7)
+IFA_F_TEMPORARY = 0x01  # linux/if_addr.h
+IPV6_ADDRESSES_PATH = "/proc/net/if_inet6"
 
 
 def own_networks() -> tuple[Interface, ...]:
@@ -72,13 +74,39 @@ def _local_ipv4_addresses() -> Iterator[ipaddress.IPv4Address]:
                 yield ipaddress.IPv4Address(address)
 
 
-def _global_ipv6_addresses() -> Iterator[Interface]:
+def _global_ipv6_addresses(only_interface: str = "", without_flags: int = 0) -> Iterator[Interface]:
     """Yield this host's global IPv6 addresses from /proc/net/if_inet6 (address, index, prefix length, scope, flags, name)."""
-    with contextlib.suppress(OSError), open("/proc/net/if_inet6", encoding="ascii") as table:
+    with contextlib.suppress(OSError), open(IPV6_ADDRESSES_PATH, encoding="utf-8", errors="replace") as table:
         for line in table:
-            address, _, length, scope, *_ = line.split()
-            if scope == "00":
+            address, _, length, scope, flags, name = line.split()
+            if scope == "00" and only_interface in ("", name) and not int(flags, 16) & without_flags:
                 yield ipaddress.IPv6Interface((int(address, 16), int(length, 16)))
+
+
+def ipv6_link_address(interface: str) -> str:
+    """Return the IPv6 address for cluster traffic on `interface`, or on this host if that is "". An IP address stands for itself.
+
+    Raise Refused unless there is exactly one. Temporary addresses do not count, because they change every day (RFC 8981).
+    """
+    with contextlib.suppress(ValueError):
+        return str(ipaddress.ip_address(interface))
+    found = [str(each.ip) for each in _global_ipv6_addresses(interface, IFA_F_TEMPORARY)]
+    where = interface or "this host"
+    if not found:
+        raise Refused(error("cluster.address", f"{where} has no global IPv6 address", "", "ip -6 address show scope global"))
+    if len(found) > 1:
+        what, why = "which address do the other hosts reach?", f"{where} has {', '.join(found)}"
+        raise Refused(error("cluster.address", what, why, "name one: crm cluster init --address ADDRESS"))
+    return found[0]
+
+
+def second_link_address(first: Interface) -> str:
+    """Return this host's address in its one other network of that IP version. Raise Refused if there are none or several."""
+    others = [str(each.ip) for each in own_networks() if each.version == first.version and each.network != first.network]
+    if len(others) != 1:
+        why = f"besides {first.ip}, this host has {', '.join(others) or 'no address in another network'}"
+        raise Refused(error("cluster.address", "which network is for the second link?", why, "name both: -i IF -i IF"))
+    return others[0]
 
 
 def choose_cluster_address(vip: Interface | None, requested_address: str) -> Interface:

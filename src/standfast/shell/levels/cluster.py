@@ -212,6 +212,7 @@ class ClusterLevel(Level):
             InitialFailoverIp,
             create,
             health_check_from_options,
+            requested_links,
         )
 
         wanted = parse_init_arguments(call.words, DEFAULT_CLUSTER_NAME)
@@ -226,7 +227,9 @@ class ClusterLevel(Level):
 
             require_valid_sbd_disks(sbd.disks)
         vip = InitialFailoverIp(wanted.vip, health_check_from_options(wanted.check), wanted.routed_by)
-        if not create(self.session, vip, wanted.links, wanted.name, is_agreed=is_agreed, nodes=wanted.nodes):
+        if wanted.wants_multicast:
+            self.output.warn("--multicast has no effect", "nodes use only unicast: leave it out")
+        if not create(self.session, vip, requested_links(wanted), wanted.name, is_agreed=is_agreed, nodes=wanted.nodes):
             return False
         # Look up the members, because an interrupted `cluster init` may already have added some of the requested nodes.
         members = self.cluster.configuration().node_names()

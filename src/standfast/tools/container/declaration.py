@@ -53,7 +53,10 @@ SECRET_HASH_ROUNDS = 100_000
 _NO_SBD = "SBD must reset the whole host, so it needs Standfast's packages there"
 _WHY_NOT_BY_OPTION_KEY = {
     "node": f"{NODES_VARIABLE} lists all nodes",
-    "address": f"{NODES_VARIABLE} gives each node's addresses; ADDRESS+ADDRESS makes two links",
+    **dict.fromkeys(
+        ("address", "ipv6", "second-link"), f"{NODES_VARIABLE} gives each node's addresses; ADDRESS+ADDRESS makes two links"
+    ),
+    "multicast": "nodes use only unicast",
     **dict.fromkeys(("disk", "diskless", "watchdog"), _NO_SBD),
 }
 """The options of `init` that cannot be declared, with the reason."""
@@ -284,10 +287,12 @@ def _mounted_secrets(
 def _option_words(variable: str, value: str, verbatim: str = "") -> list[str]:
     """Return the words of init's command line for which a variable stands. They hold `verbatim`, if that is given."""
     option, word = OPTION_BY_VARIABLE[variable], "--" + variable.removeprefix(PREFIX).lower().replace("_", "-")
+    if not option.takes and not flag_of(variable, value):
+        return []
     if why := _WHY_NOT_BY_OPTION_KEY.get(option.key):
         raise Refused(error("container.variable", f"{variable} cannot be used in a container", why, "remove it"))
     if not option.takes:
-        return [word] if flag_of(variable, value) else []
+        return [word]
     if "\n" in value:
         raise variable_error(variable, value, "it has several lines", "write it on one line")
     if variable == CHECK_VARIABLE:

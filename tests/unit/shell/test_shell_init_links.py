@@ -1,0 +1,73 @@
+"""Tests of crmsh's options `-I`, `-M` and `-U`, with which `crm cluster init` chooses the addresses of the links."""
+
+from __future__ import annotations
+
+import ipaddress
+from pathlib import Path
+
+import pytest
+
+from standfast.base.report import Refused
+from standfast.shell.crmsh_options import parse_init_arguments
+from standfast.shell.hosts import create_cluster, own_networks
+from tests.unit.shell.shell_rig import Shell
+
+IPV6_ADDRESSES = """\
+20010db8000100000000000000000007 02 40 00 80     eth0
+20010db80001000011112222333344ff 02 40 00 01     eth0
+fe800000000000000000000000000007 02 40 20 80     eth0
+20010db8000200000000000000000007 03 40 00 80     eth1
+"""
+"""eth0 has a permanent, a temporary and a link-local address."""
+
+
+@pytest.fixture(autouse=True)
+def ipv4_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    by_interface = {"eth0": "192.0.2.7/24", "eth1": "198.51.100.7/24"}
+    (tmp_path / "if_inet6").write_text(IPV6_ADDRESSES)
+    monkeypatch.setattr(own_networks, "IPV6_ADDRESSES_PATH", str(tmp_path / "if_inet6"))
+    monkeypatch.setattr(
+        own_networks,
+        "primary_ipv4_addresses",
+        lambda only="": (ipaddress.ip_interface(address) for name, address in by_interface.items() if only in ("", name)),
+    )
+    monkeypatch.setattr(own_networks, "_gateways", lambda: [ipaddress.ip_address("192.0.2.1")])
+    return by_interface
+
+
+def links(typed: str) -> str:
+    return " ".join(create_cluster.requested_links(parse_init_arguments(typed.split(), "c")))
+
+
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("-i eth1", "eth1"),
+        ("-I -i eth0", "2001:db8:1::7"),
+        ("-I -i eth1 -i eth0", "2001:db8:2::7 2001:db8:1::7"),
+        ("-I -M -i eth0", "2001:db8:1::7 2001:db8:2::7"),
+        ("-M", "192.0.2.7 198.51.100.7"),
+        ("-M -i eth1", "198.51.100.7 192.0.2.7"),
+        ("-M -A 198.51.100.9", "198.51.100.7 192.0.2.7"),
+        ("-M -i eth1 -i eth0", "eth1 eth0"),
+    ],
+)
+def test_links_get_the_addresses_that_the_options_ask_for(typed: str, expected: str) -> None:
+    assert links(typed) == expected
+
+
+@pytest.mark.parametrize(
+    ("typed", "said"),
+    [("-I", "this host has 2001:db8:1::7, 2001:db8:2::7"), ("-I -i eth2", "eth2 has no global IPv6"), ("-M", "172.17.0.1")],
+)
+def test_link_without_one_clear_address_is_refused(ipv4_addresses: dict[str, str], typed: str, said: str) -> None:
+    ipv4_addresses["docker0"] = "172.17.0.1/16"
+    with pytest.raises(Refused, match=said):
+        links(typed)
+
+
+def test_multicast_causes_a_warning_and_the_cluster_is_still_created(monkeypatch: pytest.MonkeyPatch) -> None:
+    created = []
+    monkeypatch.setattr(create_cluster, "create", lambda _session, _vip, links, *_, **__: created.append(links))
+    assert "nodes use only unicast" in Shell().run("cluster", "init", "-U", "-i", "eth1", "-y")[2]
+    assert created == [("eth1",)]
