@@ -25,8 +25,10 @@ from standfast.executor.agent_metadata import Action
 
 ADVISED_OPERATIONS = ("monitor", "start", "stop", "promote", "demote")
 _ROLE_BY_OLD_NAME = {"Master": "Promoted", "Slave": "Unpromoted"}
-_RESOURCE_PAIR_BY_KEYWORD = {"order": ("first", "then"), "colocation": ("with-rsc", "rsc")}
-"""The attributes with which a constraint names the resource that leads, and the one that depends on it."""
+_WARNING_BY_CLONE_ATTRIBUTE = {
+    "promotable": ("crm.not-promotable", "will never be promoted"),
+    "interleave": ("crm.not-interleaved", "will wait for all instances of any clone that it depends on"),
+}
 
 
 class CompletionChoices(NamedTuple):
@@ -51,12 +53,12 @@ def complete_definition(
             reports += _warn_of_missing_monitor(element, agents)
     elif definition.keyword == "clone" and (primitive := _cloned_primitive(configuration, element)) is not None:
         can_promote = {"promote", "demote"} <= {action.name for action in _advised_actions(primitive, agents)}
+        advised = ("promotable", "interleave") if can_promote else ("interleave",)
         if choices.clones:
-            _add_meta_attributes(element, ("promotable", "interleave") if can_promote else ("interleave",))
-        elif choices.clones is None and can_promote and not _has_meta_attribute(configuration, element, "promotable"):
-            reports.append(_never_promoted_warning(definition.ident))
-    elif definition.keyword in _RESOURCE_PAIR_BY_KEYWORD and choices.clones is None:
-        reports += _warn_if_not_interleaved(configuration, definition)
+            _add_meta_attributes(element, advised)
+        elif choices.clones is None:
+            lacking = [name for name in advised if not _has_meta_attribute(configuration, element, name)]
+            reports += [_lacking_attribute_warning(definition.ident, name) for name in lacking]
     return replace(definition, element=element), tuple(reports)
 
 
@@ -138,19 +140,8 @@ def _add_meta_attributes(clone: Element, names: tuple[str, ...]) -> None:
         etree.SubElement(holder, "nvpair", name=name, value="true")
 
 
-def _never_promoted_warning(clone_id: str) -> Report:
-    remedy = f"crm resource meta {quoted(clone_id)} set promotable true, or from now on: crm options set core.complete_clones yes"
-    return warning("crm.not-promotable", f"{clone_id} will never be promoted", "crmsh 5 would add promotable=true", remedy)
-
-
-def _warn_if_not_interleaved(configuration: Configuration, constraint: Definition) -> Iterator[Report]:
-    """Warn about a constraint between two clones, which is where `interleave` makes a difference."""
-    names = (constraint.element.get(attribute) or "" for attribute in _RESOURCE_PAIR_BY_KEYWORD[constraint.keyword])
-    leading, dependent = map(configuration.find_resource, names)
-    if leading is None or dependent is None or leading.tag not in ("clone", "master") or dependent.tag != "clone":
-        return
-    if dependent.find("primitive") is not None and not _has_meta_attribute(configuration, dependent, "interleave"):
-        name = dependent.get("id")
-        what = f"each instance of {name} depends on all instances of {leading.get('id')}"
-        remedy = f"crm resource meta {quoted(name)} set interleave true"
-        yield warning("crm.not-interleaved", what, "crmsh 5 would have added interleave=true", remedy)
+def _lacking_attribute_warning(clone_id: str, name: str) -> Report:
+    code, consequence = _WARNING_BY_CLONE_ATTRIBUTE[name]
+    remedy = f"crm resource meta {quoted(clone_id)} set {quoted(name)} true"
+    remedy += ", or from now on: crm options set core.complete_clones yes"
+    return warning(code, f"{clone_id} {consequence}", f"crmsh 5 would add {name}=true", remedy)

@@ -43,7 +43,10 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
     "clone": KeywordPage(
         "a resource or group that runs on several nodes at once",
         "clone ID RSC [meta NAME=VALUE...]",
-        ("clone ping-everywhere ping", "clone db-clone db meta promotable=true notify=true"),
+        (
+            "clone ping-everywhere ping meta interleave=true",
+            "clone db-clone db meta promotable=true interleave=true notify=true",
+        ),
         "With promotable=true one of the instances is promoted.",
     ),
     "ms": KeywordPage(

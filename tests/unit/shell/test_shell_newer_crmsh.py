@@ -52,7 +52,10 @@ def test_statements_stay_as_typed_by_default_but_cause_warnings() -> None:
 
 @pytest.mark.parametrize(
     ("options", "operation", "meta"),
-    [("", " op monitor interval=5s", " meta promotable=false"), ("has_ra_advised_op = no\ncomplete_clones = no", "", "")],
+    [
+        ("", " op monitor interval=5s", " meta promotable=false interleave=false"),
+        ("has_ra_advised_op = no\ncomplete_clones = no", "", ""),
+    ],
 )
 def test_explicit_choice_causes_no_warning(crm_conf: Path, options: str, operation: str, meta: str) -> None:
     crm_conf.write_text(f"[core]\n{options}\n")
@@ -83,9 +86,8 @@ def test_complete_clones_alone_adds_no_operations(crm_conf: Path) -> None:
 
 
 @pytest.mark.parametrize(("meta", "is_warned"), [("", True), (" meta interleave=false", False)])
-def test_order_between_clones_without_interleave_causes_a_warning(meta: str, is_warned: bool) -> None:
-    clones = f"primitive a Dummy\nprimitive b Dummy\nclone as a\nclone bs b{meta}\n"
-    _, warnings = typed(f"property stonith-enabled=false\n{clones}order o Mandatory: as bs\n")
+def test_clone_without_interleave_causes_a_warning_even_if_its_constraints_come_later(meta: str, is_warned: bool) -> None:
+    _, warnings = typed(f"property stonith-enabled=false\nprimitive b Dummy\nclone bs b{meta}\n")
     assert ("crm resource meta bs set interleave true" in warnings) == is_warned
 
 
