@@ -78,13 +78,14 @@ def set_or_add_nvpair(
     the attribute set that `selector` names, which is created if needed. `make_unique_id` turns the proposed id of the new
     nvpair into a unique one.
 
-    A meta attribute that exists only under rules is added too, unless the selector chooses it by an id. It would otherwise apply
-    only while those rules pass.
+    A meta attribute or cluster option that exists only under rules is added too, unless the selector chooses it by an id. It
+    would otherwise apply only while those rules pass.
     """
     for pair in matches:
         pair.set("value", value)
     is_chosen = bool(selector.pair_id) or any(pair.xpath("string(../@id)") == selector.set_id for pair in matches)
-    if matches and (is_chosen or selector.kind != "meta_attributes" or not all(map(_is_under_rule, matches))):
+    is_option = selector.kind in ("meta_attributes", "cluster_property_set")
+    if matches and (is_chosen or not is_option or not all(map(_is_under_rule, matches))):
         return ChangedNvpair(owner, matches[0])
     set_id = selector.set_id or _id_of_set_without_rule(owner, selector.kind)
     holder = next((each for each in owner.iterchildren(selector.kind) if each.get("id") == set_id), None)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
 from lxml import etree
@@ -27,6 +28,7 @@ from standfast.base.unknown_names import no_such_node, no_such_resource
 from standfast.compat.xml_text import location_of_option_set
 from standfast.crm_language.configuration import Configuration, outermost_container, parent_resource, used_ids
 from standfast.crm_language.resource_attributes import AttributeSelector, delete_nvpair, matching_nvpairs, set_or_add_nvpair
+from standfast.crm_language.statement_parser import Definition
 
 META_ATTRIBUTES_TAG = "meta_attributes"
 INSTANCE_ATTRIBUTES_TAG = "instance_attributes"
@@ -64,8 +66,7 @@ def get_attribute(element: etree._Element, set_tag: str, name: str) -> str | Non
 
 def set_attribute(configuration: Configuration, element: etree._Element, set_tag: str, name: str, value: str) -> etree._Element:
     """Update the attribute in every set of the element that has it. If none has it, add it to the first set without a rule."""
-    plain = (found for found in element.iterchildren(set_tag) if found.find("rule") is None and found.get("id-ref") is None)
-    set_id = next((found.get("id") for found in plain), None) or unused_xml_id(configuration, f"{element.get('id')}-{set_tag}")
+    set_id = _id_of_set_without_rule(configuration, element, set_tag, f"{element.get('id')}-{set_tag}")
     found = matching_nvpairs(element, AttributeSelector(set_tag, name))
     return set_or_add_nvpair(
         element, found, AttributeSelector(set_tag, name, set_id), value, partial(unused_xml_id, configuration)
@@ -75,13 +76,47 @@ def set_attribute(configuration: Configuration, element: etree._Element, set_tag
 def set_cluster_property(configuration: Configuration, name: str, value: str) -> None:
     """Set the cluster option `name` to `value` in every property set that has the option, under its old or its new name.
 
-    If no set has the option, add it to the set with the highest precedence.
+    If no set without a rule has the option, add it to the set with the highest precedence, unless that has a rule.
     """
     section, place = configuration.section("crm_config"), location_of_option_set("crm_config")
     found = [pair for each in names_of_option(name) for pair in matching_nvpairs(section, AttributeSelector(place.set_tag, each))]
+    set_id = place.set_id
+    if section.find(f"{place.set_tag}[@id='{set_id}']/rule") is not None:
+        set_id = _id_of_set_without_rule(configuration, section, place.set_tag, set_id)
     set_or_add_nvpair(
-        section, found, AttributeSelector(place.set_tag, name, place.set_id), value, partial(unused_xml_id, configuration)
+        section, found, AttributeSelector(place.set_tag, name, set_id), value, partial(unused_xml_id, configuration)
     )
+
+
+def definitions_that_let_options_apply(configuration: Configuration, typed: Definition) -> list[Definition]:
+    """Return the statements without which an option of `typed` would have no effect, although `configuration` includes it.
+
+    `typed` is a `property`, `rsc_defaults` or `op_defaults` statement that has neither an id nor a rule. Its options went into
+    the usual set, which may have a rule, or be overridden by another set.
+    """
+    tag = str(typed.element.tag)
+    section = next(item.element.getparent() for item in configuration.objects() if item.keyword == typed.keyword)
+    assert section is not None
+    plain = _sets_without_rule(section, tag)
+    in_effect = merge_attribute_sets(plain)
+    elements: dict[str, etree._Element] = {}
+    for pair in typed.element.iterchildren("nvpair"):
+        name, value = pair.get("name") or "", pair.get("value")
+        if value is None or value.lower() == "#default" or in_effect.get(name) == value:
+            continue
+        set_ids = [each.get("id") or "" for each in plain if merge_attribute_sets([each]).get(name, value) != value]
+        for set_id in set_ids or [_id_of_set_without_rule(configuration, section, tag, typed.ident)]:
+            etree.SubElement(elements.setdefault(set_id, etree.Element(tag, id=set_id)), "nvpair", name=name, value=value)
+    return [replace(typed, ident=set_id, element=element) for set_id, element in elements.items()]
+
+
+def _sets_without_rule(owner: etree._Element, set_tag: str) -> list[etree._Element]:
+    return [found for found in owner.iterchildren(set_tag) if found.find("rule") is None and found.get("id-ref") is None]
+
+
+def _id_of_set_without_rule(configuration: Configuration, owner: etree._Element, set_tag: str, new_id: str) -> str:
+    """Return the id of the owner's first set without a rule. If it has none, return an unused id that is like `new_id`."""
+    return next((found.get("id") for found in _sets_without_rule(owner, set_tag)), None) or unused_xml_id(configuration, new_id)
 
 
 def remove_attribute(element: etree._Element, set_tag: str, name: str) -> etree._Element | None:

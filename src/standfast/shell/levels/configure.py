@@ -156,6 +156,8 @@ class ConfigureLevel(Level):
             if output.is_interactive or self.session.is_one_line or refused.reports[0].code != "crm.no-resource":
                 raise
             self.edit.defer_definition(definition)
+        if keyword in PROPERTY_SET_KEYWORDS and _is_meant_for_any_set(definition, call.words[0]):
+            self._let_options_apply(definition)
         # Report the new object's faults at once, so that the user can fix them before the commit.
         if output.is_interactive and not self.session.is_one_line:
             from standfast.shell.editing.configuration_faults import problems_of_new_object
@@ -165,6 +167,14 @@ class ConfigureLevel(Level):
                 remedy = f"did you mean {near}?" if near else report.remedy
                 output.say(report._replace(severity=Severity.WARNING, remedy=remedy))
         return True
+
+    def _let_options_apply(self, typed: Definition) -> None:
+        from standfast.shell.editing.configuration_attributes import definitions_that_let_options_apply
+
+        for further in definitions_that_let_options_apply(self.edit.now, typed):
+            names = ", ".join(pair.get("name") or "" for pair in further.element)
+            self.output.print_reports(self.edit.add(further))
+            self.output.info(f"also set in {further.ident}, because {typed.ident} has a rule or is overridden: {names}")
 
     def _without_missing_members(self, definition: Definition) -> Definition:
         """Drop nonexistent members from a group or tag definition if --force is set, and return the definition."""
@@ -617,3 +627,9 @@ class ConfigureLevel(Level):
 
     def _running_resources(self, names: Sequence[str]) -> frozenset[str]:
         return commit_checks.resources_stopped_by_deletion(self.session, self.edit, names)
+
+
+def _is_meant_for_any_set(options: Definition, first_word: str) -> bool:
+    """Return True if a statement such as `property` gives only options: neither the id of their set, nor a rule or a score."""
+    has_only_options = options.element.keys() == ["id"] and options.element.find("rule") is None
+    return has_only_options and options.ident == DEFAULT_ID_BY_KEYWORD[options.keyword] and options.ident not in first_word
