@@ -98,7 +98,7 @@ _JOIN_OPTIONS = (
 _REMOVE_OPTIONS = (
     _YES_OPTION,
     *_IGNORED_OPTIONS,
-    option("yes", "F", "force"),
+    option("force", "F", "force"),
     option("member", "c", "cluster-node", takes="value"),
     option("--qdevice", "qdevice"),
 )
@@ -213,14 +213,11 @@ class JoinArguments(NamedTuple):
     is_replacing: bool
     watchdog: str = ""
     is_agreed: bool = False
+    interfaces: tuple[str, ...] = ()
 
 
 def parse_join_arguments(words: Sequence[str], usage: str) -> JoinArguments:
-    """Parse the arguments of `cluster join`. Raise Refused if they are invalid.
-
-    crmsh's option `-i` (interface) is accepted but ignored. For each link, the joining host picks its address in
-    the other nodes' network.
-    """
+    """Parse the arguments of `cluster join`. Raise Refused if they are invalid."""
     given = parse_options(words, _JOIN_OPTIONS)
     if given.rest and given.rest[0] in CRMSH_JOIN_STAGES and "member" in given:
         what = f"{given.rest[0]} is not a separate stage here"
@@ -232,14 +229,24 @@ def parse_join_arguments(words: Sequence[str], usage: str) -> JoinArguments:
     if len(given.rest) > (0 if "member" in given else 1):
         raise Refused(error("shell.usage", "wrong usage", "", f"usage: {usage}"))
     member = _host_from_cluster_node_option(given)
-    return JoinArguments("".join(given.rest), member, "replace" in given, given.value("watchdog"), "yes" in given)
+    interfaces = tuple(given.values("address"))
+    return JoinArguments("".join(given.rest), member, "replace" in given, given.value("watchdog"), "yes" in given, interfaces)
 
 
-def parse_remove_arguments(words: Sequence[str]) -> tuple[tuple[str, ...], bool]:
-    """Parse the arguments of `cluster remove`. Return the nodes, and whether to skip confirmation. Raise Refused if invalid."""
+class RemoveArguments(NamedTuple):
+    """The parsed arguments of `cluster remove`."""
+
+    names: tuple[str, ...]
+    is_agreed: bool
+    is_forced: bool
+
+
+def parse_remove_arguments(words: Sequence[str]) -> RemoveArguments:
+    """Parse the arguments of `cluster remove`. Raise Refused if they are invalid."""
     given = parse_options(words, _REMOVE_OPTIONS)
     _refuse_unsupported_options([key for key, _ in given.given])
-    return tuple(dict.fromkeys([*given.rest, *filter(None, [_host_from_cluster_node_option(given)])])), "yes" in given
+    names = tuple(dict.fromkeys([*given.rest, *filter(None, [_host_from_cluster_node_option(given)])]))
+    return RemoveArguments(names, "yes" in given, "force" in given)
 
 
 def _host_from_cluster_node_option(parsed_options: ParsedOptions) -> str:

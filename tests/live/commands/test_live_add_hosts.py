@@ -31,6 +31,9 @@ def test_one_command_adds_or_removes_hosts_in_a_cluster_with_two_links() -> None
         assert "belongs to a cluster" in one.type("crm cluster add node-3", check=False)
 
         one.type("crm cluster remove node-2 node-3 -y")
+        assert (
+            two.type("ls /var/lib/standfast /var/lib/pacemaker/cib/cib.xml 2>/dev/null", check=False) == "/var/lib/standfast:\n"
+        )
         wait_until("node-1 alone", lambda: online(one) == ["node-1"], 20)
         wait_until("the address is served", lambda: one.holds(VIP), 20)
         for _ in range(2):

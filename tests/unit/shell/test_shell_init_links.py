@@ -1,7 +1,8 @@
-"""Tests of crmsh's options `-I`, `-M` and `-U`, with which `crm cluster init` chooses the addresses of the links."""
+"""Tests of crmsh's options `-i`, `-I`, `-M` and `-U`, which choose the links in `crm cluster init` and `join`."""
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import pytest
 
 from standfast.base.report import Refused
 from standfast.shell.crmsh_options import parse_init_arguments
-from standfast.shell.hosts import create_cluster, own_networks
+from standfast.shell.hosts import cluster_members, create_cluster, own_networks
 from tests.unit.shell.shell_rig import Shell
 
 IPV6_ADDRESSES = """\
@@ -64,6 +65,26 @@ def test_link_without_one_clear_address_is_refused(ipv4_addresses: dict[str, str
     ipv4_addresses["docker0"] = "172.17.0.1/16"
     with pytest.raises(Refused, match=said):
         links(typed)
+
+
+@pytest.mark.parametrize(
+    ("interfaces", "member", "is_refused"),
+    [
+        ("eth0", "192.0.2.1", False),
+        ("eth1 eth0", "192.0.2.1", False),
+        ("eth1", "2001:db8:2::1", False),
+        ("eth0", "203.0.113.1", False),
+        ("nosuch", "192.0.2.1", False),
+        ("eth1", "192.0.2.1", True),
+        ("198.51.100.7", "203.0.113.1", True),
+    ],
+)
+def test_join_is_refused_if_the_traffic_would_avoid_the_named_interfaces(
+    monkeypatch: pytest.MonkeyPatch, interfaces: str, member: str, is_refused: bool
+) -> None:
+    monkeypatch.setattr(cluster_members, "source_address_for", lambda _member: "192.0.2.7")
+    with pytest.raises(Refused, match="has no link on") if is_refused else contextlib.nullcontext():
+        cluster_members._refuse_interfaces_without_a_link(interfaces.split(), [member])
 
 
 def test_multicast_causes_a_warning_and_the_cluster_is_still_created(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,12 +11,35 @@ from standfast.base.report import Refused, error
 from standfast.config.corosync_conf_edit import without_node
 from standfast.host import sbd_command
 from standfast.host.sbd_host import CLUSTERLABS_WATCHER, STANDFAST_WATCHER
-from standfast.shell.hosts import all_nodes, node_services, remove_nodes, sbd_setup
+from standfast.shell.hosts import all_nodes, node_services, pacemaker_files, remove_nodes, sbd_setup
+from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.shell.levels import cluster as level_cluster
 from standfast.shell.levels import corosync as level_corosync
 from tests.unit.shell.shell_rig import EMPTY, FakeManager, Shell
 
 NODES = "".join(f"node {{\nring0_addr: 192.0.2.{n}\nnodeid: {2886729728 + 10 * n}\n}}\n" for n in (1, 2))
+
+
+class Ssh:
+    """Stands in for ssh: records the commands, and answers `cat` with `their_conf`. Without that, no host is reachable."""
+
+    def __init__(self) -> None:
+        self.their_conf = ""
+        self.commands: list[str] = []
+
+    def run(self, nodes: tuple[str, ...], _local: str, command: str) -> list[NodeResult]:
+        if not command.startswith("cat"):
+            self.commands.append(f"{nodes[0]}: {command}")
+        return [NodeResult(nodes[0], 0 if self.their_conf else 255, self.their_conf.encode(), "")]
+
+
+@pytest.fixture(autouse=True)
+def ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Ssh:
+    fake = Ssh()
+    monkeypatch.setattr(remove_nodes, "run_command_on_nodes", fake.run)
+    monkeypatch.setattr(pacemaker_files, "REMOTE_KEY", tmp_path / "remote-key")
+    monkeypatch.setattr(pacemaker_files, "CIB_FOLDER", tmp_path / "cib")
+    return fake
 
 
 @pytest.fixture
@@ -52,6 +75,51 @@ def test_listed_node_that_never_joined_is_removed(conf: Path, monkeypatch: pytes
     shell.manager.refusals["node.forget"] = Refused(error("api.no-such-node", 'Node "new" is not a cluster node'))
     assert shell.run("cluster", "remove", "new")[:2] == (True, "new is no longer a node of this cluster.\n")
     assert "192.0.2.3" not in conf.read_text()
+
+
+@pytest.mark.parametrize(
+    ("edit", "is_reset"), [(("", ""), True), (("name: test", "name: other"), False), (("192.0.2.2", "192.0.2.9"), False)]
+)
+def test_removed_host_is_reset_over_ssh_only_if_it_still_is_that_node(
+    conf: Path, ssh: Ssh, monkeypatch: pytest.MonkeyPatch, edit: tuple[str, str], is_reset: bool
+) -> None:
+    monkeypatch.setattr(remove_nodes, "_is_member", lambda _node: False)
+    monkeypatch.setattr(remove_nodes, "replace_corosync_conf_on_members", lambda _session, text: conf.write_text(text))
+    ssh.their_conf = conf.read_text().replace(*edit)
+    good, _, err = Shell().run("cluster", "remove", "test-node-2")
+    assert good
+    assert ssh.commands == ["test-node-2: crm --force cluster remove test-node-2"] * is_reset
+    assert ("Run there: crm --force cluster remove test-node-2" in err) != is_reset
+
+
+@pytest.mark.parametrize("typed", ["cluster remove test-node-1", "node delete test-node-1"])
+def test_running_node_removes_itself_through_another_node_only_by_force(
+    conf: Path, ssh: Ssh, monkeypatch: pytest.MonkeyPatch, typed: str
+) -> None:
+    monkeypatch.setattr(remove_nodes.cluster_members, "host_name", lambda: "test-node-1")
+    monkeypatch.setattr(remove_nodes.cluster_members, "reset_host", lambda _session: conf.unlink())
+    monkeypatch.setattr(remove_nodes, "is_engine_running", lambda: True)
+    ssh.their_conf = conf.read_text()
+    shell = Shell()
+    shell.run(*typed.split())
+    assert ssh.commands == []
+    shell = Shell()
+    shell.session.options.is_forced = True
+    assert shell.run(*typed.split())[0]
+    assert (ssh.commands, conf.exists()) == (["test-node-2: crm cluster remove test-node-1 --yes"], False)
+
+
+def test_remote_key_and_copies_of_the_cib_are_set_aside_and_only_the_key_returns(tmp_path: Path) -> None:
+    (tmp_path / "cib").mkdir()
+    for name in ("remote-key", "cib/cib.xml", "cib/cib-3.raw", "cib/shadow.draft"):
+        (tmp_path / name).write_text(name)
+    pacemaker_files.set_pacemaker_files_aside(Shell().session.output)
+    assert not (tmp_path / "remote-key").exists()
+    assert sorted(path.name for path in tmp_path.glob("cib.before-*/*")) == ["cib-3.raw", "cib.xml"]
+
+    pacemaker_files.restore_remote_key()
+    assert (tmp_path / "remote-key").read_text() == "remote-key"
+    assert [path.name for path in (tmp_path / "cib").iterdir()] == ["shadow.draft"]
 
 
 def shell_with_db_on_node_2() -> Shell:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import getpass
+import ipaddress
 import os
 import re
 import select
@@ -48,7 +49,8 @@ from standfast.shell.hosts import node_services
 from standfast.shell.hosts.cluster_ports import close_cluster_ports, open_cluster_ports, open_probe_ports
 from standfast.shell.hosts.node_services import NODE_SYSTEMD_UNITS, control_systemd_unit, run_systemctl
 from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes
-from standfast.shell.hosts.own_networks import own_addresses, own_networks
+from standfast.shell.hosts.own_networks import addresses_of_interface, own_addresses, own_networks
+from standfast.shell.hosts.pacemaker_files import restore_remote_key
 from standfast.shell.levels.corosync import is_two_node, read_cluster_config, require_host_in_a_cluster
 from standfast.shell.shell_output import Output, unreadable_file_error, unwritable_file_error
 
@@ -162,6 +164,7 @@ def write_config_and_start(session: CommandContext, corosync_conf: str, authkey:
             if data:
                 os.makedirs(os.path.dirname(path), exist_ok=True)
                 write_file(path, data, mode, follows_link=True)
+        restore_remote_key()
         os.makedirs(os.path.dirname(LOG_FILE), exist_ok=True)
         os.makedirs(STATE_DIR, mode=0o750, exist_ok=True)
         Path(STATE_DIR, UNFINISHED_SETUP_FILE).touch()
@@ -287,12 +290,19 @@ DATAGRAM_BYTES_MAX = 65_535
 
 
 def join_cluster(
-    session: CommandContext, token_file: str, member: str = "", *, is_replacing: bool, is_agreed: bool = False
+    session: CommandContext,
+    token_file: str,
+    member: str = "",
+    *,
+    is_replacing: bool,
+    is_agreed: bool = False,
+    interfaces: Sequence[str] = (),
 ) -> bool:
     """Join a cluster using an invitation token.
 
     The token is fetched from `member` over ssh if that is given. Otherwise it is read from `token_file`, standard input
     or a prompt. If `is_agreed` is set, a failover IP with an unusual prefix causes only a warning.
+    `interfaces` are those on which the user expects the cluster's traffic.
     """
     known = _node_addresses_if_join_interrupted()
     if not known:
@@ -306,6 +316,7 @@ def join_cluster(
     if known:
         stop_leftover_daemons()  # Free the cluster's UDP port, which a daemon from an earlier join attempt may still hold.
     refuse_if_host_cannot_be_a_node()
+    _refuse_interfaces_without_a_link(interfaces, [address for address, _ in token.addresses])
     package = request_admission(session.output, token, is_replacing=is_replacing, is_agreed=is_agreed)
     if package is None:
         return False
@@ -317,6 +328,20 @@ def join_cluster(
         remedy = f"repair the cause and run this again, or on a member: crm cluster remove {quoted(package.node)}"
         raise Refused(*refused.reports, error("join.unfinished", f"{package.node} is listed, but offline", "", remedy)) from None
     return _finish_join(session)
+
+
+def _refuse_interfaces_without_a_link(interfaces: Sequence[str], member_addresses: Sequence[str]) -> None:
+    """Raise Refused if the cluster's traffic would use none of `interfaces`. The member's networks decide which it uses."""
+    own = [address for interface in interfaces for address in addresses_of_interface(interface)]
+    is_used = any(
+        ipaddress.ip_address(member) in address.network or source_address_for(member) == str(address.ip)
+        for member in member_addresses
+        for address in own
+    )
+    if own and not is_used:
+        what = f"the cluster has no link on {' or '.join(interfaces)}"
+        why = f"its member has {', '.join(member_addresses)}, which this host reaches through another interface"
+        raise Refused(error("join.interface", what, why, "leave -i out, or name that interface"))
 
 
 def request_admission(output: Output, token: JoinToken, *, is_agreed: bool, is_replacing: bool = False) -> JoinPackage | None:

@@ -43,6 +43,12 @@ def interface_ipv4_address(interface: str) -> str:
     return str(found.ip)
 
 
+def addresses_of_interface(interface: str) -> tuple[Interface, ...]:
+    """Return the addresses of `own_networks` that are on an interface, which may also be named by such an address."""
+    found = (*primary_ipv4_addresses(interface), *_global_ipv6_addresses(interface))
+    return tuple(each for each in own_networks() if each in found or str(each.ip) == interface)
+
+
 def _interfaces() -> list[str]:
     """Return the names of this host's network interfaces, read from /proc/net/dev.
 

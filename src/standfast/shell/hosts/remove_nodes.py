@@ -4,12 +4,14 @@ A running node is removed in four steps: its resources move away, it leaves, cor
 The second step cannot be undone, so everything that could refuse a later step is checked before the first. An interrupted
 removal is completed by running the command again.
 
-With `crm --force`, a stopped host removes itself. It then forgets the cluster, but the other nodes still list it.
+With `--force`, a host removes itself. If it runs, it asks another node over ssh to do that. If it is stopped, it only forgets
+the cluster, and the other nodes still list it. As in crmsh, each removed host is made to forget the cluster, if ssh reaches it.
 """
 
 from __future__ import annotations
 
 import contextlib
+import os
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
@@ -18,17 +20,20 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.status_reply import ResourceJson
 from standfast.client.daemon_connection import Connection, engine_status
+from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import ClusterConfig, NodeConfig
 from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_node, without_node
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.hosts import cluster_members
-from standfast.shell.hosts.other_nodes import is_engine_running, replace_corosync_conf_on_members
+from standfast.shell.hosts.other_nodes import is_engine_running, replace_corosync_conf_on_members, run_command_on_nodes
+from standfast.shell.hosts.pacemaker_files import set_pacemaker_files_aside
 from standfast.shell.levels.corosync import node_id_of, parse_conf_without_dns, read_corosync_conf
 from standfast.shell.wait_for_cluster import wait_until_idle
 
 EXPELLED_NODE_LEAVE_TIMEOUT_S = 30.0
 """How long a node has to leave. With a third vote, the remaining node first waits for the server's answer."""
+_REMOVED_CONFIG_FILE = f"{CONFIG_FILE}.removed"
 
 
 class _Removal(NamedTuple):
@@ -39,10 +44,13 @@ class _Removal(NamedTuple):
     conf_after: str
 
 
-def remove_nodes(session: CommandContext, names: Sequence[str], *, is_agreed: bool) -> bool:
+def remove_nodes(session: CommandContext, names: Sequence[str], *, is_agreed: bool, is_forced: bool) -> bool:
     """Remove nodes one at a time, after validating all names. If `is_agreed` is set, do not ask for confirmation."""
-    if len(names) == 1 and _is_this_host(names[0]) and session.options.is_forced and _is_stopped_member():
-        return _forget_cluster(session)
+    if len(names) == 1 and _is_this_host(names[0]) and is_forced:
+        if _is_stopped_member():
+            return _forget_cluster(session)
+        if other := _other_online_node(session):
+            return _leave_through(session, other)
     listed = [name for name in names if not _is_removal_unfinished(session, name)]
     if len(names) == len(listed) == 1 and _is_only_node(names[0]):
         return _undo_init(session, is_agreed=is_agreed)
@@ -76,11 +84,38 @@ def _undo_init(session: CommandContext, *, is_agreed: bool) -> bool:
 
 
 def _is_stopped_member() -> bool:
-    return parse_conf_without_dns(read_corosync_conf()).own.engine == "embedded" and not is_engine_running()
+    """Return True if this host's engine is stopped, also if it has left after a removal and set corosync.conf aside."""
+    has_left = os.path.exists(_REMOVED_CONFIG_FILE) and not os.path.exists(CONFIG_FILE)
+    return (has_left or _has_embedded_engine()) and not is_engine_running()
+
+
+def _has_embedded_engine() -> bool:
+    return parse_conf_without_dns(read_corosync_conf()).own.engine == "embedded"
+
+
+def _other_online_node(session: CommandContext) -> str:
+    """Return the name of another node that could remove this one, or "" if there is none."""
+    if not _has_embedded_engine():
+        return ""
+    nodes = session.cluster.status()["situation"]["nodes"]
+    online = (str(node["name"]) for node in nodes if node["kind"] == "member" and node["online"])
+    return next((name for name in online if not _is_this_host(name)), "")
+
+
+def _leave_through(session: CommandContext, other: str) -> bool:
+    """Let the node `other` remove this one. A node that has left could not change the files of the remaining ones."""
+    name = str(session.cluster.status()["local_node"])
+    command = f"crm cluster remove {quoted(name)} --yes"
+    (done,) = run_command_on_nodes((other,), "", command)
+    if done.code:
+        why = done.err or f"exit code {done.code}"
+        raise Refused(error("cluster.remove-self", f"{other} has not removed {name}", why, f"run there: {command}"))
+    return _forget_cluster(session)
 
 
 def _forget_cluster(session: CommandContext) -> bool:
     cluster_members.reset_host(session)
+    set_pacemaker_files_aside(session.output)
     session.output.write(f"{cluster_members.host_name()} belongs to no cluster any more.")
     return True
 
@@ -106,7 +141,7 @@ def _plan_removal(session: CommandContext, name: str) -> _Removal:
     node = find_node(config, node_id_of(session.cluster, name))
     name = node.name or name
     if _is_this_host(name):
-        remedy = "run it on another node; to end the cluster, remove the other nodes first"
+        remedy = "run it on another node, or add --force to do that over ssh; to end the cluster, remove the other nodes first"
         if not is_engine_running():
             remedy = f"run it on another node; if all are stopped for good: crm --force cluster remove {quoted(name)}"
         raise Refused(error("cluster.remove-self", f"{name} is this host, and cannot remove itself", "", remedy))
@@ -144,9 +179,28 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
     replace_corosync_conf_on_members(session, removal.conf_after)
     if is_witness or not is_in_cib:
         _report_removal(session, removal.name)
-    else:
-        _delete_node_from_cib(session, removal.name)
+        return True
+    _delete_node_from_cib(session, removal.name)
+    command = f"crm --force cluster remove {quoted(removal.name)}"
+    if not _run_on_removed_host(removal, command):
+        session.output.info(f"{removal.name} may still start the cluster's services when it boots. Run there: {command}")
     return True
+
+
+def _run_on_removed_host(removal: _Removal, command: str) -> bool:
+    """Run a command on the removed host over ssh, and return True if it has succeeded.
+
+    The name of a dead node may belong to another host by now. So the host's corosync.conf must first show that it was this node.
+    """
+    with contextlib.suppress(Refused):
+        (shown,) = run_command_on_nodes((removal.name,), "", f"cat {quoted(CONFIG_FILE)} || cat {quoted(_REMOVED_CONFIG_FILE)}")
+        if shown.code:
+            return False
+        theirs, ours = parse_conf_without_dns(shown.out.decode(errors="replace")), parse_conf_without_dns(removal.conf_after)
+        lists_node = any((node.id, node.addresses) == (removal.node.id, removal.node.addresses) for node in theirs.nodelist)
+        if lists_node and theirs.totem.cluster_name == ours.totem.cluster_name:
+            return not run_command_on_nodes((removal.name,), "", command)[0].code
+    return False
 
 
 def _refuse_if_rest_cannot_finish(removal: _Removal) -> None:

@@ -257,7 +257,14 @@ class ClusterLevel(Level):
 
         wanted = parse_join_arguments(call.words, _JOIN_USAGE.replace("\n", ", or "))
         is_agreed = wanted.is_agreed or self.is_forced
-        is_in = join_cluster(self.session, wanted.file, wanted.member, is_replacing=wanted.is_replacing, is_agreed=is_agreed)
+        is_in = join_cluster(
+            self.session,
+            wanted.file,
+            wanted.member,
+            is_replacing=wanted.is_replacing,
+            is_agreed=is_agreed,
+            interfaces=wanted.interfaces,
+        )
         if is_in and wanted.watchdog:
             self.output.warn(f"{wanted.watchdog} guards nothing yet", "crm cluster init sbd here, as on the others")
         return is_in
@@ -298,10 +305,11 @@ class ClusterLevel(Level):
         from standfast.shell.crmsh_options import parse_remove_arguments
         from standfast.shell.hosts.remove_nodes import remove_nodes
 
-        names, is_agreed = parse_remove_arguments(call.words)
-        if not names:
+        wanted = parse_remove_arguments(call.words)
+        if not wanted.names:
             raise usage_error("remove NODE... [--yes]", "Expected a node")
-        return remove_nodes(self.session, names, is_agreed=is_agreed or self.is_forced)
+        is_forced = wanted.is_forced or self.is_forced
+        return remove_nodes(self.session, wanted.names, is_agreed=wanted.is_agreed or is_forced, is_forced=is_forced)
 
     @command(
         "rename NAME",

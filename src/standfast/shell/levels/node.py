@@ -9,6 +9,7 @@ from typing import Any
 from lxml import etree
 
 from standfast.base.quoting import quoted
+from standfast.client.local_files import selected_cib_file
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.format_objects import FormatContext, format_nvpair
 from standfast.shell.command_table import CommandCall, Level, command, exactly_one, split_flags, split_output_option, usage_error
@@ -94,10 +95,22 @@ class NodeLevel(Level):
 
     @command("delete NODE", "remove a node that is gone for good", completes=("node",), destructive=True, takes=exactly_one())
     def do_delete(self, call: CommandCall) -> bool:
-        """Delete a node from the CIB's configuration and status. The cluster refuses this for an active node."""
+        """Delete a node from the CIB's configuration and status. The cluster refuses this for an active node.
+
+        With `crm --force`, remove an active node as `crm cluster remove` does.
+        """
+        if self.is_forced and self._is_online_member(call.words[0]):
+            from standfast.shell.hosts.remove_nodes import remove_nodes
+
+            return remove_nodes(self.session, call.words, is_agreed=True, is_forced=True)
         self.cluster.call("node.forget", node=call.words[0])
         self.output.info(f"node {call.words[0]} deleted")
         return True
+
+    def _is_online_member(self, name: str) -> bool:
+        """Return True if the node is online in the running cluster. What a draft or a file says about it does not count."""
+        nodes = () if selected_cib_file() else self.cluster.status()["situation"]["nodes"]
+        return any(node["name"] == name and node["kind"] == "member" and node["online"] for node in nodes)
 
     @command(
         "fence NODE",
