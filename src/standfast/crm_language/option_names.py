@@ -92,6 +92,9 @@ def check_operations(item: ConfigObject, element: etree._Element) -> Iterator[Re
                 what = f"{item.ident}: {pair.get('name')} of {name} is not an attribute of an operation"
                 yield warning("crm.unknown-attribute", what, "", f"did you mean {meant}?")
         interval = interval_ms(op.get("interval"))
+        if interval and name in ("start", "stop", "promote", "demote"):
+            what = f"{item.ident}: {name} cannot recur, but has the interval {op.get('interval')}"
+            yield warning("crm.no-interval", what, "", f"op {name} interval=0")
         if name != "monitor":
             continue
         if interval == 0:

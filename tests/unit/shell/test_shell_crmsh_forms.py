@@ -27,7 +27,19 @@ def test_fail_count_is_set_by_operation_and_zero_clears_all() -> None:
     assert total_after("100", "stop") == "101"
     assert "it has monitor_60000, stop_0" in shell.run("resource", "failcount", "d", "set", NODE, "5")[2]
     assert not shell.run("resource", "failcount", "d", "set", NODE, "5", "monitor", "soon")[0]
+    assert "no such fail count" in shell.run("resource", "failcount", "d", "set", NODE, "0", "start", "0")[2]
     assert total_after("0") == "0"
+
+
+def test_configure_set_adds_a_known_option_to_its_usual_set() -> None:
+    shell = with_service()
+    assert shell.run("configure", "set", "op-options.timeout", "101")[0]
+    assert shell.manager.find(".//op_defaults/*[@id='op-options']/nvpair[@name='timeout'][@value='101']") is not None
+    assert not shell.run("configure", "set", "op-options.timeuot", "101")[0]
+
+
+def test_start_with_an_interval_causes_a_warning() -> None:
+    assert "e: start cannot recur" in with_service().run("configure", "primitive", "e", "Dummy", "op", "start", "interval=5s")[2]
 
 
 def test_configure_set_finds_an_operation_by_an_interval_in_another_unit() -> None:

@@ -115,11 +115,16 @@ class FailCounts(NodeAttributes):
         value = value if value == "INFINITY" else str(int(value))
         suffix = rf"#{operation}_{'[0-9]+' if interval_ms is None else interval_ms}" if operation else _ANY_OPERATION_PATTERN
         found = self._fail_count_attributes(node, resource, suffix)
+        others = [] if found else self._fail_count_attributes(node, resource)
+        if others and value == "0":  # A new count of 0 would look like a reset, and leave the real one in place.
+            what, why = f"{resource} has no such fail count there", f"it has {_operations_of(others)}"
+            remedy = f"to reset them: crm resource failcount {quoted(resource)} set {quoted(node)} 0"
+            raise Refused(error("shell.fail-count", what, why, remedy))
         if not found and interval_ms is not None:
             self.put([node], f"fail-count-{resource}#{operation}_{interval_ms}", value)
             return
         if not found or (len(found) > 1 and value != "0"):
-            why = "it has none" if not found else f"it has {', '.join(each.name.partition('#')[2] for each in found)}"
+            why = "it has none" if not found else f"it has {_operations_of(found)}"
             remedy = f"name the operation: crm resource failcount {quoted(resource)} set {quoted(node)} {quoted(value)} start 0"
             raise Refused(error("shell.fail-count", f"{resource} does not have one fail count there", why, remedy))
         sets.update_matched_attributes(self._manager, self._attribute_location(node), found, value)
@@ -128,6 +133,10 @@ class FailCounts(NodeAttributes):
     def _fail_count_attributes(self, node: str, resource: str, suffix: str = _ANY_OPERATION_PATTERN) -> list[sets.FoundAttribute]:
         pattern = rf"^fail-count-{re.escape(resource)}(:\d+)?{suffix}$"
         return sets.find(self._manager, self._attribute_location(node), sets.AttributeFilter(pattern=pattern))
+
+
+def _operations_of(counts: list[sets.FoundAttribute]) -> str:
+    return ", ".join(each.name.partition("#")[2] for each in counts)
 
 
 def _is_valid_fail_count(value: str) -> bool:

@@ -260,6 +260,11 @@ class ConfigureLevel(Level):
     @command("set ID.[OP.][INTERVAL.]NAME VALUE", "set one value of an object", takes=Arity(2, 2))
     def do_set(self, call: CommandCall) -> bool:
         """Set one value of an object, as in `set vip.ip 10.0.0.1` or `set vip.monitor.timeout 30s`."""
+        set_id, _, name = call.words[0].partition(".")
+        keyword = next((keyword for keyword in PROPERTY_SET_KEYWORDS if DEFAULT_ID_BY_KEYWORD[keyword] == set_id), "")
+        if keyword and name in OPTIONS_OF_SET[keyword] and self._configured_option_value(keyword, name) is None:
+            # crmsh's `cluster init` writes some options, such as op-options.timeout, so its scripts expect to find them.
+            return self.do_define(CommandCall(keyword, (f"{name}={call.words[1]}",)))
         after = self.edit.now.copy()
         set_value_at_path(after, *call.words)
         self.edit.now = after
