@@ -17,6 +17,8 @@ from standfast.cli.everyday_commands import EVERYDAY_COMMANDS
 from standfast.shell.shell_output import unwritable_file_error
 
 SYSTEM_PREFERENCES_PATH = "/etc/crm/crm.conf"
+MIGRATED_COPY_SUFFIX = ".migrated"
+"""`standfast migrate` leaves a copy of crm.conf with this suffix. It is read once a purge of crmsh has deleted the original."""
 _YES_NO = ("yes", "no")
 _SECTIONS = ("core", "color", "path", "report", "doc")
 
@@ -147,7 +149,8 @@ class Preferences:
 
         `for_this_run` holds `SECTION.NAME=VALUE` overrides, which take precedence. Raise Refused if one is invalid.
         """
-        self._system = _read_preferences_file(SYSTEM_PREFERENCES_PATH)
+        suffix = "" if os.path.exists(SYSTEM_PREFERENCES_PATH) else MIGRATED_COPY_SUFFIX
+        self._system = _read_preferences_file(SYSTEM_PREFERENCES_PATH + suffix)
         self._own = _read_preferences_file(user_preferences_path())
         self._overrides = configparser.ConfigParser(interpolation=None)
         known = {**preferences_by_dotted_name(), **PREFERENCES}

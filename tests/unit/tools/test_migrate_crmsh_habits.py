@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from standfast.shell import preferences
 from standfast.tools.migrate import crmsh_habits
 
 ALL = {"has_ra_advised_op": "yes", "has_fa_advised_op": "yes", "complete_clones": "yes"}
@@ -40,3 +41,18 @@ def test_crm_conf_is_restored_if_it_is_removed_with_crmsh(tmp_path: Path, monkey
     with crmsh_habits.keeping_crmsh_habits(path):
         path.unlink()
     assert path.read_text() == "[core]\nhas_ra_advised_op = no\ncomplete_clones = yes\nobscure_pattern = ip\n"
+
+
+def test_habits_and_hidden_values_outlive_a_purge_of_crmsh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = tmp_path / "crm.conf"
+    monkeypatch.setattr(crmsh_habits, "installed_crmsh_version", lambda: (5, 0, 0))
+    monkeypatch.setattr(preferences, "SYSTEM_PREFERENCES_PATH", str(path))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    path.write_text("[core]\nobscure_pattern = ip\n")
+    with crmsh_habits.keeping_crmsh_habits(path):
+        pass
+
+    path.unlink()
+    assert [preferences.Preferences().get(name) for name in ("complete-clones", "obscure-pattern")] == ["yes", "ip"]
+    path.write_text("[core]\n")
+    assert preferences.Preferences().choice("complete-clones") is None

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from standfast.host.atomic_file import write_file
-from standfast.shell.preferences import SYSTEM_PREFERENCES_PATH
+from standfast.shell.preferences import MIGRATED_COPY_SUFFIX, SYSTEM_PREFERENCES_PATH
 
 FIRST_COMPLETING_VERSION = (4, 5, 0)
 FIRST_VERSION_WITH_OPTIONS = (4, 6, 1)
@@ -51,11 +51,16 @@ def with_habits_of(version: tuple[int, ...], crm_conf: str) -> str:
 
 @contextlib.contextmanager
 def keeping_crmsh_habits(path: Path = Path(SYSTEM_PREFERENCES_PATH)) -> Iterator[None]:
-    """Write crmsh's habits into crm.conf before the block removes crmsh, and restore that file if rpm has removed it too."""
+    """Write crmsh's habits into crm.conf before the block removes crmsh, and restore that file if rpm has removed it too.
+
+    The file belongs to crmsh's package, so a copy must also outlive a later purge.
+    """
     old = path.read_bytes() if path.exists() else b""
     new = with_habits_of(installed_crmsh_version(), old.decode("latin-1")).encode("latin-1")
     if new != old:
         _write_preferences(path, new)
+    if new:
+        _write_preferences(path.with_name(path.name + MIGRATED_COPY_SUFFIX), new)
     try:
         yield
     finally:
