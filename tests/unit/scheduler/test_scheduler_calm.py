@@ -72,6 +72,11 @@ def test_resource_does_not_move_to_a_rejoined_node_until_its_waiting_period_ends
     assert moves(text.replace(f"{CALM_S}/7", f"{NOW_S}/7")) == [("ip", "Move")]
 
 
+def test_resource_stays_on_its_node_if_that_has_rejoined_too() -> None:
+    text = cib(DUMMY.format("ip"), prefers("ip"), running={"ip": "node2"})
+    assert moves(text.replace('<nvpair id="m2"', f'<nvpair id="a2" name="#calm-from" value="{CALM_S}/7"/><nvpair id="m2"')) == []
+
+
 def test_configuration_change_ends_the_waiting_period_of_a_rejoined_node() -> None:
     text = cib(DUMMY.format("ip"), prefers("ip"), running={"ip": "node2"})
     assert moves(text.replace('epoch="7"', 'epoch="8"', 1)) == [("ip", "Move")]

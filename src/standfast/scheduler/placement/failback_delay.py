@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from standfast.scheduler.check_resources import CheckResources
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, walk_resources
+from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.service_health import placed_with, would_work_on
 from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
@@ -31,13 +32,19 @@ def find_needed_nodes(cluster: Cluster) -> None:
         judged |= service
         members = [rsc for rsc in service if _is_wanted_primitive(rsc)]
         able = [node for node in cluster.nodes if _can_serve(members, node, checks)]
-        if able and all(node.calm_from_s for node in able):
+        if all(node.calm_from_s and not _is_serving(members, node) for node in able):
             for rsc in service:
                 rsc.needed_nodes = tuple(able)
 
 
 def _is_wanted_primitive(rsc: Resource) -> bool:
     return not rsc.children and not is_disabled_by_target_role(rsc)
+
+
+def _is_serving(members: list[Resource], node: Node) -> bool:
+    """Return True if the node has the service now. After a split, the holder has rejoined too. A replica does not count."""
+    exclusive = (rsc for rsc in members if rsc.outermost_parent().variant != Variant.CLONE or rsc.role == Role.PROMOTED)
+    return any(node in rsc.active_nodes for rsc in exclusive)
 
 
 def _can_serve(members: list[Resource], node: Node, checks: CheckResources) -> bool:
