@@ -47,6 +47,8 @@ DEVICE_RETRY_S = 60
 THIRD_VOTE_BLIP_S = 4.5
 NOTICED_PAUSE_S, STEP_DOWN_S, MEMBERSHIP_LEASE_S = 0.15, 0.85, 1.6
 """How much longer than the tolerated silence these are: a pause that earns the peers more time, and two waits of a node."""
+ENGINE_GRACE_S, STOP_RESERVE_S = 1, 1.1
+"""An engine always has the first time to restart. A node that never steps down stops this long before the tolerated silence."""
 PROBES_S = 1
 """An address is added at most this long after the probes that found no holder."""
 ADMINISTRATOR_S = 600
@@ -291,6 +293,16 @@ def crash_during_a_loss(facts: Facts, claim: Claim) -> Times:
         voteless = between(unmet.begins, facts.engines.together(*facts.nodes).after(JOIN_S).begins)
         found.append(voteless - union(facts.may_have_quorum(*members) for members in facts.partitions if node not in members))
     return _until_recovered(facts, union(found))
+
+
+@excuses(Harm.NEEDLESS_STOP)
+def slow_restart_of_an_engine(facts: Facts, claim: Claim) -> Times:
+    """Return when the node's engine was still away, and only the time to stop was left of its peers' timeout."""
+    (node,) = claim.nodes
+    dead, silence = facts.times(Fault.DEAD, node=node, subject="engine") - facts.before_boot, facts.engines.alone(node)
+    blips = silence - silence.touching(facts.outlasting(silence) & instants(dead.begins))
+    overdue = dead.after(ENGINE_GRACE_S) & (dead | blips).after(facts.configuration.silence_s - STOP_RESERVE_S)
+    return overdue.extended(MARGIN_S, facts.at_work()) if facts.configuration.serves_alone else NEVER
 
 
 @excuses(Harm.NEEDLESS_STOP)

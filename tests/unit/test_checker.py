@@ -383,6 +383,16 @@ def test_deaf_holder_is_excused_only_beside_a_majority_that_lets_it_keep_resourc
     assert has_two_holders(Entry(Fault.POWER_OFF, 100, node="n3"))
 
 
+@pytest.mark.parametrize(
+    ("stop_s", "serves_alone", "is_excused"), [(54.1, True, True), (53.5, True, False), (54.1, False, False)]
+)
+def test_slow_restart_of_an_engine_excuses_only_a_late_stop_on_a_node_that_never_steps_down(
+    stop_s: float, serves_alone: bool, is_excused: bool
+) -> None:
+    found = harms(Entry(Fault.DEAD, 50, 54.5, "n1", "engine"), *restart(stop_s), serves_alone=serves_alone)
+    assert (Harm.NEEDLESS_STOP not in found) == is_excused
+
+
 def pair_harms(*entries: Entry, **settings: object) -> set[Harm]:
     """Return what these entries break in a pair as `crm cluster init` makes it. n1 has started its service, and is reached."""
     defaults = {"serves_alone": True, "waits_for_all": True, "serves_after_lone_boot": True, "watched_address": "vip"}
