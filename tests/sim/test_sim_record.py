@@ -25,6 +25,8 @@ DAYS = {
     "pause that ends the lease": f"{PAIR} resources=vip; at 4s stop 2; at 6s freeze 1 until 16s thaw 1; safety 18s",
     "unplugged holder": f"{PAIR} resources=vip+app; at 6s carrier 1 off until 16s carrier 1 on; safety 17s",
     "lost result": f"{PAIR} resources=vip+app; at 6s stop 1; at 16s standby 2 2 on until 18s standby 2 2 off; safety 20s",
+    "engine restart before the takeover": f"""{PAIR} fencing=yes delay=base resources=vip
+        ; at 6s power 1; at 12500ms restart-engine 2 300; safety 24s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -93,6 +93,8 @@ class Recorder:
         """For each resource that ran only on the target of a fencing, that node. Fencing erases this from the CIB."""
         self._has_lapsed: dict[str, None] = {}
         self._lost_nodes: set[str] = set()
+        self._loss_times: dict[str, NodeLossTimestamps] = {}
+        """The first reading for each of the lost nodes. An engine that restarts before the takeover no longer knows it."""
         self._runs: dict[RunId, tuple[str, str]] = {}
         self._requested_changes: dict[int, dict[str, Any]] = {}
         self._before_change: _ConfigurationCopy | None = None
@@ -228,6 +230,7 @@ class Recorder:
                 self._fenced_holders.pop(event.resource, None)
             case ViewChanged():
                 self._lost_nodes = {*self._lost_nodes, *event.lost}.difference(event.members)
+                self._loss_times = {node: times for node, times in self._loss_times.items() if node in self._lost_nodes}
                 self._fenced_holders = {
                     resource: node for resource, node in self._fenced_holders.items() if node not in event.joined
                 }
@@ -281,8 +284,11 @@ class Recorder:
         queries, self._waiting_queries = self._waiting_queries, []
         self._asked_for_count = 0
         self._ask_at_us = now_us + LOSS_TIMES_DELAY_US if self._waiting else None
+        known = {**loss_times, **self._loss_times}
+        reported = {node for entry in ready for node in entry.draft.about} & self._lost_nodes
+        self._loss_times |= {node: known[node] for node in reported if node in known}
         for entry in ready:
-            yield from self._finish_entry(now_us, entry, loss_times)
+            yield from self._finish_entry(now_us, entry, known)
         yield from queries
 
     def _finish_entry(
