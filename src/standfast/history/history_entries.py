@@ -56,6 +56,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ExitReason, ReasonCode
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.report import Report
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_FILE_PLACEHOLDER, SECRET_MASK, masked_value
 
 ENTRY_FACTS_BYTES_MAX = 4096
@@ -206,6 +207,17 @@ def host_stopped_by_fencing(entry: Entry) -> str:
 def exit_reason_in(facts: Mapping[str, Any]) -> ExitReason:
     """Return the exit reason of a stored entry, which holds only its sentence."""
     return exit_reasons.parse(str(facts.get("reason") or ""))
+
+
+def exit_reason_of_release(entry: Entry) -> ExitReason:
+    """Return why a resource has stopped, from the entry of its operation or from the keeper's stored log line."""
+    logged = str(entry.facts.get("text", "")).removeprefix(f"{entry.facts.get('resource')}: ")
+    return exit_reasons.parse(str(entry.facts.get("reason") or logged))
+
+
+def exit_reason_of_suspension(report: Report) -> ExitReason:
+    """Return the cause in the keeper's log line `ip.suspended`, which carries only the sentence."""
+    return exit_reasons.parse(report.why)
 
 
 EntryRow = tuple[str, int, int, str, str]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
-from standfast.base import exit_reasons, node_attributes
+from standfast.base import node_attributes
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.cluster_events import (
     ClusterEvent,
@@ -37,6 +37,7 @@ from standfast.history.history_entries import (
     NodeLossTimestamps,
     OutageOnset,
     TakeoverTimeline,
+    exit_reason_of_suspension,
     truncate_for_entry,
     without_numbers,
 )
@@ -321,7 +322,7 @@ class HistoryObserver:
         return (PendingHistoryEntry("taken", {}, (), takeover),)
 
     def _on_address_suspended(self, now_us: int, report: Report) -> None:
-        reason = exit_reasons.parse(report.why)
+        reason = exit_reason_of_suspension(report)
         self._ended_leases.pop(report.where, None)
         if ReasonCode.LEASE_ENDED in reason.codes:
             outage = OutageOnset(now_us, FAILED, self.local, reason.text, unnoticed_us=int(pause_s_in(reason) * US_PER_S))

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import field, replace
 from typing import Any, NamedTuple
 
-from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode, pause_s_in
 from standfast.base.ids import US_PER_MS, US_PER_S
@@ -24,6 +23,7 @@ from standfast.history.history_entries import (
     PARTED,
     SIMULTANEOUS_EVENTS_GAP_US_MAX,
     Entry,
+    exit_reason_of_release,
     removed_object_ids,
     shows_resource_stopped,
 )
@@ -273,8 +273,7 @@ def _with_whole_outage(service: _Service, takeover: Entry, own: Onset | None) ->
 
 
 def _onset_of_release(entry: Entry) -> Onset:
-    logged = str(entry.facts.get("text", "")).removeprefix(f"{entry.facts.get('resource')}: ")  # The keeper's line comes first.
-    reason = exit_reasons.parse(str(entry.facts.get("reason") or logged))
+    reason = exit_reason_of_release(entry)
     cause = MOVED if entry.kind == "released" else DARK if ReasonCode.CUT_OFF in reason.codes else FAILED
     return Onset(entry.at_us - int(pause_s_in(reason) * US_PER_S), entry.at_us, entry.node, cause, reason.text)
 
