@@ -490,6 +490,12 @@ class HistoryObserver:
             outage = OutageOnset(self._manager_lost_us, LOST, unmanaged[0], MANAGER_UNRESPONSIVE_REASON)
         elif outage is not None and outage.cause == MOVED:
             outage = _attribute_outage_to_health_check(outage, node, resource_facts)
+        if outage is not None and outage.cause != LOST:
+            # A change of the view holds back or loses the result of a start, which may have ended right after its order.
+            ordered_us = max(asked_us, outage.began_us)
+            if event.is_probe or (resource_facts.address and ordered_us < self._view_us):
+                late_us = now_us - ordered_us
+                outage = replace(outage, began_us=outage.began_us + late_us, unnoticed_us=outage.unnoticed_us + late_us)
         takeover = TakeoverTimeline(resource, resource_facts.address, outage, self._view_us, self._decided_us, asked_us, now_us)
         about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
         return (PendingHistoryEntry("taken", _remote_node_field(event), about, takeover),)

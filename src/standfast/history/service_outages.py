@@ -21,7 +21,6 @@ from standfast.history.history_entries import (
     LOST,
     MOVED,
     PARTED,
-    SIMULTANEOUS_EVENTS_GAP_US_MAX,
     Entry,
     exit_reason_of_release,
     removed_object_ids,
@@ -165,9 +164,9 @@ class OutageJoiner:
             end = own.moved_to(lost.fenced_us if lost.fenced_us > own.latest_us else takeover.at_us)
         if end is None or end.node != own.node or end.earliest_us - own.latest_us < RANGE_US_MIN:
             return takeover
-        if own.latest_us < lost.quorate_us < end.earliest_us - SIMULTANEOUS_EVENTS_GAP_US_MAX:
-            # The node has gone on with quorum. It needed as long to notice its last silence as to notice the first.
-            own = own.not_before(end.earliest_us - max(0, lost.parted_us - own.earliest_us))
+        if own.latest_us < lost.quorate_us < lost.view_us <= end.latest_us:
+            # The node had a third vote until its last view. It needed as long to notice that silence as to notice the first.
+            own = own.not_before(lost.view_us - max(0, lost.parted_us - own.earliest_us))
         elif end.cause == DARK:
             return takeover
         return _with_outage(takeover, own._replace(latest_us=end.latest_us))

@@ -262,7 +262,15 @@ def lost_since_100(at_s: int) -> tuple[str, int, str, dict]:
         pytest.param(
             [("a", 105, "view", view("a", left=("b",), quorate=False)), ("a", 106, "released", VIP)], (34, 40), id="cut"
         ),
-        pytest.param([("a", 105, "view", view("a", left=("b",))), ("a", 138, "released", VIP)], (2, 7), id="kept quorum"),
+        pytest.param(
+            [
+                ("a", 105, "view", view("a", left=("b",))),
+                ("a", 138, "view", view("a", quorate=False)),
+                ("a", 138, "released", VIP),
+            ],
+            (2, 7),
+            id="kept quorum",
+        ),
         pytest.param(
             [
                 ("a", 105, "view", view("a", left=("b",))),
