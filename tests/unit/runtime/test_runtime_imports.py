@@ -45,7 +45,7 @@ def test_daemons_do_not_import_modules_they_do_not_need(daemon: str, unused: tup
 
 @pytest.mark.parametrize(
     ("daemon", "packages", "recorded_kib"),
-    [("engine", {"history", "joining"}, 1295), ("keeper", {"processes"}, 996), ("manager", MANAGER_PACKAGES, 4050)],
+    [("engine", {"joining"}, 1295), ("keeper", {"processes"}, 966), ("manager", MANAGER_PACKAGES, 4050)],
 )
 def test_source_that_a_daemon_loads_grows_by_at_most_a_tenth(daemon: str, packages: set[str], recorded_kib: int) -> None:
     """Every node keeps this code in memory. Before you raise a figure, see whether the daemon needs the new imports."""

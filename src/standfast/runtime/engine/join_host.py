@@ -15,6 +15,10 @@ from collections.abc import Callable, Iterable
 from ipaddress import ip_interface
 from pathlib import Path
 
+# Only a join needs XML. But loading the library then would hold the interpreter's lock, and delay the heartbeats.
+from lxml import etree
+
+from standfast.base import failover_addresses as failover
 from standfast.base.api_message import ApiMessage
 from standfast.base.report import LogReport, Refused, Report, error, notice
 from standfast.client.daemon_connection import Connection
@@ -195,10 +199,6 @@ class JoinServerIo:
 
     def _check_failover_addresses(self, admission: AdmitHost) -> None:
         """Raise Refused if a failover IP does not fit the joining host's own addresses, or if the manager hangs."""
-        from lxml import etree  # An engine needs XML only here, and most engines never admit a host.
-
-        from standfast.base import failover_addresses as failover
-
         try:
             with Connection("manager", str(self._run_dir), MANAGER_ANSWER_TIMEOUT_S) as manager:
                 xml = manager.call("cib.query", scope="resources")["xml"]
