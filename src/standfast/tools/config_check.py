@@ -174,7 +174,7 @@ def _deadline_table(times: EngineTimeouts, *, is_two_node: bool) -> list[str]:
         ("a lost node is fenced no sooner than", None, patient.fencing_us),
         ("without fencing, its services move no sooner than", None, takeover_us),
     )
-    cells = [("deadlines", "failover IPs only", "services or fencing")]
+    cells: list[tuple[str, ...]] = [("deadlines", "failover IPs only", "services or fencing")]
     cells += [(f"  {title}", *("-" if us is None else f"{us // US_PER_MS} ms" for us in row)) for title, *row in rows]
     return [f"{title:<51} {fast:>17} {slow:>21}" for title, fast, slow in cells]
 
