@@ -15,7 +15,8 @@ The node that clients reached therefore keeps the address. If clients reached bo
 reached neither, both nodes may yield, and one of them then takes the address again.
 
 If the other node does not hear this one, only this node can end the conflict, so the MACs do not matter. It yields if some host
-answers the other node. Otherwise it defends the address, because the other node may receive nothing at all.
+answers the other node. Otherwise it defends the address, because the other node may receive nothing at all. The heartbeats
+usually show such a one-way cut. If they do not, the other node's repeated announcements do (`UnansweringHolder`).
 
 A node also yields at once to a peer that probed it for a long time and then announced the address. The peer found that this
 node's firewall drops pings, so the firewall probably drops the clients' packets too (conflict_detection.py).
@@ -33,6 +34,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 
+from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
@@ -71,6 +73,9 @@ PEER_PROBE_SERIES_GAP_US_MAX = 500 * US_PER_MS
 PROBE_BEFORE_ANNOUNCEMENT_US_MAX = 100 * US_PER_MS
 """A node that no host answers sends a probe 10 ms before each announcement. This limit allows for a late timer."""
 
+UNANSWERING_HOLDER_US_MAX = 2 * ANNOUNCEMENT_PERIOD_US + US_PER_S
+"""Two announcements that are further apart may belong to two conflicts. The limit allows for a lost one between them."""
+
 
 class HolderPrecedence(IntEnum):
     """This node's rank in a conflict over a failover IP, based on how it got the address.
@@ -95,6 +100,14 @@ class DuplicateAddressConflict:
     mac: bytes
     recheck_us: int | None = None
     announcer: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class UnansweringHolder:
+    """A node that announced this node's failover IP at `since_us`, during a split, and has answered no survey since."""
+
+    mac: bytes
+    since_us: int
 
 
 @dataclass(frozen=True, slots=True)

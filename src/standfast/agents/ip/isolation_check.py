@@ -260,8 +260,11 @@ class IsolationCheck:
 
     def is_deaf_peer(self, interface: str, mac: bytes) -> bool:
         """Return True during a one-way cut, unless the node with this MAC has answered the latest survey of `interface`."""
-        has_answered = interface in self._surveys and self._peer_macs.get(mac) in self._surveys[interface].answered
-        return self.one_way_cut_since_us is not None and not has_answered
+        return self.one_way_cut_since_us is not None and not self.has_peer_answered(interface, mac)
+
+    def has_peer_answered(self, interface: str, mac: bytes) -> bool:
+        """Return True if the node with this MAC has answered the latest survey of `interface`."""
+        return interface in self._surveys and self._peer_macs.get(mac) in self._surveys[interface].answered
 
     def is_arp_reply_missing_since(self, interface: str, since_us: int) -> bool:
         """Return True if a neighbouring host is expected to answer ARP requests on `interface`, but none has since `since_us`."""

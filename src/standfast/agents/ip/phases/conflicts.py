@@ -14,7 +14,9 @@ from standfast.agents.ip.conflict_detection import (
 from standfast.agents.ip.duplicate_holders import (
     RELEASE_DELAY_IF_NOT_ISOLATED_US,
     SAME_ADDRESS_CONFLICT_WINDOW_US,
+    UNANSWERING_HOLDER_US_MAX,
     DuplicateAddressConflict,
+    UnansweringHolder,
     duplicate_address_release_delay_us,
 )
 from standfast.agents.ip.ip_effects import (
@@ -25,6 +27,7 @@ from standfast.agents.ip.ip_effects import (
     ResetTcpConnections,
     SendAddressProbe,
 )
+from standfast.agents.ip.isolation_check import LASTING_ONE_WAY_CUT_US_MIN
 from standfast.agents.ip.phases import announcing, assigned, transitions
 from standfast.agents.ip.phases.phase_types import Serving, Suspended
 from standfast.agents.ip.phases.step import Step
@@ -42,6 +45,9 @@ def on_survey(step: Step, phase: Serving, survey: ReachabilitySurveyDone) -> Ser
     place = phase.assignment.place
     if survey.interface != place.interface or not survey.answered:
         return phase
+    rival = phase.defence.unanswering_holder
+    if rival is not None and step.isolation.has_peer_answered(place.interface, rival.mac):
+        phase.defence.unanswering_holder = None
     was_isolated = step.was_isolated(place)
     if was_isolated or step.isolation.is_any_peer_ip_among(survey.answered):
         step.emit(SendAddressProbe(place.interface, place.ip))
@@ -57,6 +63,7 @@ def on_majority_changed(step: Step, phase: Serving, split: MajorityChanged) -> S
     place = phase.assignment.place
     assigned.on_majority_changed(step, phase, split)
     phase.defence.is_split_unannounced = split.is_alone
+    phase.defence.unanswering_holder = None
     if not split.is_alone and step.was_isolated(place):
         step.emit(SendAddressProbe(place.interface, place.ip))
     return phase
@@ -119,6 +126,8 @@ def _on_claim_of_peer(
     assert dispute is not None
     peer = f"another node of this cluster ({mac_text(claim.mac)})"
     is_announcement = claim.kind in ANNOUNCEMENT_FRAME_KINDS
+    if is_announcement and isolation.is_split_possible:
+        _note_announcement_of_peer(step, phase, claim.mac)
     if isolation.is_deaf_peer(link.name, claim.mac):
         if not is_announcement or defence.peer_probes.is_peer_unsure_of_its_network(now_us):
             return _defend(step, phase, claim)
@@ -149,6 +158,15 @@ def _on_claim_of_peer(
     if was_isolated:  # Without expected neighbours, nothing else tells the merge which node was cut off.
         reason = exit_reasons.was_cut_off_reason(link.name, reason.text)
     return transitions.yield_to_peer(step, phase, claim.mac, reason)
+
+
+def _note_announcement_of_peer(step: Step, phase: Serving, mac: bytes) -> None:
+    """Infer a one-way cut from a node that keeps announcing the address, but answers no survey."""
+    rival = phase.defence.unanswering_holder
+    if rival is None or rival.mac != mac or step.now_us - rival.since_us > UNANSWERING_HOLDER_US_MAX:
+        phase.defence.unanswering_holder = UnansweringHolder(mac, step.now_us)
+    elif step.now_us - rival.since_us >= LASTING_ONE_WAY_CUT_US_MIN:
+        step.isolation.on_one_way_cut_changed(rival.since_us, is_cut=True)
 
 
 def _defend(step: Step, phase: Serving, claim: ArpOrNdpFrameReceived) -> Serving:

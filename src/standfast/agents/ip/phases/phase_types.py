@@ -9,7 +9,12 @@ from standfast.agents.ip.address_lease import Lease
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.announcement_schedule import AnnouncementSchedule
 from standfast.agents.ip.conflict_detection import AddressConflictHistory, ProbeRound
-from standfast.agents.ip.duplicate_holders import DuplicateAddressConflict, HolderPrecedence, PeerArpProbeSeries
+from standfast.agents.ip.duplicate_holders import (
+    DuplicateAddressConflict,
+    HolderPrecedence,
+    PeerArpProbeSeries,
+    UnansweringHolder,
+)
 from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import NO_EXIT_REASON, ExitReason
@@ -61,6 +66,7 @@ class Defence:
     examination: ProbeRound | None = None
     dispute: DuplicateAddressConflict | None = None
     peer_probes: PeerArpProbeSeries = field(default_factory=PeerArpProbeSeries)
+    unanswering_holder: UnansweringHolder | None = None
 
     @property
     def due_us(self) -> int | None:
