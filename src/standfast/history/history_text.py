@@ -49,7 +49,8 @@ CAUSE_LABELS = {
 DUPLICATE_VIEW_WINDOW_US = 10_000_000
 CHANGE_CHARS_MAX = 160
 _ADDED_OBJECT_PATTERN = re.compile(r"\w+ (\S+(?: \([^)]*\))?) was added")
-_NODE_ID_PATTERN = re.compile(r"\bnode (\d+)\b")
+_NODE_ID_PATTERN = re.compile(r"\b(?:node (\d+)|(\d{8,}))\b")
+"""A node without a name. An id that was derived from an address also appears by itself."""
 
 
 def format_outage_length(ms: float, uncertain_ms: float = 0) -> str:
@@ -390,7 +391,7 @@ def _is_near_in_time(at_us: int, others_us: Iterable[int]) -> bool:
 
 def replace_node_ids_with_names(text: str, names: Mapping[Any, str]) -> str:
     """Replace each phrase such as "node 2" in a message from the membership engine with that node's name."""
-    return _NODE_ID_PATTERN.sub(lambda found: names.get(found[1], found[0]), text)
+    return _NODE_ID_PATTERN.sub(lambda found: names.get(found[1] or found[2], found[0]), text)
 
 
 def failover_table_text(all_failovers: Sequence[Failover], clock: TimeFormatter) -> str:

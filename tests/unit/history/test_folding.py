@@ -179,3 +179,8 @@ def test_night_with_a_pulled_cable_and_a_restart_of_the_peer_is_one_line_for_eac
         "the cluster was stopped on b, with web; members now: a",
         "the manager of b was started (release 1); members now: a, b; it started web",
     ]
+
+
+def test_node_id_that_was_derived_from_an_address_is_shown_as_the_name():
+    alone = entry(1, "view", members=["a"], joined=["a"], left=[], quorate=False, reason="quorate only with 2886729738")
+    assert texts([alone, entry(60, "begun", "b", release="1", id="2886729738")])[0].endswith("quorate only with b")
