@@ -51,6 +51,7 @@ PARTS = {
     "pip": try_install.try_pip,
     "install": try_install.try_run_install,
     "ansible": try_ansible.try_ansible,
+    **{f"ansible-{commit}": partial(try_ansible.try_older_release, commit) for commit in ROLLING_COMMITS},
     "lint": try_packages.try_lintian,
     "image": try_image.try_image,
     "rpm": try_rpm.try_rpm_migration,

@@ -18,7 +18,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.lab_network import CLIENT_IP
 from standfast.lab.namespaces import ending_with_parent
 from tests.packages.systemd_hosts import UP_S, SystemdLab, play
-from tests.packages.systems import PACKAGING, packages_for, system
+from tests.packages.systems import PACKAGING, packages_for, released_packages, system
 
 SECOND_IP = "172.16.0.101"
 CONFIGURATION = f"primitive second-vip IPaddr2 params ip={SECOND_IP} cidr_netmask=24 op monitor interval=10s"
@@ -169,6 +169,43 @@ class Playbook:
             for name, changed, lost, failed in _RECAP.findall(done.stdout)
         }
         return "" if found == results and text in self.said else f"expected {results}, found {found}:\n{self.said}"
+
+
+class OlderReleasePlaybook(Playbook):
+    """The steps of today's role on hosts with an earlier release, which records no owners."""
+
+    def __init__(self, lab: SystemdLab, release: str, commit: str) -> None:
+        super().__init__(lab, release)
+        self.commit = commit
+
+    def packages(self) -> list[Path]:
+        return list(released_packages(self.commit, self.release).glob("*.deb"))
+
+    def other_text(self) -> str:
+        """another text: --check changes nothing; the run warns, adds an object, and deletes none even if it is exclusive"""
+        first, second = self.hosts
+        words = ("-e", json.dumps({"standfast_configuration": "property batch-limit=7", "standfast_exclusive": True}))
+        before = self._state()
+        wrong = self._expect((*words, "--check"), dict.fromkeys(self.lab.hosts, "ok"), "cannot --check")
+        wrong += "" if self._state() == before else "--check has changed the cluster"
+        wrong += self._expect(words, {first.name: "changed", second.name: "ok"}, "the role deletes nothing")
+        shown = first.must("crm configure show")
+        return wrong + ("" if "batch-limit=7" in shown else shown) + self._is_whole()
+
+    def faulty_text(self) -> str:
+        """a text with a mistake, or with a script line, fails and changes nothing"""
+        first, second = self.hosts
+        before, wrong = self._state(), ""
+        for line in ("primitiv web Dummy", "primitive web Dumy", "script virtual-ip id=third ip=172.16.0.102/24"):
+            words = ("-e", json.dumps({"standfast_configuration": f"property batch-limit=8\n{line}"}))
+            wrong += self._expect(words, {first.name: "failed", second.name: "ok"})
+        return wrong + ("" if self._state() == before else "a failed run has changed the cluster")
+
+
+def try_older_release(commit: str, release: str) -> int:
+    with SystemdLab(list(engine_clusters.NAMES), system(release, "tools")) as lab:
+        book = OlderReleasePlaybook(lab, release, commit)
+        return play((book.prepare, book.create, book.again, book.other_text, book.faulty_text))
 
 
 def try_ansible(release: str) -> int:
