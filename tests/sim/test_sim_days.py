@@ -31,6 +31,8 @@ KINDS = {
         at 6s cast app; at 6s port A blocks until 7s port A forwards; safety 12s""",
     "a short silence stops a clone": """nodes=3 resources=vip+clone
         at 6s port 3 blocks until 8s port 3 forwards; safety 12s""",
+    "a manager that restarts in a short silence stops a clone": """nodes=3 resources=vip+clone
+        at 6s port 3 blocks until 9s port 3 forwards; at 7s kill-manager 3; safety 13s""",
     "a short loss of carrier restarts a service": """nodes=3 fencing=yes resources=vip+app
         at 6s cast app; at 6s carrier A off until 6500ms carrier A on; safety 12s""",
     "a short pause doubles a service": """nodes=2 qnetd=yes resources=vip+app

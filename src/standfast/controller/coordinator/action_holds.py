@@ -47,7 +47,7 @@ class ActionHolds:
         self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages, is_being_fenced: Callable[[str], bool]
     ) -> None:
         self._is_being_fenced = is_being_fenced
-        self._is_quorate = False
+        self._is_quorate = True  # A restarted manager cannot know whether quorum was lost only a moment ago.
         self._clones_run_until_us = 0
         self._first_view_us: int | None = None
         self._managers = managers
