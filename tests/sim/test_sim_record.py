@@ -27,6 +27,8 @@ DAYS = {
     "lost result": f"{PAIR} resources=vip+app; at 6s stop 1; at 16s standby 2 2 on until 18s standby 2 2 off; safety 20s",
     "engine restart before the takeover": f"""{PAIR} fencing=yes delay=base resources=vip
         ; at 6s power 1; at 12500ms restart-engine 2 300; safety 24s""",
+    "engine crash just after a loss": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+app
+        ; at 20s power 1; at 25500ms restart-engine 2 2000; safety 36s""",
     "result that a new view delays": "nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+vm; at 6s stop 1; safety 12s",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }

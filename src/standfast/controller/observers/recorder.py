@@ -42,7 +42,11 @@ from standfast.history.log_causes import Cause, CauseTracker
 from standfast.history.log_lines import HistoryLog
 
 LOSS_TIMES_DELAY_US = 500 * US_PER_MS
-"""How long after a change of the membership the cluster layer is asked about lost nodes. The takeover comes first."""
+"""How long after a change of the membership the cluster layer is asked about lost nodes. The takeover comes first.
+
+A patient cluster asks at once. Its takeover has waited for seconds anyway, and a crash of the engine would erase them from the
+record.
+"""
 WAITING_ENTRIES_MAX = 10_000
 AGENT_OUTPUT_CHARS_MAX = 2000
 NON_FAILURE_EXIT_CODES = (3, 7, 8, 190, 191)
@@ -268,6 +272,8 @@ class Recorder:
             return
         if not self._waiting:
             self._ask_at_us = now.us + LOSS_TIMES_DELAY_US
+        if draft.about and self._ask_at_us is not None and link_patience_us(self._controller):
+            self._ask_at_us = now.us
         if len(self._waiting) < WAITING_ENTRIES_MAX:
             self._waiting.append(entry)
 
