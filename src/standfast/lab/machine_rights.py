@@ -28,9 +28,12 @@ def acquire_lab_rights(argv: Sequence[str], command: str) -> Report | None:
     """
     if is_possible():
         return None
-    if not try_building_a_host(AS_ROOT_OF_USER_NAMESPACE):
+    obstacle_in_user_namespace = try_building_a_host(AS_ROOT_OF_USER_NAMESPACE)
+    if not obstacle_in_user_namespace:
         os.execvp(AS_ROOT_OF_USER_NAMESPACE[0], [*AS_ROOT_OF_USER_NAMESPACE, *argv])
-    return error("lab.namespaces", "hosts cannot be built from namespaces here", try_building_a_host(), lab_remedy(command))
+    # An ordinary user never has the rights without a user namespace, so that refusal would explain nothing.
+    why = try_building_a_host() if os.geteuid() == 0 else obstacle_in_user_namespace
+    return error("lab.namespaces", "hosts cannot be built from namespaces here", why, lab_remedy(command))
 
 
 def lab_remedy(command: str, root: Path = Path("/")) -> str:
