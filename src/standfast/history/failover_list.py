@@ -423,7 +423,7 @@ class PlacementReconstructor:
             return False
         if _is_any_time_near(self._losses.get((source, takeover.node), ()), at_us):
             return True
-        # The takeover came long after the split, as when it has waited for a route. The source must have run all that time.
+        # A takeover can come long after the split, such as after a wait for a route. The source must have run all that time.
         if source not in state.on or not self._has_outlived(source, takeover.at_us):
             return False
         has_restarted = any(state.on[source] < begun_us < at_us for begun_us in self._starts.get(source, ()))

@@ -192,7 +192,7 @@ def _how_often(entries: Sequence[Entry]) -> str:
 
 
 def _node_stops(entries: Sequence[Entry]) -> Iterator[HistoryEvent]:
-    """Yield each clean stop of the cluster on a node, with the stops of its resources and the view without it."""
+    """Yield one event for each clean shutdown of a node. It includes the stops of its resources, and the next view."""
     for ended in (entry for entry in entries if entry.kind == "ended" and entry.facts.get("reason") == "stopped"):
         after = _between(entries, ended.at_us, ended.at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
         view = next((each for each in after if each.kind == "view" and each.node_names("left") == (ended.node,)), None)
@@ -254,7 +254,7 @@ def _is_step_of(takeover: Entry, entry: Entry) -> bool:
 
 
 def _tells_of_cut(takeover: Entry, entry: Entry) -> bool:
-    """Return True if the entry of the lost node shows its side of the cut that has led to `takeover`."""
+    """Return True if `entry`, which the lost node has recorded, is about the network cut that caused `takeover`."""
     if entry.kind == "failed":
         return entry.is_about_suspended_ip and entry.facts.get("resource") == takeover.facts.get("resource")
     return entry.facts.get("code") in _CUT_OFF_CODES or (entry.kind == "view" and takeover.node in entry.node_names("left"))

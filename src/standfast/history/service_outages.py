@@ -151,7 +151,7 @@ class OutageJoiner:
         return replace(entry, facts={**entry.facts, "basis": basis, "is_lower_bound": True})
 
     def _with_loss_as_its_node_saw_it(self, service: _Service, takeover: Entry) -> Entry:
-        """Return a takeover from a lost node with what that node has recorded since its last heartbeat.
+        """Return `takeover` with its outage corrected by what the lost node recorded after its last heartbeat.
 
         A node that was only cut off from its peers may have served until it gave the resource up, or was fenced.
         """

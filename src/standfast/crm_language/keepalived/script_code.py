@@ -48,7 +48,7 @@ def _read_unless_keepalived(path: str, read_script: Callable[[str], str]) -> str
 
 
 def _named_paths(caller: str, code: str) -> Iterator[str]:
-    """Yield each path in the code, and the same name beside the caller, as for `$(dirname $0)/NAME` or `./NAME`."""
+    """Yield each path in the code, and the file of that name in the caller's folder, which `./NAME` usually means."""
     for path in _PATH_PATTERN.findall(_COMMENT_OR_MESSAGE_PATTERN.sub("", code)):
         yield path
         yield posixpath.join(posixpath.dirname(caller), posixpath.basename(path))

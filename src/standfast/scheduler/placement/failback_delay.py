@@ -42,7 +42,10 @@ def _is_wanted_primitive(rsc: Resource) -> bool:
 
 
 def _is_serving(members: list[Resource], node: Node) -> bool:
-    """Return True if the node has the service now. After a split, the holder has rejoined too. A replica does not count."""
+    """Return True if the service runs on `node` now. A clone instance counts only if it is promoted.
+
+    After a split, the holder counts as rejoined too. That alone must not end the delay for the other nodes.
+    """
     exclusive = (rsc for rsc in members if rsc.outermost_parent().variant != Variant.CLONE or rsc.role == Role.PROMOTED)
     return any(node in rsc.active_nodes for rsc in exclusive)
 

@@ -84,7 +84,7 @@ def _undo_init(session: CommandContext, *, is_agreed: bool) -> bool:
 
 
 def _is_stopped_member() -> bool:
-    """Return True if this host's engine is stopped, also if it has left after a removal and set corosync.conf aside."""
+    """Return True if this host's engine is stopped. That includes a removed host, which has set corosync.conf aside."""
     has_left = os.path.exists(_REMOVED_CONFIG_FILE) and not os.path.exists(CONFIG_FILE)
     return (has_left or _has_embedded_engine()) and not is_engine_running()
 
