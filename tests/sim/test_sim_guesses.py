@@ -22,12 +22,13 @@ def test_every_case_draws_a_day() -> None:
 @pytest.mark.slow
 def test_cut_off_holder_keeps_the_address_only_without_the_guess_about_silent_neighbours() -> None:
     guesses = ("silent-neighbours", "census")
-    (comparison,) = compare(Day("cut", read(CUT_OFF_HOLDER), 3_000), guesses)
-    assert comparison.guess == "silent-neighbours"
-    assert comparison.with_it.two_holders_s < 1.5
-    assert comparison.without_it.two_holders_s > 5
-    assert [row.split(" | ")[:2] for row in table([comparison], guesses)][2:] == [
+    day = compare(Day("cut", read(CUT_OFF_HOLDER), 3_000), guesses)
+    assert list(day.without) == ["silent-neighbours"]
+    assert day.with_all.two_holders_s < 1.5
+    assert day.without["silent-neighbours"].two_holders_s > 5
+    assert [row.split(" | ")[:2] for row in table([day], guesses)][2:] == [
         ["| **silent-neighbours**", "1"],
         ["| cut", "1"],
         ["| **census**", "0"],
+        ["| **all days, with all guesses**", "1"],
     ]

@@ -3,8 +3,7 @@
 ./run sim --guesses                                  300 days, all guesses
 ./run sim --guesses census --case hypervisor         one guess, on those of the days whose case has this word
 ./run sim --guesses census --seed 10 --seeds 1 --log    the plan and both logs of one day
-
-The simulator is deterministic, so a day is played again only without the guesses that have acted on it.
+./run sim --guesses --tally FILE                     keep each day's costs in the file, and play only the days that it lacks
 """
 
 from __future__ import annotations
@@ -12,12 +11,16 @@ from __future__ import annotations
 import argparse
 import gc
 from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
+
 from standfast.base.ids import US_PER_S
+from tests.sim.guesses.branches import Branches
 from tests.sim.guesses.costs import Costs, DayRun
 from tests.sim.guesses.short_days import Day, choose_short_day
-from tests.sim.guesses.switches import GUESSES, noting_guesses, without
+from tests.sim.guesses.switches import GUESSES, switchable
 from tests.sim.runs.__main__ import say, settle
 
 HEADINGS = ("days", "unserved s", "two holders s", "two copies s", "stops", "fencings")
@@ -25,57 +28,56 @@ NOTICEABLE = 0.005
 """A smaller difference would not show in the table."""
 
 
-class Comparison(NamedTuple):
-    """The costs of one day on which a guess has acted."""
+class PlayedDay(NamedTuple):
+    """The costs of one day with all guesses, and without each guess that has acted on it."""
 
-    guess: str
-    day: Day
-    with_it: Costs
-    without_it: Costs
+    seed: int
+    case: str
+    with_all: Costs
+    without: dict[str, Costs]
 
 
-def play(day: Day, *, is_logged: bool = False) -> Costs:
-    run = DayRun(day)
+def compare(day: Day, guesses: Iterable[str], *, is_logged: bool = False) -> PlayedDay:
+    run, branches = DayRun(day), Branches()
     if is_logged:
         say(day.plan.text())
-        run.world.heard.append(lambda us, node, text: say(f"{us / US_PER_S:10.3f} s  n{node}  {text}"))
-    return run.costs()
+        run.world.heard.append(lambda us, node, text: say(f"{branches.title} {us / US_PER_S:10.3f} s  n{node}  {text}"))
+    with switchable(guesses, branches.is_on):
+        with_all = branches.play(run.costs)
+    return PlayedDay(day.plan.seed, day.case, with_all, branches.without)
 
 
-def compare(day: Day, guesses: Iterable[str], *, is_logged: bool = False) -> Iterator[Comparison]:
-    with noting_guesses() as acted:
-        with_all = play(day, is_logged=is_logged)
-    for guess in (guess for guess in guesses if guess in acted):
-        with without(guess):
-            costs = play(day, is_logged=is_logged)
-        yield Comparison(guess, day, with_all, costs)
+def differs(day: PlayedDay, guess: str) -> bool:
+    return any(abs(one - other) >= NOTICEABLE for one, other in zip(day.with_all, day.without[guess], strict=True))
 
 
-def differs(comparison: Comparison) -> bool:
-    return any(abs(one - other) >= NOTICEABLE for one, other in zip(comparison.with_it, comparison.without_it, strict=True))
-
-
-def row(title: str, comparisons: Sequence[Comparison]) -> str:
-    """Return a row of a Markdown table, with each total as "with / without"."""
+def row(title: str, days: Sequence[PlayedDay], guess: str = "") -> str:
+    """Return a row of a Markdown table. With a guess, each total reads "with / without"."""
     cells = []
     for name in Costs._fields:
-        totals = (
-            sum(getattr(each.with_it, name) for each in comparisons),
-            sum(getattr(each.without_it, name) for each in comparisons),
-        )
+        totals = [sum(getattr(day.with_all, name) for day in days)]
+        if guess:
+            totals.append(sum(getattr(day.without[guess], name) for day in days))
         cells.append(" / ".join(f"{total:.2f}" if name.endswith("_s") else str(total) for total in totals))
-    return f"| {' | '.join((title, str(len(comparisons)), *cells))} |"
+    return f"| {' | '.join((title, str(len(days)), *cells))} |"
 
 
-def table(comparisons: Sequence[Comparison], guesses: Iterable[str]) -> Iterator[str]:
-    """Yield a row for each guess, and below it one for each case in which it has made a difference."""
+def table(days: Sequence[PlayedDay], guesses: Iterable[str]) -> Iterator[str]:
+    """Yield a row for each guess, below it one for each case in which it has made a difference, and the totals of all days."""
     yield f"| with / without | {' | '.join(HEADINGS)} |"
     yield "|---" * (1 + len(HEADINGS)) + "|"
     for guess in guesses:
-        own = [each for each in comparisons if each.guess == guess]
-        yield row(f"**{guess}**", own)
-        for case in dict.fromkeys(each.day.case for each in own if differs(each)):
-            yield row(case, [each for each in own if each.day.case == case])
+        own = [day for day in days if guess in day.without]
+        yield row(f"**{guess}**", own, guess)
+        for case in dict.fromkeys(day.case for day in own if differs(day, guess)):
+            yield row(case, [day for day in own if day.case == case], guess)
+    yield row("**all days, with all guesses**", days)
+
+
+def read_tally(tally: Path | None) -> dict[int, PlayedDay]:
+    """Return the days that an earlier run has played, by seed."""
+    lines = tally.read_bytes().splitlines() if tally and tally.exists() else []
+    return {day.seed: day for day in (msgspec.json.decode(line, type=PlayedDay) for line in lines)}
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -87,6 +89,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--seed", type=int, default=1, help="the first seed (default 1)")
     parser.add_argument("--case", default="", metavar="WORD", help="play only the days whose case has this word")
     parser.add_argument("--verbose", action="store_true", help="a row for each day and guess, as soon as it is played")
+    parser.add_argument("--tally", type=Path, metavar="FILE", help="the costs of each day, to resume a run with the same guesses")
     parser.add_argument("--log", action="store_true", help="print the plan and the log of each play")
     options = parser.parse_args(argv)
     if unknown := [guess for guess in options.guesses if guess not in GUESSES]:
@@ -97,15 +100,17 @@ def main(argv: Sequence[str] | None = None) -> int:
         parser.error("none of these seeds draws such a day")
 
     settle()
-    comparisons = []
-    for day in days:
-        for comparison in compare(day, guesses, is_logged=options.log):
-            comparisons.append(comparison)
-            if options.verbose:
-                say(row(f"seed {day.plan.seed}, {day.case}: {comparison.guess}", [comparison]))
+    played = read_tally(options.tally)
+    for day in (day for day in days if day.plan.seed not in played):
+        played[day.plan.seed] = result = compare(day, guesses, is_logged=options.log)
+        if options.tally:
+            with options.tally.open("ab") as tally:
+                tally.write(msgspec.json.encode(result) + b"\n")
+        for guess in result.without if options.verbose else ():
+            say(row(f"seed {result.seed}, {result.case}: {guess}", [result], guess))
         gc.collect()  # Free the day's worlds.
-    say("\n".join(table(comparisons, guesses)))
-    say(f"{len(days)} days were played. Each row counts only those on which its guess has acted.")
+    say("\n".join(table([played[day.plan.seed] for day in days], guesses)))
+    say(f"{len(days)} days were played. The row of a guess counts only those on which it has acted.")
     return 0
 
 

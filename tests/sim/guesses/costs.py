@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import NamedTuple
 
 from standfast.base.ids import NodeId
@@ -11,6 +12,7 @@ from tests.checker.times import Times, instants, union
 from tests.checker.trace import Fault, Seen
 from tests.sim.guesses.neighbour import Neighbour
 from tests.sim.guesses.short_days import Day
+from tests.sim.runs.fault_commands import with_nodes
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.world.simulated_people import VIP
 
@@ -32,6 +34,8 @@ class Costs(NamedTuple):
 
 
 class DayRun(ClusterRun):
+    """Plays a day. The command `lossy N PER_MILLE` makes all links of a node lose that share of the cluster's packets."""
+
     def __init__(self, day: Day) -> None:
         super().__init__(day.plan)
         self._day = day
@@ -47,8 +51,15 @@ class DayRun(ClusterRun):
     def _do(self, verb: str) -> None:
         if verb in self._neighbour.commands:
             self._neighbour.commands[verb]()
+        elif verb.startswith("lossy "):
+            _, node, per_mille = with_nodes(verb, self.commands._cast).split()
+            self._make_lossy(NodeId(int(node)), int(per_mille))
         else:
             super()._do(verb)
+
+    def _make_lossy(self, node: NodeId, per_mille: int) -> None:
+        for peer, link in product(self.world.hosts.keys() - {node}, range(self.plan.settings.link_count)):
+            self.world.network.lossy[node, peer, link] = self.world.network.lossy[peer, node, link] = per_mille
 
     def costs(self) -> Costs:
         """Play the day, and return its costs."""

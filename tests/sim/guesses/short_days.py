@@ -1,7 +1,7 @@
 """Draws short days with one incident each: those that some guess is for, and those that mislead one.
 
 The cases take turns, so all are equally frequent. The field is not like that, so read the totals of each case too.
-Besides the usual fault commands, a day has those of neighbour.py.
+Besides the usual fault commands, a day has those of neighbour.py and costs.py.
 """
 
 from __future__ import annotations
@@ -100,6 +100,13 @@ def _death_with_neighbour(node: str, switch: str = "") -> Callable[[_Drawing], N
     return draw
 
 
+def _standby_cut_off_briefly(day: _Drawing) -> None:
+    """The cut only just outlasts the timeout of a fast cluster. It recurs after the nodes have met again."""
+    day.set_up((f"{PAIR} {ADDRESS}",), switch="plain", knows_neighbour=300)
+    for at_ms in (0, 6_000):
+        day.add(at_ms, "port B blocks", day.chance.between(450, 1_500), "port B forwards")
+
+
 def _switch_reboot(day: _Drawing) -> None:
     day.set_up(CLUSTERS)
     day.lose("port all blocks", "port all forwards")
@@ -118,13 +125,34 @@ def _foreign_host_and_death(day: _Drawing) -> None:
     day.add(day.chance.between(500, 8_000), "power A", day.loss_ms, "start A")
 
 
-def _flapping_port(day: _Drawing) -> None:
-    cluster = day.chance.choice(CLUSTERS)
+def _flapping(verb: str, undo: str) -> Callable[[_Drawing], None]:
+    """Each outage outlasts the cluster's timeout, and the next one follows soon."""
+
+    def draw(day: _Drawing) -> None:
+        cluster = day.chance.choice((*CLUSTERS, PREEMPTING))
+        day.set_up((cluster,), switch="plain")
+        dark_ms = 7_000 if SERVICE in cluster else day.chance.choice((800, 2_000))
+        lit_ms = day.chance.choice((300, 800, 3_000))
+        for at_ms in range(0, 24_000, dark_ms + lit_ms):
+            day.add(at_ms, verb, dark_ms, undo)
+
+    return draw
+
+
+def _lossy_link(day: _Drawing) -> None:
+    """Most of the cluster's packets from and to one node are lost. A cluster with services needs a worse link to notice."""
+    cluster = day.chance.choice((*CLUSTERS, PREEMPTING))
     day.set_up((cluster,), switch="plain")
-    dark_ms = 7_000 if SERVICE in cluster else day.chance.choice((800, 2_000))
-    lit_ms = day.chance.choice((300, 800, 3_000))
-    for at_ms in range(0, 24_000, dark_ms + lit_ms):
-        day.add(at_ms, "port A blocks", dark_ms, "port A forwards")
+    node, loss = day.chance.choice("AB"), day.chance.choice((900, 960) if SERVICE in cluster else (600, 700, 800, 900))
+    day.add(0, f"lossy {node} {loss}", 24_000, f"lossy {node} 0")
+
+
+def _cable_is_replugged(day: _Drawing) -> None:
+    """The switch port forwards only some seconds after the carrier is back, as with the spanning tree protocol."""
+    day.set_up(PAIRS, switch="plain", lan="shared", knows_neighbour=500)
+    node, blocks_ms = day.chance.choice("AB"), day.chance.choice((2_000, 8_000))
+    day.add(0, f"carrier {node} off", 8_000, f"carrier {node} on {blocks_ms}")
+    day.end_ms += blocks_ms
 
 
 def _preferred_node_returns(times: int, *, then: tuple[str, str] | None = None) -> Callable[[_Drawing], None]:
@@ -151,6 +179,7 @@ CASES: dict[str, Callable[[_Drawing], None]] = {
     "holder-cut-off": _loss(PAIRS, "port A blocks", "port A forwards"),
     "standby-cut-off": _loss(PAIRS, "port B blocks", "port B forwards"),
     "lonely-standby-cut-off": _loss(PAIRS, "port B blocks", "port B forwards", switch="plain", knows_neighbour=0),
+    "standby-cut-off-briefly": _standby_cut_off_briefly,
     "heartbeats-filtered": _loss(CLUSTERS, "filter A B", "mend A B"),
     "switch-reboots": _switch_reboot,
     "holder-dies-with-neighbour": _death_with_neighbour("A"),
@@ -162,7 +191,12 @@ CASES: dict[str, Callable[[_Drawing], None]] = {
     "foreign-host-and-death": _foreign_host_and_death,
     "minority-cut-off": _loss(MAJORITIES, "isolate A", "rejoin A", switch="plain"),
     "hurried-holder-dies": _loss(HURRIED, "power A", "start A", switch="plain"),
-    "port-flaps": _flapping_port,
+    "port-flaps": _flapping("port A blocks", "port A forwards"),
+    "standby-port-flaps": _flapping("port B blocks", "port B forwards"),
+    "heartbeats-flap": _flapping("filter A B", "mend A B"),
+    "link-is-lossy": _lossy_link,
+    "cable-is-replugged": _cable_is_replugged,
+    "one-way-cut": _loss(PAIRS, "cut A -> B", "mend A B"),
     "preferred-node-returns": _preferred_node_returns(1),
     "preferred-node-flaps": _preferred_node_returns(3),
     "check-fails-after-return": _preferred_node_returns(1, then=("sick B", "cure B")),

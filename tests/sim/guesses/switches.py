@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 from unittest.mock import patch
 
 from standfast.agents.ip import admission
 from standfast.agents.ip.address_inputs import AddressStepContext
 from standfast.agents.ip.admission import Admission, Silence
+from standfast.agents.ip.ip_effects import ReachabilitySurveyDone
 from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
 from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
 from standfast.controller.rejoin import rejoining
 from standfast.engine.embedded.failure_detector import HoldDownPeriod
+from standfast.engine.embedded.lossy_link import LossyLinkDetector
 
 
 @dataclass(frozen=True)
@@ -23,13 +26,13 @@ class Switch:
     """Replaces the function `name` of `owner`.
 
     `answer` gets the real result and the arguments, and returns the result without the guess. A function without `answer` is
-    a command, which acts whenever it is called. If the real function changes any state, `is_called` must be False.
+    a command, which is left out. `would_act` gets a command's arguments, and says whether leaving it out makes a difference.
     """
 
     owner: object
     name: str
     answer: Callable[..., object] | None = None
-    is_called: bool = True
+    would_act: Callable[..., bool] = lambda *_: True
 
 
 def _always(result: object) -> Callable[..., object]:
@@ -38,6 +41,14 @@ def _always(result: object) -> Callable[..., object]:
 
 def _never_cut_off(result: ReachabilityResult, *_: object) -> ReachabilityResult:
     return ReachabilityResult.EMPTY if result is ReachabilityResult.CUT_OFF else result
+
+
+def _reveals_virtual_switch(check: IsolationCheck, _now_us: int, event: ReachabilitySurveyDone, *_: object) -> bool:
+    return check.is_any_peer_ip_among(event.mirrored)
+
+
+def _begins_cut(*_: object, is_cut: bool) -> bool:
+    return is_cut
 
 
 def _only_nodes_veto(result: Admission, context: AddressStepContext, _interface: str, _parameters, silence: Silence) -> Admission:
@@ -52,50 +63,39 @@ GUESSES = {
         Switch(IsolationCheck, "expects_neighbours", _always(False)),
     ),
     "overheard-clients": (Switch(IsolationCheck, "on_client_overheard"),),
-    "census": (Switch(IsolationCheck, "_update_ping_check", _always(None), is_called=False),),
-    "learned-macs": (Switch(IsolationCheck, "request_survey_of_peers", _always(()), is_called=False),),
+    "census": (Switch(IsolationCheck, "_update_ping_check", would_act=_reveals_virtual_switch),),
+    "learned-macs": (Switch(IsolationCheck, "request_survey_of_peers", _always(())),),
+    "settling-link": (Switch(IsolationCheck, "is_link_settling", _always(False)),),
+    "deaf-peer": (Switch(IsolationCheck, "on_one_way_cut_changed", would_act=_begins_cut),),
     "foreign-veto": (Switch(admission, "_judge_silence", _only_nodes_veto),),
     "lost-host-wait": (Switch(StartDelayAfterHostLoss, "_may_lost_host_be_stopping", _always(False)),),
     "late-failback": (Switch(rejoining, "failback_delay_s", _always(0)),),
-    "hold-down": (Switch(HoldDownPeriod, "is_over", _always(True), is_called=False),),
+    "hold-down": (Switch(HoldDownPeriod, "is_over", _always(True)),),
+    "lossy-link-test": (Switch(LossyLinkDetector, "is_lossy", _always(False)),),
     "prepared-takeover": (Switch(PreparedTakeover, "on_takeover_expected"),),
 }
 
 
 @contextmanager
-def without(guess: str) -> Iterator[None]:
-    """Switch a guess off."""
+def switchable(guesses: Iterable[str], is_on: Callable[[str], bool]) -> Iterator[None]:
+    """Ask `is_on` each time that one of the guesses is about to make a difference, and leave the guess out if it says no."""
     with ExitStack() as patches:
-        for switch in GUESSES[guess]:
-            patches.enter_context(patch.object(switch.owner, switch.name, _switched_off(switch)))
+        for guess in guesses:
+            for switch in GUESSES[guess]:
+                patches.enter_context(patch.object(switch.owner, switch.name, _replacement(switch, partial(is_on, guess))))
         yield
 
 
-@contextmanager
-def noting_guesses() -> Iterator[set[str]]:
-    """Leave all guesses on, and collect the names of those that act. Without any other guess, the day would be the same."""
-    acted: set[str] = set()
-    with ExitStack() as patches:
-        for guess, switches in GUESSES.items():
-            for switch in switches:
-                patches.enter_context(patch.object(switch.owner, switch.name, _noted(switch, guess, acted)))
-        yield acted
-
-
-def _switched_off(switch: Switch) -> Callable[..., object]:
+def _replacement(switch: Switch, is_on: Callable[[], bool]) -> Callable[..., object]:
     real, answer = getattr(switch.owner, switch.name), switch.answer
-    if answer is None:
-        return _always(None)
-    return lambda *arguments: answer(real(*arguments) if switch.is_called else None, *arguments)
 
+    def command(*arguments: Any, **named: Any) -> object:
+        return None if switch.would_act(*arguments, **named) and not is_on() else real(*arguments, **named)
 
-def _noted(switch: Switch, guess: str, acted: set[str]) -> Callable[..., object]:
-    real = getattr(switch.owner, switch.name)
+    def query(*arguments: Any) -> object:
+        assert answer is not None
+        with_it = real(*arguments)
+        without_it = answer(with_it, *arguments)
+        return with_it if without_it == with_it or is_on() else without_it
 
-    def call(*arguments: Any) -> object:
-        result = real(*arguments)
-        if switch.answer is None or switch.answer(result, *arguments) != result:
-            acted.add(guess)
-        return result
-
-    return call
+    return command if answer is None else query
