@@ -157,9 +157,9 @@ def address_suspended_reason(address: object, cause: ExitReason) -> ExitReason:
     return ExitReason(f"{describe_suspended_address(address)}: {cause.text}", (ReasonCode.SUSPENDED, *cause.codes))
 
 
-def no_host_answers_reason(interface: str, witnesses: str) -> ExitReason:
-    """Return the exit reason for a failover IP on an interface on which neither `witnesses` nor other nodes answer."""
-    text = f"{_NO_HOST_ANSWERS_TEXT}{interface}: neither {witnesses} nor any other node answers there"
+def no_host_answers_reason(interface: str, neighbours: str) -> ExitReason:
+    """Return the exit reason for a failover IP on an interface on which neither `neighbours` nor other nodes answer."""
+    text = f"{_NO_HOST_ANSWERS_TEXT}{interface}: neither {neighbours} nor any other node answers there"
     return ExitReason(text, (ReasonCode.CUT_OFF,))
 
 
