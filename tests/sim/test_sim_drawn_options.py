@@ -64,6 +64,7 @@ TESTED_ELSEWHERE = {
         container-attribute-target remote-node remote-addr remote-port remote-connect-timeout remote-allow-migrate
     """,
     "unit/agents/check/test_health_checks.py": "check.init_fail",
+    "unit/scheduler/test_client_reach.py": "demote-on-dark-link",
     "unit/test_settings_have_tests.py": "openstack-dvr",
 }
 OTHER_SPELLINGS = {*NEW_OPTION_NAME_BY_OLD.values(), "master-max", "master-node-max"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import NodeId
+from standfast.cib import known_agents
 from standfast.engine.engine_effects import OperatorCommand
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from standfast.sim.seeded_random import SeededRandom
@@ -172,3 +173,39 @@ def test_service_never_starts_on_a_host_that_has_missed_its_peers_run(seed: int)
                 assert len(running) == 1
                 assert running[0] in current
                 current = set(running)
+
+
+STORE = '<clone id="stores"><primitive id="store" class="ocf" provider="heartbeat" type="Filesystem"/></clone>'
+
+
+def add_store_as_cibadmin_does(pair: Pair) -> None:
+    pair.world.people.apply(A, [{"kind": "create", "scope": "resources", "xml": STORE}], lambda _answer: None)
+    pair.play(SETTLE_MS)
+    assert has_store(pair)
+
+
+def has_store(pair: Pair) -> bool:
+    return any(name.startswith("store") and runs for name, runs in pair.world.machines[B].agents.running.items())
+
+
+def test_coordinator_adds_the_attribute_to_what_another_tool_has_configured() -> None:
+    pair = Pair()
+    add_store_as_cibadmin_does(pair)
+    for machine in pair.world.machines.values():
+        root = machine.node.controller.cib.root
+        assert root.xpath("//primitive[@id='store']//nvpair[@name='lone-boot']/@value") == ["wait"]
+
+
+def test_store_of_an_earlier_release_waits_at_the_very_first_boot(monkeypatch: pytest.MonkeyPatch) -> None:
+    pair = Pair()
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(known_agents, "unmet_needs", lambda _configuration: ())
+        add_store_as_cibadmin_does(pair)
+        pair.play("power 1", "power 2", 1000)
+    pair.play("start 2")
+    for _ in range(DEADTIME_MS // 250):
+        pair.play(250)
+        assert not has_store(pair)
+    assert pair.has_clone(B)
+    pair.play("start 1", SETTLE_MS)
+    assert has_store(pair)

@@ -162,6 +162,8 @@ PRIMITIVE_META: Mapping[str, Option] = {
     "priority": Option("resources with a lower priority stop first if not all can run", "0", "score"),
     "critical": _boolean("its failure may move the resources that it is colocated with", "true"),
     "requires": _choice("the condition under which the resource may start", "", "nothing quorum fencing unfencing"),
+    "lone-boot": _choice("wait: the clone has data, and a host that boots alone does not start it", "serve", "wait serve"),
+    "demote-on-dark-link": _boolean("a primary moves with its failover IP if its node no longer reaches the clients", "true"),
     "multiple-active": _choice(
         "what to do if it is active on several nodes", "stop_start", "block stop_only stop_start stop_unexpected"
     ),

@@ -2,6 +2,7 @@
 
     the document    cib_document.py, element_lookup.py; schema_*.py check it against Pacemaker's schemas 1.0 to 4.0
     a change        change_format.py, apply_change.py, cib_diff.py
+    additions       known_agents.py
     access rules    access_control_lists.py, restricted_change.py, element_pairs.py
     replication     replicated_cib.py with cib_effects.py, document_choice.py and journal.py
     split brain     merge_documents.py, merge_configurations.py, merge_conflicts.py

@@ -535,7 +535,7 @@ class Controller:
         self._execute_message(message)
         if outcome.changed:
             self._out.publish(CibChanged(str(outcome.after)))
-            if not self._role.restore_members_missing_from_cib(outcome) and not message.expected:
+            if not self._role.complete_cib(outcome) and not message.expected:
                 why = f"the {'configuration' if is_configuration else 'status'} changed ({outcome.before} -> {outcome.after})"
                 self._role.on_cluster_changed(why, is_status=not is_configuration)
 

@@ -21,6 +21,7 @@ from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Report, notice
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.configuration_limits import check_configuration_limits
+from standfast.cib.known_agents import meet_needs
 from standfast.crm_language.configuration import Configuration, assign_unique_ids, used_ids
 from standfast.crm_language.configuration_changes import differences
 from standfast.crm_language.configuration_check import parse_duration_ms
@@ -117,6 +118,7 @@ def plan_change(
     if declared.source or declared.builds_on_init:
         _keep_initial_settings(settled, wanted)
     _keep_default_timeouts_implicit(settled, wanted)
+    meet_needs(wanted.configuration)  # The cluster would add these anyway, and the next plan would then remove them.
 
     changes = changes_between(present, wanted, providers, masks)
     if not changes:

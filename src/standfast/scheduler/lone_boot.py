@@ -1,8 +1,8 @@
 """Implements lone-boot=serve: a host of a pair that has not seen its peer since it booted runs what has no data.
 
 Such a host has no quorum (wait_for_all), and cannot know whether its peer is off or merely unheard. Checks and plain clones
-without data run on every node anyway, so they count as `requires=nothing`. Other services, and fencing, wait for quorum
-(engine/embedded/lone_run.py).
+run on every node anyway, so they count as `requires=nothing`. A clone that has data says so with `lone-boot=wait`
+(cib/known_agents.py). It waits for quorum, as other services and fencing do (engine/embedded/lone_run.py).
 
 A failover IP may draw the clients from an unheard peer: no probe finds a holder behind a provider's route, BGP or a broken
 switch. An address therefore starts only once this host can serve those clients too. With fencing it waits like a service,
@@ -11,7 +11,6 @@ because the owner has asked for a single holder, and a host that was fenced boot
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 
 from lxml import etree
@@ -24,17 +23,6 @@ from standfast.scheduler.service_health import placed_with, would_work_on
 from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
 _BOOTED_ALONE_PATH = f"status/node_state/transient_attributes/instance_attributes/nvpair[@name='{BOOTED_ALONE_ATTRIBUTE}']"
-
-_DATA_STORES = re.compile(
-    "filesystem|lvm|drbd|raid|zfs|gluster|ceph|ctdb|minio|[.](auto)?mount$"
-    "|mysql(?!-proxy|router)|mariadb|galera|pgsql|postgres|patroni|oracle|db2|mssql|hana|mongod|couchdb|cassandra|clickhouse"
-    "|redis|valkey|etcd|zookeeper|elasticsearch|opensearch|slapd|dirsrv|rabbitmq|activemq|kafka",
-    re.IGNORECASE,
-)
-"""Matches the agents and units of storage, databases and brokers, whose data the peer may have changed even if they are cloned.
-
-Any other plain clone starts, because its user has declared that it runs on every node at once. `requires` overrides both.
-"""
 
 
 def has_booted_alone(root: etree._Element) -> bool:
@@ -84,7 +72,8 @@ def _has_no_data(cluster: Cluster, rsc: Resource) -> bool:
     if rsc.uses_builtin_ipaddr2 or rsc.agent in (HEALTH_CHECK_AGENT, NOTIFY_AGENT):
         return True
     # A clone or group has no data of its own. Each of its members is judged separately.
-    return is_plain_clone(cluster, rsc) and (bool(rsc.children) or not _DATA_STORES.search(rsc.agent[2]))
+    # Only `serve` starts a member, so that a misspelt `wait` cannot start it on old data.
+    return is_plain_clone(cluster, rsc) and (bool(rsc.children) or rsc.meta.get("lone-boot", "serve").lower() == "serve")
 
 
 def is_plain_clone(cluster: Cluster, rsc: Resource) -> bool:

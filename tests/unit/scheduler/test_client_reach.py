@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
+from standfast.cib.known_agents import meet_needs
 from standfast.client.cib_file import status_reply_for_cib
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.remedies import Advisor
@@ -99,8 +100,22 @@ def database(agent_type: str, history_a: str, history_b: str) -> etree._Element:
 def test_primary_leaves_a_dark_link_only_for_a_replica_that_can_be_promoted(
     agent_type: str, history_a: str, history_b: str, promoted: list[str]
 ) -> None:
-    actions = schedule(database(agent_type, history_a, history_b), NOW_S).graph.actions
-    assert [each.node for each in actions if each.node and each.operation == "promote"] == promoted
+    root = database(agent_type, history_a, history_b)
+    meet_needs(root.find("configuration"))
+    assert promotions(root) == promoted
+
+
+def promotions(root: etree._Element) -> list[str]:
+    return [each.node for each in schedule(root, NOW_S).graph.actions if each.node and each.operation == "promote"]
+
+
+@pytest.mark.parametrize("agent_type", ["pgsqlms", "in-house"])
+@pytest.mark.parametrize(("value", "promoted"), [("true", ["b"]), ("false", [])])
+def test_attribute_keeps_a_primary_and_not_the_name_of_its_agent(agent_type: str, value: str, promoted: list[str]) -> None:
+    root = database(agent_type, "promote=0", "start=0")
+    attributes = etree.SubElement(root.find(".//master"), "meta_attributes", id="m")
+    etree.SubElement(attributes, "nvpair", id="m-1", name="demote-on-dark-link", value=value)
+    assert promotions(root) == promoted
 
 
 def test_database_between_two_primaries_names_the_node_of_the_coming_promotion() -> None:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from lxml import etree
 
+from standfast.cib.known_agents import meet_needs
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.remedies import Advisor
 from standfast.scheduler.plan import schedule
@@ -28,6 +29,7 @@ def lone_cib(
     constraints: str = "",
     started: dict[str, int] | None = None,
     check_result: str = "",
+    is_completed: bool = True,
 ) -> etree._Element:
     """Return the CIB of the host a, which is alone and has no quorum. `started` has the exit code of each start so far."""
     history = "".join(start_record(name, code) for name, code in (started or {}).items())
@@ -40,7 +42,10 @@ def lone_cib(
     <status><node_state id="1" uname="a" in_ccm="true" crmd="online" join="member" expected="member"><transient_attributes id="1">
     <instance_attributes id="s"><nvpair id="s-1" name="{attribute}" value="1"/>{result}</instance_attributes>
     </transient_attributes><lrm id="1"><lrm_resources>{history}</lrm_resources></lrm></node_state></status></cib>"""
-    return etree.fromstring(cib)
+    root = etree.fromstring(cib)
+    if is_completed:
+        meet_needs(root.find("configuration"))
+    return root
 
 
 def start_record(name: str, code: int) -> str:
@@ -103,6 +108,13 @@ def test_clone_that_may_have_data_waits_unless_it_requires_nothing(agent: str, f
     service = primitive("app", agent)
     assert actions(f'<clone id="c">{service}</clone>', fencing=fencing) == []
     assert actions(f'<clone id="c">{meta("requires", "nothing")}{service}</clone>', fencing=fencing) == ["app"]
+
+
+@pytest.mark.parametrize("agent", ["ocf:Filesystem", "ocf:in-house"])
+@pytest.mark.parametrize(("value", "started"), [("", ["app"]), ("serve", ["app"]), ("wait", []), ("wiat", [])])
+def test_attribute_decides_and_not_the_name_of_the_agent(agent: str, value: str, started: list[str]) -> None:
+    stated = value and meta("lone-boot", value)
+    assert actions(f'<clone id="c">{stated}{primitive("app", agent)}</clone>', is_completed=bool(value)) == started
 
 
 @pytest.mark.parametrize("agent", ["ocf:nginx", "systemd:haproxy.service", "systemd:apache2@shop", "systemd:in-house"])

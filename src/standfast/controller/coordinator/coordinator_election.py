@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS
+from standfast.cib import known_agents
+from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import manager_messages, status_records
 from standfast.controller.coordinator.lone_boot import update_booted_alone_attribute
@@ -69,4 +71,14 @@ class CoordinatorElection:
             root = self._replica.cib.root
             records = status_records.record_membership(root, managers, self._cluster_name, self._out.now.wall_s)
             records += tuple(update_booted_alone_attribute(root, managers))
+            records += self.additions_for_known_agents()
             self._out.propose(records, event=manager_messages.NewCoordinator(managers.present_node_ids), expected=True)
+
+    def additions_for_known_agents(self) -> tuple[Operation, ...]:
+        """Log and return the operations that add the meta attributes which well-known agents need. No plan may precede them."""
+        configuration = self._replica.cib.root.find("configuration")
+        assert configuration is not None
+        needs = list(known_agents.unmet_needs(configuration))
+        for need in needs:
+            self._out.log(need.report())
+        return tuple(known_agents.operation_that_meets(need, configuration) for need in needs)

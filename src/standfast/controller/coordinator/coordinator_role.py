@@ -128,14 +128,20 @@ class CoordinatorRole:
     def on_cluster_changed(self, reason: str, *, is_status: bool = False) -> None:
         self._perform_effects(self._coordinator.on_cluster_changed(self._out.now.us, reason, is_status=is_status))
 
-    def restore_members_missing_from_cib(self, outcome: ChangeOutcome) -> bool:
-        """Put cluster members back into the CIB if a change removed them from the node list or the status section.
-
-        Return True if such a repair was proposed. It must come before the next plan, because a plan without nodes neither
-        stops nor starts anything.
-        """
+    def complete_cib(self, outcome: ChangeOutcome) -> bool:
+        """Add what the CIB lacks after a change. Return True if an addition was proposed, which the next plan must wait for."""
         if not self._managers.is_coordinator:
             return False
+        additions = self.election.additions_for_known_agents() if outcome.has_configuration_changes else ()
+        if additions:
+            self._out.propose(additions)
+        return self._restore_missing_members(outcome) or bool(additions)
+
+    def _restore_missing_members(self, outcome: ChangeOutcome) -> bool:
+        """Put cluster members back into the CIB if a change removed them from the node list or the status section.
+
+        Return True if such a repair was proposed. A plan without nodes would neither stop nor start anything.
+        """
         root = self._replica.cib.root
         if outcome.has_status_changes and (unseen := status_records.restore_member_states(root, self._managers)):
             what = "the new status lacks members of the cluster: they were added back"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from enum import Enum, auto
 
-from standfast.base.cib_values import INFINITY, parse_score
+from standfast.base.cib_values import INFINITY, is_false, parse_score
 from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE, DarkLinks, parse_dark_links
 from standfast.scheduler.cluster_model import Cluster, Colocation, Node, Resource, Variant, primitives
 from standfast.scheduler.cluster_options import Role
@@ -20,10 +20,6 @@ from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_inst
 REASON_SOURCE = "dark-link"
 
 _SINGLE_NODE_VARIANTS = (Variant.PRIMITIVE, Variant.GROUP)
-
-_AGENTS_THAT_SWITCH_OVER_ONLY_WHILE_REPLICATING = ("pgsqlms",)
-"""These agents refuse to promote a replica that has missed the old primary's shutdown. Their replicas usually connect through
-the failover IP, so a move off a dark link would demote a healthy primary and promote none."""
 
 
 class _Need(Enum):
@@ -139,7 +135,7 @@ def _can_follow(cluster: Cluster, top: Resource, need: _Need, node: Node) -> boo
         return False
     if not any(leaf.role == Role.PROMOTED for leaf in active):
         return True
-    if any(leaf.agent[2] in _AGENTS_THAT_SWITCH_OVER_ONLY_WHILE_REPLICATING for leaf in active):
+    if any(is_false(leaf.meta.get("demote-on-dark-link", "")) for leaf in active):
         return any(leaf.role == Role.PROMOTED for leaf in local)
     return any(leaf.role == Role.PROMOTED or _promotion_priority(top, leaf, node) >= 0 for leaf in local)
 

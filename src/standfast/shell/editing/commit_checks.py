@@ -12,8 +12,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT
+from standfast.base.primitive_settings import agent_of
 from standfast.base.quoting import quoted
-from standfast.base.report import Refused, Report, error, warning
+from standfast.base.report import Refused, Report, error, notice, warning
+from standfast.cib import known_agents
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import selected_cib_file
 from standfast.crm_language.configuration_edit import resources_stopped_by_deleting
@@ -92,6 +95,28 @@ def report_changed_patience(session: CommandContext, before: Configuration, afte
     message = describe_changed_patience(before.configuration, after.configuration)
     if message and not selected_cib_file() and does_timeout_follow_stake(engine_status()):
         session.output.info(message)
+
+
+def settle_what_clones_need(session: CommandContext, edit: EditState) -> None:
+    """Add the meta attributes that well-known agents need to the edit, and say so. A file gets them from its cluster.
+
+    A user at a terminal also learns of a new clone that would start on a host that boots alone, because it may have data too.
+    """
+    if selected_cib_file() or edit.now is edit.base:
+        return
+    configuration = edit.now.configuration
+    session.output.print_reports(known_agents.meet_needs(configuration), "configure")
+    if not session.output.is_interactive or not known_agents.serves_after_lone_boot(configuration):
+        return
+    cloned_before = set(edit.base.configuration.xpath("resources/clone//primitive/@id"))
+    for primitive in configuration.iterfind("resources/clone//primitive"):
+        name = primitive.get("id", "")
+        is_service = agent_of(primitive) not in (FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT)
+        is_new = name not in cloned_before and is_service and known_agents.is_in_unpromoted_clone(primitive)
+        if is_new and not any(known_agents.is_stated(primitive, each) for each in ("lone-boot", "requires")):
+            what = f"{name} also starts on a host that boots alone"
+            remedy = f"if it has data: crm resource meta {quoted(name)} set lone-boot wait"
+            session.output.say(notice("crm.starts-alone", what, remedy=remedy), "configure")
 
 
 def confirm_if_rule_stops_resource(session: CommandContext, edit: EditState) -> bool:

@@ -614,6 +614,7 @@ class ConfigureLevel(Level):
             return False
         gone = removed_resources(edit.base, edit.now)
         before = edit.base
+        commit_checks.settle_what_clones_need(self.session, edit)
         done = self.session.run_and_wait(lambda: edit.commit(self.cluster, is_forced=is_forced))
         commit_checks.warn_of_running_orphans(self.session, gone)
         commit_checks.report_changed_patience(self.session, before, edit.base)

@@ -26,6 +26,7 @@ actions:
         op start timeout=200s interval=0s
         op stop timeout=200s interval=0s
         op monitor interval=10s timeout=40s
+        meta lone-boot=wait
       clone {{id}}-clone {{id}}
         meta notify=true ordered=true interleave=true
       {{#nodes}}location {{id}}-on-its-nodes {{id}}-clone rule -inf: {{nodes:others}}{{/nodes}}
