@@ -168,6 +168,7 @@ class MembershipConfirmed(Struct, frozen=True):
     The next confirmation may be late by that much, and no node is fenced during that time.
 
     `patience_us` is how long the cluster rides out a blip for the sake of its services. It is 0 in a fast cluster.
+    `timeout_us` is the silence that is tolerated from a node in any cluster, or 0 if the engine does not say.
     `lost_memberships` is None if no node is missing, or if the engine cannot vouch for the end of their leases.
     """
 
@@ -175,6 +176,7 @@ class MembershipConfirmed(Struct, frozen=True):
     grace_us: int = 0
     patience_us: int = 0
     lost_memberships: LostMemberships | None = None
+    timeout_us: int = 0
 
 
 class MembershipWithdrawn(Struct, frozen=True):

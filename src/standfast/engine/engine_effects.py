@@ -440,11 +440,9 @@ class MembershipSummaryTracker:
     def on_event(self, event: ClientEvent) -> bool:
         """Apply one engine event to the membership record. Return True if the record changed."""
         match event:
-            case MembershipConfirmed(until_us, grace_us, patience_us, lost):
-                confirmed = structs.replace(
-                    self.current, until_us=until_us, grace_us=grace_us, patience_us=patience_us, lost_memberships=lost
-                )
-                return self._update_record(structs.replace(confirmed, is_withdrawn=False, is_left_behind=False))
+            case MembershipConfirmed():
+                terms = structs.asdict(event)
+                return self._update_record(structs.replace(self.current, **terms, is_withdrawn=False, is_left_behind=False))
             case MembershipWithdrawn():
                 return self._update_record(structs.replace(self.current, until_us=0, is_withdrawn=True))
             case ViewInstalled(view, quorum):

@@ -196,7 +196,12 @@ class AddressKeeper:
         if self._may_hold_addresses(now_us):
             terms = self._membership
             lease = ip.MayHoldAddressesUntil(
-                terms.until_us, terms.grace_us, terms.patience_us, terms.member_count > 1, terms.lost_memberships
+                terms.until_us,
+                terms.grace_us,
+                terms.patience_us,
+                terms.member_count > 1,
+                terms.lost_memberships,
+                terms.timeout_us,
             )
             self._pass_event_to_failover_ips(now_us, lease, out)
         else:

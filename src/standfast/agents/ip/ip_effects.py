@@ -222,7 +222,7 @@ class MayHoldAddressesUntil:
     With a long failure timeout (`token`), these confirmations may be further apart. To bridge the gaps, `grace_us` is added to
     the lifetime of each address in the kernel.
 
-    `patience_us` is how long a lost carrier or a silent network is ridden out. `has_peers` is True if there are other members.
+    `has_peers` is True if there are other members. MembershipConfirmed (engine/engine_contract.py) explains the other fields.
     """
 
     until_us: int
@@ -230,6 +230,7 @@ class MayHoldAddressesUntil:
     patience_us: int = 0
     has_peers: bool = False
     lost_memberships: LostMemberships | None = None
+    timeout_us: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -787,8 +787,9 @@ class Engine:
             until_us = min(until_us, third_us)
         if evidence.is_lease_extension_worth_sending(now_us, until_us, lease_us, is_last=is_last):
             evidence.confirmed_until_us = until_us
-            lost = self._lost_memberships(now_us)
-            self._send_lease_renewal(now_us, MembershipConfirmed(until_us, self._times.grace_us, self._patience_us, lost))
+            times, lost = self._times, self._lost_memberships(now_us)
+            confirmation = MembershipConfirmed(until_us, times.grace_us, self._patience_us, lost, times.bound_us_min)
+            self._send_lease_renewal(now_us, confirmation)
 
     def _lost_memberships(self, now_us: int) -> LostMemberships | None:
         """Return when the missing nodes' leases end. Return None if a member without a manager may have an address too."""
@@ -801,7 +802,7 @@ class Engine:
 
     @property
     def _patience_us(self) -> int:
-        """Return for how long a lost carrier is ridden out. With services or fencing, that is as long as a silence."""
+        """Return the timeout of a cluster with services or fencing, or 0 in any other cluster."""
         return self._times.bound_us_min if self._has_long_timeout and self._patience.is_needed is not False else 0
 
     @property

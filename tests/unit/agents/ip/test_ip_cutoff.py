@@ -547,7 +547,9 @@ def test_no_reachability_probes_are_sent_on_a_link_with_only_a_link_local_addres
     isolation = IsolationCheck(PEERS)
     link, own = Interface("veth0", 7, OWN, is_up=True, carrier=True), InterfaceAddress("veth0", "fe80::1", 64, "", None)
     plugged = NetworkState((link,), (own,), ())
-    isolation.on_network_changed(0, NetworkState((replace(link, carrier=False),), (), ()), plugged)
+    pulled = NetworkState((replace(link, carrier=False),), (), ())
+    isolation.on_network_changed(0, NetworkState(), pulled)
+    isolation.on_network_changed(0, pulled, plugged)
     assert not isolation.start_due_surveys(0, (), plugged)
 
 
