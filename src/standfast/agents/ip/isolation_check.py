@@ -36,14 +36,13 @@ from standfast.agents.ip.ip_effects import (
     EXPECTED_ARP_REPLY_TIME_MS,
     SURVEYED_NEIGHBOURS_MAX,
     ClientOverheard,
-    Interface,
     Neighbour,
     NetworkState,
     ReachabilitySurveyDone,
     SurveyBegun,
     SurveyReachability,
 )
-from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
+from standfast.agents.ip.link_states import LinkStates
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ExitReason, no_host_answers_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
@@ -170,6 +169,7 @@ class IsolationCheck:
 
     def __init__(self, peers: tuple[str, ...] = ()) -> None:
         self.peers = peers
+        self.links = LinkStates()
         self.is_split_possible = False
         self._surveys: dict[str, _ReachabilitySurveyState] = {}
         self._censuses: dict[str, _PeriodicPingCheck] = {}
@@ -191,20 +191,13 @@ class IsolationCheck:
         self._unasked_interfaces: set[str] = set()
         """Those of them on which a node's MAC may still be unknown."""
         self._networked_interfaces: set[str] = set()
-        self._new_interfaces: set[str] = set()
-        """The interfaces that were made while this keeper ran, and have had no carrier yet."""
         self._answered_us: dict[str, int] = {}
-        self._settling_since_us: dict[str, int] = {}
-        self._settled_by_answer_us: dict[str, int] = {}
-        """For each interface, when its switch port was found to forward traffic again after the link last came up.
-
-        The evidence is an ARP reply from a real host. A reply from a hypervisor's virtual switch does not count.
-        """
         self._silent_until_us: dict[str, int] = {}
         """For each interface, when this node's ARP requests to neighbouring hosts last went unanswered there."""
 
     def check(self) -> None:
-        assert self.is_split_possible or self._surveys.keys() <= self._settling_since_us.keys(), self._surveys
+        self.links.check()
+        assert self.is_split_possible or self._surveys.keys() <= set(self.links.settling), self._surveys
         assert len(self._peer_macs) <= MACS_PER_PEER_MAX * len(self.peers), self._peer_macs
         for census in self._censuses.values():
             assert len(census.expected) <= (SURVEYED_NEIGHBOURS_MAX if census.is_virtual else 0), census
@@ -307,20 +300,18 @@ class IsolationCheck:
 
         The switch port may still be blocking traffic, so the silence does not show that this node is cut off.
         """
-        return self.is_split_possible and interface in self._settling_since_us
+        return self.is_split_possible and interface in self.links.settling
 
     def may_switch_port_have_blocked(self, interface: str, at_us: int) -> bool:
         """Return True if the link has just come back, and no host had answered on it by `at_us`."""
-        if interface in self._settled_by_answer_us:
-            return at_us < self._settled_by_answer_us[interface]
-        return interface in self._settling_since_us
+        answered_us = self.links.answered_us(interface)
+        return interface in self.links.settling if answered_us is None else at_us < answered_us
 
     def is_cluster_link_forwarding(self, network: NetworkState) -> bool:
-        """Return True if a link to the other cluster nodes has come back up and is known to carry traffic again.
-
-        The evidence is an ARP reply from any host on that link.
-        """
-        return any(self._peer_ips_on_interface(name, network) for name in self._settled_by_answer_us)
+        return any(
+            self.links.answered_us(name) is not None and self._peer_ips_on_interface(name, network)
+            for name in network.interfaces_by_name
+        )
 
     def is_behind_virtual_switch(self, interface: str) -> bool:
         """Return True if the hypervisor's virtual switch answers ARP requests on `interface` in place of the hosts."""
@@ -375,47 +366,23 @@ class IsolationCheck:
         """
         self._are_censuses_current = False
         self._networked_interfaces = _ethernet_interfaces_with_routable_address(after)
-        for link in after.interfaces:
-            old = find_interface(link.name, before)
-            if old is not None and (old.is_up, old.carrier) == (link.is_up, link.carrier):
-                continue
-            self._end_link_settling(link.name)
-            self._settled_by_answer_us.pop(link.name, None)
-            self._censuses.pop(link.name, None)
-            if before.interfaces:
-                self._note_link_change(now_us, old, link)
-            if link.name in self._surveys:
-                self._surveys[link.name] = _ReachabilitySurveyState(now_us, expected=self._surveys[link.name].expected)
-        for name in {link.name for link in before.interfaces} - {link.name for link in after.interfaces}:
-            self._end_link_settling(name)
-            self._settled_by_answer_us.pop(name, None)
+        for name in self.links.on_network_changed(now_us, after, self.peers):
+            self._censuses.pop(name, None)
+            if name in self._surveys:
+                self._surveys[name] = _ReachabilitySurveyState(now_us, expected=self._surveys[name].expected)
+        self._forget_surveys_of_settled_links()
+        for name in before.interfaces_by_name.keys() - after.interfaces_by_name.keys():
             self._silent_until_us.pop(name, None)
             self._overheard.pop(name, None)
             self._answered_us.pop(name, None)
             self._frames_missed_us.pop(name, None)
             self._peers_asked_until_us.pop(name, None)
-            self._new_interfaces.discard(name)
             self._client_interfaces.discard(name)
             self._unasked_interfaces.discard(name)
 
-    def _note_link_change(self, now_us: int, old: Interface | None, link: Interface) -> None:
-        """Start the settling period of a link that has come up.
-
-        A new interface, such as a macvlan, gets a settling period only if another link is settling too.
-        """
-        if not (link.is_up and link.carrier):
-            if old is None:
-                self._new_interfaces.add(link.name)
-            return
-        is_new = link.name in self._new_interfaces
-        self._new_interfaces.discard(link.name)
-        if old is not None and (not is_new or self._settling_since_us):
-            self._settling_since_us[link.name] = now_us
-
-    def _end_link_settling(self, interface: str) -> None:
-        self._settling_since_us.pop(interface, None)
-        if not self.is_split_possible:
-            self._surveys.pop(interface, None)
+    def _forget_surveys_of_settled_links(self) -> None:
+        if self._surveys and not self.is_split_possible:
+            self._surveys = {name: survey for name, survey in self._surveys.items() if name in self.links.settling}
 
     def on_one_way_cut_changed(self, now_us: int, *, is_cut: bool) -> None:
         """Record whether this node gets heartbeats from a node that does not hear it.
@@ -491,9 +458,8 @@ class IsolationCheck:
 
         `failover_ips` are this node's failover IPs, and `interfaces` are their interfaces.
         """
-        for name, since_us in tuple(self._settling_since_us.items()):
-            if now_us - since_us >= SWITCH_PORT_SETTLING_US:
-                self._end_link_settling(name)
+        self.links.advance(now_us, is_split_possible=self.is_split_possible)
+        self._forget_surveys_of_settled_links()
         due = [*self._start_due_ping_checks(now_us, network), *self._start_due_surveys_of_peers(now_us, network)]
         for name in self._interfaces_to_survey(interfaces):
             survey = self._surveys.setdefault(name, _ReachabilitySurveyState(now_us))
@@ -527,7 +493,7 @@ class IsolationCheck:
     def _start_due_surveys_of_peers(self, now_us: int, network: NetworkState) -> Iterator[SurveyReachability]:
         if self.is_split_possible or not self.peers:
             return
-        for name in sorted(self._unasked_interfaces.difference(self._settling_since_us)):
+        for name in sorted(self._unasked_interfaces.difference(self.links.settling)):
             self._unasked_interfaces.remove(name)
             if not self._peer_ips_on_interface(name, network):
                 yield from self.request_survey_of_peers(now_us, name)
@@ -557,7 +523,7 @@ class IsolationCheck:
         """
         if self.is_split_possible:
             return {}
-        waiting = ((name, census.due_us) for name, census in self._censuses.items() if name not in self._settling_since_us)
+        waiting = ((name, census.due_us) for name, census in self._censuses.items() if name not in self.links.settling)
         return {name: due_us for name, due_us in waiting if due_us is not None}
 
     def _interfaces_to_survey(self, interfaces: tuple[str, ...]) -> tuple[str, ...]:
@@ -566,9 +532,9 @@ class IsolationCheck:
         An interface that has just come up is always tested if it could get a failover IP. The interfaces that have failover
         IPs (`interfaces`) are tested while the cluster may be split.
         """
-        if not self._settling_since_us and not self.is_split_possible:
+        if not self.links.settling and not self.is_split_possible:
             return ()
-        settling = (name for name in self._settling_since_us if name in self._networked_interfaces)
+        settling = (name for name in self.links.settling if name in self._networked_interfaces)
         return tuple(dict.fromkeys((*(interfaces if self.is_split_possible else ()), *settling)))
 
     def _peer_ips_on_interface(self, interface: str, network: NetworkState) -> tuple[str, ...]:
@@ -627,10 +593,9 @@ class IsolationCheck:
         else:
             survey.result = ReachabilityResult.CUT_OFF if survey.expected else ReachabilityResult.EMPTY
             survey.due_us = now_us
-        if name in self._settling_since_us and not set(event.answered) <= set(event.mirrored):
-            self._settled_by_answer_us[name] = now_us
         if event.answered or event.mirrored:
-            self._end_link_settling(name)
+            self.links.on_answer(now_us, name, is_from_host=not set(event.answered) <= set(event.mirrored))
+            self._forget_surveys_of_settled_links()
         return event
 
     def on_survey_send_failed(self, now_us: int, interface: str) -> None:
