@@ -458,7 +458,9 @@ class Engine:
         elif self._graceful_leave.has_begun:
             terms = StepDownTerms()
         else:
-            terms = StepDownTerms(restart_us=restart_allowance_us(now_us, self._times, self._detector.peers.values()))
+            # Only a member's timeout runs against this node. A host that has just booted has acknowledged nothing yet.
+            members = (peer for node, peer in self._detector.peers.items() if node in self.members())
+            terms = StepDownTerms(restart_us=restart_allowance_us(now_us, self._times, members))
         # The address lease already removes the failover IPs of a hung engine, so only services need the manager to watch.
         if self._patience.is_needed and not self._ignores_quorum and self._may_peers_take_over:
             terms = StepDownTerms(
