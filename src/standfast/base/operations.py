@@ -47,6 +47,8 @@ class OpStatus(IntEnum):
     TIMEOUT = 2
     NOT_SUPPORTED = 3
     ERROR = 4
+    ERROR_HARD = 5  # The scheduler bans the resource from this node, whatever the exit code.
+    ERROR_FATAL = 6  # The scheduler bans the resource from all nodes, whatever the exit code.
     NOT_INSTALLED = 7
 
 
@@ -212,7 +214,9 @@ class CancelNativeOperation:
 
 @dataclass(frozen=True, slots=True)
 class NativeOperationDone:
-    """The result of an operation of a built-in (native) agent. A `status` other than DONE means that the agent did not answer.
+    """The result of an operation of a built-in (native) agent.
+
+    `status` is DONE unless the agent did not answer, or the failure demands a ban.
 
     A successful stop of a failover IP has a `reason` only if the IP was already absent. Another host may have the IP in that
     case, so the next node checks for that before it adds the IP.

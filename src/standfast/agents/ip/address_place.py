@@ -1,7 +1,7 @@
 """Chooses the interface and prefix of a failover IP as IPaddr2's findif.sh does, and queries the kernel's network state.
 
 If no interface of this host fits the address, the operation fails with OCF_ERR_INSTALLED, so that another node is tried.
-That code also lets the ban be lifted once the network is there. Up to version 4.16, IPaddr2 returns OCF_ERR_GENERIC instead.
+That code also lets the ban be lifted once the network is there. controller/node/address_start_codes.py says what the CIB records.
 """
 
 from __future__ import annotations
@@ -24,7 +24,13 @@ from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX,
 from standfast.agents.ip.subnets import subnet_of
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
-from standfast.base.exit_reasons import ExitReason, interface_down_reason, interface_gone_reason, no_carrier_reason
+from standfast.base.exit_reasons import (
+    ExitReason,
+    describe_missing_network,
+    interface_down_reason,
+    interface_gone_reason,
+    no_carrier_reason,
+)
 from standfast.base.report import Refused, error
 
 NAMES_IN_ERROR_MESSAGE_MAX = 8
@@ -63,9 +69,8 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
     if name is None or prefix is None:
         best = _best_route(parameters, network)
         if best is None:
-            on = f" on {parameters.nic}" if parameters.nic else ""
             raise _no_placement_error(
-                f"no interface for {parameters.ip}: no connected network{on} contains it",
+                describe_missing_network(parameters.ip, parameters.nic),
                 f"there are {_describe_networks(parameters, network)}",
                 "give the interface an address in that network, or set nic= and cidr_netmask=",
             )

@@ -119,6 +119,17 @@ def _parse_own_parameters(parameters: tuple[tuple[str, str], ...]) -> Parameters
     raise Refused(*(report for fault in faults for report in fault.reports), exit_code=EXIT_NOT_CONFIGURED)
 
 
+def has_malformed_address(parameters: tuple[tuple[str, str], ...]) -> bool:
+    """Return True if the address, its netmask or its broadcast address is given, but cannot be parsed."""
+    try:
+        for name, value in parameters:
+            if name in ("ip", "cidr_netmask", "broadcast") and value.strip():
+                _PARSERS[name](name, value.strip()[: PARAMETER_VALUE_CHARS_MAX + 1])
+    except Refused:
+        return True
+    return False
+
+
 def parse_ip_only(parameters: tuple[tuple[str, str], ...]) -> Address | None:
     """Return the `ip` parameter as an address, or None if it is missing or invalid.
 

@@ -33,6 +33,7 @@ from standfast.cib import address_lookup, element_lookup
 from standfast.cib.document_choice import Configuration, configuration_epochs
 from standfast.controller import cib_queries
 from standfast.controller.controller import Controller
+from standfast.controller.node.address_start_codes import with_exit_code_of_ipaddr2
 from standfast.controller.node.failed_address_starts import FailedAddressStarts
 from standfast.controller.node.known_claimants import KnownClaimants
 from standfast.controller.node.unwatched_addresses import UnwatchedAddresses
@@ -241,7 +242,7 @@ class KeeperRequestTracker:
         self._note_suspension(operation.resource, result.reason_codes)
         if operation.probe:
             yield from self._watch_unmanaged_addresses()
-        yield result
+        yield with_exit_code_of_ipaddr2(operation, result) if operation.action == "start" else result
 
     def _watch_unmanaged_addresses(self) -> Iterator[ToKeeper]:
         if self._unwatched.is_empty:

@@ -34,7 +34,7 @@ from standfast.scheduler.placement.promotion import promotion_score
 from standfast.scheduler.placement.score_changes import add_scores, score_text
 from standfast.scheduler.plan_result import ScoreReason
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import fail_count
-from standfast.scheduler.unpack.history_entries import RC_NOT_CONFIGURED
+from standfast.scheduler.unpack.history_entries import ERROR_FATAL, RC_NOT_CONFIGURED
 
 START_REMOTE_NODE_REMEDY = "start its host, with pacemaker_remote or standfast-remote on it: members look for it, and connect"
 _FAILURE_SCORE_SOURCES = (
@@ -263,7 +263,8 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
         fatal = [
             f
             for f in context.cluster.failures
-            if f.entry.rc == RC_NOT_CONFIGURED and f.rsc.outermost_parent() is rsc.outermost_parent()
+            if f.entry.rc == RC_NOT_CONFIGURED or f.entry.status == ERROR_FATAL
+            if f.rsc.outermost_parent() is rsc.outermost_parent()
         ]
         if fatal and not any(f.node is node and f.rsc is rsc for f in fatal):
             return _failure_cause(context, fatal[0].rsc, fatal[0].node, source)
