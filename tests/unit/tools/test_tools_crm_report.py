@@ -53,6 +53,7 @@ def test_crm_report_creates_an_archive_without_a_cluster_but_never_overwrites_on
         assert text is not None
         assert text.read() == b"password=******\n"
         assert {"analysis.txt", "description.txt", "ha-log.txt", "history.txt", "sysinfo.txt", "pengine"} <= set(files)
+        assert files["pacemaker.log"].size == files["ha-log.txt"].size > 0
     assert crm_report.main(["-S", str(target)]) == 64
     assert "already exists" in capsys.readouterr().err
 
@@ -144,3 +145,16 @@ def test_report_includes_the_traces_of_agents_with_secrets_masked(tmp_path: Path
     monkeypatch.setattr(crm_report, "TRACE_FOLDER", str(tmp_path / "trace_ra"))
     assert crm_report.main(["-S", "-d", str(tmp_path / "report")]) == 0
     assert [copy.read_text() for copy in tmp_path.glob(f"report/*/{trace}")] == ["OCF_RESKEY_password=******\n"]
+
+
+@pytest.mark.usefixtures("quick")
+def test_report_includes_traces_from_a_folder_that_only_an_earlier_configuration_names(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trace = Path("chosen/Dummy/d.monitor.2027-01-02.03:04:05")
+    (tmp_path / trace).parent.mkdir(parents=True)
+    (tmp_path / trace).write_text("+ exit 0\n")
+    (tmp_path / "cib-7.raw").write_text(f'<nvpair id="t" name="trace_dir" value="{tmp_path}/chosen"/>')
+    monkeypatch.setattr(crm_report, "SYSTEM_SHADOW_FOLDER", str(tmp_path))
+    assert crm_report.main(["-S", "-d", str(tmp_path / "report")]) == 0
+    assert [copy.read_text() for copy in tmp_path.glob(f"report/*/{trace}")] == ["+ exit 0\n"]

@@ -33,7 +33,7 @@ from standfast.base.releases import PACEMAKER_VERSION
 from standfast.base.report import Refused, error, warning
 from standfast.cli.option_parser import ParsedOptions, option, parse_options
 from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
-from standfast.client.local_files import CONFIG_FILE
+from standfast.client.local_files import CONFIG_FILE, SYSTEM_SHADOW_FOLDER
 from standfast.shell.editing.resource_inspection import TRACE_FOLDER
 from standfast.shell.past_decisions import SavedSchedulerInputs, parse_time, read_scheduler_input
 from standfast.tools.pacemaker.pacemakerd import FEATURES
@@ -44,6 +44,7 @@ COLLECT_COMMAND_TIMEOUT_S = 60
 SCHEDULER_INPUTS_MAX = 200
 TRACE_FILES_MAX = 200
 EXTRA_FILE_BYTES_MAX = 64 << 20
+_TRACE_FOLDER_PATTERN = re.compile(r'name="trace_dir" value="(/[^"]+)"')
 MATCH_NOTHING_PATTERN = "(?!)"
 ERROR_LINE_PATTERN = r" (?:error|crit)\w* "
 DESCRIPTION_FILE = "description.txt"
@@ -123,6 +124,8 @@ def _create_report(argv: Sequence[str]) -> int:
         collect_local_node_files(own, span, now_s, secrets)
         for extra in _extra_files(options):
             _add_extra_file(own, Path(extra), secrets)
+        if not (own / "pacemaker.log").exists():  # Newer crmsh gives the cluster's log this name, so programs look for it.
+            shutil.copy(own / "ha-log.txt", own / "pacemaker.log")
         missing = [] if "single" in options else _collect_other_nodes(top, own.name, options, span)
         if name == "-":
             _write_archive(top, own, sys.stdout.buffer)
@@ -193,8 +196,8 @@ def _collect_scheduler_inputs(folder: Path, period: tuple[int, int], secrets: Re
 
 
 def _collect_traces(folder: Path, cib: str, period: tuple[int, int], secrets: ReportSecretMasker) -> None:
-    """Copy the period's newest traces of agents (`crm resource trace`), from the default folder and those that the CIB names."""
-    for top in map(Path, dict.fromkeys((TRACE_FOLDER, *re.findall(r'name="trace_dir" value="(/[^"]+)"', cib)))):
+    """Copy the period's newest traces of agents (`crm resource trace`)."""
+    for top in _trace_folders(cib):
         traces = []
         for file in top.glob("*/*.*.????-??-??.??:??:??"):  # ocf-shellfuncs writes AGENT/RESOURCE.ACTION.DATE.TIME.
             with contextlib.suppress(OSError):
@@ -204,6 +207,19 @@ def _collect_traces(folder: Path, cib: str, period: tuple[int, int], secrets: Re
             copies = folder / top.name / file.parent.name
             copies.mkdir(parents=True, exist_ok=True)
             _add_extra_file(copies, file, secrets)
+
+
+def _trace_folders(cib: str) -> list[Path]:
+    """Return the default folder for traces, and those that the CIB or one of its checkpoints names.
+
+    The usual order is trace, untrace, report, so only an earlier configuration may still name a folder.
+    """
+    folders = [TRACE_FOLDER, *_TRACE_FOLDER_PATTERN.findall(cib)]
+    with contextlib.suppress(OSError):
+        for checkpoint in sorted(Path(SYSTEM_SHADOW_FOLDER).glob("cib-*.raw")):
+            with contextlib.suppress(OSError):
+                folders += _TRACE_FOLDER_PATTERN.findall(checkpoint.read_text(errors="replace"))
+    return list(dict.fromkeys(map(Path, folders)))
 
 
 def _add_extra_file(folder: Path, path: Path, secrets: ReportSecretMasker) -> None:
