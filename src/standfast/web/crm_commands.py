@@ -163,9 +163,10 @@ def _notes_on_unforeseen_promotions(committed: UndoableCommit) -> list[str]:
 
 @cache
 def built_in_scripts() -> Mapping[str, Script]:
-    """Return the ready-made scripts by name. The page offers no others, so that a URL can never name a file."""
+    """Return the ready-made scripts that configure resources, by name. The page offers no others, so no URL can name a file."""
     files = run_script.ScriptFiles(run_script.BUILTIN_SCRIPTS_DIR)
-    return {path.stem: files.load(path.stem) for path in Path(run_script.BUILTIN_SCRIPTS_DIR).glob("*.yml")}
+    scripts = {path.stem: files.load(path.stem) for path in Path(run_script.BUILTIN_SCRIPTS_DIR).glob("*.yml")}
+    return {name: script for name, script in scripts.items() if name != "health"}
 
 
 def configured_addresses(connection: ManagerConnection) -> list[FailoverAddress]:

@@ -78,7 +78,10 @@ def initialised(folder: Path) -> Cluster:
     return made
 
 
-@pytest.mark.parametrize("script", sorted(path.stem for path in Path(run_script.BUILTIN_SCRIPTS_DIR).glob("*.yml")))
+CONFIGURING_SCRIPTS = sorted({path.stem for path in Path(run_script.BUILTIN_SCRIPTS_DIR).glob("*.yml")} - {"health"})
+
+
+@pytest.mark.parametrize("script", CONFIGURING_SCRIPTS)
 @pytest.mark.parametrize("options", [(), ("--source=ansible", "--vip=172.16.0.100/24")])
 def test_line_makes_what_script_run_makes_and_removing_it_removes_that(
     tmp_path: Path, script: str, options: tuple[str, ...]

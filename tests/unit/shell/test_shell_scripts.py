@@ -66,8 +66,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 # ---- scripts -------------------------------------------------------------------------------------------------------------
 
 
-SCRIPTS = sorted({path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")} - {"service"})
-"""The script `service` is tested in test_first_service.py."""
+SCRIPTS = sorted({path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")} - {"service", "health"})
+"""The script `service` is tested in test_first_service.py, and `health` configures nothing."""
 
 
 @pytest.mark.slow
