@@ -493,10 +493,12 @@ def _fork_helpers_of_manager(paths: NodePaths) -> tuple[Path, AgentRunner, Sched
     prepare_memory_for_fork()
     runner = fork_agent_runner(paths.run_dir / FOLDER)
 
+    from standfast.host.scheduler_input_links import PACEMAKER_INPUT_FOLDER
     from standfast.runtime.manager.scheduler_process import fork_scheduler_process
 
+    link_folder = PACEMAKER_INPUT_FOLDER if paths.state_dir == HOST_STATE_DIR else None
     prepare_memory_for_fork()
-    return paths.run_dir / FOLDER, runner, fork_scheduler_process(paths.state_dir / "pengine")
+    return paths.run_dir / FOLDER, runner, fork_scheduler_process(paths.state_dir / "pengine", link_folder)
 
 
 def _cluster_identity_digest_file(startup: StartupConfig) -> ClusterIdentityFile | None:

@@ -18,6 +18,7 @@ from standfast.cli.option_parser import option, parse_options
 from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.local_files import RUN_DIR, STATE_DIR
 from standfast.host.node_lock import is_node_running
+from standfast.host.scheduler_input_links import PACEMAKER_INPUT_FOLDER, remove_scheduler_input_links
 from standfast.shell.hosts.node_services import control_systemd_unit, has_systemd, run_systemctl
 
 HELP = """\
@@ -60,6 +61,7 @@ def _uninstall(argv: Sequence[str]) -> int:
         shutil.rmtree(STATE_DIR, ignore_errors=True)
         shutil.rmtree(RUN_DIR, ignore_errors=True)
         remove_cib_copies(root / CIB_COPIES_PATH)
+        remove_scheduler_input_links(PACEMAKER_INPUT_FOLDER)
     else:
         kept.append(STATE_DIR)
 

@@ -11,6 +11,7 @@ from standfast.base.report import Refused, error
 from standfast.config.corosync_conf_edit import without_node
 from standfast.host import sbd_command
 from standfast.host.sbd_host import CLUSTERLABS_WATCHER, STANDFAST_WATCHER
+from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
 from standfast.shell.hosts import all_nodes, node_services, pacemaker_files, remove_nodes, sbd_setup
 from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.shell.levels import cluster as level_cluster
@@ -39,6 +40,7 @@ def ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Ssh:
     monkeypatch.setattr(remove_nodes, "run_command_on_nodes", fake.run)
     monkeypatch.setattr(pacemaker_files, "REMOTE_KEY", tmp_path / "remote-key")
     monkeypatch.setattr(pacemaker_files, "CIB_FOLDER", tmp_path / "cib")
+    monkeypatch.setattr(pacemaker_files, "PACEMAKER_INPUT_FOLDER", tmp_path / "pengine")
     return fake
 
 
@@ -120,6 +122,18 @@ def test_remote_key_and_copies_of_the_cib_are_set_aside_and_only_the_key_returns
     pacemaker_files.restore_remote_key()
     assert (tmp_path / "remote-key").read_text() == "remote-key"
     assert [path.name for path in (tmp_path / "cib").iterdir()] == ["shadow.draft"]
+
+
+def test_links_to_saved_inputs_go_with_the_node_and_never_touch_the_files_of_pacemaker(tmp_path: Path) -> None:
+    links = tmp_path / "pengine"
+    links.mkdir()
+    (links / "pe-input-0.bz2").write_text("Pacemaker's")
+    archive = SchedulerInputArchive(tmp_path / "saved", links)
+    _, second = (archive.save_input(b"<cib/>", now_s, ()) for now_s in (1, 2))
+    assert (links / "pe-input-1.bz2").resolve(strict=True) == second
+
+    pacemaker_files.set_pacemaker_files_aside(Shell().session.output)
+    assert [path.read_text() for path in links.iterdir()] == ["Pacemaker's"]
 
 
 def shell_with_db_on_node_2() -> Shell:

@@ -16,6 +16,7 @@ from standfast.base.configuration_reader import LocalTime
 from standfast.base.option_table import PROPERTIES
 from standfast.base.report import Report, Severity
 from standfast.host.atomic_file import install_file, staged_file
+from standfast.host.scheduler_input_links import link_scheduler_input
 from standfast.scheduler.cluster_options import option_value
 
 _NS_PER_S = 1_000_000_000
@@ -29,10 +30,13 @@ class SchedulerInputArchive:
     Tools such as `crm_simulate -x` and `crm resource why --at` read these files. The attribute `execution-date` and the file's
     mtime give the time of the plan. Numbers wrap at the option pe-SERIES-series-max (-1 means no limit, 0 means keep none),
     and are never reused before that. A write error is reported once and does not affect scheduling.
+
+    Each file also gets a link in `link_folder`, unless that is None.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, link_folder: Path | None = None) -> None:
         self._folder = folder
+        self._link_folder = link_folder
         self._next: dict[str, int] = {}
         self._mtime_ns = 0
         self._is_quiet = False
@@ -72,6 +76,8 @@ class SchedulerInputArchive:
             install_file(staged, path, is_durable=False)
         self._next[series] = number + 1
         counter.write_text(f"{number + 1}\n")
+        if self._link_folder is not None:
+            link_scheduler_input(path, self._link_folder)
         return path
 
     def _next_mtime_ns(self, now_s: int) -> int:

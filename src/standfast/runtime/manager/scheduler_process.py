@@ -299,18 +299,17 @@ def _read_exactly(sock: socket.socket, length: int) -> bytes:
     return b"".join(parts)
 
 
-def fork_scheduler_process(archive_folder: Path | None) -> SchedulerConnection:
+def fork_scheduler_process(archive_folder: Path | None, link_folder: Path | None = None) -> SchedulerConnection:
     """Fork the scheduler process. Call this before any event loop or thread exists.
 
-    The process archives its inputs in the given folder, unless that is None.
+    The process archives its inputs in `archive_folder`, and links them into `link_folder`. Either may be None.
     """
     ours, theirs = socket.socketpair()
     pid = os.fork()
     if pid == 0:
         ours.close()
-        os._exit(
-            _SchedulerWorker(theirs, None if archive_folder is None else SchedulerInputArchive(archive_folder)).serve_requests()
-        )
+        archive = None if archive_folder is None else SchedulerInputArchive(archive_folder, link_folder)
+        os._exit(_SchedulerWorker(theirs, archive).serve_requests())
     theirs.close()
     return SchedulerConnection(ours, pid)
 

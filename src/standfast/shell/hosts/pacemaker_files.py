@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 from standfast.client.local_files import SYSTEM_SHADOW_FOLDER
+from standfast.host.scheduler_input_links import PACEMAKER_INPUT_FOLDER, remove_scheduler_input_links
 from standfast.shell.shell_output import Output, unwritable_file_error
 
 REMOTE_KEY = Path("/etc/pacemaker/authkey")
@@ -22,6 +23,7 @@ def set_pacemaker_files_aside(output: Output) -> None:
             kept.mkdir(mode=0o700, exist_ok=True)
             for copy in copies:
                 copy.rename(kept / copy.name)
+        remove_scheduler_input_links(PACEMAKER_INPUT_FOLDER)
         if REMOTE_KEY.exists():
             REMOTE_KEY.replace(_removed_key())
             output.info(f"the key for remote nodes was moved to {_removed_key()}")
