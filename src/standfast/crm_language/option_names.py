@@ -100,8 +100,8 @@ def check_operations(item: ConfigObject, element: etree._Element) -> Iterator[Re
         if interval == 0:
             yield warning("crm.no-interval", f"{item.ident}: a monitor with interval 0 never runs", "", "op monitor interval=10s")
         elif interval in seen:
-            why = "an operation is known by name and interval, so only one of them would run"
-            yield error("crm.same-interval", f"{item.ident}: two monitors every {op.get('interval')}", why, "10s and 11s")
+            why = "an operation is known by name and interval, so neither of them runs"
+            yield warning("crm.same-interval", f"{item.ident}: two monitors every {op.get('interval')}", why, "10s and 11s")
         seen.add(interval)
 
 

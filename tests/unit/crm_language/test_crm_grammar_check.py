@@ -59,7 +59,7 @@ GOOD = "primitive v IPaddr2 params ip=1.2.3.4 op monitor interval=10s timeout=20
             "error v: timeout of start cannot be 'soon': the cluster would take 20s instead (use a time such as 30s or 5min)",
         ),
         (GOOD + " op monitor", "a monitor with interval 0 never runs"),
-        (GOOD + " op monitor interval=10 role=Stopped", "error v: two monitors every 10"),
+        (GOOD + " op monitor interval=10 role=Stopped", "warning v: two monitors every 10"),
         (GOOD + " op jump interval=3s", "warning v: action jump is not in the agent's meta-data"),
         (GOOD + " op monitr interval=3s", "error v: action monitr is not in the agent's meta-data (did you mean monitor?)"),
         ("primitive v Nosuch", "error v: no such resource agent ocf:heartbeat:Nosuch"),
