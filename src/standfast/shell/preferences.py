@@ -99,6 +99,7 @@ PREFERENCES: Mapping[str, Preference] = {
     "has-ra-advised-op": Preference("core", "has_ra_advised_op", "", _YES_NO, "give a typed primitive its advised operations"),
     "has-fa-advised-op": Preference("core", "has_fa_advised_op", "", _YES_NO, "do that for fence devices too"),
     "complete-clones": Preference("core", "complete_clones", "", _YES_NO, "add promotable and interleave to a typed clone"),
+    "read-stopped-node": Preference("core", "read_stopped_node", "", _YES_NO, "let scripts read a stopped node's configuration"),
     "user": Preference("core", "user", ""),
     "skill-level": Preference("core", "skill_level", "expert", ("operator", "administrator", "expert")),
     "sort-elements": Preference("core", "sort_elements", "yes", _YES_NO),

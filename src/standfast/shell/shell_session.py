@@ -20,6 +20,7 @@ from standfast.shell.command_context import CommandContext, GlobalOptions
 from standfast.shell.command_table import Command, CommandCall, Level
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
+from standfast.shell.stopped_node import READING_COMMANDS, run_or_read_copy
 
 if TYPE_CHECKING:
     from standfast.crm_language.lexer import Statement
@@ -216,6 +217,8 @@ class Session(CommandContext):
         return is_good
 
     def _dispatch_command(self, entry: Command, call: CommandCall) -> bool:
+        if (self.current_level.name, entry.name) in READING_COMMANDS:
+            return run_or_read_copy(self, lambda: self.current_level.run(entry, call))
         if entry.method:
             return self.current_level.run(entry, call)
         match entry.name:  # built-in commands that every level has

@@ -11,6 +11,7 @@ from standfast.shell import preferences
 from standfast.tools.migrate import crmsh_habits
 
 ALL = {"has_ra_advised_op": "yes", "has_fa_advised_op": "yes", "complete_clones": "yes"}
+NEWEST = {"complete_clones": "yes", "read_stopped_node": "yes"}
 
 
 @pytest.mark.parametrize(
@@ -19,8 +20,8 @@ ALL = {"has_ra_advised_op": "yes", "has_fa_advised_op": "yes", "complete_clones"
         ((), "[core]\n", {}),
         ((4, 4, 1), "[core]\n", {}),
         ((4, 6, 0), "; [core]\n[path]\nocf_root = /usr/lib/ocf", ALL),
-        ((5, 0, 0), "[core]\n; has_ra_advised_op = no\n[path]\n", {"has_ra_advised_op": "no", "complete_clones": "yes"}),
-        ((5, 0, 0), "[core]\nhas_ra_advised_op = yes\n", {"has_ra_advised_op": "yes", "complete_clones": "yes"}),
+        ((5, 0, 0), "[core]\n; has_ra_advised_op = no\n[path]\n", {"has_ra_advised_op": "no", **NEWEST}),
+        ((5, 0, 0), "[core]\nhas_ra_advised_op = yes\n", {"has_ra_advised_op": "yes", **NEWEST}),
     ],
 )
 def test_crm_conf_gets_the_habits_of_the_installed_crmsh_once(
@@ -40,7 +41,8 @@ def test_crm_conf_is_restored_if_it_is_removed_with_crmsh(tmp_path: Path, monkey
     path.write_text("[core]\nobscure_pattern = ip\n")
     with crmsh_habits.keeping_crmsh_habits(path):
         path.unlink()
-    assert path.read_text() == "[core]\nhas_ra_advised_op = no\ncomplete_clones = yes\nobscure_pattern = ip\n"
+    habits = "has_ra_advised_op = no\ncomplete_clones = yes\nread_stopped_node = yes\n"
+    assert path.read_text() == f"[core]\n{habits}obscure_pattern = ip\n"
 
 
 def test_habits_and_hidden_values_outlive_a_purge_of_crmsh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

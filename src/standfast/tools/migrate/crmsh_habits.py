@@ -1,4 +1,7 @@
-"""Keeps what this host's crmsh did with typed statements (crm_language/advised_settings.py), by writing it into crm.conf."""
+"""Keeps what this host's crmsh did with typed statements and on a stopped node, by writing it into crm.conf.
+
+crm_language/advised_settings.py and shell/stopped_node.py obey those options.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from standfast.shell.preferences import MIGRATED_COPY_SUFFIX, SYSTEM_PREFERENCES
 
 FIRST_COMPLETING_VERSION = (4, 5, 0)
 FIRST_VERSION_WITH_OPTIONS = (4, 6, 1)
-"""From this version on, crmsh adds operations only if has_ra_advised_op is set. It still completes clones."""
+"""From this version on, crmsh adds operations only if has_ra_advised_op is set. It still completes clones.
+
+It also shows the configuration of a stopped node.
+"""
 _VERSION_QUERIES = (
     ("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Version}", "crmsh"),
     ("rpm", "--query", "--queryformat=installed %{VERSION}", "crmsh"),
@@ -32,13 +38,13 @@ def installed_crmsh_version() -> tuple[int, ...]:
 
 
 def with_habits_of(version: tuple[int, ...], crm_conf: str) -> str:
-    """Return the text of crm.conf with the options that make `crm` complete statements as that crmsh did."""
+    """Return the text of crm.conf with the options that make `crm` behave as that crmsh did."""
     if version < FIRST_COMPLETING_VERSION:
         return crm_conf
     if version < FIRST_VERSION_WITH_OPTIONS:
         wanted = {"has_ra_advised_op": "yes", "has_fa_advised_op": "yes", "complete_clones": "yes"}
     else:
-        wanted = {"has_ra_advised_op": "no", "complete_clones": "yes"}
+        wanted = {"has_ra_advised_op": "no", "complete_clones": "yes", "read_stopped_node": "yes"}
     lines = "".join(f"{key} = {value}\n" for key, value in wanted.items() if not re.search(rf"(?m)^{key}\s*[=:]", crm_conf))
     if not lines:
         return crm_conf
