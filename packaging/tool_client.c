@@ -180,6 +180,7 @@ static int answered(int count, char **words, const char *tool) { /* the exit cod
 
   /* Agents ask crm_mon about what `cibadmin -Q` has just said (crm_mon_no_validation in ocf-shellfuncs). */
   if (cib_variables() && (cib_variables() > 1 || strcmp(tool, "crm_mon") || (cib = keep_pipe()) < 0)) return -1;
+  if (getenv("OCF_RESKEY_CRM_meta_container_attribute_target")) return -1; /* Python knows which node such an agent means. */
   add(&request, "{\"id\":1,\"verb\":\"tool.call\",\"words\":[");
   add_string(&request, tool);
   for (int at = 1; at < count; at++) {

@@ -63,6 +63,16 @@ def local_node(manager: ManagerClient) -> str:
     return os.environ.get(AGENT_NODE_NAME_ENV_VAR) or manager.local_node()[0]
 
 
+def node_for_agents_attributes() -> str:
+    """Return the node whose attributes the calling resource agent means, or "" if the caller is no agent.
+
+    An agent in a guest or bundle with container-attribute-target=host means the host (Pacemaker's pcmk__node_attr_target).
+    """
+    means_host = os.environ.get("OCF_RESKEY_CRM_meta_container_attribute_target", "").lower() == "host"
+    host = os.environ.get("OCF_RESKEY_CRM_meta_physical_host", "") if means_host else ""
+    return host or os.environ.get(AGENT_NODE_NAME_ENV_VAR, "")
+
+
 def attribute_location(manager: ManagerClient, section: str, node: str, is_utilization: bool = False) -> AttributeSetLocation:
     """Return where in the CIB the attributes of `section` are stored. Raise Refused if the section is unknown.
 
@@ -76,7 +86,7 @@ def attribute_location(manager: ManagerClient, section: str, node: str, is_utili
         # That section does exist in the CIB, but only crm_ticket handles it.
         exit_code = EXIT_NO_SUCH_OBJECT if section == "tickets" else EXIT_USAGE
         raise refusal("attribute.section", what, "", remedy, exit_code=exit_code)
-    name = node or os.environ.get(AGENT_NODE_NAME_ENV_VAR, "")
+    name = node or node_for_agents_attributes()
     name, node_id = manager.resolve_node(name) if name else manager.local_node()
     if section == "nodes":
         return permanent_attribute_location(node_id, is_utilization=is_utilization)
