@@ -29,8 +29,8 @@ SET_BY_COMMAND = {" cluster true": "maintenance-mode", "maintenance ": "maintena
 MOVES_NOTHING = """
     cluster-name cluster-delay cluster-ipc-limit election-timeout join-integration-timeout join-finalization-timeout
     remove-after-stop pe-error-series-max pe-warn-series-max pe-input-series-max dc-version cluster-infrastructure
-    last-lrm-refresh openstack-id enable-acl description readiness readiness-validate readiness-files readiness-ignore
-    readiness-command op.record-pending
+    last-lrm-refresh openstack-id openstack-dvr enable-acl description readiness readiness-validate readiness-files
+    readiness-ignore readiness-command op.record-pending
     IPaddr2.netmask IPaddr2.broadcast IPaddr2.proto IPaddr2.iflabel IPaddr2.lvs_support IPaddr2.lvs_ipv6_addrlabel
     IPaddr2.lvs_ipv6_addrlabel_value IPaddr2.arp_interval IPaddr2.arp_count IPaddr2.arp_count_refresh IPaddr2.arp_bg
     IPaddr2.arp_sender IPaddr2.send_arp_opts IPaddr2.flush_routes IPaddr2.run_arping IPaddr2.nodad IPaddr2.noprefixroute
@@ -41,6 +41,10 @@ MOVES_NOTHING = """
 TESTED_ELSEWHERE = {
     # The simulator has no such host, device or script.
     "live/remote_nodes/test_live_remote_nodes.py": "remote",
+    "live/remote_nodes/test_live_long_guest_nodes.py": """
+        container-attribute-target remote-node remote-addr remote-port remote-connect-timeout remote-allow-migrate
+        fence-remote-without-quorum
+    """,
     "live/fencing/test_live_debian_sbd.py": "have-watchdog",
     "live/addresses/test_live_shell_agent.py": "native IPaddr2.unique_clone_address globally-unique clone-node-max",
     "live/addresses/test_live_ip.py": "IPaddr2.check_link_status",
@@ -51,21 +55,16 @@ TESTED_ELSEWHERE = {
     "live/rigs/shared_disk.py": "provides",
     "live/guides/azure-sles-hana.toml": "priority-fencing-delay",
     "live/guides/suse-nfs-drbd.toml": "promoted-max promoted-node-max",
-    # The checker does not know what these options promise. test_live_long_agent_calls.py holds them to Pacemaker's calls.
+    # The checker does not know what these options promise.
+    "live/services/test_live_long_rare_options.py": """
+        startup-fencing shutdown-lock shutdown-lock-limit requires op.interval-origin check.init_fail demote-on-dark-link
+    """,
+    # Nor these. test_live_long_agent_calls.py holds them to Pacemaker's calls.
     "agent_calls/histories.py": """
         is-managed clone-max op.on-fail op.enabled symmetric-cluster stop-all-resources start-failure-is-fatal
         enable-startup-probes stop-orphan-resources stop-orphan-actions node-health-strategy node-health-base node-health-green
         node-health-yellow node-health-red allow-unhealthy-nodes container
     """,
-    # Neither a seed nor a live test has these. The first two files compare plans with Pacemaker's.
-    "suite/option_cases.py": "startup-fencing shutdown-lock shutdown-lock-limit requires",
-    "suite/test_suite_options.py": "fence-remote-without-quorum op.interval-origin",
-    "unit/controller/test_option_effects.py": """
-        container-attribute-target remote-node remote-addr remote-port remote-connect-timeout remote-allow-migrate
-    """,
-    "unit/agents/check/test_health_checks.py": "check.init_fail",
-    "unit/scheduler/test_client_reach.py": "demote-on-dark-link",
-    "unit/test_settings_have_tests.py": "openstack-dvr",
 }
 OTHER_SPELLINGS = {*NEW_OPTION_NAME_BY_OLD.values(), "master-max", "master-node-max"}
 QUORUM_NUMBERS = {"expected_votes", "last_man_standing_window_ms"}
