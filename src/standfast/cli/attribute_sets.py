@@ -27,6 +27,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from re import Pattern
 
+_ATTRIBUTE_TARGET_ENV_VAR = "OCF_RESKEY_CRM_meta_container_attribute_target"
+_PHYSICAL_HOST_ENV_VAR = "OCF_RESKEY_CRM_meta_physical_host"
+
 
 class FoundAttribute:
     """An existing nvpair in the CIB, with the id of the set that contains it."""
@@ -68,8 +71,8 @@ def node_for_agents_attributes() -> str:
 
     An agent in a guest or bundle with container-attribute-target=host means the host (Pacemaker's pcmk__node_attr_target).
     """
-    means_host = os.environ.get("OCF_RESKEY_CRM_meta_container_attribute_target", "").lower() == "host"
-    host = os.environ.get("OCF_RESKEY_CRM_meta_physical_host", "") if means_host else ""
+    means_host = os.environ.get(_ATTRIBUTE_TARGET_ENV_VAR, "").lower() == "host"
+    host = os.environ.get(_PHYSICAL_HOST_ENV_VAR, "") if means_host else ""
     return host or os.environ.get(AGENT_NODE_NAME_ENV_VAR, "")
 
 

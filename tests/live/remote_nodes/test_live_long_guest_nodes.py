@@ -1,4 +1,4 @@
-"""A guest node is a resource that names the daemon inside it. Here a Dummy stands for the machine, and a lab host is the guest."""
+"""A guest node is a resource that names the daemon inside it. A Dummy stands for the machine, and a lab host for the guest."""
 
 from __future__ import annotations
 
