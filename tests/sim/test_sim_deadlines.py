@@ -39,7 +39,12 @@ KINDS = {
     "qnetd": Kind(replace(PAIR, two_node=False, qnetd=True), 5375, 5375, 1200 + 2250),
     "witness": Kind(replace(PAIR, two_node=False, witness=True), 5375, 5375, 1200 + 2250),
     "token": Kind(replace(PAIR, token_ms=8000), 8000, 6670),
+    "fencing": Kind(replace(PAIR, nodes=3, two_node=False, fencing=True), 5375, 5375, 3000),
+    "address": Kind(replace(PAIR, resources="vip"), 375, 1000),
+    "address-of-three": Kind(replace(PAIR, nodes=3, two_node=False, resources="vip"), 375, 1000),
+    "address-with-token": Kind(replace(PAIR, resources="vip", token_ms=3000), 3000, 3000),
 }
+MANAGER_MS_MIN = 5000
 
 
 def crash_manager(cluster: Cluster, for_ms: int) -> None:
@@ -59,34 +64,40 @@ def for_a_time(begin: str, end: str) -> Callable[[Cluster, int], None]:
 PARTS: dict[str, Callable[[Cluster, int], None]] = {
     "node": for_a_time("isolate 1", "rejoin 1"),
     "link": for_a_time("carrier 1 off", "carrier 1 on 0"),
+    "clients-link": for_a_time("carrier 1 off", "carrier 1 on 0"),
     "engine": lambda cluster, for_ms: cluster.do(f"restart-engine 1 {for_ms}"),
     "manager": crash_manager,
 }
 
 
 def assert_undisturbed(cluster: Cluster, for_ms: int) -> None:
+    running = [HOLDER] if cluster.world.settings.has("svc") else []
     for _ in range(for_ms // STEP_MS):
         cluster.play(STEP_MS)
-        assert (cluster.running(), cluster.world.invariants.counts.holders) == ([HOLDER], [HOLDER])
+        assert (cluster.running(), cluster.world.invariants.counts.holders) == (running, [HOLDER])
 
 
 @pytest.mark.parametrize("part", PARTS)
 @pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
 def test_part_may_be_away_for_its_time_and_is_replaced_after_it(kind: Kind, part: str) -> None:
-    cluster = Cluster(1, QUIET, kind.settings, ready_ms=3000)
-    away_ms = (kind.engine_ms if part == "engine" else kind.timeout_ms) - MARGIN_MS
+    settings = replace(kind.settings, lan="apart") if part == "clients-link" else kind.settings
+    cluster = Cluster(1, QUIET, settings, ready_ms=3000)
+    allowed_ms = {"engine": kind.engine_ms, "manager": max(kind.timeout_ms, MANAGER_MS_MIN)}.get(part, kind.timeout_ms)
+    away_ms = allowed_ms - (STEP_MS if part == "clients-link" else MARGIN_MS)
     PARTS[part](cluster, away_ms)
     assert_undisturbed(cluster, away_ms + 4000)
 
     PARTS[part](cluster, 600_000)
     daemon_ms = 2500 if part in ("engine", "manager") else 0
-    cluster.play(kind.timeout_ms + kind.takeover_ms + daemon_ms + 750)
-    assert set(cluster.running()) - {HOLDER}
+    cluster.play(max(allowed_ms, kind.timeout_ms) + kind.takeover_ms + daemon_ms + 750)
+    assert set(cluster.world.invariants.counts.holders) - {HOLDER}
+    assert set(cluster.running()) - {HOLDER} or not settings.has("svc")
 
 
-def test_qnetd_may_be_away_for_longer_than_any_timeout() -> None:
-    cluster = Cluster(1, QUIET, KINDS["qnetd"].settings, ready_ms=3000)
-    cluster.do("qnetd away")
+@pytest.mark.parametrize(("kind", "fault"), [("qnetd", "qnetd away"), ("witness", "power 3")])
+def test_third_vote_may_be_away_for_longer_than_any_timeout(kind: str, fault: str) -> None:
+    cluster = Cluster(1, QUIET, KINDS[kind].settings, ready_ms=3000)
+    cluster.do(fault)
     assert_undisturbed(cluster, 15_000)
 
 

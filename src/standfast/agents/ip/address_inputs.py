@@ -15,7 +15,7 @@ from standfast.agents.ip.conflict_detection import ProbeRound
 from standfast.agents.ip.ip_effects import NetworkState, RunIpOperation
 from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.agents.ip.isolation_check import IsolationCheck
-from standfast.agents.ip.link_blips import LinkBlips
+from standfast.agents.ip.link_states import LinkStates
 from standfast.base.dataclass import dataclass
 from standfast.base.lost_memberships import LostMemberships
 
@@ -39,7 +39,7 @@ class AddressStepContext(Struct, frozen=True):
     terms: LeaseTerms
     network: NetworkState
     isolation: IsolationCheck
-    blips: LinkBlips
+    links: LinkStates
     unmanaged: frozenset[str]
     is_group_cut_off: Callable[[str], bool]
     does_group_reach_clients: Callable[[str], bool]

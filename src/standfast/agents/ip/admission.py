@@ -61,7 +61,7 @@ def must_let_go(context: AddressStepContext, resource: str, place: AddressPlacem
     long as one address of the group has a working link.
     """
     fault = places.interface_unusable_reason(place, parameters, context.network)
-    if fault is None or context.blips.is_carrier_awaited(place.interface):
+    if fault is None or context.links.is_carrier_awaited(place.interface):
         return None
     if is_link_fault_a_failure(context, parameters) or not places.is_link_dark(place, parameters, context.network):
         return fault
@@ -80,7 +80,7 @@ def may_add(
 ) -> Admission:
     """Return whether this node may add the address now, given its `proof` that no other node has the address."""
     isolation, network = context.isolation, context.network
-    if context.blips.is_carrier_awaited(place.interface) and parameters.check_link:
+    if context.links.is_carrier_awaited(place.interface) and parameters.check_link:
         return Admission.INTERFACE_UNUSABLE
     if must_let_go(context, resource, place, parameters):
         return Admission.INTERFACE_UNUSABLE

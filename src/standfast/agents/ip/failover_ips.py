@@ -75,7 +75,6 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters, parse, parse_ip_only
 from standfast.agents.ip.isolation_check import SURVEY_TIMEOUT_MS, IsolationCheck, ReachabilityResult
-from standfast.agents.ip.link_blips import LinkBlips
 from standfast.agents.ip.lost_routes import LostRoutes, routes_to_restore
 from standfast.agents.ip.phases.phase_types import Adding, Held, Leased, Removing, Serving, Stopped, Suspended
 from standfast.agents.ip.reach import ClientReach
@@ -120,7 +119,7 @@ class FailoverIps:
 
     def __init__(self, peers: tuple[str, ...] = ()) -> None:
         self._isolation = IsolationCheck(peers)
-        self._blips = LinkBlips()
+        self._links = self._isolation.links
         self._early_probes = PreTakeoverArpProbes()
         self._handovers = DirectHandovers()
         self._lost_routes = LostRoutes()
@@ -173,7 +172,7 @@ class FailoverIps:
         for stop in self._handovers.pop_overdue_stops(now_us):
             self._run_delayed_stop(stop)
         self._dispatch_event(event)
-        if self._blips.give_up_overdue_carriers(now_us, is_split_possible=self._isolation.is_split_possible):
+        if self._links.advance(now_us, is_split_possible=self._isolation.is_split_possible):
             self._is_carrier_overdue = True
             self._effects.append(ReadNetworkState())
         self._effects += self._handovers.take_due_ready_signals(now_us, self._is_any_address_coming_up)
@@ -184,7 +183,7 @@ class FailoverIps:
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
         self._effects += self._isolation.start_due_surveys(now_us, interfaces, self._network, self._table.by_ip)
-        self.reach.review_if_due(now_us, self._blips.patience_us)
+        self.reach.review_if_due(now_us)
         self._set_timer(interfaces)
         effects, self._effects = tuple(self._effects), []
         return effects
@@ -252,7 +251,7 @@ class FailoverIps:
 
     def _on_membership_confirmed(self, event: MayHoldAddressesUntil) -> None:
         """Renew the leases that are due. An address that is simply held needs nothing else, unless the terms have changed."""
-        self._blips.on_membership_confirmed(event)
+        self._links.on_membership_confirmed(event)
         before = self._lifetime_inputs
         self._terms = LeaseTerms(math.ceil(event.grace_us / US_PER_S), self._level, event.patience_us > 0)
         self._lifetime_inputs = self._terms, self._isolation.peers, self._routed_by_agents
@@ -303,7 +302,7 @@ class FailoverIps:
                 self._isolation.on_survey_begun(event, self._configured)
             case ReachabilitySurveyDone():
                 if not event.answered and self._isolation.result(event.interface) is ReachabilityResult.CONNECTED:
-                    self._blips.on_network_fell_silent(self._now_us - SURVEY_TIMEOUT_MS * US_PER_MS, event.interface)
+                    self._links.on_network_fell_silent(self._now_us - SURVEY_TIMEOUT_MS * US_PER_MS, event.interface)
                 trusted = self._isolation.on_reachability_result(self._now_us, event, self._table.by_ip)
                 if self._isolation.is_split_possible:
                     self._deliver_to_all(trusted)
@@ -411,7 +410,6 @@ class FailoverIps:
         before, self._network = self._network, event.state
         self._is_network_known = True
         self.reach.on_network_changed(self._now_us, event.state)
-        self._blips.on_network_changed(self._now_us, before, event.state, self._isolation.peers)
         self._deliver(self._machines_affected_by(event, before), event)
         self._is_carrier_overdue = False
         for link in event.state.interfaces:
@@ -492,7 +490,7 @@ class FailoverIps:
             self.renewals.wake_us if self._table.leases else None,
             self._early_probes.next_deadline_us,
             self._handovers.next_deadline_us,
-            self._blips.next_deadline_us,
+            self._links.next_deadline_us,
             self.reach.next_review_us,
         ):
             if at_us is not None and at_us < due_us:
@@ -511,7 +509,7 @@ class FailoverIps:
             self._terms,
             self._network,
             self._isolation,
-            self._blips,
+            self._links,
             self._unmanaged,
             self.reach.has_group_lost_a_network,
             self.reach.does_group_reach_clients,

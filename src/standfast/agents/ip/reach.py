@@ -4,12 +4,12 @@ A link without a carrier is *dark*. An address stays up on a dark link, so that 
 keeper reports the dark links, and scheduler/placement/client_reach.py moves an address only to a node that is better off.
 
 A switch that reboots takes the carrier from all nodes, and gives it back port by port. No node may look better meanwhile, so a
-change that could move an address is reported late, and a change that prevents a move is reported at once:
+change that could move an address is reported only after its damping (link_states.py), and any other change at once:
 
 | this node | its link goes dark | its link returns |
 |---|---|---|
-| has the address | after the tolerated silence | at once |
-| does not have it | at once | once the switch port forwards, and after the tolerated silence |
+| has the address | after the damping | at once |
+| does not have it | at once | after the damping, once the link has settled |
 
 An interface that is missing or set down counts only if the address has met that fault here. On a standby it may be normal,
 because another resource makes the interface before the address starts.
@@ -29,14 +29,9 @@ from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
 from standfast.agents.ip.phases.phase_types import Assigned, Serving, Suspended
 from standfast.base.dark_links import DarkLink, DarkLinks, LinkFault
-from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 FAST_CLUSTER_DAMPING_US = 375 * US_PER_MS
-"""How long a cluster with fast timeouts waits before it reports a link change that could move an address.
-
-The value makes the failover after a pulled cable take about as long as the failover after a lost host.
-"""
 
 SUCCESSOR_HEAD_START_US = 2 * US_PER_S
 """How long an address that was yielded to a successor keeps the rest of its group off a dark link.
@@ -47,17 +42,6 @@ must not overtake the successor's probes, or the group would be split between bo
 
 REVIEW_INTERVAL_US_MIN = 100 * US_PER_MS
 """Review the links only this often during a burst of events, so that the burst causes few changes of the CIB."""
-
-
-@dataclass(slots=True)
-class _Outage:
-    """The time for which one address has had no usable link on this node."""
-
-    interface: str
-    since_us: int
-    fault: LinkFault = LinkFault.NO_CARRIER
-    ended_us: int | None = None
-    is_reported: bool = False
 
 
 class _InterfaceFault(NamedTuple):
@@ -72,7 +56,7 @@ class ClientReach:
 
     `machines` maps the id of a resource to its state machine. It is the live index of the keeper, and is only read here.
 
-    Invariant (`check`): every outage and every fault belongs to a known address, so that `forget` limits them too.
+    Invariant (`check`): every entry of a table belongs to a known address, so that `forget` limits them too.
     """
 
     def __init__(self, machines: Mapping[str, FailoverIp], isolation: IsolationCheck) -> None:
@@ -82,20 +66,26 @@ class ClientReach:
         self.next_review_us: int | None = None
         self._machines = machines
         self._isolation = isolation
+        self._links = isolation.links
+        self._reviewed_revision = 0
         self._network = NetworkState()
         self._parameters: dict[str, Parameters] = {}
         self._places: dict[str, AddressPlacement | None] = {}
         """A cache of where each address would go."""
         self._groups: tuple[tuple[str, ...], ...] = ()
         self._faults: dict[str, _InterfaceFault] = {}
-        self._outages: dict[str, _Outage] = {}
+        self._unusable: dict[str, str] = {}
+        """The interface of each address that could not be served here at the last review."""
+        self._reported: dict[str, tuple[str, LinkFault]] = {}
         self._yielded_until_us: dict[str, int] = {}
         self._reviewed_us = -REVIEW_INTERVAL_US_MIN
         self._cut_off_resources: set[str] | None = None
         self._reached_resources: set[str] | None = None
 
     def check(self) -> None:
-        assert self._parameters.keys() >= self._outages.keys() | self._faults.keys() | self._places.keys()
+        assert (
+            self._parameters.keys() >= self._unusable.keys() | self._reported.keys() | self._faults.keys() | self._places.keys()
+        )
 
     # ---- Changes ----
 
@@ -109,7 +99,7 @@ class ClientReach:
         self.request_review(now_us)
 
     def forget(self, resource: str) -> None:
-        for table in (self._parameters, self._places, self._faults, self._outages):
+        for table in (self._parameters, self._places, self._faults, self._unusable, self._reported):
             table.pop(resource, None)
 
     def on_groups_changed(self, groups: tuple[tuple[str, ...], ...]) -> None:
@@ -131,62 +121,54 @@ class ClientReach:
         link = places.find_interface(place.interface, self._network)
         is_up = link is not None and link.is_up
         if resource in self._parameters and not (is_up and places.has_route_to_network(place, parameters, self._network)):
+            if resource not in self._faults and resource not in self._unusable:
+                self._links.damp(now_us, place.interface)
             self._faults.setdefault(resource, _InterfaceFault(place, is_unrouted=is_up))
             self.request_review(now_us)
 
     def request_review(self, now_us: int) -> None:
         """Have the links reviewed soon, unless all is well and no link could be at fault."""
-        if self._outages or self._faults or self._is_any_link_dark:
-            self._review_by(max(now_us, self._reviewed_us + REVIEW_INTERVAL_US_MIN))
-
-    def _review_by(self, at_us: int) -> None:
-        self.next_review_us = at_us if self.next_review_us is None else min(self.next_review_us, at_us)
+        if self.next_review_us is None and (self._unusable or self._reported or self._faults or self._is_any_link_dark):
+            self.next_review_us = max(now_us, self._reviewed_us + REVIEW_INTERVAL_US_MIN)
 
     # ---- The report ----
 
-    def review_if_due(self, now_us: int, patience_us: int) -> None:
+    def review_if_due(self, now_us: int) -> None:
         """Bring `dark_links` and `has_dark_link` up to date. Call this at the end of each step."""
         self._cut_off_resources = self._reached_resources = None
         self._yielded_until_us = {name: until_us for name, until_us in self._yielded_until_us.items() if now_us < until_us}
-        if self.next_review_us is None or now_us < self.next_review_us:
+        is_due = self.next_review_us is not None and now_us >= self.next_review_us
+        if not is_due and self._reviewed_revision == self._links.revision:
             return
-        self.next_review_us, self._reviewed_us = None, now_us
-        unusable = self._unusable_interfaces()
-        for resource, interface in unusable.items():
-            outage = self._outages.setdefault(resource, _Outage(interface, now_us))
-            outage.interface, outage.fault, outage.ended_us = interface, self._fault_of(interface), None
-        for resource, outage in tuple(self._outages.items()):
-            if resource not in unusable and outage.ended_us is None:
-                outage.ended_us = now_us
-            self._damp(now_us, resource, outage, patience_us or FAST_CLUSTER_DAMPING_US)
-
-        reported: dict[tuple[str, LinkFault], list[str]] = defaultdict(list)
-        for resource, outage in sorted(self._outages.items()):
-            if outage.is_reported:
-                reported[outage.interface, outage.fault].append(resource)
-        self.dark_links = tuple(DarkLink(*link, tuple(resources)) for link, resources in sorted(reported.items()))
+        self._drop_ended_faults(now_us)
+        self.next_review_us, self._reviewed_us, self._reviewed_revision = None, now_us, self._links.revision
+        unusable = self._unusable = self._unusable_interfaces()
+        self._update_report()
         own = [resource for resource in self._machines if self._is_assigned(resource)] if unusable else []
         self.has_dark_link = not unusable.keys().isdisjoint(own or unusable)
 
-    def _damp(self, now_us: int, resource: str, outage: _Outage, damping_us: int) -> None:
-        """Apply the table in this module's docstring to one outage."""
-        is_here = self._is_assigned(resource)
-        if outage.ended_us is None:
-            outage.is_reported |= not is_here or now_us >= outage.since_us + damping_us
-            if not outage.is_reported:
-                self._review_by(outage.since_us + damping_us)
-        elif is_here or not outage.is_reported:
-            del self._outages[resource]
-        elif now_us < outage.ended_us + damping_us:
-            self._review_by(outage.ended_us + damping_us)
-        elif self._isolation.may_switch_port_have_blocked(outage.interface, now_us):
-            self._review_by(now_us + FAST_CLUSTER_DAMPING_US)
-        else:
-            del self._outages[resource]
+    def _update_report(self) -> None:
+        """Apply the table in this module's docstring."""
+        links = self._links
+        for resource, interface in self._unusable.items():
+            if resource in self._reported or not self._is_assigned(resource) or not links.is_damped(interface):
+                self._reported[resource] = interface, self._fault_of(interface)
+        resources_by_link: dict[tuple[str, LinkFault], list[str]] = defaultdict(list)
+        for resource, (interface, fault) in sorted(self._reported.items()):
+            is_unproven = links.is_damped(interface) or interface in links.settling
+            if resource in self._unusable or (is_unproven and not self._is_assigned(resource)):
+                resources_by_link[interface, fault].append(resource)
+            else:
+                del self._reported[resource]
+        self.dark_links = tuple(DarkLink(*link, tuple(resources)) for link, resources in sorted(resources_by_link.items()))
+
+    def _drop_ended_faults(self, now_us: int) -> None:
+        ended = [resource for resource, fault in self._faults.items() if not self._does_fault_last(resource, fault)]
+        for interface in dict.fromkeys(self._faults.pop(resource).place.interface for resource in ended):
+            self._links.damp(now_us, interface)
 
     def _unusable_interfaces(self) -> dict[str, str]:
         """Return the interface of each address that cannot be served here now."""
-        self._faults = {resource: fault for resource, fault in self._faults.items() if self._does_fault_last(resource, fault)}
         unusable = {resource: fault.place.interface for resource, fault in self._faults.items()}
         for resource in self._parameters if self._is_any_link_dark else ():
             if (place := self._dark_place(resource)) is not None:
@@ -216,7 +198,7 @@ class ClientReach:
     def machines_on_dark_links(self) -> list[FailoverIp]:
         if not self._is_any_link_dark:
             return []
-        return [machine for name, machine in self._machines.items() if name in self._outages and machine.ip]
+        return [machine for name, machine in self._machines.items() if name in self._unusable and machine.ip]
 
     def has_group_lost_a_network(self, resource: str) -> bool:
         """Return True if an address that must run beside `resource` cannot be served here, and that is no mere blip."""

@@ -89,7 +89,7 @@ class FailoverIpRig:
         self.switch_says, self.switch_answers_all = PEER, False
         self.gateway = b""  # the MAC of a proxy that answers for every address
         self.confirming = confirming
-        self.patience_us, self.has_peers = 0, False
+        self.patience_us, self.timeout_us, self.has_peers = 0, 0, False
         self.next_confirmation = 0
         self.until = 0
         self.frozen = False
@@ -168,7 +168,7 @@ class FailoverIpRig:
 
     def confirmation(self, until: int) -> None:
         self.until = max(self.until, until)
-        self.give(MayHoldAddressesUntil(until, 0, self.patience_us, self.has_peers))
+        self.give(MayHoldAddressesUntil(until, 0, self.patience_us, self.has_peers, timeout_us=self.timeout_us))
 
     def give(self, event: IpInput) -> None:
         if isinstance(event, NetworkChanged):

@@ -78,7 +78,7 @@ def on_kernel_refusal(step: Step, phase: Assigned, refusal: KernelRequestRefused
 def on_survey(step: Step, phase: Assigned, survey: ReachabilitySurveyDone) -> Assigned:
     """Suspend the address if the survey shows that this node is cut off from its network."""
     interface = phase.assignment.place.interface
-    if survey.interface != interface or step.context.blips.is_silence_tolerated(step.now_us, interface):
+    if survey.interface != interface or step.context.links.is_silence_tolerated(step.now_us, interface):
         return phase
     if step.is_routed_by_provider(phase.assignment):
         return phase

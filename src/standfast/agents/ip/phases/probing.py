@@ -118,7 +118,7 @@ def _pause(phase: Probing, until_us: int) -> Probing:
 def _wait_for_carrier(step: Step, phase: Probing) -> Phase:
     """End the start on an unusable interface, unless its carrier may still return before the start times out."""
     place = phase.assignment.place
-    if step.context.blips.is_carrier_awaited(place.interface) and step.now_us < phase.deadline_us:
+    if step.context.links.is_carrier_awaited(place.interface) and step.now_us < phase.deadline_us:
         phase.is_handover = False
         return _pause(phase, phase.deadline_us)
     fault = places.interface_unusable_reason(place, phase.assignment.parameters, step.network)

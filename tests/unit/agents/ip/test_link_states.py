@@ -5,12 +5,15 @@ from __future__ import annotations
 import pytest
 
 from standfast.agents.ip.ip_effects import MajorityChanged, PeersChanged
+from standfast.agents.ip.link_states import FAST_TIMEOUT_US
 from standfast.base.operations import Rc
+from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
 from tests.unit.agents.ip.ip_rig import CHECKED, CLIENT, MS, FailoverIpRig, S
 
 
-def node(patience_us):
+def node(patience_us, timeout_us=0):
     rig = FailoverIpRig()
+    rig.timeout_us = timeout_us
     rig.patience_us, rig.has_peers, rig.living = patience_us, True, {"172.16.0.200": CLIENT}
     rig.run(10 * MS)
     return rig
@@ -38,6 +41,22 @@ def test_link_check_fails_when_the_carrier_has_been_gone_for_the_whole_patience(
     rig.set_link(carrier=False)
     rig.run(5 * S)
     assert (rig.is_up, [change.rc for change in rig.changed]) == (False, [Rc.NOT_RUNNING])
+
+
+@pytest.mark.parametrize("timeout_us", [100 * MS, 375 * MS, 10 * S])
+def test_failure_and_report_of_a_lost_carrier_wait_for_the_same_timeout_in_a_cluster_without_services(timeout_us):
+    checked, plain = node(0, timeout_us).started(CHECKED), node(0, timeout_us).started()
+    for rig in (checked, plain):
+        rig.set_link(carrier=False)
+        rig.run(timeout_us - MS)
+    assert (checked.is_up, plain.ips.reach.dark_links) == (True, ())
+    for rig in (checked, plain):
+        rig.run(MS)
+    assert (checked.is_up, len(plain.ips.reach.dark_links)) == (False, 1)
+
+
+def test_keeper_assumes_the_default_timeout_if_the_cluster_layer_names_none():
+    assert FAST_TIMEOUT_US == DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * MS
 
 
 def test_fast_cluster_waits_for_the_carrier_only_until_the_other_members_are_lost():
