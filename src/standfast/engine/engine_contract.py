@@ -213,10 +213,14 @@ class NodesDeclaredLost(Struct, frozen=True):
     Other missing nodes may still return at any moment. `cut_off` is the reason why this host itself is isolated, or "" if it
     is not. An isolated host leaves fencing to the other nodes. The event is sent only if the client set
     `AttachManager.wants_lost`. With a provider that never sends it, the manager fences every missing node.
+
+    `is_link_proven` is True if `cut_off` holds only because the switch port might still block, but a neighbour has answered and
+    the peers have stayed silent. The host may then start services. It still does not fence, because a peer's port may block.
     """
 
     nodes: tuple[NodeId, ...]
     cut_off: str = ""
+    is_link_proven: bool = False
 
 
 class StepDownTerms(Struct, frozen=True):

@@ -286,10 +286,6 @@ class CheckLinks(Struct, frozen=True):
     """Effect: check whether any local network link has a carrier. The runtime replies with LinkCheckResult."""
 
 
-class ReadServingState(Struct, frozen=True):
-    """Effect: find out whether this node holds a failover IP and reaches its clients. The runtime replies with ServingState."""
-
-
 class KillManager(Struct, frozen=True):
     """Effect: kill the connected manager, which hangs. Its supervisor starts a new one.
 
@@ -409,7 +405,6 @@ EngineEffect = (
     | SendDatagram
     | SendPing
     | CheckLinks
-    | ReadServingState
     | SetTimer
     | ToClient
     | ToKeeper

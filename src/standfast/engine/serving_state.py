@@ -1,8 +1,9 @@
-"""The facts by which a third vote chooses between two nodes that have lost only each other.
+"""What the keeper tells the engine about this node's links and addresses.
 
-A node that reaches its clients beats one that does not. Between equals, a node that holds a failover IP wins, so that nothing
-moves. A witness gets this order as ranks in the reachability table (embedded/reachability.py). corosync-qnetd gets it as the
-results of heuristics (quorum/qnetd_client.py). The facts only break a tie, so outdated facts cannot give two nodes quorum.
+A third vote chooses by these facts between two nodes that have lost only each other. A node that reaches its clients beats
+one that does not. Between equals, a node that holds a failover IP wins, so that nothing moves. A witness gets this order as
+ranks in the reachability table (embedded/reachability.py). corosync-qnetd gets it as the results of heuristics
+(quorum/qnetd_client.py). The facts only break a tie, so outdated facts cannot give two nodes quorum.
 """
 
 from __future__ import annotations
@@ -13,10 +14,14 @@ SERVING_RANK_MAX = 3
 
 
 class ServingState(Struct, frozen=True):
-    """Whether this node holds a failover IP, and whether it lacks a link to the clients of one."""
+    """Whether this node holds a failover IP, and whether it lacks a link to the clients of one.
+
+    `link_answered_us` is when a host first answered on a link to the other nodes after that link had come back, or 0.
+    """
 
     is_serving: bool = False
     has_dark_link: bool = False
+    link_answered_us: int = 0
 
     @property
     def rank(self) -> int:

@@ -31,6 +31,7 @@ from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged
 from standfast.engine.engine_protocols import ConfirmedMembership
+from standfast.engine.serving_state import ServingState
 
 ADDRESSES_KNOWN_AFTER_US = US_PER_S
 """How long the keeper gives a newly connected manager to name its addresses, before it reports that no link is dark."""
@@ -67,6 +68,7 @@ class AddressKeeper:
         self._manager_prepares_takeovers = False
         self._manager_wants_link_state = False
         self._link_state = ip.ClusterLinkState(is_forwarding=False)
+        self._link_answered_us = 0
         self._addresses_known_us = 0
         # Counts how often this node has started or stopped suspecting that its peer has failed.
         # The manager's request to prepare a takeover includes the count that the manager last saw.
@@ -126,6 +128,10 @@ class AddressKeeper:
     def has_dark_link(self) -> bool:
         """Return True if this node cannot reach the clients of an address. The third vote then prefers the other node."""
         return self._ips.reach.has_dark_link
+
+    def serving_state(self, *, is_serving: bool) -> ServingState:
+        """Return the report for the engine. `is_serving` says whether the file of held addresses lists any."""
+        return ServingState(is_serving, self.has_dark_link, self._link_answered_us)
 
     @property
     def late_renewals(self) -> int:
@@ -243,7 +249,8 @@ class AddressKeeper:
         if dark_links != before.dark_links and (dark_links or before.dark_links or now_us >= self._addresses_known_us):
             self._link_state = replace(before, dark_links=dark_links)
         if isinstance(event, ip.NetworkChanged | ip.ReachabilitySurveyDone):
-            is_forwarding, is_empty = self._ips.is_cluster_link_forwarding, self._ips.is_network_empty(now_us)
+            self._link_answered_us = self._ips.cluster_link_answered_us
+            is_forwarding, is_empty = bool(self._link_answered_us), self._ips.is_network_empty(now_us)
             self._link_state = ip.ClusterLinkState(is_forwarding, is_empty, self._link_state.dark_links)
         if self._link_state is not before and self._link_state != before and self._has_manager and self._manager_wants_link_state:
             out.append(self._link_state)

@@ -30,7 +30,6 @@ from standfast.engine.engine_effects import (
     PingAnswered,
     PortUnreachable,
     ReadBackStateFile,
-    ReadServingState,
     ReleaseThirdVote,
     Requested,
     RequestThirdVote,
@@ -42,7 +41,6 @@ from standfast.engine.engine_effects import (
 )
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.engine.serving_state import ServingState
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_device import SimulatedQuorumDevice
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions, SimulatedNetwork
@@ -262,9 +260,6 @@ class EngineWorld:
             case CheckLinks():
                 life = host.life
                 self.at(0, lambda: self._deliver_now(host, life, LinkCheckResult(self.cut_off(host))))
-            case ReadServingState():
-                life = host.life
-                self.at(0, lambda: self._deliver_now(host, life, self.serving_state(host)))
             case SetTimer():
                 host.timer_us = effect.at_us
                 self.arm_engine_timer(host)
@@ -317,10 +312,6 @@ class EngineWorld:
 
         for there_us in self.network.delivery_delays_us(host.id, target.id, answer.link):
             self.at(there_us, asked)
-
-    def serving_state(self, _host: EngineHost) -> ServingState:
-        """Return what the host's keeper knows of its failover IPs. The hosts of this base class have none."""
-        return ServingState()
 
     def cut_off(self, _host: EngineHost) -> str:
         """Return why the host knows that it has no network, such as a lost carrier, or "" if it sees no such fault.

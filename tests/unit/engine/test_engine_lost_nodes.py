@@ -27,6 +27,7 @@ class LostNodeRig:
         self.peers: Mapping[NodeId, Peer] = {node: Peer(node, EngineTimeouts()) for node in (P, Q)}
         self.watch = LostNodeTracker(EngineTimeouts())
         self.fault = ""
+        self.answered_us = 0
         self.log: list[str] = []
         for node in (P, Q):
             self.hear(node, 1)
@@ -50,7 +51,7 @@ class LostNodeRig:
         while effects:
             effect = effects.pop(0)
             if isinstance(effect, CheckLinks):
-                self.watch.on_link_check(now_us, self.peers, self.output, self.fault)
+                self.watch.on_link_check(now_us, self.peers, self.output, self.fault, self.answered_us)
                 effects += self.output.drain()[0]
             elif isinstance(effect, LogReport):
                 self.log.append(effect.report.as_one_line())
@@ -92,6 +93,33 @@ def test_host_that_lost_its_carrier_reports_isolation_until_its_switch_port_has_
     rig.fault = ""
     assert rig.told(6 * US_PER_S) == [NodesDeclaredLost((P, Q), "its carrier is back, and its switch may not forward yet")]
     assert rig.told(5 * US_PER_S + SWITCH_PORT_SETTLING_US) == [NodesDeclaredLost((P, Q))]
+
+
+def rig_whose_carrier_has_returned() -> LostNodeRig:
+    rig = LostNodeRig()
+    rig.fault = "eth0 has no carrier"
+    rig.lose(US_PER_S, P, Q)
+    rig.told(4 * US_PER_S)
+    rig.fault = ""
+    rig.told(5 * US_PER_S)
+    return rig
+
+
+def test_link_is_proven_two_seconds_after_an_answer_and_until_the_next_fault() -> None:
+    rig = rig_whose_carrier_has_returned()
+    rig.answered_us = 5_300_000
+    assert rig.told(6 * US_PER_S) == rig.told(7 * US_PER_S) == []
+    assert rig.watch.next_deadline_us(rig.peers) == 7_300_000
+    (news,) = rig.told(7_300_000)
+    assert (news.is_link_proven, bool(news.cut_off)) == (True, True), "the host may serve, but still does not fence"
+    rig.fault = "eth0 has no carrier"
+    assert rig.told(9 * US_PER_S) == [NodesDeclaredLost((P, Q), rig.fault)]
+
+
+def test_answer_that_a_dead_keeper_reported_before_the_fault_proves_nothing() -> None:
+    rig = rig_whose_carrier_has_returned()
+    rig.answered_us = 900_000
+    assert rig.told(30 * US_PER_S) == []
 
 
 def test_host_that_regained_its_carrier_stops_reporting_isolation_once_it_hears_a_peer() -> None:

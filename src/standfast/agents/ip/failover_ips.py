@@ -193,8 +193,10 @@ class FailoverIps:
         return tuple(sorted(machine.resource for machine in self._addresses_in_phases(Serving)))
 
     @property
-    def is_cluster_link_forwarding(self) -> bool:
-        return self._isolation.is_cluster_link_forwarding(self._network)
+    def cluster_link_answered_us(self) -> int:
+        """Return when a host first answered on a link to the other nodes after that link had come back, or 0."""
+        names = {route.interface for peer in self._isolation.peers for _, route in self._network.routes_to(peer)}
+        return min(filter(None, map(self._links.answered_us, names)), default=0)
 
     def is_network_empty(self, now_us: int) -> bool:
         return self._isolation.is_network_empty(now_us)

@@ -14,7 +14,7 @@ from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.bounded_queue import QueueFull
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
-from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
+from standfast.base.ids import US_PER_MS, Entropy, NodeId
 from standfast.base.lost_memberships import LostMemberships
 from standfast.base.releases import CAPPED_LEASE_PROTOCOL_LEVEL, COROSYNC_TIMEOUT_PROTOCOL_LEVEL, WITNESS_PROTOCOL_LEVEL
 from standfast.base.report import error, node_name_or_id, notice, warning
@@ -63,7 +63,6 @@ from standfast.engine.engine_effects import (
     LinkCheckResult,
     OperatorCommand,
     OperatorInput,
-    ReadServingState,
     Requested,
     StateFileReadBack,
     StepOutput,
@@ -98,9 +97,6 @@ from standfast.engine.quorum_settings import (
 )
 from standfast.engine.serving_state import ServingState
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE, highest_used_view_number
-
-SERVING_STATE_INTERVAL_US = US_PER_S
-"""How often a node renews its rank for the witness while its peers answer. Doing so at each heartbeat would cost idle CPU."""
 
 
 class Engine:
@@ -171,7 +167,7 @@ class Engine:
         self._step_down = StepDownTimer(me.node)
         self._reported_step_down: StepDownTerms | None = None  # None if the manager has not subscribed to these events.
         self._ignores_quorum = False
-        self._serving_state_read_us = 0
+        self.serving = ServingState()  # The keeper's latest report, which outlasts the keeper.
         self._timer_us: int | None = None
         self._faults = NetworkFaultMonitor(self._output, self._links)
         self._claims = InvalidPacketFilter(self._output.log, self._listed.names)
@@ -244,9 +240,9 @@ class Engine:
 
     def _on_runtime_reply(self, now_us: int, reply: LinkCheckResult | ServingState | StateFileReadBack) -> None:
         if isinstance(reply, LinkCheckResult):
-            self._lost.on_link_check(now_us, self._detector.peers, self._output, reply.fault)
+            self._lost.on_link_check(now_us, self._detector.peers, self._output, reply.fault, self.serving.link_answered_us)
         elif isinstance(reply, ServingState):
-            self._membership.set_rank(now_us, self._output, reply.rank if self._needs_rank else 0)
+            self.serving = reply
         else:
             self._lone_run.on_read_back(reply.data)
 
@@ -415,7 +411,7 @@ class Engine:
         self._operator.run_timers(now_us)
         self._lost.run_timers(now_us, self._detector.peers, self._output)
         self._record_lone_run(now_us)
-        self._read_serving_state_if_due(now_us)
+        self._membership.set_rank(now_us, self._output, self.serving.rank if self._needs_rank else 0)
         self._faults.run_timers(now_us, self._listed, self._detector, self._view, self._quorum)
         self._renew_membership_lease(now_us)
 
@@ -424,15 +420,6 @@ class Engine:
         """Return True if a witness may have to choose between this node and another."""
         witnesses = self._listed.witnesses
         return bool(witnesses) and self._me.node not in witnesses and self.level.in_use >= WITNESS_PROTOCOL_LEVEL
-
-    def _read_serving_state_if_due(self, now_us: int) -> None:
-        """Keep this node's rank up to date. The fault that separates two nodes may also be the one that darkens a link."""
-        if not self._needs_rank:
-            return
-        interval_us = self._times.probe_us if self._detector.has_overdue_peer(now_us) else SERVING_STATE_INTERVAL_US
-        if now_us - self._serving_state_read_us >= interval_us:
-            self._serving_state_read_us = now_us
-            self._output.add_effect(ReadServingState())
 
     def _record_lone_run(self, now_us: int) -> None:
         is_alone = self._lost.has_given_up_missing_nodes and self._quorum.is_two_node and not self._membership.is_view_changing

@@ -7,7 +7,8 @@ quorum, or hears a peer after it heard none.
 
 A cut-off host (host_isolation.py) hears no peers, whatever their state. It cannot serve clients, so it neither fences nor
 takes over services. The same applies just after the carrier returns, while the switch port may not be forwarding yet. A host
-that hears no peer therefore checks its links immediately, and again while the peers may still return.
+that hears no peer therefore checks its links immediately, and again while the peers may still return. It reads them itself, so
+that it can tell without the keeper. The keeper's reports only add to that.
 
 Even without fencing, a service cannot start elsewhere immediately. A lost node keeps its services until it steps down
 (step_down.py), and then needs time to stop them. Nothing starts before `EngineTimeouts.takeover_us` has passed since any
@@ -28,6 +29,12 @@ from standfast.engine.engine_effects import CheckLinks, StepOutput
 
 LINK_CHECK_INTERVAL_US = US_PER_S
 """How often a host that hears no peer checks whether its own network links have a carrier."""
+
+WAIT_FOR_PEERS_AFTER_RECONNECT_US = 2 * US_PER_S
+"""How long a reconnected host listens for its peers before it concludes that they are down and may start services.
+
+The wait begins once the host's switch port is known to forward traffic. A live peer sends many heartbeats in this time.
+"""
 
 _NOTHING_LOST = NodesDeclaredLost((), "")
 
@@ -56,6 +63,7 @@ class LostNodeTracker:
         self._last_reported: NodesDeclaredLost | None = None
         self._next_check_us = 0
         self._settled_us = 0
+        self._is_link_proven = False
         self._merged_us = 0
         self.cut_off = ""
         """The reason why this host is isolated, or "" if it is not known to be isolated."""
@@ -199,22 +207,28 @@ class LostNodeTracker:
             return
         self._notify_manager(output)
 
-    def on_link_check(self, now_us: int, peers: Mapping[NodeId, Peer], output: StepOutput, fault: str) -> None:
-        """Handle the result of a local link check. `fault` is the reason why this host is cut off, or "" if it is not."""
+    def on_link_check(self, now_us: int, peers: Mapping[NodeId, Peer], output: StepOutput, fault: str, answered_us: int) -> None:
+        """Handle the result of a local link check. `fault` is the reason why this host is cut off, or "" if it is not.
+
+        `answered_us` is the keeper's ServingState.link_answered_us. An answer from before the last fault proves nothing.
+        """
+        self._is_link_proven = False
         if fault:
             self._settled_us = now_us + SWITCH_PORT_SETTLING_US
             for p in peers.values():
                 p.clear_timed_out_state()
         elif now_us < self._settled_us:
             fault = "its carrier is back, and its switch may not forward yet"
+            if answered_us > self._settled_us - SWITCH_PORT_SETTLING_US:
+                proven_us = answered_us + WAIT_FOR_PEERS_AFTER_RECONNECT_US
+                self._is_link_proven = now_us >= proven_us
+                if not self._is_link_proven:
+                    self._next_check_us = min(self._next_check_us, proven_us)
         if fault and not self.cut_off and self._missing_us:
             what = f"this host is cut off: {fault}"
             why = "it neither fences nor takes over services"
             output.log(warning("engine.cut-off", what, why, "check its cable and the switch"))
-        if self._missing_us:
-            self.cut_off = fault
-        else:
-            self.cut_off = ""
+        self.cut_off = fault if self._missing_us else ""
         self._notify_manager(output)
 
     def _needs_link_checks(self, peers: Mapping[NodeId, Peer]) -> bool:
@@ -243,7 +257,7 @@ class LostNodeTracker:
         return max(since_us, silent_us, self._fencing_us_min.get(peer.node, 0) - head_start_us)
 
     def _notify_manager(self, output: StepOutput) -> None:
-        news = NodesDeclaredLost(self._lost, self.cut_off)
+        news = NodesDeclaredLost(self._lost, self.cut_off, bool(self.cut_off) and self._is_link_proven)
         if self._is_wanted and news != self._last_reported:
             self._last_reported = news
             output.notify_client(news)

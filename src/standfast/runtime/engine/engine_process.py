@@ -57,7 +57,6 @@ from standfast.engine.engine_effects import (
     ReadAndValidateConfFile,
     ReadBackStateFile,
     ReadConfFileForPeer,
-    ReadServingState,
     ReleaseThirdVote,
     ReloadEnded,
     Requested,
@@ -70,7 +69,6 @@ from standfast.engine.engine_effects import (
 )
 from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.engine.host_isolation import isolation_reason
-from standfast.engine.serving_state import ServingState
 from standfast.joining.join_messages import is_join_datagram
 from standfast.runtime.api_server import Caller, JsonLineServer, failure, success
 from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, ConfigReloader, MemberConfigFetcher
@@ -172,7 +170,6 @@ class EngineProcessRunner:
         self._client: asyncio.StreamWriter | None = None
         self._client_wants_reports = False
         self._membership = ConfirmedMembership()
-        self._serving = ServingState()
         self._keepers: set[HangDetectingWriter] = set()
         self._halted: asyncio.Future[HaltEngine] | None = None
 
@@ -330,8 +327,8 @@ class EngineProcessRunner:
                     self._send_to_local_process(effect)
                 case SendPing():
                     self._send_ping(effect)
-                case CheckLinks() | ReadServingState():
-                    asyncio.get_running_loop().call_soon(self._step_engine, self._inspect_host(effect))
+                case CheckLinks():
+                    asyncio.get_running_loop().call_soon(self._step_engine, self._check_links())
                 case LogReport(report):
                     self._log_and_forward_report(report)
                 case PersistStateFile(name, data):
@@ -348,11 +345,9 @@ class EngineProcessRunner:
                 case HaltEngine():
                     self._halt(effect)
 
-    def _inspect_host(self, request: CheckLinks | ReadServingState) -> LinkCheckResult | ServingState:
-        if isinstance(request, ReadServingState):
-            return self._serving
-        interfaces = read_interfaces([ip for ip, _ in self._binds])
-        return LinkCheckResult(isolation_reason(interfaces, len(self._binds), is_failover_ip_dark=self._serving.has_dark_link))
+    def _check_links(self) -> LinkCheckResult:
+        interfaces, is_dark = read_interfaces([ip for ip, _ in self._binds]), self._engine.serving.has_dark_link
+        return LinkCheckResult(isolation_reason(interfaces, len(self._binds), is_failover_ip_dark=is_dark))
 
     def _perform_reload_effect(self, effect: ReadAndValidateConfFile | ReloadEnded | ConfChangeSettled) -> None:
         self._reloading.perform(effect, self._step_engine, self._log_and_forward_report)
@@ -377,7 +372,7 @@ class EngineProcessRunner:
 
     def _send_to_quorum_device(self, request: RequestThirdVote | ReleaseThirdVote) -> None:
         if isinstance(request, RequestThirdVote):
-            request = structs.replace(request, serving=self._serving)
+            request = structs.replace(request, serving=self._engine.serving)
         # A reload of corosync.conf may be adding a quorum device that is not connected yet.
         # Keep the latest vote request, so that `_open_quorum_device` can send it to the new device.
         self._last_device_request = request
@@ -541,18 +536,12 @@ class EngineProcessRunner:
         try:
             while data := await reader.read(1 << 12):
                 for body in buffer.feed(data):
-                    self._on_keeper_message(MEMBERSHIP_CODEC.decode(body))
+                    self._step_engine(MEMBERSHIP_CODEC.decode(body))
         except (ConnectionError, Malformed, asyncio.CancelledError):
             return
         finally:
             self._keepers.discard(line)
             writer.close()
-
-    def _on_keeper_message(self, message: ServingState | ConfirmedMembership) -> None:
-        if isinstance(message, ServingState):
-            self._serving = message
-        else:
-            self._step_engine(message)
 
     def _send_to_address_keepers(self, membership: ConfirmedMembership) -> None:
         self._membership = membership

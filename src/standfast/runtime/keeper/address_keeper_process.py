@@ -234,7 +234,7 @@ class AddressKeeperProcessRunner:
     def _report_serving_state_if_changed(self) -> None:
         if self._engine is None or self._engine.is_closing() or not self._engine_wants_serving_state:
             return
-        state = ServingState(is_serving=not self._holdings.is_empty, has_dark_link=self._keeper.has_dark_link)
+        state = self._keeper.serving_state(is_serving=not self._holdings.is_empty)
         if state != self._reported_serving_state:
             self._reported_serving_state = state
             self._engine.write(MEMBERSHIP_CODEC.encode(state))

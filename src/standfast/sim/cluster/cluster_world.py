@@ -15,7 +15,6 @@ from standfast.engine.engine_contract import ClientEvent, DetachManager
 from standfast.engine.engine_effects import EngineEffect, EngineInput, KillManager, Requested
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.host_isolation import HostInterface, isolation_reason
-from standfast.engine.serving_state import ServingState
 from standfast.sim.cluster.network_segment import NetworkSegment
 from standfast.sim.cluster.simulated_host import SimulatedHost
 from standfast.sim.cluster.simulated_kernel import SimulatedInterface, permanent_address_of
@@ -296,11 +295,8 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
             HostInterface("" if each.carrier else f"{each.name} has no carrier", int(number < self.links), number == 0)
             for number, each in enumerate(machine.kernel.interfaces)
         ]
-        return isolation_reason(interfaces, self.links, is_failover_ip_dark=self.serving_state(host).has_dark_link)
-
-    def serving_state(self, host: EngineHost) -> ServingState:
-        process = self.machines[host.id].keeper
-        return ServingState(bool(process.held), process.keeper is not None and process.keeper.has_dark_link)
+        is_dark = host.engine is not None and host.engine.serving.has_dark_link
+        return isolation_reason(interfaces, self.links, is_failover_ip_dark=is_dark)
 
     def is_kernel_running(self, host: EngineHost) -> bool:
         """Return True if the host's kernel answers packets, which requires that it is powered on and not frozen."""

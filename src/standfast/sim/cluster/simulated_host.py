@@ -28,6 +28,7 @@ from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import Alive, ClientEvent, ClientRequest, CongestionChanged, LeaveCluster
 from standfast.engine.engine_effects import Requested
 from standfast.engine.engine_protocols import ConfirmedMembership
+from standfast.engine.serving_state import ServingState
 from standfast.executor import executor_effects as ex
 from standfast.processes.keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.processes.manager import ManagerEventRouter, ManagerStartupSettings
@@ -218,6 +219,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
         self.keeper: AddressKeeper | None = None
         self.held: dict[str, tuple[tuple[str, str], ...]] = {}
         self._membership = ConfirmedMembership()
+        self._reported: ServingState | None = None
 
     def start(self) -> None:
         if self.is_running or not self.host.is_powered:
@@ -248,6 +250,20 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
         keeper = self.keeper
         if keeper is not None and not self.is_paused:
             self.world.at(IPC_LATENCY_US, lambda: self.world.give(self.id, keeper.membership))
+        self._reported = None
+        self._report_to_engine()
+
+    def _step(self, event: KeeperInput | NetworkChange) -> None:
+        super()._step(event)
+        self._report_to_engine()
+
+    def _report_to_engine(self) -> None:
+        if self.keeper is None or self.is_paused or not self.host.is_up:
+            return
+        state = self.keeper.serving_state(is_serving=bool(self.held))
+        if state != self._reported:
+            self._reported = state
+            self.world.at(IPC_LATENCY_US, lambda: self.world.give(self.id, state))
 
     def _decide(self, event: KeeperInput | NetworkChange) -> tuple[KeeperEffect, ...]:
         assert self.keeper is not None
