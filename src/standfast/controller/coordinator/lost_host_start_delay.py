@@ -10,7 +10,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import cib_queries
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
-from standfast.engine.engine_contract import QuorumChanged, ViewInstalled
+from standfast.engine.engine_contract import NodesDeclaredLost, QuorumChanged, ViewInstalled
 from standfast.scheduler.plan_result import Action, ActionKind
 
 DELAYED_OPERATIONS = ("start", "promote")
@@ -47,7 +47,7 @@ class StartDelayAfterHostLoss:
         self._out = out
         self.until_us = 0
         self._is_lost_host_up = False
-        self._is_cut_off = False
+        self._is_cut_off = self._is_link_proven = False
         self._forwarding_since_us: int | None = None
         self._rejoin_until_us = 0
 
@@ -59,6 +59,10 @@ class StartDelayAfterHostLoss:
         self.until_us = event.stopping_until_us
         self._is_lost_host_up = event.is_lost_host_up
         self._rejoin_until_us = 0
+
+    def on_nodes_lost(self, event: NodesDeclaredLost) -> None:
+        self.set_isolated(is_cut_off=bool(event.cut_off))
+        self._is_link_proven = event.is_link_proven
 
     def set_isolated(self, *, is_cut_off: bool) -> None:
         """Record whether this host is isolated from the network. An isolated host starts no services.
@@ -102,7 +106,7 @@ class StartDelayAfterHostLoss:
 
     @property
     def _is_isolated_or_rejoining(self) -> bool:
-        return self._is_isolated or self._out.now.us < self._rejoin_until_us
+        return (self._is_isolated and not self._is_link_proven) or self._out.now.us < self._rejoin_until_us
 
     def find_hold(self, root: Element, action: Action) -> Hold | None:
         """Return why `action` must wait for a missing host, or None if it need not."""
