@@ -42,7 +42,7 @@ KINDS = {
     "fencing": Kind(replace(PAIR, nodes=3, two_node=False, fencing=True), 5375, 5375, 3000),
     "address": Kind(replace(PAIR, resources="vip"), 375, 1000),
     "address-of-three": Kind(replace(PAIR, nodes=3, two_node=False, resources="vip"), 375, 1000),
-    "address-with-token": Kind(replace(PAIR, resources="vip", token_ms=3000), 3000, 3000),
+    "address-with-token": Kind(replace(PAIR, resources="vip", token_ms=3000), 3000, 1720),
 }
 MANAGER_MS_MIN = 5000
 
@@ -87,11 +87,15 @@ def test_part_may_be_away_for_its_time_and_is_replaced_after_it(kind: Kind, part
     PARTS[part](cluster, away_ms)
     assert_undisturbed(cluster, away_ms + 4000)
 
+    counts = cluster.world.invariants.counts
+    takeovers = counts.takeovers
     PARTS[part](cluster, 600_000)
     daemon_ms = 2500 if part in ("engine", "manager") else 0
     cluster.play(max(allowed_ms, kind.timeout_ms) + kind.takeover_ms + daemon_ms + 750)
-    assert set(cluster.world.invariants.counts.holders) - {HOLDER}
-    assert set(cluster.running()) - {HOLDER} or not settings.has("svc")
+    gone = set() if settings.fencing and part == "manager" else {HOLDER}  # The fenced host boots, and may serve again itself.
+    assert counts.takeovers > takeovers
+    assert set(counts.holders) - gone
+    assert set(cluster.running()) - gone or not settings.has("svc")
 
 
 @pytest.mark.parametrize(("kind", "fault"), [("qnetd", "qnetd away"), ("witness", "power 3")])
