@@ -20,7 +20,7 @@ _ABSENCE = ("node.offline", "node.unfenced", "node.rejoining", "quorum.", "links
 CODES_BY_FAULT = {
     Fault.POWER_OFF: _ABSENCE,
     Fault.FROZEN: _ABSENCE,
-    Fault.HUNG: _ABSENCE,
+    Fault.HUNG: (*_ABSENCE, "node.silent-manager"),
     Fault.DEAD: _ABSENCE,
     Fault.CUT: _ABSENCE,
     Fault.NO_CARRIER: (*_ABSENCE, "node.", "address.dark-link", "address.suspended"),
@@ -30,6 +30,7 @@ CODES_BY_FAULT = {
 FAULTS_BY_CLAIM = {
     "the cluster was stopped on {}": (Fault.SHUTDOWN,),
     "the manager of {} has stopped or hangs": (Fault.HUNG, Fault.DEAD),
+    "the manager of {} does not answer": (Fault.HUNG, Fault.FROZEN),
     "the cluster is not running on {}": (Fault.DEAD,),
     "the witness {} is offline": (Fault.POWER_OFF, Fault.FROZEN, Fault.HUNG, Fault.DEAD, Fault.CUT),
 }

@@ -30,6 +30,16 @@ DAYS = {
     "engine crash just after a loss": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+app
         ; at 20s power 1; at 25500ms restart-engine 2 2000; safety 36s""",
     "result that a new view delays": "nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+vm; at 6s stop 1; safety 12s",
+    "witness that changes sides": """nodes=2 witness=yes setup=container addresses=1 clients=1 resources=vip+db
+        ; at 12s power 1 until 16500ms start 1; at 16s cut 2 1; at 16s cut 2 3 until 35200ms mend 2 3
+        ; at 35s cut 1 3; at 35s power 3 until 36600ms start 3; safety 44s""",
+    "engine down while the holder is lost": f"""{PAIR} resources=vip+app setup=init
+        ; at 10s power 1 until 24s start 1; at 14300ms restart-engine 2 3000; safety 28s""",
+    "hung manager of the holder": f"{PAIR} resources=vip+app; at 6s pause 1 manager until 16s resume 1; safety 17s",
+    "holder that is back before its fencing ends": """nodes=3 fencing=yes watchdog=yes addresses=1 clients=1 resources=vip
+        ; at 6s power 1 until 14500ms start 1; safety 24s""",
+    "loss beside an old standby": """nodes=3 addresses=1 clients=1 resources=vip
+        ; at 3s standby 1 2 on; at 34s power 3 until 43s start 3; safety 43s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

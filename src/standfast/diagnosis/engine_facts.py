@@ -67,7 +67,10 @@ class ObservedTraffic(NamedTuple):
 
 
 class EngineFacts(NamedTuple):
-    """The engine's view of the cluster. `traffic` is None unless a node is absent and the manager has looked for its traffic."""
+    """The engine's view of the cluster. `traffic` is None unless a node is absent and the manager has looked for its traffic.
+
+    `silent_managers` names the members whose managers the caller has pinged in vain.
+    """
 
     local: int = 0
     peers: tuple[EnginePeer, ...] = ()
@@ -77,10 +80,11 @@ class EngineFacts(NamedTuple):
     cut_off: str = ""
     key_file: str = DEFAULT_KEY_FILE
     traffic: ObservedTraffic | None = None
+    silent_managers: Sequence[str] = ()
 
     @classmethod
     def from_json(cls, status: Mapping[str, Any] | None) -> EngineFacts:
-        """Decode the engine's status, to which the caller may have added the manager's observation as `wire`."""
+        """Decode the engine's status, to which the caller may have added `wire` and `silent_managers`."""
         if not status:
             return cls()
         return cls(
@@ -92,6 +96,7 @@ class EngineFacts(NamedTuple):
             cut_off=status.get("cut_off", ""),
             key_file=next((value for key, _, value in status.get("cmap", ()) if key == "totem.keyfile"), DEFAULT_KEY_FILE),
             traffic=ObservedTraffic(**_only(ObservedTraffic._fields, status["wire"])) if status.get("wire") else None,
+            silent_managers=status.get("silent_managers", ()),
         )
 
     @property

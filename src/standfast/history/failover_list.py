@@ -28,6 +28,7 @@ from standfast.history.history_entries import (
     PARTED,
     SIMULTANEOUS_EVENTS_GAP_US_MAX,
     UNROUTED,
+    UNSEEN_LOSS_BASIS,
     Entry,
     host_stopped_by_fencing,
     removed_object_ids,
@@ -37,6 +38,9 @@ from standfast.history.service_outages import with_service_outages
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""
+
+HEARTBEAT_GAP_US_MAX = US_PER_S
+"""A lost node that has started a resource later than this after its last heartbeat has done so out of contact."""
 
 METRIC_PERIODS_DAYS = (1, 30)
 FAILOVER_METRIC_RETENTION_US = 600 * US_PER_S
@@ -219,7 +223,8 @@ class ReplayedResourceState:
     - `is_clone` means that the resource has several instances, so that stopping one is not an outage.
     - `fenced` is the node that was fenced while it ran the resource.
     - `has_failed_to_recover` means that a start or a stop has failed during the current outage.
-    - `loss` is the view in which the resource's node was lost, until the resource next starts or stops.
+    - `loss` is the view in which the resource's node was lost, until the resource next starts or stops, or is back with
+      a node that has not restarted.
     """
 
     on: dict[str, int] = field(default_factory=dict)
@@ -340,8 +345,9 @@ class PlacementReconstructor:
                 continue
             state.fenced = node
             del state.on[node]
-            if not state.on and state.ended is None and node in self._loss_views:
-                state.ended, state.cause = self._loss_views[node], LOST
+            loss = self._loss_views.get(node, state.loss)  # A rebooted node can be back before its fencing has ended.
+            if not state.on and state.ended is None and loss is not None:
+                state.ended, state.cause = loss, LOST
 
     def _on_resource_started(self, entry: Entry, state: ReplayedResourceState) -> Entry:
         entry = self._with_whole_outage(entry, state)
@@ -382,11 +388,14 @@ class PlacementReconstructor:
         does not know that another one has served in the meantime.
         """
         own_ms = start.facts["unserved_ms"] if _has_measured_outage(start.facts) else None
-        if own_ms is not None and _has_missed_a_holder(start, state):
+        is_outdated = own_ms is not None and _has_missed_a_start(start, state)
+        if is_outdated:
             own_ms = None
         if state.is_clone or start.repeats > 1 or (own_ms is not None and not state.has_failed_to_recover):
             return start
         whole = self._outage_in_merged_record(start, state)
+        if not whole and is_outdated and state.shown_on in state.on:
+            whole = self._outage_since_unheard_holder(start, state)
         if not whole or (own_ms is not None and own_ms >= whole["unserved_ms"]):
             return start
         return replace(
@@ -408,6 +417,17 @@ class PlacementReconstructor:
         is_healing = is_near_merge and not (state.has_failed_to_recover or self._is_stop_for_node_shutdown(state.ended))
         return _outage_since_stop(start, state.ended, HEALED if is_healing else state.cause)
 
+    def _outage_since_unheard_holder(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
+        """Return the range of an outage whose holder has started the resource out of contact, and has recorded no end yet."""
+        holder, earliest_us = state.shown_on, state.shown_us
+        loss = self._loss_views.get(holder)
+        if loss is not None and self._has_outlived(holder, start.at_us) and (silent_ms := _silence_before_loss(loss, holder)[0]):
+            # The holder ran on, and would have noticed the silence of its third vote within the same timeout.
+            earliest_us = max(earliest_us, start.started_us - silent_ms * US_PER_MS)
+        longest_ms = round(max(0, start.at_us - earliest_us) / US_PER_MS, 1)
+        basis = f"from the last sign of health on {holder}, which was out of contact and may have served until now"
+        return {"from": holder, "cause": LOST, "unserved_ms": longest_ms, "uncertain_ms": longest_ms, "basis": basis}
+
     def _is_stop_for_node_shutdown(self, entry: Entry) -> bool:
         """Return True if the history entry records that a node stopped a resource because the node was shutting down.
 
@@ -426,8 +446,12 @@ class PlacementReconstructor:
         # A takeover can come long after the split, such as after a wait for a route. The source must have run all that time.
         if source not in state.on or not self._has_outlived(source, takeover.at_us):
             return False
-        has_restarted = any(state.on[source] < begun_us < at_us for begun_us in self._starts.get(source, ()))
+        has_restarted = self._has_restarted(source, state.on[source], at_us)
         return takeover.node not in self._members.get(source, (takeover.node,)) and not has_restarted
+
+    def _has_restarted(self, node: str, after_us: int, before_us: int) -> bool:
+        starts_us = self._starts.get(node, ())
+        return bisect_left(starts_us, before_us) > bisect_right(starts_us, after_us)
 
     def _has_outlived(self, node: str, at_us: int) -> bool:
         """Return True if the manager that ran on `node` at this time has recorded something later."""
@@ -462,21 +486,32 @@ class PlacementReconstructor:
             if served.ended is None or served.cause != LOST:
                 del self._lost[resource]
             elif not served.on.keys().isdisjoint(members):
-                served.ended = None  # The lost node is back. Unless a start follows, it has run the resource all along.
+                # The lost node is back. It has run the resource all along, unless it has restarted and a start follows.
+                since_us = served.ended.at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX
+                if not any(self._has_restarted(node, since_us, view.at_us + AFTER_US) for node in served.on):
+                    served.loss = None
+                served.ended = None
                 del self._lost[resource]
 
 
-def _has_missed_a_holder(start: Entry, state: ReplayedResourceState) -> bool:
+def _has_missed_a_start(start: Entry, state: ReplayedResourceState) -> bool:
     """Return True if another node has started the resource within the outage that `start` has measured."""
     began_us = start.at_us - start.facts["unserved_ms"] * US_PER_MS
-    return state.shown_on not in ("", start.node, start.facts["from"]) and began_us < state.shown_us
+    if state.shown_on == start.facts["from"] != start.node:
+        return start.facts.get("cause") == LOST and began_us + HEARTBEAT_GAP_US_MAX < state.shown_us
+    return state.shown_on not in ("", start.node) and began_us < state.shown_us
 
 
-def _silence_before_node_loss_ms(view: Entry, node: str) -> int:
-    """Return how long `node` had been silent before the membership change `view` removed it, or 0 if that was not recorded."""
-    by_node = view.facts.get("silent_ms")
-    silent_ms = by_node.get(node) if isinstance(by_node, dict) else None
-    return silent_ms if isinstance(silent_ms, int) else 0
+def _silence_before_loss(view: Entry, node: str) -> tuple[int, bool]:
+    """Return for how many ms `node` had been silent when `view` removed it, and whether that figure is only an upper bound.
+
+    The figure is 0 if none was recorded.
+    """
+    for fact in ("silent_ms", "silent_ms_max"):
+        by_node = view.facts.get(fact)
+        if isinstance(by_node, dict) and isinstance(silent_ms := by_node.get(node), int):
+            return silent_ms, fact == "silent_ms_max"
+    return 0, False
 
 
 def _is_any_time_near(times_us: Sequence[int], at_us: int) -> bool:
@@ -509,11 +544,13 @@ def _on_resource_stopped_or_failed(entry: Entry, state: ReplayedResourceState, *
 
 
 def _outage_since_node_loss(start: Entry, view: Entry, lost_node: str) -> dict[str, Any]:
-    silent_ms = _silence_before_node_loss_ms(view, lost_node)
-    basis = f"from the view without {lost_node} to the service here"
+    silent_ms, is_upper_bound = _silence_before_loss(view, lost_node)
+    outage = {"from": lost_node, "cause": LOST, "unserved_ms": round(silent_ms + _gap_ms(view, start), 1)}
+    if is_upper_bound:
+        return outage | {"uncertain_ms": float(silent_ms), "basis": UNSEEN_LOSS_BASIS.format(node=lost_node)}
     if silent_ms:
-        basis = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST].format(node=lost_node)
-    return {"from": lost_node, "cause": LOST, "unserved_ms": round(silent_ms + _gap_ms(view, start), 1), "basis": basis}
+        return outage | {"basis": OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST].format(node=lost_node)}
+    return outage | {"basis": f"from the view without {lost_node} to the service here"}
 
 
 def _outage_since_stop(start: Entry, stop: Entry, cause: str) -> dict[str, Any]:

@@ -32,6 +32,8 @@ can have too. An `unserved` entry is made that long after the last sign of healt
 
 A derived `taken` entry has `is_lower_bound` if its outage began while no node ran, at an unknown time before `unserved_ms`.
 
+A view has `silent_ms_max` for a node that was lost while the engine was down, and whose last heartbeat is therefore unknown.
+
 `on` names the remote node on which the event happened. Such an entry is recorded by the member that holds its connection.
 
 A `taken` entry has `unrouted_ms` if its address or its manager ended before the provider had confirmed the route. The entry is
@@ -97,6 +99,8 @@ OUTAGE_MEASUREMENT_TEXT_BY_CAUSE = {
     MOVED: "from the order to stop on {node} to the service here",
     CHECKED: "from the order to stop on {node} to the service here; the checked service may have failed earlier",
 }
+
+UNSEEN_LOSS_BASIS = "from when {node} was last known to run; the engine that had heard its last heartbeat has restarted"
 
 SIMULTANEOUS_EVENTS_GAP_US_MAX = 5 * US_PER_S
 """Events on different members count as simultaneous if they are at most this far apart.
@@ -296,10 +300,14 @@ class OutageOnset:
 
 @dataclass(frozen=True, slots=True)
 class NodeLossTimestamps:
-    """When the cluster layer last heard from a lost node, and when it declared the node down. 0 means unknown."""
+    """When the cluster layer last heard from a lost node, and when it declared the node down. 0 means unknown.
+
+    With `is_earliest`, the last heartbeat may also have come at any time after `heard_us`.
+    """
 
     heard_us: int = 0
     lost_us: int = 0
+    is_earliest: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -350,6 +358,9 @@ class TakeoverTimeline:
         elif self.outage.unnoticed_us:
             basis = f"from the last sign of health on {self.outage.node} to the service here"
             facts["uncertain_ms"] = _us_to_rounded_ms(self.outage.unnoticed_us)
+        elif is_known and known.is_earliest:
+            basis = UNSEEN_LOSS_BASIS.format(node=self.outage.node)
+            facts["uncertain_ms"] = _us_to_rounded_ms(self.outage.began_us - known.heard_us)
         elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
         ended_us = max(self.served_us, self.routed_us, self.unrouted_until_us)

@@ -194,9 +194,13 @@ class PendingHistoryEntry:
         """
         if self.takeover is not None:
             return {**self.known, **self.takeover.facts(loss_times)}
-        heard = {node: loss_times[node].heard_us for node in self.about if node in loss_times}
-        silent = {node: (self.seen_us - us) // 1000 for node, us in heard.items() if 0 < us <= self.seen_us}
-        return {**self.known, "silent_ms": silent} if silent else dict(self.known)
+        facts = dict(self.known)
+        for node in self.about:
+            times = loss_times.get(node, NodeLossTimestamps())
+            if 0 < times.heard_us <= self.seen_us:
+                silences = facts.setdefault("silent_ms_max" if times.is_earliest else "silent_ms", {})
+                silences[node] = (self.seen_us - times.heard_us) // US_PER_MS
+        return facts
 
 
 class HistoryObserver:

@@ -26,7 +26,9 @@ from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, NO_FENCING_CODE, Advice
 from standfast.diagnosis.fault_reports import absent_node_ids_by_address
 from standfast.diagnosis.findings.checks import without_symptoms
+from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.nodes import members_to_ping
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
 from standfast.host.address_networks import network_reports
 from standfast.host.host_interfaces import local_link_problems
@@ -52,6 +54,9 @@ These errors matter even on a running node, because the node could not restart.
 
 DATABASE_FREE_BYTES_MIN = 16 << 20
 """The least free space that a database needs: the size of one segment of PostgreSQL's write-ahead log."""
+
+MANAGER_PINGS = 2
+"""Each ping waits for 3 s. A healthy manager on a busy host may miss one."""
 
 _DATA_DIR_PARAMETERS = {"pgsql": ("pgdata", "/var/lib/pgsql/data"), "mysql": ("datadir", "/var/lib/mysql")}
 """For each database agent, the parameter that names its data directory, and that parameter's default."""
@@ -126,8 +131,11 @@ def show_cluster_health(session: CommandContext) -> bool:
 def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) -> tuple[list[Finding], list[Report]]:
     """Return all findings, and separately the reports about this host and the configuration that no finding explains."""
     refresh_reports_with_unit_faults(session)
+    silent_managers = _silent_managers(session)
     status = session.cluster.status()
     engine = engine_status_with_peer_traffic(session)
+    if silent_managers:
+        engine["silent_managers"] = silent_managers
     # List damaged files first, because they may be the cause of the other findings.
     findings = diagnose_damaged_state_files(is_running=bool(engine))
     findings += problems_and_risks(session, status, engine, is_for_drill=is_for_drill)
@@ -140,6 +148,18 @@ def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) ->
         if isinstance(each, Report) and without_symptoms([finding_of(each)._replace(node=status["local_node"])], findings)
     ]
     return without_symptoms(findings, findings), reports
+
+
+def _silent_managers(session: CommandContext) -> list[str]:
+    """Return the members whose managers answer none of MANAGER_PINGS pings."""
+    engine = engine_status()
+    names = members_to_ping(Facts(session.cluster.status(), engine)) if engine else []
+    try:
+        for _ in range(MANAGER_PINGS):
+            names = [name for name in names if not session.cluster.call("node.ping", node=name)["answered"]]
+    except Refused:  # The node has just left, or the local manager is of an older release.
+        return []
+    return names
 
 
 def finding_of(report: Report) -> Finding:

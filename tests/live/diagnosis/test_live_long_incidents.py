@@ -219,6 +219,7 @@ def test_hung_manager_is_diagnosed_and_fixed_by_the_printed_remedy(lab: Lab, typ
     holders, engines = lab.holders(), two.named("sf-engine")
     hung = two.named("sf-manager")
     two.type("pkill -STOP -x sf-manager")
+    assert "the manager of test-node-2 does not answer" in one.type("crm doctor", check=False)
     if "the manager hangs: replacing it" not in two.type("cat /var/log/corosync/corosync.log"):
         # The engine replaces a manager only once in ten minutes.
         wait_until("the manager is replaced", lambda: two.named("sf-manager") != hung and len(online(two)) == 3, WITHIN_S, 1.0)

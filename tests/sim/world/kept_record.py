@@ -97,21 +97,27 @@ class KeptRecord:
         return [*found, ReportedOutage(seconds(since_us), self._world.now_us / US_PER_S)] if since_us else found
 
     def run_doctor(self) -> None:
-        """Add to `diagnoses` what `crm doctor` would say now on each host that can answer."""
+        """Add to `diagnoses` what `crm doctor` would say now on each host that can answer.
+
+        Real pings would change the course of the day, so a manager counts as silent while it is paused.
+        """
+        silent = [machine.name for machine in self._world.machines.values() if machine.is_paused]
         for machine in self._world.machines.values():
             manager, engine = machine.node, machine.host.engine
             if manager is None or engine is None or machine.is_paused or machine.host.is_paused:
                 continue
             if manager.controller.is_cib_synced:
-                problems = _present_problems(manager.controller, engine.status(machine.now.us), machine.now.wall_s)
+                problems = _present_problems(manager.controller, engine.status(machine.now.us), silent, machine.now.wall_s)
                 self.diagnoses.append(Diagnosis(self._world.now_us / US_PER_S, machine.name, problems))
 
 
-def _present_problems(controller: Controller, engine_status: EngineStatus, wall_s: int) -> tuple[tuple[str, str], ...]:
+def _present_problems(
+    controller: Controller, engine_status: EngineStatus, silent_managers: list[str], wall_s: int
+) -> tuple[tuple[str, str], ...]:
     """Return the code and sentence of each problem. The status is built outside the manager's loop, so the run is unchanged."""
     cib = copy.deepcopy(controller.cib.root)
     request = ApiRequest(controller._tools, Requester(0, 0), ClientRequested(0, 0, 0, {"verb": "status"}))
     reply = request.status(msgspec.json.encode(cluster_status_from_cib(copy.deepcopy(cib), wall_s)))
     status, engine = (msgspec.json.decode(msgspec.json.encode(each)) for each in (reply, engine_status))
-    found = find_problems(Facts(status, engine, lambda: cib, skips_failback=True))
+    found = find_problems(Facts(status, engine | {"silent_managers": silent_managers}, lambda: cib, skips_failback=True))
     return tuple((each.code, each.sentence()) for each in found if not each.is_forecast)

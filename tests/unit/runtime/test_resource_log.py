@@ -148,6 +148,13 @@ def test_log_request_times_out_if_the_other_node_does_not_answer(tmp_path, monke
     assert ask_first_node(cluster(), tmp_path, is_delivered=False, resource="db", node="n2")[0]["exit_code"] == 124
 
 
+@pytest.mark.parametrize("is_delivered", [True, False])
+def test_ping_says_whether_the_manager_of_a_member_has_answered(tmp_path, monkeypatch, is_delivered):
+    monkeypatch.setattr(resource_log_requests, "LOG_READ_TIMEOUT_S", 0.01)
+    reply, _ = ask_first_node(cluster(), tmp_path, is_delivered=is_delivered, verb="node.ping", node="n2")
+    assert (reply["node"], reply["answered"]) == ("n2", is_delivered)
+
+
 def test_controller_ignores_log_request_and_log_reply_messages():
     rig = cluster()
     first, second = rig.hosts.values()

@@ -11,6 +11,7 @@ from lxml import etree
 from msgspec.structs import asdict
 
 from standfast import __version__
+from standfast.agents.ip.link_states import FAST_TIMEOUT_US
 from standfast.base.cluster_events import CibChanged, ClusterEvent, FencingChanged, OperationEvent, OperationFinished, ViewChanged
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS
@@ -22,6 +23,7 @@ from standfast.controller.controller import Controller
 from standfast.controller.node_effects import AnswerFromHost, ExitManager, Now
 from standfast.controller.observers import observer_effects as fx
 from standfast.controller.observers.service_watch import link_patience_us
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.executor.agent_metadata import printable_line
 from standfast.history.history_entries import (
     Entry,
@@ -40,6 +42,7 @@ from standfast.history.history_observer import (
 )
 from standfast.history.log_causes import Cause, CauseTracker
 from standfast.history.log_lines import HistoryLog
+from standfast.history.unseen_losses import UnseenLosses
 
 LOSS_TIMES_DELAY_US = 500 * US_PER_MS
 """How long after a change of the membership the cluster layer is asked about lost nodes. The takeover comes first.
@@ -97,6 +100,7 @@ class Recorder:
         """For each resource that ran only on the target of a fencing, that node. Fencing erases this from the CIB."""
         self._has_lapsed: dict[str, None] = {}
         self._lost_nodes: set[str] = set()
+        self._unseen_losses = UnseenLosses()
         self._loss_times: dict[str, NodeLossTimestamps] = {}
         """The first reading for each of the lost nodes. An engine that restarts before the takeover no longer knows it."""
         self._runs: dict[RunId, tuple[str, str]] = {}
@@ -134,6 +138,7 @@ class Recorder:
                     yield from self._ask_for_loss_times()
                 yield from map(LogReport, self._log.take_summaries(now.us))
             case fx.LossTimesRead(times):
+                times = self._unseen_losses.with_earliest_times(times)
                 yield from self._finish_waiting_entries(now.us, self._asked_for_count, times)
             case fx.ManagerEnding():
                 for unrouted in self._observer.on_manager_ending(now.us):
@@ -148,10 +153,20 @@ class Recorder:
                     yield LogReport(warning("drill.not-passed", "a drill did not pass", why, "crm drill --last"))
             case _:
                 yield from self._follow_services(now, event)
-                for draft in self._drafts_for(now.us, event):
+                for draft in self._drafts_for(now.us, self._with_unseen_losses(now.us, event)):
                     yield from self._record(now, draft)
 
     # ---- from events to drafts ----
+
+    def _with_unseen_losses(self, now_us: int, event: fx.ObserverEvent) -> fx.ObserverEvent:
+        if isinstance(event, LogReport) and event.report.code == "controller.engine-lost":
+            self._unseen_losses.on_engine_lost(now_us, link_patience_us(self._controller) or FAST_TIMEOUT_US)
+        if not isinstance(event, ViewChanged):
+            return event
+        quorum = self._controller.managers.quorum
+        if quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags:  # Without an engine, nothing is known of the peers.
+            return event
+        return self._unseen_losses.on_view(event, self._controller.node_names_by_id())
 
     def _follow_services(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
         match event:

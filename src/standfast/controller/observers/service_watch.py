@@ -8,7 +8,7 @@ from typing import NamedTuple
 from lxml import etree
 from msgspec.structs import replace
 
-from standfast.agents.ip.reach import FAST_CLUSTER_DAMPING_US
+from standfast.agents.ip.link_states import FAST_TIMEOUT_US
 from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.cluster_events import CibChanged, OperationFinished
 from standfast.base.effects import TimerFired
@@ -161,7 +161,7 @@ class ServiceWatch:
         elif cause == UNROUTED:
             unnoticed_us = HOLDER_READ_PERIOD_US
         elif cause == DARK:
-            unnoticed_us = link_patience_us(self._controller) or FAST_CLUSTER_DAMPING_US
+            unnoticed_us = link_patience_us(self._controller) or FAST_TIMEOUT_US
             # An address that needs nothing else is watched only from now on. It has served since its start.
             if not (service.parts or service.checks or service.route):
                 served_since_us = self._started_us.get((service.resource, node), 0)
@@ -171,5 +171,7 @@ class ServiceWatch:
 
 def link_patience_us(controller: Controller) -> int:
     """Return how long the keeper rides out a dark or silent link before it reports that, or 0 in a fast cluster."""
-    settings = controller.managers.settings
+    settings, timeout_us = controller.managers.settings, controller.managers.timeout_us
+    if timeout_us:
+        return timeout_us if timeout_us > FAST_TIMEOUT_US else 0
     return BLIP_US_MAX if settings.needs_patience else settings.short_patience_ms * US_PER_MS

@@ -54,6 +54,15 @@ def read_resource_log(request: ApiRequest) -> None:
     request.answer_from_host(LogQuery(resource, _member_with_readable_log(request)))
 
 
+def ping_manager(request: ApiRequest) -> None:
+    """Ask a member for the log lines about no resource. Every release answers that at once, without reading its disk."""
+    managers, name = request.managers, request.text_argument("node")
+    node = next((member for member in managers.members if managers.name(member) == name), None)
+    if node is None:
+        raise usage_error("node", "the name of a member is needed")
+    request.answer_from_host(LogQuery("", node))
+
+
 def _member_with_readable_log(request: ApiRequest) -> NodeId:
     managers = request.managers
     name = request.text_argument("node")

@@ -36,12 +36,14 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     network.isolated_host,
     links.dark_links,
     network.silent_links,
-    nodes.node_states,
+    nodes.silent_managers,
+    nodes.absent_nodes,
     nodes.nodes_that_never_joined,
     witness.lost_witness,
     nodes.skewed_clocks,
     configuration.running_orphans,
     operations.monitor_results,
+    nodes.nodes_set_aside,
     configuration.maintenance_mode,
     operations.failed_operations,
     replicas.unusable_replicas,
@@ -50,7 +52,7 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     alerts.undelivered_alerts,
     forecasts.takeover_obstacles,
 )
-"""Findings are shown in the order of their checks."""
+"""Findings are shown in the order of their checks. An absent node comes before one that an administrator has set aside."""
 
 EXPLAINS: Mapping[str, frozenset[str]] = {
     "cib.disk-full": frozenset({"health.disk-full"}),

@@ -41,21 +41,48 @@ def skewed_clocks(facts: Facts) -> Iterator[Finding]:
         yield Finding("node.clock", sentence, Advice(SET_CLOCKS_REMEDY))
 
 
-def node_states(facts: Facts) -> Iterator[Finding]:
-    """Yield a finding for each node that cannot run services."""
+def absent_nodes(facts: Facts) -> Iterator[Finding]:
+    """Yield a finding for each node that is absent."""
     rejoining = {finding.node: finding for finding in rejoining_nodes(facts)}
     for node in facts.situation.nodes:
         if node.unclean:
             yield _unfenced_node(facts, node)
         elif not node.online:
             yield rejoining.get(node.name) or _offline_node(facts, node)
-        elif node.standby:
+
+
+def nodes_set_aside(facts: Facts) -> Iterator[Finding]:
+    """Yield a finding for each present node that is in standby or in maintenance."""
+    for node in facts.situation.nodes:
+        if node.unclean or not node.online:
+            continue
+        if node.standby:
             advice = facts.advice_to_leave_state("standby", f"crm node online {quoted(node.name)}", node.name)
             yield Finding(STANDBY_CODE, f"node {node.name} is in standby", advice, node=node.name)
         elif node.maintenance:
             advice = facts.advice_to_leave_state("maintenance", f"crm node ready {quoted(node.name)}", node.name)
             detail = "what runs there is neither monitored nor restarted, so it may be down"
             yield Finding("node.maintenance", f"node {node.name} is in maintenance", advice, detail=detail, node=node.name)
+
+
+def members_to_ping(facts: Facts) -> list[str]:
+    """Return the other members whose managers should answer. The cluster waits for 30 s before it gives up on one.
+
+    Return none while the engine does not hear a member, because that holds up the messages of all members.
+    """
+    members = [peer for peer in facts.engine.peers if peer.member and peer.node != facts.engine.local and not peer.is_witness]
+    if not all(peer.is_heard for peer in members):
+        return []
+    ids, known_as_absent = {str(peer.node) for peer in members}, facts.status.get("without_manager") or ()
+    return [node.name for node in facts.situation.nodes if node.id in ids and node.online and node.name not in known_as_absent]
+
+
+def silent_managers(facts: Facts) -> Iterator[Finding]:
+    for name in members_to_ping(facts):
+        if name in facts.engine.silent_managers:
+            detail = "it hangs or is overloaded; its host is up, but nothing is monitored, started or stopped there"
+            advice = Advice(f"wait 30 s, after which the cluster gives up on a hung manager, or run crm doctor on {name}")
+            yield Finding("node.silent-manager", f"the manager of {name} does not answer", advice, detail=detail, node=name)
 
 
 def nodes_that_never_joined(facts: Facts) -> Iterator[Finding]:

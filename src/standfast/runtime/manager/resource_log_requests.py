@@ -1,4 +1,7 @@
-"""Answers a tool's request for a resource's log lines (`resource.log`), from this node's log or another member's."""
+"""Answers a tool's request for a resource's log lines (`resource.log`), from this node's log or another member's.
+
+`node.ping` is such a request without a resource.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,7 @@ class ResourceLogServer:
             return
         name = self._controller.managers.name(query.node)
         token = next(self._tokens)
-        self._waiting_clients[token] = lambda reply: answer(_api_reply(name, reply))
+        self._waiting_clients[token] = lambda reply: answer((_api_reply if query.resource else _ping_reply)(name, reply))
         asyncio.get_running_loop().call_later(LOG_READ_TIMEOUT_S, self._answer_client, token, None)
         self._send(LogRequest(query.node, token, query.resource))
 
@@ -138,6 +141,10 @@ def _last_lines_of_journal() -> list[str]:
     except (OSError, subprocess.SubprocessError) as fault:
         raise OSError("corosync.conf names no log file, and journalctl shows no log") from fault
     return done.stdout.decode(errors="replace").splitlines()
+
+
+def _ping_reply(node: str, reply: LogReply | None) -> dict[str, object] | Refused:
+    return {"node": node, "answered": reply is not None}
 
 
 def _api_reply(node: str, reply: LogReply | None) -> dict[str, object] | Refused:
