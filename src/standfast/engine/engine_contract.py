@@ -338,7 +338,7 @@ class PeerStatus:
     level: int = 0
     """The newest protocol version that the node supports (base/releases.py). It is 0 if unknown, and with Corosync or etcd."""
     probation_ms: int = 0
-    """For a flapping node, how much longer it must stay reachable before it may rejoin. 0 for any other node."""
+    """For a node whose lossy link is under test, how much longer it must at least answer before it may rejoin. Otherwise 0."""
     mtus: tuple[int, ...] = ()
     """The path MTU to the node for each link number, or 0 if it is unknown."""
     is_witness: bool = False

@@ -384,7 +384,6 @@ class Engine:
     def _run_timers(self, now_us: int) -> None:
         self._advance_patience(now_us)
         if self._detector.has_suspects:
-            self._detector.admit_peers_needed_for_quorum(now_us, self._listed.votes, self._votes_needed)
             self._detector.discount_own_blip(self._listed.votes, self._votes_needed)
         for node, wants_answer in self._detector.run_timers(now_us):
             self._send_heartbeat(now_us, node, wants_answer=wants_answer)
@@ -590,12 +589,6 @@ class Engine:
             self._renew_membership_lease(now_us)
 
     def _on_gossip(self, now_us: int, sender: Incarnation, gossip: Gossip) -> None:
-        is_held = self._detector.peers[sender.node].state is PeerState.HELD
-        is_admitted = is_held and any(row.incarnation == sender and self._me in row.hears for row in gossip.rows)
-        if is_admitted and not self._quorum.current_quorum.quorate:
-            # The sender may need this node's vote at once, and a node without quorum has nothing to protect by waiting.
-            self._detector.end_hold_down(now_us, sender.node)
-            self._sync_reachable_peers(now_us)
         self._membership.on_gossip(now_us, self._output, sender, gossip)
         if self._table.lost_elsewhere:
             self._detector.on_declared_down_by_peer(now_us, self._table.lost_elsewhere, self._shortest_times_of_peers)
@@ -1020,7 +1013,7 @@ class Engine:
 
     @property
     def has_peers_in_hold_down(self) -> bool:
-        """Return True if a peer that was lost is reachable again, but must stay reachable for longer before it may rejoin."""
+        """Return True if a peer that was lost is heard again, but may not rejoin before its link has passed a test."""
         return any(p.state is PeerState.HELD for p in self._detector.peers.values())
 
     def check(self) -> None:
