@@ -19,6 +19,7 @@ from typing import Any
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
+from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.engine_settings import SILENCE_BEFORE_FENCING_US_MIN
 from standfast.engine.engine_contract import (
     BroadcastDelivered,
@@ -95,6 +96,7 @@ class EngineInvariants:
         self._level_of: dict[NodeId, int] = {}
         self._moves: dict[tuple[ViewId, ViewId], tuple[NodeId, int]] = {}
         self._moved_us: dict[ViewId, dict[NodeId, int]] = {}
+        self._witnessed: dict[NodeId, ViewId] = {}
         self._steps = 0
         self.delivered = 0
         self.views = 0
@@ -109,6 +111,7 @@ class EngineInvariants:
     def ended(self, host: EngineHost) -> None:
         """Forget the incarnation that has ended."""
         self.lives.pop(host.id, None)
+        self._witnessed.pop(host.id, None)
 
     def resuming(self, host: EngineHost) -> None:
         """Record whether the pause that ends now was too long for a node that is alone in its view to ignore.
@@ -166,6 +169,16 @@ class EngineInvariants:
         life = self.lives.get(host.id)
         if life is not None and host.engine is not None:
             life.seen_leaving.update(host.engine._lost._left)
+            self._record_view_of_witness(host.id, host.engine)
+
+    def _record_view_of_witness(self, node: NodeId, engine: Engine) -> None:
+        """Record when a witness moves to another view. It has no manager that it would tell."""
+        view = engine._view
+        if view is None or node not in engine._listed.witnesses or self._witnessed.get(node) == view.id:
+            return
+        if node in self._witnessed:
+            self._moved_us.setdefault(self._witnessed[node], {}).setdefault(node, self._world.now_us)
+        self._witnessed[node] = view.id
 
     def stepped(self, host: EngineHost, effects: tuple[EngineEffect, ...]) -> None:
         """Check the engine's internal invariants. Only some steps are checked, because a check costs as much as a step."""
@@ -399,6 +412,9 @@ class EngineInvariants:
     def _parted(self, node: NodeId, view: View, quorum: Quorum | None) -> int | None:
         """Return the time since which too few peers remain in `view` to confirm `node`, or None if enough remain."""
         moved = self._moved_us.get(view.id, {})
+        engine = self._world.hosts[node].engine
+        if engine is not None and engine._view is not None and engine._view.id == view.id:
+            view = engine._view  # The manager's view leaves out a witness, whose acknowledgements count too.
         others = [other for other in view.members if other != node]
         if not others or (quorum is not None and "Qdevice" in quorum.flags):
             return None  # a quorum device confirms a node that is alone
