@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from itertools import product
 from typing import NamedTuple
 
@@ -39,6 +40,8 @@ class DayRun(ClusterRun):
     def __init__(self, day: Day) -> None:
         super().__init__(day.plan)
         self._day = day
+        self.world._is_checked = False  # The seeds check the engines and the plans. Here that would only cost time.
+        self.world.plans.every = sys.maxsize
         self._neighbour = Neighbour(self.world)
         self._announce = self.world.segment.announce
         self.world.segment.announce = self._announce_and_record

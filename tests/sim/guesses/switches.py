@@ -14,11 +14,12 @@ from standfast.agents.ip.address_inputs import AddressStepContext
 from standfast.agents.ip.admission import Admission, Silence
 from standfast.agents.ip.ip_effects import ReachabilitySurveyDone
 from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
+from standfast.base.cib_values import INFINITY
 from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
-from standfast.controller.rejoin import rejoining
-from standfast.engine.embedded.failure_detector import HoldDownPeriod
 from standfast.engine.embedded.lossy_link import LossyLinkDetector
+from standfast.scheduler.cluster_model import Node, Resource
+from standfast.scheduler.placement import choose_node
 
 
 @dataclass(frozen=True)
@@ -57,6 +58,12 @@ def _only_nodes_veto(result: Admission, context: AddressStepContext, _interface:
     return Admission.GRANTED if is_foreign else result
 
 
+def _never_delays_best_node(result: bool, rsc: Resource, node: Node) -> bool:
+    """A node that is not the best choice anyway stays the last one, which spares most days a second play."""
+    others = (entry.score for entry in rsc.allowed.values() if entry.node is not node and entry.node.is_available())
+    return result and (node.id not in rsc.allowed or max(others, default=INFINITY) > rsc.allowed[node.id].score)
+
+
 GUESSES = {
     "silent-neighbours": (
         Switch(IsolationCheck, "result", _never_cut_off),
@@ -69,8 +76,7 @@ GUESSES = {
     "deaf-peer": (Switch(IsolationCheck, "on_one_way_cut_changed", would_act=_begins_cut),),
     "foreign-veto": (Switch(admission, "_judge_silence", _only_nodes_veto),),
     "lost-host-wait": (Switch(StartDelayAfterHostLoss, "_may_lost_host_be_stopping", _always(False)),),
-    "late-failback": (Switch(rejoining, "failback_delay_s", _always(0)),),
-    "hold-down": (Switch(HoldDownPeriod, "is_over", _always(True)),),
+    "late-failback": (Switch(choose_node, "is_failback_to_node_delayed", _never_delays_best_node),),
     "lossy-link-test": (Switch(LossyLinkDetector, "is_lossy", _always(False)),),
     "prepared-takeover": (Switch(PreparedTakeover, "on_takeover_expected"),),
 }

@@ -1,4 +1,4 @@
-"""Tests of the failure detector: peer state transitions, adaptive timeouts and hold-down."""
+"""Tests of the failure detector: peer state transitions, adaptive timeouts and returning peers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.embedded.engine_settings import EngineTimeouts
-from standfast.engine.embedded.failure_detector import HOLD_DOWN_US, FailureDetector, Peer, PeerEvent, PeerState
+from standfast.engine.embedded.failure_detector import FailureDetector, Peer, PeerEvent, PeerState
+from standfast.engine.embedded.lossy_link import ANSWERS_NEEDED, LOSSY_LINK_GAPS_MIN
 from standfast.engine.packet_format import NO_VIEW, Heartbeat
 
 MS = 1_000
@@ -247,7 +248,7 @@ def test_peer_keeps_its_invariants_for_every_state_and_event(state: PeerState, s
     p = Peer(P, EngineTimeouts())
     p.state = state
     if state is PeerState.HELD:
-        p.hold_down.needed_us, p.hold_down.returned_us = HOLD_DOWN_US, 0
+        p.returned_us = 0
     p.on_event(1_000, sign)
     p.check()
     moves = {PeerEvent.LATE: {PeerState.ALIVE}, PeerEvent.SILENT: {PeerState.HELD, PeerState.SUSPECT}}
@@ -270,7 +271,7 @@ def test_peer_whose_udp_port_is_closed_gets_one_second_to_restart_its_engine() -
     last_us = alive_until(d, 1_000)
     d.on_port_closed(last_us + 100 * MS, P)
     assert lost_after(d, last_us) == 1_000
-    assert heard_until_counted(d, last_us + 2_000 * MS, boot=8) == last_us + 2_000 * MS, "no probation: the process was another"
+    assert heard_until_counted(d, last_us + 2_000 * MS, boot=8) == last_us + 2_000 * MS
 
 
 def test_wait_for_a_restarting_peer_is_capped_by_the_token_timeout_and_the_lease() -> None:
@@ -341,53 +342,47 @@ def stays(d: FailureDetector, since_us: int, for_ms: int) -> int:
     return since_us + (for_ms - 100) * MS
 
 
-def lost_and_back(d: FailureDetector, now_us: int, stayed_ms: int) -> tuple[int, int]:
-    """Keep the peer alive for `stayed_ms`, then lose it, and bring it back 2 s later.
-
-    Return the time at which the peer is accepted again, and the length of its hold-down in milliseconds.
-    """
-    now_us = stays(d, now_us, stayed_ms)
-    heard_us = now_us + lost_after(d, now_us) * MS + 2_000 * MS
-    back_us = heard_until_counted(d, heard_us)
-    return back_us, (back_us - heard_us) // MS
-
-
-def test_wait_before_a_flapping_peer_may_rejoin_grows_up_to_eight_seconds() -> None:
+@pytest.mark.parametrize("absence_ms", [100, 2_000])
+def test_flapping_peer_rejoins_with_its_first_packet(absence_ms: int) -> None:
     d = detector()
     now_us = alive_until(d, 20_000)
-    took = []
     for _ in range(9):
-        now_us, took_ms = lost_and_back(d, now_us, 3_000)
-        took.append(took_ms)
+        now_us += (lost_after(d, now_us) + absence_ms) * MS
+        assert heard_until_counted(d, now_us) == now_us
+        now_us = stays(d, now_us, 3_000)
         d.check()
-    assert took == [0, 1_000, 1_000, 1_000, 1_000, 2_000, 4_000, 8_000, 8_000]
 
 
-def test_constantly_flapping_peer_still_rejoins_after_ten_seconds() -> None:
-    d = detector()
+def lost_over_lossy_link(d: FailureDetector) -> int:
+    """Let three gaps in the peer's heartbeats precede its loss, and return a time 2 s later."""
     now_us = alive_until(d, 20_000)
-    for _ in range(10):
-        now_us, _ = lost_and_back(d, now_us, 3_000)
-    now_us += lost_after(d, now_us) * MS
-    first_us = now_us = now_us + 1_500 * MS
-    while not d.hears:  # The peer sends for 2 s, then is silent for 1 s.
-        if (now_us - first_us) // MS % 3_000 < 2_000:
-            d.on_packet(now_us, P, 7)
-        now_us += 100 * MS
-        d.run_timers(now_us)
-    assert 9_500 <= (now_us - first_us) // MS <= 10_500
-
-
-def test_peer_behind_a_very_lossy_link_does_not_rejoin() -> None:
-    d = detector(floor_ms=1_000)
-    now_us = alive_until(d, 20_000)
-    now_us += lost_after(d, now_us) * MS
-    for _ in range(100):
-        now_us += 600 * MS
+    for _ in range(LOSSY_LINK_GAPS_MIN):
+        now_us += 250 * MS
         d.run_timers(now_us)
         d.on_packet(now_us, P, 7)
+    return now_us + (lost_after(d, now_us) + 2_000) * MS
+
+
+def test_peer_that_was_lost_over_a_lossy_link_rejoins_only_after_it_has_answered_enough_probes() -> None:
+    d = detector()
+    now_us = stays(d, lost_over_lossy_link(d), 15_000)
+    left_ms = [d.peers[P].link_test_left_us // MS]
+    for _ in range(ANSWERS_NEEDED):
+        assert not d.hears
+        now_us += 25 * MS
+        d.on_packet(now_us, P, 7)
+        d.on_heartbeat(now_us, P, Heartbeat(False, now_us, now_us - MS, 0, NO_VIEW, NO_VIEW, 0))
         d.check()
-    assert not d.hears
+        left_ms.append(d.peers[P].link_test_left_us // MS)
+    d.on_packet(now_us + MS, P, 7)
+    assert d.hears
+    assert left_ms == [0, *range(325, -1, -25)], "the status promises no return before the first answer"
+
+
+def test_peer_that_has_restarted_needs_no_test_of_its_link() -> None:
+    d = detector()
+    d.on_packet(lost_over_lossy_link(d), P, 8)
+    assert d.hears
 
 
 def test_peer_that_returns_soon_after_being_declared_down_gets_a_longer_timeout() -> None:
@@ -396,42 +391,6 @@ def test_peer_that_returns_soon_after_being_declared_down_gets_a_longer_timeout(
     assert lost_after(d, now_us) == 375
     back_us = heard_until_counted(d, now_us + 600 * MS)
     assert lost_after(d, back_us) == 1_000, "the next one like it is borne"
-
-
-def test_peer_that_is_not_flapping_rejoins_without_delay() -> None:
-    d = detector()
-    now_us = alive_until(d, 20_000)
-    now_us += lost_after(d, now_us) * MS
-    assert heard_until_counted(d, now_us + 1_000 * MS) == now_us + 1_000 * MS
-    now_us += 1_000 * MS
-    now_us += lost_after(d, now_us) * MS
-    assert heard_until_counted(d, now_us + 1_000 * MS, boot=8) == now_us + 1_000 * MS
-    d = detector()
-    now_us = alive_until(d, 20_000)
-    for absence_ms in (100, 1_000):
-        now_us += lost_after(d, now_us) * MS
-        now_us = stays(d, heard_until_counted(d, now_us + absence_ms * MS), 61_000)
-    now_us += (lost_after(d, now_us) + 1) * MS  # Add 1 ms because `lost_after` rounds down.
-    assert heard_until_counted(d, now_us + 1_000 * MS) == now_us + 1_000 * MS
-
-
-def test_flapping_peer_is_logged_with_a_rate_limit() -> None:
-    lines: list[Report] = []
-    d = detector(lines)
-    now_us = alive_until(d, 20_000)
-    told = []
-    for _ in range(14):
-        now_us = stays(d, now_us, 3_000)
-        now_us += lost_after(d, now_us) * MS + 1_000 * MS
-        lines.clear()
-        d.on_packet(now_us, P, 7)
-        told.append(next((report for report in lines if report.code == "engine.unsteady"), None))
-        assert d.peers[P].hold_down_left_us(now_us) == (d.peers[P].hold_down.needed_us if not d.hears else 0)
-        now_us = heard_until_counted(d, now_us)
-    unsteady = [(n, report.what, report.why) for n, report in enumerate(told, 1) if report is not None]
-    assert [n for n, _, _ in unsteady] == [7, 13]
-    assert unsteady[0][1] == "p is reachable again and will rejoin in 4 to 10 s"
-    assert unsteady[0][2] == "it was lost 7 times, each time soon after it had come back"
 
 
 @pytest.mark.parametrize("floor_ms", [375, 1_000, 3_000])

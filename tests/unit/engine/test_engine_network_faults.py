@@ -210,7 +210,6 @@ def test_freshly_booted_host_does_not_mistake_no_reply_for_a_closed_port() -> No
 
 @pytest.mark.slow
 def test_flapping_host_is_not_diagnosed_as_firewalled() -> None:
-    """The peer answers pings and is heard. It is only held down because it was lost so often."""
     world = World(2, two_node=True)
     for _ in range(12):
         world.network.cut(A, B, 0)

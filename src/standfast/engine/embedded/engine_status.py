@@ -109,7 +109,7 @@ def _peer_status(
         lost_ms=lost_ms,
         level=links.advertised_protocol_level(node.id),
         mtus=tuple(h.carries_bytes and h.carries_bytes + _ip_udp_header_bytes(h.address[0]) for h in links.health(node.id)),
-        probation_ms=p.hold_down_left_us(now_us) // US_PER_MS,
+        probation_ms=p.link_test_left_us // US_PER_MS,
         is_witness=node.is_witness,
     )
 

@@ -36,6 +36,9 @@ a peer down, this node uses the minimum timeout for that peer. It does not wait 
 other member may not know. A witness does not know whether the nodes have chosen a short patience, so its minimum is the shortest
 one that they can choose.
 
+A peer that was declared down is reachable again with its first packet, unless it was lost over a lossy link (lossy_link.py).
+A flapping link moves no service back and forth, because services return late (controller/rejoin/rejoining.py).
+
 A blip of this node's own link does not count against a peer that falls silent during it. Otherwise this node would declare that
 peer down long before the other members do, and would be the one to leave the view.
 """
@@ -64,20 +67,12 @@ HEARTBEAT_INTERVAL_TO_MAX_DELAY_RATIO = 5
 A node waits for a peer's heartbeat before it sends its own, so that one wakeup of the process handles both.
 """
 
-HOLD_DOWN_LOG_THRESHOLD_US = 4 * US_PER_S
-"""A returning peer must stay reachable for a while (the hold-down period) before it may rejoin. That wait is logged only if it
-is at least this long.
-"""
-
 ARP_QUEUE_DELAY_US_MAX = 3_500 * US_PER_MS
 """The longest time for which Linux may hold an outgoing packet while it resolves the peer's address by ARP.
 
 A packet that is late by less than this may just have waited for ARP, so it does not prove that its sender was stalled. The
 kernel's limit is 3 s (arp(7): mcast_solicit, retrans_time_ms).
 """
-
-FLAPPING_LOG_INTERVAL_US = 60 * US_PER_S
-"""The minimum interval between two log messages about the same flapping peer."""
 
 BLIP_LOG_INTERVAL_US = 5 * US_PER_S
 
@@ -95,42 +90,11 @@ STALL_DECAY_UPDATE_INTERVAL_US = US_PER_S
 """How often the failure detector decays its record of the longest observed stall. Decaying it for every packet would be slow."""
 
 
-FLAPPING_WINDOW_US = 60 * US_PER_S
-"""A peer that is lost again within this time of rejoining is flapping. Staying up this long resets its count of losses."""
-
-
 EARLY_ARP_PROBE_WINDOW_ROUND_TRIPS_MIN = 4
 """How many network round trips must fit between suspecting a silent peer and declaring it down, to allow early ARP probes.
 
 Early probes check in that time whether the peer's failover IPs are still in use, which shortens the takeover. With fewer round
 trips, the reply of a peer that is still alive could arrive after the takeover.
-"""
-
-BRIEF_PEER_ABSENCE_US_MAX = US_PER_S
-BRIEF_HOLD_DOWN_US = 500 * US_PER_MS
-"""How long a peer that was only briefly lost must stay reachable before it may rejoin.
-
-Briefly means for at most BRIEF_PEER_ABSENCE_US_MAX. The peer's link may be dropping most packets, and four heartbeats are
-enough to tell such a link from a working one.
-"""
-HOLD_DOWN_US = US_PER_S
-HOLD_DOWN_US_MAX = 8 * US_PER_S
-FLAPS_BEFORE_BACKOFF = 5
-"""The number of flaps in a row after which each further flap doubles a peer's wait before it may rejoin.
-
-A flap is the loss of a peer soon after its return. Up to this number, the peer must stay reachable for HOLD_DOWN_US.
-"""
-FLAPPING_PEER_REJOIN_DELAY_US_MAX = 9_500 * US_PER_MS
-"""The limit on how long a flapping peer is kept from rejoining, counted from its return.
-
-After this time it may rejoin as soon as it has been steadily reachable for BRIEF_HOLD_DOWN_US.
-"""
-
-HOLD_DOWN_HEARTBEAT_WINDOW = 5
-HOLD_DOWN_HEARTBEATS_NEEDED = 2
-"""How many of every HOLD_DOWN_HEARTBEAT_WINDOW heartbeats must arrive from a peer that was down before it may rejoin.
-
-The ratio is below one half, because a peer that considers this node down sends only every second heartbeat.
 """
 
 
@@ -165,7 +129,6 @@ class FailureDetector:
         """When a peer was last heard after all of them had been silent for as long as a blip."""
         self._next_beat_us = 0
         self._ticks = 0
-        self._next_log_us: dict[NodeId, int] = {}
 
     def start(self, now_us: int) -> None:
         self._next_beat_us = now_us
@@ -189,22 +152,8 @@ class FailureDetector:
             if all(now_us - each.heard_us >= BLIP_US_MIN for each in self.peers.values()):
                 self._own_blip_end_us = now_us
         p.on_event(now_us, PeerEvent.HEARD)
-        if p.state is old_state and old_boot == boot:
-            return
-
-        self._update_reachable_peers()
-        if (
-            p.state is not PeerState.HELD
-            or p.hold_down.needed_us < HOLD_DOWN_LOG_THRESHOLD_US
-            or now_us < self._next_log_us.get(node, now_us)
-        ):
-            return
-
-        # Limit how often the log explains why a reachable node has not rejoined yet.
-        self._next_log_us[node] = now_us + FLAPPING_LOG_INTERVAL_US
-        name = node_name_or_id(node, self._names)
-        what = f"{name} is reachable again and will rejoin in {p.hold_down.needed_us // US_PER_S} to 10 s"
-        self._log(notice("engine.unsteady", what, f"it was lost {p.losses} times, each time soon after it had come back"))
+        if p.state is not old_state or old_boot != boot:
+            self._update_reachable_peers()
 
     def _log_blip(self, now_us: int, peer: Peer) -> None:
         """Log a silence that has ended before the timeout, because it warns of a sick network or host."""
@@ -356,33 +305,12 @@ class FailureDetector:
                 p.on_event(now_us, PeerEvent.SILENT)
         self._update_reachable_peers()
 
-    def admit_peers_needed_for_quorum(self, now_us: int, votes: Mapping[NodeId, int], votes_needed: int) -> None:
-        """End the hold-down of the returning peers if quorum is about to be lost with a silent peer, and their votes save it.
-
-        A hold-down protects the cluster from an unsteady node, but the loss of quorum would stop every service.
-        """
-        returning = [p for p in self.peers.values() if p.may_skip_hold_down(now_us)]
-        if not returning:
-            return
-        reachable = [p for p in self.peers.values() if p.is_reachable]
-        present = votes[self._local] + sum(votes[p.node] for p in reachable)
-        staying = present - sum(votes[p.node] for p in reachable if now_us - p.heard_us > p.silence_timeout_us // 2)
-        if staying < votes_needed <= min(present, staying + sum(votes[p.node] for p in returning)):
-            for p in returning:
-                self.end_hold_down(now_us, p.node)
-
     def discount_own_blip(self, votes: Mapping[NodeId, int], votes_needed: int) -> None:
         """Count the timeouts of silent peers from the end of this node's own blip, while the other peers renew its lease."""
         present = votes[self._local] + sum(votes[p.node] for p in self.peers.values() if p.state is PeerState.ALIVE)
         has_lease = present >= votes_needed and 2 * present > sum(votes.values())
         for p in self.peers.values():
             p.timeout_start_us = self._own_blip_end_us if has_lease else 0
-
-    def end_hold_down(self, now_us: int, node: NodeId) -> None:
-        """Count the returning peer `node` as reachable at once, unless it is silent again or its link is lossy."""
-        if self.peers[node].may_skip_hold_down(now_us):
-            self.peers[node].mark_alive(now_us)
-            self._update_reachable_peers()
 
     @property
     def has_suspects(self) -> bool:
@@ -401,9 +329,9 @@ class FailureDetector:
     def hears_deaf_peer(self, now_us: int) -> bool:
         """Return True if some peer's packets still arrive, although it has stopped acknowledging this node's."""
         for p in self.peers.values():
-            is_heard = p.boot and now_us - p.heard_us < DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR * p.timeout_us
+            is_heard = p.boot and not p.is_unheard(now_us)
             # A peer that returns from a silence has had no chance to acknowledge anything yet.
-            unanswered_since_us = max(p.acknowledged_us, p.hold_down.returned_us or 0, p.admitted_us)
+            unanswered_since_us = max(p.acknowledged_us, p.returned_us or 0, p.admitted_us)
             # A stall of this node advances `heard_us` without any packet, so use the arrival of the last heartbeat.
             if is_heard and p.echo_at_us - unanswered_since_us >= self._times.bound_us_min:
                 return True
@@ -495,8 +423,8 @@ def _format_duration(us: int) -> str:
 class PeerState(IntEnum):
     """The state of a peer in the failure detector.
 
-    ALIVE and SUSPECT (silent, but not timed out) count as reachable. ABSENT (down) and HELD (heard again, but not yet stable
-    enough to rejoin) do not.
+    ALIVE and SUSPECT (silent, but not timed out) count as reachable. ABSENT (down) and HELD (heard again, but its link is
+    still under test) do not.
     """
 
     ABSENT = auto()
@@ -562,70 +490,10 @@ class _SilenceMeasurement:
 
 
 @dataclass(slots=True, eq=False)
-class HoldDownPeriod:
-    """The waiting period during which a peer that was lost must stay reachable before it may rejoin.
-
-    After its first loss, a peer normally rejoins immediately. If it was lost again soon after returning, it must be stable for
-    HOLD_DOWN_US. The period grows with repeated losses, up to HOLD_DOWN_US_MAX. Stable means that two of five heartbeats
-    arrive, because a few packets get through even a very lossy link.
-
-    A peer that keeps flapping still rejoins after FLAPPING_PEER_REJOIN_DELAY_US_MAX, at its first stable half second.
-    Otherwise it could neither receive stop requests nor confirm them (ADR 0017).
-
-    `returned_us` is when the peer was first heard after being declared down, or after a silence of at least
-    FLAPPING_PEER_REJOIN_DELAY_US_MAX. It is None if the peer has rejoined or has not returned. Invariant: `needed_us` is 0,
-    or between BRIEF_HOLD_DOWN_US and HOLD_DOWN_US_MAX.
-    """
-
-    needed_us: int = 0
-    since_us: int = 0
-    returned_us: int | None = None
-    beats: int = 0
-    beat_us: int = 0
-
-    def restart(self, now_us: int) -> None:
-        self.since_us = now_us
-        self.beat_us = now_us
-        self.beats = 0
-
-    def count_heartbeat(self, now_us: int, heartbeat_us: int) -> None:
-        """Count a packet from the returning peer as evidence that it is stable.
-
-        At most one packet is counted per half heartbeat interval, because each heartbeat arrives once on every link.
-        """
-        if now_us - self.beat_us >= heartbeat_us // 2:
-            self.beat_us = now_us
-            self.beats += 1
-
-    @property
-    def end_time_us(self) -> int:
-        """Return the time at which the returning peer may rejoin, provided that it stays reachable."""
-        assert self.returned_us is not None
-        left_us = max(BRIEF_HOLD_DOWN_US, self.returned_us + FLAPPING_PEER_REJOIN_DELAY_US_MAX - self.since_us)
-        return self.since_us + min(self.needed_us, left_us)
-
-    def is_over(self, now_us: int, heartbeat_us: int) -> bool:
-        """Return True if the returning peer has been reachable for long enough to rejoin.
-
-        If too few of its heartbeats have arrived in that time, restart the waiting period and return False.
-        """
-        if now_us < self.end_time_us:
-            return False
-        if self.beats * heartbeat_us * HOLD_DOWN_HEARTBEAT_WINDOW >= (now_us - self.since_us) * HOLD_DOWN_HEARTBEATS_NEEDED:
-            return True
-        self.restart(now_us)
-        return False
-
-    def check(self) -> None:
-        assert self.needed_us == 0 or BRIEF_HOLD_DOWN_US <= self.needed_us <= HOLD_DOWN_US_MAX
-
-
-@dataclass(slots=True, eq=False)
 class Peer:
     """The failure detector's mutable state for one peer.
 
-    `losses` counts how often in a row the peer was lost within a minute of returning. `expired_timeout_us` is the timeout that
-    expired at the last loss, or 0 if that loss had another cause.
+    `expired_timeout_us` is the timeout that expired at the last loss, or 0 if that loss had another cause.
 
     Invariants: `timeout_us` is within the configured limits and shorter than this node's membership lease. Only a peer in the
     state HELD is waiting to rejoin. `heard_us` is never in the future.
@@ -642,7 +510,6 @@ class Peer:
     """When the last packet from the peer arrived, or 0 if none has arrived since this engine started."""
     admitted_us: int = 0
     lost_us: int | None = None
-    losses: int = 0
     peak_us: int = 0
     decayed_us: int = 0
     expired_timeout_us: int = 0
@@ -657,7 +524,8 @@ class Peer:
     blip_logged_us: int = -BLIP_LOG_INTERVAL_US
     acknowledged_us: int = 0
     """The send time of this node's heartbeat that the peer acknowledged most recently."""
-    hold_down: HoldDownPeriod = field(default_factory=HoldDownPeriod)
+    returned_us: int | None = None
+    """When the peer was first heard after it had been declared down. It is None once the peer has rejoined."""
     link: LossyLinkDetector = field(default_factory=LossyLinkDetector)
     pinged_us: int = 0
     ping_answered_us: int = 0
@@ -706,14 +574,14 @@ class Peer:
         """Return True if the peer's host has answered a ping since the peer's last packet."""
         return self.ping_answered_us > self.heard_us
 
-    def may_skip_hold_down(self, now_us: int) -> bool:
-        return self.state is PeerState.HELD and not self.link.is_under_test and now_us - self.heard_us < self.times.suspect_us
+    def is_unheard(self, now_us: int) -> bool:
+        """Return True if the peer is silent for too long even for one that considers this node down, and sends less often."""
+        return now_us - self.heard_us >= DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR * self.timeout_us
 
-    def hold_down_left_us(self, now_us: int) -> int:
-        """Return how much longer the peer must stay reachable before it may rejoin, or 0 if it is not waiting to rejoin."""
-        if self.state is not PeerState.HELD:
-            return 0
-        return max(0, self.hold_down.end_time_us - now_us)
+    @property
+    def link_test_left_us(self) -> int:
+        """Return how long the peer must at least go on answering before it may rejoin, or 0 if it is not about to rejoin."""
+        return self.link.answers_missing * self.times.probe_us if self.state is PeerState.HELD else 0
 
     def should_ping(self, now_us: int) -> bool:
         """Return True if the peer is suspect and a ping to its host is due. In that case, record the ping as sent."""
@@ -739,53 +607,40 @@ class Peer:
         match self.state, event:
             case ((PeerState.ALIVE | PeerState.SUSPECT), PeerEvent.HEARD):
                 self._record_packet(now_us)
-                if self.losses and now_us - self.admitted_us >= FLAPPING_WINDOW_US:
-                    self.losses = 0
                 if self.state is PeerState.SUSPECT:
                     self.state = PeerState.ALIVE
                     self.probe_us = None
                     self.link.on_heartbeat_gap(now_us)
             case PeerState.HELD, PeerEvent.HEARD:
                 self._record_packet(now_us)
-                self.hold_down.count_heartbeat(now_us, self.times.heartbeat_us)
-                if not self.link.is_under_test and self.hold_down.is_over(now_us, self.times.heartbeat_us):
-                    self.mark_alive(now_us)
+                if not self.link.is_under_test:
+                    self._admit(now_us)
             case PeerState.ABSENT, PeerEvent.HEARD:
                 self._on_first_packet_after_absence(now_us)
             case PeerState.ALIVE, PeerEvent.LATE:
                 self.state = PeerState.SUSPECT
                 self.probe_us = now_us
             case ((PeerState.HELD | PeerState.SUSPECT), PeerEvent.SILENT):
-                if self.state is PeerState.SUSPECT:
-                    is_flapping = self.losses > 0 and now_us - self.admitted_us < FLAPPING_WINDOW_US
-                    if is_flapping:
-                        self.losses += 1
-                    else:
-                        self.losses = 1
-                    if self.link.is_lossy(self.heard_us):
-                        self.link.begin_test()
-                    self.hold_down.returned_us = None
+                if self.state is PeerState.SUSPECT and self.link.is_lossy(self.heard_us):
+                    self.link.begin_test()
                 self.state = PeerState.ABSENT
                 self.lost_us = now_us
                 self.probe_us = None
                 self.refused_us = None
-            # The peer's engine has ended. When it starts again, it may rejoin without the waiting period for flapping peers.
+            # The peer's engine has ended. When it starts again, it may rejoin without a test of its link.
             case _, PeerEvent.GONE:
                 self.state = PeerState.ABSENT
-                self.hold_down.needed_us = 0
                 self.link = LossyLinkDetector()
-                self.losses = 0
                 self.boot = 0
                 self.lost_us = None
-                self.hold_down.returned_us = None
+                self.returned_us = None
                 self.probe_us = None
                 self.refused_us = None
 
     def _on_first_packet_after_absence(self, now_us: int) -> None:
-        """Handle the first packet from a peer that was down.
-
-        The peer counts as reachable at once, unless it is flapping or its link was lossy. Then it must first prove stable.
-        """
+        """Count a peer that was down as reachable, unless its link must first pass a test."""
+        if self.returned_us is None or self.is_unheard(now_us):
+            self.returned_us = now_us
         silent_us = now_us - self.heard_us
         was_heard = self.lost_us is not None
         if was_heard and silent_us <= self.times.learned_us_max:
@@ -794,32 +649,18 @@ class Peer:
             self.ended_silence = _SilenceMeasurement(silent_us, self.expired_timeout_us, now_us)
         else:
             self.ended_silence = None
-        if self.hold_down.returned_us is None or silent_us >= FLAPPING_PEER_REJOIN_DELAY_US_MAX:
-            self.hold_down.returned_us = now_us
         self.heard_us = now_us
-        self.probe_us = None
-        if self.losses > 1:
-            self.hold_down.needed_us = min(
-                HOLD_DOWN_US << max(0, min(self.losses, 2 * FLAPS_BEFORE_BACKOFF) - FLAPS_BEFORE_BACKOFF), HOLD_DOWN_US_MAX
-            )
-        elif self.lost_us is not None and now_us - self.lost_us < BRIEF_PEER_ABSENCE_US_MAX:
-            self.hold_down.needed_us = BRIEF_HOLD_DOWN_US
-        else:
-            self.hold_down.needed_us = 0
         if self.link.is_under_test:
-            self.hold_down.needed_us = max(self.hold_down.needed_us, BRIEF_HOLD_DOWN_US)
+            self.state = PeerState.HELD
             self.probe_us = now_us
-        if not self.hold_down.needed_us:
-            self.mark_alive(now_us)
-            return
-        self.state = PeerState.HELD
-        self.hold_down.restart(now_us)
+        else:
+            self._admit(now_us)
 
-    def mark_alive(self, now_us: int) -> None:
+    def _admit(self, now_us: int) -> None:
         self.state = PeerState.ALIVE
         self.admitted_us = now_us
         self.probe_us = None
-        self.hold_down.returned_us = None
+        self.returned_us = None
 
     def record_rtt(self, rtt_us: int) -> None:
         if self.rtt_us:
@@ -862,7 +703,6 @@ class Peer:
             # Move both times, so that the answer still counts as later than the last packet from the peer.
             self.ping_answered_us = min(now_us, self.ping_answered_us + stall_us)
         self.heard_us = min(now_us, self.heard_us + stall_us)
-        self.hold_down.since_us = min(now_us, self.hold_down.since_us + stall_us)
 
     def clear_timed_out_state(self) -> None:
         """Forget that the peer was lost through a timeout. This is called if the cause was this host's own loss of carrier."""
@@ -906,9 +746,8 @@ class Peer:
         assert times.bound_us_min <= self.timeout_us <= times.bound_us_max
         assert self.timeout_us <= max(times.bound_us_min, times.lease_us - HEALTHY_ACK_AGE_HEARTBEATS_MAX * times.heartbeat_us)
         assert self.peak_us >= 0
-        self.hold_down.check()
         self.link.check()
         assert not (self.is_reachable and self.link.is_under_test)
-        assert self.state is not PeerState.HELD or (self.hold_down.needed_us and self.hold_down.returned_us is not None)
-        assert not self.is_reachable or self.hold_down.returned_us is None
+        assert self.state is not PeerState.HELD or self.returned_us is not None
+        assert not self.is_reachable or self.returned_us is None
         assert self.rtt_us >= 0

@@ -38,6 +38,11 @@ class LossyLinkDetector:
     _answers: int = 0
     _last_answered_us: int = 0
 
+    @property
+    def answers_missing(self) -> int:
+        """Return how many more answers would end the test, or 0 if the peer has answered no probe of this round."""
+        return ANSWERS_NEEDED - self._answers if self.is_under_test and self._answers else 0
+
     def on_heartbeat_gap(self, now_us: int) -> None:
         """Record that the peer is heard again after its heartbeats were overdue."""
         if now_us - self._last_gap_us > LOSSY_LINK_GAP_DISTANCE_US_MAX:

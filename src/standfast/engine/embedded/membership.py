@@ -60,16 +60,15 @@ MEMBERSHIP_SETTLE_DELAY_US = 200 * US_PER_MS
 READMISSION_WAIT_US = 2_500 * US_PER_MS
 """How long a node that returns from a stall or partition waits to be readmitted, before it forms a view without its peers.
 
-Peers readmit a node only after it has stayed reachable for a hold-down period (engine/embedded/failure_detector.py). This wait
-outlasts the usual hold-down period, but not the longer ones that follow repeated flapping.
+The peers may first test its link (lossy_link.py). Up to 0.7.0, they also let a node wait for a second if it was lost twice.
 """
 
 TWO_NODE_READMISSION_WAIT_US = 10_500 * US_PER_MS
 """In a two-node cluster, how long a returning node waits for its peer to readmit it before it continues alone.
 
 A node that continues alone may have quorum in a two-node cluster, and would start resources. The wait therefore
-outlasts the longest time for which a peer keeps a flapping node out. Larger clusters can wait less, because a lone node
-has no quorum there.
+outlasts the longest time for which a peer with 0.7.0 or older keeps a flapping node out. Larger clusters can wait less, because
+a lone node has no quorum there.
 """
 
 HEARTBEAT_ECHO_AGE_US_MAX = 250 * US_PER_MS
