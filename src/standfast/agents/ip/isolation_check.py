@@ -307,12 +307,6 @@ class IsolationCheck:
         answered_us = self.links.answered_us(interface)
         return interface in self.links.settling if answered_us is None else at_us < answered_us
 
-    def is_cluster_link_forwarding(self, network: NetworkState) -> bool:
-        return any(
-            self.links.answered_us(name) is not None and self._peer_ips_on_interface(name, network)
-            for name in network.interfaces_by_name
-        )
-
     def is_behind_virtual_switch(self, interface: str) -> bool:
         """Return True if the hypervisor's virtual switch answers ARP requests on `interface` in place of the hosts."""
         return interface in self._censuses and self._censuses[interface].is_virtual
@@ -458,7 +452,6 @@ class IsolationCheck:
 
         `failover_ips` are this node's failover IPs, and `interfaces` are their interfaces.
         """
-        self.links.advance(now_us, is_split_possible=self.is_split_possible)
         self._forget_surveys_of_settled_links()
         due = [*self._start_due_ping_checks(now_us, network), *self._start_due_surveys_of_peers(now_us, network)]
         for name in self._interfaces_to_survey(interfaces):

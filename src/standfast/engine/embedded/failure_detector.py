@@ -320,12 +320,6 @@ class FailureDetector:
                 return True
         return False
 
-    def has_overdue_peer(self, now_us: int) -> bool:
-        """Return True if a reachable peer other than a witness has fallen silent, or may no longer hear this node."""
-        overdue_us = now_us - self._times.healthy_ack_age_us_max
-        peers = (p for p in self.peers.values() if p.is_reachable and p.node not in self.witnesses)
-        return any(p.state is PeerState.SUSPECT or p.acknowledged_us < overdue_us for p in peers)
-
     def hears_deaf_peer(self, now_us: int) -> bool:
         """Return True if some peer's packets still arrive, although it has stopped acknowledging this node's."""
         for p in self.peers.values():
