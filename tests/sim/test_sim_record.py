@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.base.ids import US_PER_S
 from standfast.history import failover_list
 from tests.checker.configuration import Configuration
 from tests.checker.facts import Facts
@@ -40,6 +41,10 @@ DAYS = {
         ; at 6s power 1 until 14500ms start 1; safety 24s""",
     "loss beside an old standby": """nodes=3 addresses=1 clients=1 resources=vip
         ; at 3s standby 1 2 on; at 34s power 3 until 43s start 3; safety 43s""",
+    "hung engine of a routed holder": """nodes=2 two_node=yes clients=0 parts=routing-provider
+        ; at 10s pause 1 engine until 16s resume 1; safety 17s""",
+    "order to stop that never arrives": f"""{PAIR} fencing=yes delay=base resources=vip
+        ; at 4s move 1 2; at 8s filter 1 2; at 8500ms move 1 1; safety 17s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 
@@ -61,6 +66,19 @@ def faults_of(day: str) -> list[str]:
 @pytest.mark.parametrize("name", DAYS)
 def test_history_and_doctor_agree_with_the_trace(name: str) -> None:
     assert faults_of(DAYS[name]) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("resources", ["vip", "vip+app"])
+def test_outage_after_a_loss_of_quorum_is_not_called_planned(resources: str) -> None:
+    cluster = f"nodes=3 addresses=1 clients=1 resources={resources}"
+    run = run_of(f"{cluster}; at 6s power 2 until 20s start 2; at 6s power 3; safety 24s")
+    record = RecordedDay(run.world, run.plan)
+    run.safety()
+    assert record.untruths() == []
+    assert [each.cause for each in failover_list.failovers(record.entries) if each.resource == "vip"] == ["no-quorum"]
+    meanwhile = [entry for entry in record.entries if entry.at_us < run.world.wall_us + 19 * US_PER_S]
+    assert failover_list.replay_placements(meanwhile).current_outage("vip")[1] == "no-quorum"
 
 
 @pytest.mark.slow

@@ -16,6 +16,7 @@ from dataclasses import field, replace
 from typing import Any
 
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import ReasonCode, pause_s_in
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import (
     CHECKED,
@@ -24,16 +25,19 @@ from standfast.history.history_entries import (
     HEALED,
     LOST,
     MOVED,
+    NO_QUORUM,
     OUTAGE_MEASUREMENT_TEXT_BY_CAUSE,
     PARTED,
     SIMULTANEOUS_EVENTS_GAP_US_MAX,
     UNROUTED,
     UNSEEN_LOSS_BASIS,
     Entry,
+    exit_reason_of_release,
     host_stopped_by_fencing,
     removed_object_ids,
     shows_resource_stopped,
 )
+from standfast.history.quorum_losses import QuorumLosses
 from standfast.history.service_outages import with_service_outages
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
@@ -41,6 +45,9 @@ BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 
 HEARTBEAT_GAP_US_MAX = US_PER_S
 """A lost node that has started a resource later than this after its last heartbeat has done so out of contact."""
+
+UNSEEN_DEATH_RANGE_US_MAX = 3600 * US_PER_S
+"""A holder that has run on behind a split for longer was probably serving. Its unseen death gets a lower bound, not a range."""
 
 METRIC_PERIODS_DAYS = (1, 30)
 FAILOVER_METRIC_RETENTION_US = 600 * US_PER_S
@@ -260,7 +267,8 @@ class PlacementReconstructor:
 
     def __init__(self, entries: Sequence[Entry]) -> None:
         self._losses: dict[tuple[str, str], list[int]] = {}  # The times at which one node lost contact with another.
-        self._ends: dict[tuple[str, str], list[int]] = {}  # The times at which a node released a resource.
+        self._ends: dict[tuple[str, str], list[Entry]] = {}  # The entries in which a node released a resource.
+        self._quorum_losses = QuorumLosses(entries)
         self._stops: dict[str, list[int]] = {}  # The times at which a node's manager ended.
         self._starts: dict[str, list[int]] = {}  # The times at which a node's manager started.
         self._entries_by_node: dict[str, list[Entry]] = {}
@@ -274,12 +282,13 @@ class PlacementReconstructor:
                 for lost in entry.node_names("left"):
                     self._losses.setdefault((entry.node, lost), []).append(entry.at_us)
             elif shows_resource_stopped(entry):
-                self._ends.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry.at_us)
+                self._ends.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry)
         self._merged_us = -SIMULTANEOUS_EVENTS_GAP_US_MAX
         self._removed: dict[str, None] = {}  # Resources that were deleted from the configuration and have not started since.
         self._lost: dict[str, ReplayedResourceState] = {}  # Resources that have been down since their node was lost.
         self._members: dict[str, tuple[str, ...]] = {}  # The members of each node's last view.
         self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
+        self._partings: dict[str, Entry] = {}  # The same, but kept if the node has come back only after a restart.
         self.resources: dict[str, ReplayedResourceState] = {}
         self.primaries: dict[str, ReplayedResourceState] = {}  # The same for the promoted role of each clone.
         self.entries, self._lapses = with_service_outages(told for entry in entries for told in self._replay_entry(entry))
@@ -293,6 +302,7 @@ class PlacementReconstructor:
         return (state.ended.at_us, state.cause) if state.ended is not None and is_down else (0, "")
 
     def _replay_entry(self, entry: Entry) -> Iterator[Entry]:
+        entry = self._with_cause_of_stop(entry)
         resource = entry.facts.get("resource")
         served = self.resources.setdefault(resource, ReplayedResourceState()) if isinstance(resource, str) else None
         if served is not None and entry.kind == "taken":
@@ -315,12 +325,24 @@ class PlacementReconstructor:
                     self._lost.pop(name, None)
                     self.primaries.pop(name, None)
         elif fenced := host_stopped_by_fencing(entry):
-            self._on_node_fenced(fenced)
+            self._on_node_fenced(fenced, entry.at_us)
         elif entry.kind == "begun":
             for each in (*self.resources.values(), *self.primaries.values()):
                 if len(each.on) > 1:
                     # This node has just restarted and the resource also runs elsewhere, so forget the copy on this node.
                     each.on.pop(entry.node, None)
+
+    def _with_cause_of_stop(self, entry: Entry) -> Entry:
+        """Return `entry` with the cause NO_QUORUM if it tells of an orderly stop right after its node had lost quorum."""
+        is_stop = entry.kind in ("released", "demoted")
+        if not (is_stop or entry.facts.get("cause") == MOVED) or entry.facts.get("from_start"):
+            return entry
+        node, stopped_us = entry.node, entry.at_us
+        if _has_measured_outage(entry.facts):
+            node, stopped_us = entry.facts["from"], entry.at_us - int(entry.facts["unserved_ms"] * US_PER_MS)
+        if not self._quorum_losses.has_forced_stop(node, stopped_us) or self._has_shut_down(node, stopped_us):
+            return entry
+        return replace(entry, facts={**entry.facts, "cause": NO_QUORUM})
 
     def _follow_primary(self, entry: Entry, resource: str) -> Entry:
         """Note where a clone is promoted. Return `entry`, with the time without a primary if it is a promotion."""
@@ -335,10 +357,10 @@ class PlacementReconstructor:
             del state.on[entry.node]
             state.loss = None
             if not state.on:
-                state.ended, state.cause = entry, FAILED if entry.kind == "failed" else MOVED
+                state.ended, state.cause = entry, FAILED if entry.kind == "failed" else entry.facts.get("cause", MOVED)
         return entry
 
-    def _on_node_fenced(self, node: str) -> None:
+    def _on_node_fenced(self, node: str, at_us: int) -> None:
         """End the resources of a fenced node. Their outage counts from its loss, even if it kept running behind a cut."""
         for state in (*self.resources.values(), *self.primaries.values()):
             if node not in state.on:
@@ -346,8 +368,14 @@ class PlacementReconstructor:
             state.fenced = node
             del state.on[node]
             loss = self._loss_views.get(node, state.loss)  # A rebooted node can be back before its fencing has ended.
-            if not state.on and state.ended is None and loss is not None:
+            if not state.on and state.ended is None and loss is not None and not self._is_obsolete(loss, node, at_us):
                 state.ended, state.cause = loss, LOST
+
+    def _is_obsolete(self, loss: Entry, node: str, at_us: int) -> bool:
+        """Return True if `node` ran on after a `loss` of long ago, and the node that had lost it has booted since."""
+        is_old = at_us - loss.at_us > UNSEEN_DEATH_RANGE_US_MAX
+        ran_on = self._has_outlived(node, loss.at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX)
+        return is_old and ran_on and self._has_restarted(loss.node, loss.at_us, at_us)
 
     def _on_resource_started(self, entry: Entry, state: ReplayedResourceState) -> Entry:
         entry = self._with_whole_outage(entry, state)
@@ -369,6 +397,8 @@ class PlacementReconstructor:
             more = {"from": other, "cause": PARTED, "unserved_ms": 0.0, "basis": f"{other} kept serving it"}
             entry = replace(entry, facts={name: facts[name] for name in facts if name not in ("phases", "uncertain_ms")} | more)
         else:
+            if is_loss and source in state.on and _has_measured_outage(facts) and self._had_address_until(str(source), entry):
+                entry = replace(entry, facts={**facts, "uncertain_ms": facts["unserved_ms"]})
             state.on.pop(str(source), None)
             state.is_double = False
 
@@ -388,7 +418,7 @@ class PlacementReconstructor:
         does not know that another one has served in the meantime.
         """
         own_ms = start.facts["unserved_ms"] if _has_measured_outage(start.facts) else None
-        is_outdated = own_ms is not None and _has_missed_a_start(start, state)
+        is_outdated = own_ms is not None and _has_missed_a_holder(start, state)
         if is_outdated:
             own_ms = None
         if state.is_clone or start.repeats > 1 or (own_ms is not None and not state.has_failed_to_recover):
@@ -409,6 +439,8 @@ class PlacementReconstructor:
         if state.loss is not None and len(state.on) == 1:
             (holder,) = state.on
             return _outage_since_node_loss(start, state.loss, holder)
+        if state.ended is None and len(state.on) == 1 and start.facts.get("address") and not state.is_double:
+            return self._outage_since_parting(start, state)
         if state.ended is None or state.on:
             return {}
         if state.cause == LOST:
@@ -416,6 +448,19 @@ class PlacementReconstructor:
         is_near_merge = abs(state.ended.at_us - self._merged_us) < SIMULTANEOUS_EVENTS_GAP_US_MAX
         is_healing = is_near_merge and not (state.has_failed_to_recover or self._is_stop_for_node_shutdown(state.ended))
         return _outage_since_stop(start, state.ended, HEALED if is_healing else state.cause)
+
+    def _outage_since_parting(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
+        """Return the range of an outage whose holder ran on behind a split and has died there, or nothing in other cases."""
+        ((holder, since_us),) = state.on.items()
+        parting = self._partings.get(holder)
+        if parting is None or not max(since_us, start.at_us - UNSEEN_DEATH_RANGE_US_MAX) < parting.at_us:
+            return {}
+        is_back = holder in self._members.get(start.node, ()) and self._has_restarted(holder, parting.at_us, start.at_us)
+        if not is_back and self._has_outlived(holder, start.at_us):
+            return {}
+        latest_us = max(at_us for at_us in self._starts[holder] if at_us < start.at_us) if is_back else start.at_us
+        outage = _outage_since_node_loss(start, parting, holder)
+        return outage | {"uncertain_ms": round(outage["unserved_ms"] - (start.at_us - latest_us) / US_PER_MS, 1)}
 
     def _outage_since_unheard_holder(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
         """Return the range of an outage whose holder has started the resource out of contact, and has recorded no end yet."""
@@ -433,13 +478,17 @@ class PlacementReconstructor:
 
         Return False if the node stopped it for another reason, for example as a duplicate after a network partition ended.
         """
-        stops_us = self._stops.get(entry.node, ())
-        return entry.kind == "released" and bisect_right(stops_us, entry.at_us + AFTER_US) > bisect_left(stops_us, entry.at_us)
+        return entry.kind == "released" and self._has_shut_down(entry.node, entry.at_us)
+
+    def _has_shut_down(self, node: str, at_us: int) -> bool:
+        """Return True if the manager of `node` has ended soon after this time."""
+        stops_us = self._stops.get(node, ())
+        return bisect_right(stops_us, at_us + AFTER_US) > bisect_left(stops_us, at_us)
 
     def _kept_running(self, source: str, takeover: Entry, state: ReplayedResourceState) -> bool:
         """Return True if the supposedly lost node `source` was only partitioned and kept running the resource."""
         at_us = takeover.started_us
-        if _is_any_time_near(self._ends.get((source, str(takeover.facts["resource"])), ()), at_us):
+        if self._first_end_near(source, takeover, at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX) is not None:
             return False
         if _is_any_time_near(self._losses.get((source, takeover.node), ()), at_us):
             return True
@@ -448,6 +497,21 @@ class PlacementReconstructor:
             return False
         has_restarted = self._has_restarted(source, state.on[source], at_us)
         return takeover.node not in self._members.get(source, (takeover.node,)) and not has_restarted
+
+    def _first_end_near(self, source: str, takeover: Entry, since_us: int) -> Entry | None:
+        """Return the first release of the resource on `source` from `since_us` until shortly after the start of `takeover`."""
+        ends = self._ends.get((source, str(takeover.facts["resource"])), [])
+        place = bisect_left(ends, since_us, key=lambda entry: entry.at_us)
+        is_near = place < len(ends) and ends[place].at_us <= takeover.started_us + SIMULTANEOUS_EVENTS_GAP_US_MAX
+        return ends[place] if is_near else None
+
+    def _had_address_until(self, source: str, takeover: Entry) -> bool:
+        """Return True if the lost node `source` gave the address up only after `takeover`, and was neither paused nor dark."""
+        end = self._first_end_near(source, takeover, takeover.at_us)
+        if end is None or not takeover.facts.get("address") or not self._has_outlived(source, takeover.at_us):
+            return False
+        reason = exit_reason_of_release(end)
+        return ReasonCode.CUT_OFF not in reason.codes and not pause_s_in(reason)
 
     def _has_restarted(self, node: str, after_us: int, before_us: int) -> bool:
         starts_us = self._starts.get(node, ())
@@ -463,10 +527,11 @@ class PlacementReconstructor:
         left, members = view.node_names("left"), view.node_names("members")
         self._members[view.node] = members
         for node in left:
-            self._loss_views.setdefault(node, view)
+            self._partings[node] = self._loss_views.setdefault(node, view)
         for node in members:
-            if node != view.node:
-                self._loss_views.pop(node, None)
+            loss = self._loss_views.pop(node, None) if node != view.node else None
+            if loss is not None and not self._has_restarted(node, loss.at_us, view.at_us + AFTER_US):
+                del self._partings[node]
         if view.node_names("joined") and len(members) > 1:
             self._merged_us = view.at_us
         elif not left:
@@ -494,12 +559,13 @@ class PlacementReconstructor:
                 del self._lost[resource]
 
 
-def _has_missed_a_start(start: Entry, state: ReplayedResourceState) -> bool:
-    """Return True if another node has started the resource within the outage that `start` has measured."""
+def _has_missed_a_holder(start: Entry, state: ReplayedResourceState) -> bool:
+    """Return True if another node has run the resource within the outage that `start` has measured, unknown to its node."""
     began_us = start.at_us - start.facts["unserved_ms"] * US_PER_MS
     if state.shown_on == start.facts["from"] != start.node:
         return start.facts.get("cause") == LOST and began_us + HEARTBEAT_GAP_US_MAX < state.shown_us
-    return state.shown_on not in ("", start.node) and began_us < state.shown_us
+    ran_until_us = state.ended.at_us if state.ended is not None and state.ended.node == state.shown_on else state.shown_us
+    return state.shown_on not in ("", start.node) and began_us < ran_until_us
 
 
 def _silence_before_loss(view: Entry, node: str) -> tuple[int, bool]:
@@ -533,7 +599,7 @@ def _on_resource_stopped_or_failed(entry: Entry, state: ReplayedResourceState, *
     state.loss = None
     del state.on[entry.node]
     if not state.on and state.ended is None:
-        state.ended, state.cause = entry, MOVED if entry.kind == "released" else FAILED
+        state.ended, state.cause = entry, entry.facts.get("cause", MOVED) if entry.kind == "released" else FAILED
     elif state.on and state.is_double and state.shown_on == entry.node and not is_clean_stop:
         state.shown_on, state.is_double = next(iter(state.on)), False
         basis = "both nodes had served it while they could not reach each other"
@@ -598,7 +664,7 @@ def history_metrics(history: Sequence[Entry] | PlacementReconstructor, now_us: i
     for days in METRIC_PERIODS_DAYS:
         for item in downtime_of_addresses(where, now_us - days * 86_400 * US_PER_S, now_us):
             causes = {cause: seconds for cause, _, seconds in item.causes}
-            for cause in (LOST, FAILED, CHECKED, MOVED, HEALED, DARK, UNROUTED):
+            for cause in (LOST, FAILED, CHECKED, MOVED, HEALED, DARK, UNROUTED, NO_QUORUM):
                 labels = {"resource": item.resource, "address": item.address, "cause": cause, "days": str(days)}
                 help_text = "Seconds within the last days in which the service behind the address was not served"
                 yield "address_unserved_seconds", help_text, labels, causes.get(cause, 0.0)

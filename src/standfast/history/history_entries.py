@@ -90,6 +90,9 @@ two from the entries of all members.
 DARK, UNROUTED = "dark-link", "unrouted"
 """Two more causes of an outage: the holder's link carried no traffic, or the provider did not route the address there."""
 
+NO_QUORUM = "no-quorum"
+"""The cause of an orderly stop that a loss of quorum has forced. It is stored as MOVED, and derived by failover_list.py."""
+
 ADDRESS_RELEASED_REPORT_CODES = ("ip.lost", "ip.suspended")
 """The codes of the log messages which say that this node has given up a failover IP."""
 

@@ -100,7 +100,7 @@ class ResourceFacts:
     - `unmanaged_on` lists the members whose manager process is not running or is hung.
     - `is_routed` means that clients reach the failover IP only when its provider routes it to the holder.
     - `failed_run_ms` is how long the last failed operation ran, which is long if the service hung.
-    - `link_patience_us` is how long a failover IP's link may be dark or silent before the keeper reports it.
+    - `link_patience_us` is how long a node may be silent, or its link dark, before the cluster acts on that.
     """
 
     address: str = ""
@@ -488,7 +488,7 @@ class HistoryObserver:
         unmanaged = [other for other in others if other in resource_facts.unmanaged_on]
         if [other for other in others if other not in (*gone, *unmanaged) and (outage is None or other != outage.node)]:
             outage = None  # The resource also runs on another node, so this start is of a clone instance and ends no outage.
-        elif gone and (outage is None or outage.began_us > self._lost[gone[0]]):
+        elif gone and (outage is None or _is_outdated_by_loss(outage, self._lost[gone[0]], resource_facts)):
             outage = OutageOnset(self._lost[gone[0]], LOST, gone[0])
         elif unmanaged and outage is None and now_us - self._manager_lost_us < TAKEOVER_AFTER_NODE_LOSS_US_MAX:
             outage = OutageOnset(self._manager_lost_us, LOST, unmanaged[0], MANAGER_UNRESPONSIVE_REASON)
@@ -534,6 +534,15 @@ class HistoryObserver:
                 {**facts, **_failure_reason(event), **_remote_node_field(event), **({"output": output} if output else {})},
             ),
         )
+
+
+def _is_outdated_by_loss(outage: OutageOnset, lost_us: int, resource_facts: ResourceFacts) -> bool:
+    """Return True if `outage` counts from an event after the last heartbeat of the holder, which was lost at `lost_us`.
+
+    An order to stop that was sent during the holder's silence may never have arrived.
+    """
+    silence_us = resource_facts.link_patience_us if outage.cause == MOVED else 0
+    return outage.began_us > lost_us - silence_us
 
 
 def _unnoticed_us(failure: OperationFinished, resource_facts: ResourceFacts) -> int:

@@ -26,6 +26,7 @@ from standfast.history.history_entries import (
     HEALED,
     LOST,
     MOVED,
+    NO_QUORUM,
     PARTED,
     UNROUTED,
     Entry,
@@ -43,6 +44,7 @@ CAUSE_LABELS = {
     CHECKED: "check failed",
     DARK: "dark link",
     UNROUTED: "not routed",
+    NO_QUORUM: "no quorum",
     PARTED: "cut in two",
     HEALED: "cut healed",
 }
@@ -160,6 +162,8 @@ def _describe_takeover(node: str, resource: str, facts: EntryFacts) -> str:
             return f"{resource} is served again on {node}, which had been lost: not served for {gap}"
         case "node-lost", _:
             return f"{node} took over {resource} from {source}, which was lost: not served for {gap}"
+        case "no-quorum", _:
+            return f"{resource} is served again on {node}, after {source} had lost quorum and stopped it: not served for {gap}"
         case "failed", True:
             return f"{resource} is served again on {node} after a failure{why}: not served for {gap}"
         case "failed", False:

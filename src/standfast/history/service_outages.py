@@ -20,6 +20,7 @@ from standfast.history.history_entries import (
     HEALED,
     LOST,
     MOVED,
+    NO_QUORUM,
     PARTED,
     Entry,
     exit_reason_of_release,
@@ -34,6 +35,7 @@ _SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
 
 They say how the check has failed. A node on a dark link may or may not report that link before it is lost.
 """
+_ORDERLY_STOPS = (MOVED, NO_QUORUM)
 RANGE_US_MIN = US_PER_S
 """A lost node that has served for less than this after its last heartbeat does not turn the outage into a range."""
 LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
@@ -50,8 +52,11 @@ class Onset(NamedTuple):
     reason: str
 
     def joined_with(self, later: Onset) -> Onset:
-        """Return the onset of the outage that this one and `later` make together. Its cause is the first unplanned one."""
-        blamed = later if self.cause == MOVED else self
+        """Return the onset of the outage that this one and `later` make together.
+
+        Its cause is the first fault. A loss of quorum is blamed only if no other fault is known, because it is often a symptom.
+        """
+        blamed = later if self.cause == MOVED or (self.cause == NO_QUORUM and later.cause != MOVED) else self
         earliest_us, latest_us = min(self.earliest_us, later.earliest_us), min(self.latest_us, later.latest_us)
         return Onset(earliest_us, latest_us, self.node, blamed.cause, blamed.reason)
 
@@ -156,12 +161,20 @@ class OutageJoiner:
         A node that was only cut off from its peers may have served until it gave the resource up, or was fenced.
         """
         own = _onset_of(takeover)
-        if own is None or own.cause != LOST or own.earliest_us < service.served_us:
+        if own is None or own.cause != LOST:
             return takeover
         lost = self._nodes[own.node]
+        if own.latest_us + RANGE_US_MIN < service.served_us and own.node in service.servers:
+            # The node has begun to serve after its last heartbeat, so nobody has seen the end.
+            latest_us = lost.fenced_us if lost.fenced_us > service.served_us else takeover.at_us
+            return _with_outage(takeover, own._replace(earliest_us=service.served_us, latest_us=latest_us))
+        if own.earliest_us < service.served_us:
+            return takeover
         end = service.outage if service.outage is not None and service.outage.node == own.node else service.release
         if end is None and own.node in service.servers and lost.parted_us > own.latest_us:
             end = own.moved_to(lost.fenced_us if lost.fenced_us > own.latest_us else takeover.at_us)
+        if end is not None and own.earliest_us <= lost.begun_us < end.earliest_us and own.node == takeover.node:
+            return takeover  # That lapse belongs to the new start.
         if end is None or end.node != own.node or end.earliest_us - own.latest_us < RANGE_US_MIN:
             return takeover
         if own.latest_us < lost.quorate_us < lost.view_us <= end.latest_us:
@@ -224,7 +237,7 @@ def _on_lapse(service: _Service, entry: Entry) -> list[Entry]:
             service.outage = service.release if is_from_start else None
         onset = onset.not_before(service.served_us)
         service.outage = (service.outage or onset).joined_with(onset)
-    return [] if cause == MOVED else [entry]
+    return [] if cause in _ORDERLY_STOPS else [entry]
 
 
 def _on_release(service: _Service, entry: Entry) -> None:
@@ -267,8 +280,10 @@ def _with_whole_outage(service: _Service, takeover: Entry, own: Onset | None) ->
         return takeover
     if (lapse.cause, own.cause) in _SAME_FAULTS:
         lapse = lapse._replace(cause=own.cause, reason=own.reason)
-    is_of_new_holder = lapse.node == takeover.node and takeover.node in service.lapses
-    return _with_outage(takeover, own.joined_with(lapse) if is_of_new_holder else lapse.joined_with(own))
+    if lapse.node == takeover.node and takeover.node in service.lapses:
+        # That the new holder waits for its route does not show that a lost one has ceased to serve.
+        return _with_outage(takeover, own.joined_with(lapse.not_before(own.latest_us) if own.cause == LOST else lapse))
+    return _with_outage(takeover, lapse.joined_with(own))
 
 
 def _onset_of_release(entry: Entry) -> Onset:
@@ -292,7 +307,7 @@ def _with_outage(entry: Entry, onset: Onset) -> Entry:
     facts: dict[str, Any] = {name: value for name, value in entry.facts.items() if name not in ("reason", "uncertain_ms")}
     facts |= {"from": onset.node, "cause": onset.cause, "unserved_ms": _ms(entry.at_us - onset.earliest_us)}
     facts["basis"] = LAPSE_BASIS.format(source=onset.node, target=entry.node)
-    if onset.reason and onset.cause != MOVED:
+    if onset.reason and onset.cause not in _ORDERLY_STOPS:
         facts["reason"] = onset.reason
     if onset.latest_us > onset.earliest_us:
         facts["uncertain_ms"] = _ms(onset.latest_us - onset.earliest_us)

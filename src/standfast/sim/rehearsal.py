@@ -29,6 +29,7 @@ from standfast.history.history_entries import (
     HEALED,
     LOST,
     MOVED,
+    NO_QUORUM,
     PARTED,
     UNROUTED,
     Entry,
@@ -461,6 +462,8 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
         return fault, "the record counts from the last sign of health, the replay from the failure"
     if failover.entry.facts.get("reason") == MANAGER_UNRESPONSIVE_REASON:
         return None, "a manager that does not answer is not played"
+    if failover.cause == NO_QUORUM:
+        return None, "a loss of quorum is not played"
     if failover.cause not in (LOST, PARTED):
         return None, "the time that the check took to fail is not played" if failover.cause == CHECKED else "it was planned"
 

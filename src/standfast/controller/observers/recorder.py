@@ -233,8 +233,7 @@ class Recorder:
         if not isinstance(event, OperationEvent) or not self._observer.needs_resource_facts(event):
             return ResourceFacts()
         facts, holder = self._facts_index().facts_of(event.resource), self._fenced_holders.get(event.resource, "")
-        if facts.address:
-            facts = replace(facts, link_patience_us=link_patience_us(self._controller))
+        facts = replace(facts, link_patience_us=link_patience_us(self._controller))
         return replace(facts, active_on=(*facts.active_on, holder)) if holder in self._lost_nodes else facts
 
     def _follow_fenced_holders(self, event: ClusterEvent) -> None:
