@@ -100,12 +100,14 @@ class ResourceTies:
     """How the resources of a plan depend on others (resource_ties.py).
 
     `top_levels` pairs each primitive in a group, clone or bundle with its top-level resource. The instances of the
-    `interleaved_clones` do not depend on each other.
+    `interleaved_clones` do not depend on each other. `followed_checks` pairs each health check with the top-level resources
+    that it can move.
     """
 
     ties: tuple[Tie, ...] = ()
     top_levels: tuple[tuple[str, str], ...] = ()
     interleaved_clones: tuple[str, ...] = ()
+    followed_checks: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Summarizes which resources the orderings and mandatory colocations tie together, for the controller.
+"""Summarizes which resources the orderings, mandatory colocations and health checks tie together, for the controller.
 
 A transition graph shows an ordering only if both of its actions must run. An operation that is already in progress is often
 not in the graph, so the controller needs this summary to know what must wait for it.
@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from standfast.base.cib_values import INFINITY, is_true
+from standfast.scheduler.check_resources import CheckResources
 from standfast.scheduler.cluster_model import Cluster, Resource, primitives, walk_resources
 from standfast.scheduler.flags_and_policies import GRAPHED, PSEUDO
 from standfast.scheduler.plan_result import FENCING_OPERATION, ResourceTies, Tie
+from standfast.scheduler.service_health import placed_with
 
 
 def resource_ties(cluster: Cluster) -> ResourceTies:
@@ -30,7 +32,26 @@ def resource_ties(cluster: Cluster) -> ResourceTies:
         ties=tuple(sorted(ties)),
         top_levels=tuple(sorted(members)),
         interleaved_clones=tuple(sorted(top.id for top in tops if _is_interleaved(top))),
+        followed_checks=tuple(sorted(_followed_checks(cluster, acting))),
     )
+
+
+def _followed_checks(cluster: Cluster, acting: set[Resource]) -> set[tuple[str, str]]:
+    """Return (health check, id of one of `acting`) if a location rule on that check places the resource, or one beside it.
+
+    A ping resource is left out, because it publishes its first result only after its `dampen`.
+    """
+    checks = CheckResources(cluster, walk_resources(cluster.resources))
+    found: set[tuple[str, str]] = set()
+    judged: set[Resource] = set()
+    for top in acting if checks.checks else ():
+        if top in judged or (top.clone is not None and not top.promotable):
+            continue
+        service = placed_with([top])
+        judged |= service
+        used = {check.resource for rsc in service for check in checks.checks_used_by_location_rules(rsc) if not check.is_ping}
+        found.update((check, follower.id) for check in used for follower in service & acting)
+    return found
 
 
 def _tied_sets(cluster: Cluster) -> Iterator[frozenset[Resource]]:

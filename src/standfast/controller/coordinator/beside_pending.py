@@ -10,6 +10,7 @@ everything that the operation concerns. Those actions are held, and the operatio
 3. If one action of a resource waits, all do. Otherwise the resource could be stopped for a start that is far away.
 4. A node does not shut down, nor does its remote connection change, while an operation runs there.
 5. The operations count towards batch-limit and migration-limit. If they might exceed one, the plan's actions wait.
+6. A resource that follows a health check does not move while that check is probed or started (awaited_results.py).
 
 Fencing never waits. Monitors and probes change nothing, so they wait only for their own primitive and their inputs. A "post"
 notification waits only for its inputs, because no later plan would repeat it.
@@ -22,6 +23,7 @@ from collections.abc import Sequence
 
 from standfast.base.agent_names import REMOTE_CONNECTION_AGENT
 from standfast.base.holds import Hold, HoldReason
+from standfast.controller.coordinator.awaited_results import moves_that_follow, primitive_id
 from standfast.controller.coordinator.batch_and_migration_limits import MIGRATION_OPERATIONS
 from standfast.controller.manager_messages import PendingOperation
 from standfast.scheduler.plan_result import FENCING_OPERATION, Action, ActionKind, Plan, Tie, dependent_action_ids
@@ -64,6 +66,7 @@ class _WaitingActions:
 
     def __init__(self, plan: Plan) -> None:
         self.holds: dict[int, Hold] = {}
+        self._plan = plan
         self._top_levels = dict(plan.ties.top_levels)
         self._interleaved = frozenset(plan.ties.interleaved_clones)
         self._ties: defaultdict[str, list[Tie]] = defaultdict(list)
@@ -96,6 +99,7 @@ class _WaitingActions:
             *self._changes.pop((resource, _EVERY_NODE), ()),
             *self._monitors.pop(primitive_id(operation.resource), ()),
             *self._take_tied_changes(resource, operation.node),
+            *moves_that_follow(primitive_id(operation.resource), self._plan.graph, self._plan.ties),
             *self._shutdowns.pop(operation.node, ()),
             *self._changes.pop((self._top_level(operation.node), _EVERY_NODE), ()),  # A connection has its remote node's name.
             *(self._migrations if operation.action in MIGRATION_OPERATIONS else ()),
@@ -132,8 +136,3 @@ class _WaitingActions:
 
 def _may_wait(action: Action) -> bool:
     return action.kind is not ActionKind.PSEUDO and action.operation != FENCING_OPERATION and not action.is_post_notification
-
-
-def primitive_id(resource: str) -> str:
-    """Return the id of a resource without its instance number."""
-    return resource.partition(":")[0]

@@ -13,9 +13,9 @@ from standfast.base.holds import Hold
 from standfast.base.ids import US_PER_S
 from standfast.base.report import LogReport, Report, Severity, warning
 from standfast.controller.coordinator.action_requests import awaits_agent_result
+from standfast.controller.coordinator.awaited_results import graph_with_awaited_results
 from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
 from standfast.controller.coordinator.beside_pending import holds_beside
-from standfast.controller.coordinator.probes_before_promotions import graph_with_probes_before_promotions
 from standfast.controller.coordinator.result_deadlines import ResultDeadlines
 from standfast.controller.coordinator.running_transition import (
     HoldRule,
@@ -277,7 +277,7 @@ class Coordinator:
         self._stopped.clear()
         self._requested_monitors.clear()
         self._has_blocked_changes = any(change.blocked for change in plan.changes)
-        graph = graph_with_probes_before_promotions(graph_with_address_steps(plan))
+        graph = graph_with_awaited_results(graph_with_address_steps(plan), plan.ties)
         holds = holds_beside(plan, self._pending)
         batch_limit = max(1, graph.batch_limit - len(self._pending)) if graph.batch_limit > 0 else 0
         limits = TransitionLimits(batch_limit, graph.migration_limit, at_a_time)

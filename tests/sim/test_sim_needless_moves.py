@@ -1,0 +1,32 @@
+"""A healthy service is not stopped on a guess that an operation in progress is about to refute."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.checker.trace import Seen
+from tests.sim.runs.written_day import trace_without_findings
+
+pytestmark = pytest.mark.slow
+
+
+def test_cleanup_of_a_primary_stops_nothing_that_needs_it() -> None:
+    """From seed 27040118."""
+    trace = trace_without_findings("""nodes=2 resources=vip+app+db+pair
+        at 3s cast db; at 3s standby B B on; at 3s crash-service A db
+        at 14s slow db monitor 1000; at 15s cleanup A; safety 18s""")
+    assert trace.entries(Seen.ADDRESS)[-1].begin_s < 15
+
+
+def test_address_does_not_leave_a_node_whose_check_has_not_reported_yet() -> None:
+    """From seed 27040124."""
+    cluster = "seed=27040124 nodes=2 witness=yes resources=vip+db clients=0 parts=bgp setup=init"
+    trace = trace_without_findings(f"{cluster} tuning=ordered+node-action-limit; safety 3s")
+    assert len(trace.entries(Seen.ADDRESS)) == 1
+
+
+def test_service_does_not_move_to_a_node_whose_check_has_not_reported_yet() -> None:
+    """From seed 27040174. The check fails on both nodes."""
+    trace = trace_without_findings("""nodes=2 witness=yes resources=vip+app+check setup=init
+        at 3s cast vip; at 3s stop B until 7s start B; at 4s sick A; at 4s sick B; safety 10s""")
+    assert len(trace.entries(Seen.ADDRESS)) == 1
