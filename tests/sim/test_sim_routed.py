@@ -7,7 +7,9 @@ import random
 import pytest
 
 from standfast.base.ids import US_PER_MS, NodeId
+from tests.checker.trace import Seen
 from tests.repeats import repeats
+from tests.sim.runs.written_day import trace_without_findings
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 from tests.sim.world.routing_provider import Api
@@ -148,3 +150,22 @@ def test_route_ends_at_the_only_holder_after_any_mix_of_faults(seed: int) -> Non
     site.play("provider works", 40_000)
     assert site.holders() == [site.provider.serving_node]
     assert site.unserved_ms(10_000) == 0
+
+
+ROUTED = "clients=0 parts=routing-provider setup=init"
+
+
+@pytest.mark.parametrize("cluster", repeats(["nodes=2 witness=yes", "nodes=3", "nodes=3 resources=vip+app"], quick=1))
+@pytest.mark.parametrize("fault", ["restart-engine A 9000", "pause A engine"])
+def test_successor_waits_until_a_lost_holder_that_answers_pings_has_removed_the_address(cluster: str, fault: str) -> None:
+    """From seeds 27040200 and 27040226."""
+    first, second = trace_without_findings(f"{cluster} {ROUTED}; at 6s cast vip; at 6s {fault}; safety 14s").entries(Seen.ADDRESS)
+    assert first.end_s < second.begin_s
+
+
+def test_holder_that_hears_no_quorum_does_not_take_the_route_back() -> None:
+    """From seed 27040274. The witness reboots on the other side of a split, and votes there at once."""
+    trace = trace_without_findings(f"""nodes=2 witness=yes resources=vip+db {ROUTED}
+        at 6s cast vip; at 6s cut A B; at 6s cut A C until 13200ms mend A C
+        at 13s cut B C; at 13s power C until 13500ms start C; safety 21s""")
+    assert len(trace.entries(Seen.ROUTE)) == 3

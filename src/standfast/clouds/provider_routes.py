@@ -43,6 +43,7 @@ class ProviderRoutes:
         self._served = ServedAddressTracker(lambda parameters: parameters.routed_by is not None)
         self._configuration: tuple[Cib, int] | None = None
         self._addresses: tuple[RoutedAddress, ...] = ()
+        self._is_acknowledged = True
         self._last_inputs: tuple[object, ...] = ()
         self._last_event = ClusterChanged((), 0, is_sure=False)
 
@@ -61,6 +62,10 @@ class ProviderRoutes:
             case _:
                 return self._on_addresses_changed(now_us, self._served.on_ip_operation_request(event))
 
+    def set_acknowledged(self, *, is_on_time: bool) -> None:
+        """Record whether a quorum acknowledges this node's heartbeats. If not, another node may have taken over already."""
+        self._is_acknowledged = is_on_time
+
     def review(self, now_us: int, cluster: ClusterFacts) -> tuple[Effect, ...]:
         """Catch up with the cluster. This runs after each step of the controller, and most steps change nothing."""
         cib = cluster.cib
@@ -69,12 +74,12 @@ class ProviderRoutes:
             self._addresses = routed_addresses(cib.root)
         if not self._addresses and not self._last_event.addresses:
             return ()
-        inputs = (cib, cib.changes, cluster.is_cib_synced, cluster.view_number, cluster.has_sole_quorum)
+        inputs = (cib, cib.changes, cluster.is_cib_synced, cluster.view_number, cluster.has_sole_quorum, self._is_acknowledged)
         if inputs == self._last_inputs:
             return ()
         self._last_inputs = inputs
 
-        is_sure = cluster.is_cib_synced and (cluster.has_sole_quorum or cluster.is_no_host_lost)
+        is_sure = cluster.is_cib_synced and self._is_acknowledged and (cluster.has_sole_quorum or cluster.is_no_host_lost)
         event = ClusterChanged(tuple(self._facts(cluster)), cluster.view_number, is_sure, has_booted_alone(cib.root))
         if event == self._last_event:
             return ()

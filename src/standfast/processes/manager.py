@@ -308,7 +308,8 @@ class ManagerEventRouter:
             effects = self._process_internal_events(now, (), EngineLost("the engine is back"))
         effects += self._outage.on_engine_event(now.us, event.event)
         if isinstance(event.event, StepDownTerms):
-            return effects
+            self._routes.set_acknowledged(is_on_time=not event.event.due_us)
+            return (*effects, *self._process_internal_events(now, self._routes.review(now.us, self.controller)))
         effects += self._process_internal_events(now, (), event)
         return (*effects, *self._process_internal_events(now, self._keeper.step(now.us, event)))
 

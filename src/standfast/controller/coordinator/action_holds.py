@@ -10,12 +10,13 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 
 from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT
-from standfast.base.assumptions import BLIP_US_MAX
+from standfast.base.assumptions import BLIP_US_MAX, with_drift_margin_us
 from standfast.base.holds import HeldAction, Hold, HoldReason
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.cib.address_lookup import nodes_running_resource
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import AddressStart
+from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS, DEFAULT_MEMBERSHIP_LEASE_MS
 from standfast.controller import cib_queries
 from standfast.controller.coordinator.lone_boot import serves_without_peer
 from standfast.controller.coordinator.lost_host_start_delay import (
@@ -37,6 +38,9 @@ HELD_ACTIONS_SHOWN_MAX = 256
 CLONE_STOP_DELAY_US = BLIP_US_MAX + 2 * US_PER_S
 """How long plain clones run on after quorum is lost. It covers a blip, and the time that the nodes then need to rejoin."""
 
+LEASE_BEYOND_TIMEOUT_US = with_drift_margin_us((DEFAULT_MEMBERSHIP_LEASE_MS - DEFAULT_FAILURE_TIMEOUT_FLOOR_MS) * US_PER_MS)
+"""How long a node's membership lease can last after it was declared down. A longer timeout lengthens the lease equally."""
+
 _OPERATION_NAMES_FOR_USERS = {"stonith": "fencing", "do_shutdown": "shutdown"}
 
 
@@ -49,6 +53,7 @@ class ActionHolds:
         self._is_being_fenced = is_being_fenced
         self._is_quorate = True  # A restarted manager cannot know whether quorum was lost only a moment ago.
         self._clones_run_until_us = 0
+        self._lost_host_lease_end_us = 0
         self._first_view_us: int | None = None
         self._managers = managers
         self._replica = replica
@@ -58,6 +63,9 @@ class ActionHolds:
 
     def on_membership_event(self, event: ViewInstalled | QuorumChanged) -> None:
         self.lost_hosts.on_membership_event(event)
+        if isinstance(event, ViewInstalled):
+            lease_end_us = min(self._out.now.us + LEASE_BEYOND_TIMEOUT_US, event.stopping_until_us)
+            self._lost_host_lease_end_us = lease_end_us if event.is_lost_host_up else 0
         if self._first_view_us is None:
             self._first_view_us = self._out.now.us
         was_quorate, self._is_quorate = self._is_quorate, event.quorum.quorate
@@ -72,6 +80,7 @@ class ActionHolds:
         return (
             self._hold_for_cloud(action)
             or self.lost_hosts.find_hold(root, action)
+            or self._hold_for_routed_holder(action)
             or self._hold_for_late_member(action)
             or self._hold_for_unseen_node(action)
             or self._hold_for_startup_fencing(action)
@@ -84,6 +93,24 @@ class ActionHolds:
             return None
         start = AddressStart(action.resource, dict(action.attributes).get("ip", ""), action.node)
         return self._managers.address_gate.find_hold(self._out.now.us, self._replica.cib.root, start, self._out.log)
+
+    def _hold_for_routed_holder(self, action: Action) -> Hold | None:
+        """Hold the start of an address that a provider routes, while a lost host that answers pings may still have it.
+
+        No probe would find that holder. Its keeper removes the address when the membership lease ends. The wait is pointless
+        if the host can keep its lease by itself, as with `two_node`.
+        """
+        managers, root = self._managers, self._replica.cib.root
+        if self._out.now.us >= self._lost_host_lease_end_us or action.operation != "start" or not action.uses_builtin_ipaddr2:
+            return None
+        if not dict(action.attributes).get("routed_by") and action.resource not in managers.settings.addresses_moved_by_agents:
+            return None
+        if managers.quorum is None or TWO_NODE_QUORUM_FLAG in managers.quorum.flags:
+            return None
+        if managers.settings.keeps_resources_without_quorum or self.lost_hosts.is_no_host_lost(root):
+            return None
+        lost = [name for node, name in cib_queries.configured_nodes(root) if node not in managers.members]
+        return Hold(HoldReason.LOST_HOST_MAY_RUN_IT, ", ".join(lost), self._lost_host_lease_end_us)
 
     def _hold_for_late_member(self, action: Action) -> Hold | None:
         """Hold the start or promotion of a service while a member that may be running it has not announced itself.
