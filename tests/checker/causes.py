@@ -14,6 +14,8 @@ from tests.checker.trace import Fault
 
 FENCING_S = 2.5
 """A fence agent may still be called this long after its target has returned, plus the configured delay."""
+MANAGER_RESTART_S = 5
+"""A node stays a member for at least this long without its manager (docs/protocol.md)."""
 
 
 def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
@@ -23,8 +25,17 @@ def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
     others were gone.
     """
     outside = ~facts.in_quorum(node) | facts.awaits_vote(node) | (facts.unreachable(node) & facts.alone(node))
+    # A peer keeps its membership while its manager restarts, so the node cannot get that peer's place meanwhile.
+    restarts = union(_manager_restarts(facts, peer) for peer in facts.workers if peer != node)
+    outside |= between((instants(restarts.begins) & outside.extended(INSTANT_S)).begins, restarts.ends)
     gone = (facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1)) & outside
     return (facts.outlasting(outside, at_least_s) | gone) - facts.before_boot
+
+
+def _manager_restarts(facts: Facts, node: str) -> Times:
+    """Return when only the node's manager was dead, and its peers still had to wait for it."""
+    dead = facts.times(Fault.DEAD, node=node, subject="manager").first(MANAGER_RESTART_S)
+    return dead - facts.engines.unwell(node)
 
 
 def outdone(facts: Facts, address: Role, node: str) -> Times:

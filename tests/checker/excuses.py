@@ -6,10 +6,10 @@ An excuse returns the times that it covers for one claim. It depends only on the
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import product
+from itertools import permutations, product
 
 from tests.checker.causes import lost
-from tests.checker.deadlines import MARGIN_S, RECOVERY_S, recovering
+from tests.checker.deadlines import MARGIN_S, RECOVERY_S, TAKEOVER_S, recovering
 from tests.checker.facts import DELIVERY_S, JOIN_S, MONITOR_S, REJOIN_S, STOPS, SUCCESS, Facts, bans, remembered
 from tests.checker.rules import ROUTE_S, Claim, Harm
 from tests.checker.service_data import outdated
@@ -315,6 +315,20 @@ def third_vote_after_a_blip(facts: Facts, claim: Claim) -> Times:
     return between((instants(blips.ends) & alone).begins, alone.ends).extended(MARGIN_S, facts.at_work())
 
 
+@excuses(*UNSERVED)
+def split_beside_a_witness(facts: Facts, claim: Claim) -> Times:
+    """Return the second timeout of a split in which the witness heard both nodes, and the loser had one of the roles."""
+    configuration = facts.configuration
+    if not configuration.witness or configuration.has_fencing or all(map(facts.is_address, facts.related(claim.role))):
+        return NEVER
+    found = []
+    for loser, winner in permutations(facts.workers, 2):
+        heard = facts.together(loser, configuration.witness) & facts.together(winner, configuration.witness)
+        split = (heard - facts.together(loser, winner)).touching(facts.active(claim.role, loser) - facts.in_quorum(loser))
+        found.append(instants(split.begins).extended(2 * configuration.timeout_s + TAKEOVER_S + MARGIN_S, facts.at_work()))
+    return union(found)
+
+
 @remembered
 def _in_doubt_after_pause(facts: Facts, node: str) -> Times:
     """Return when the node had resumed from a pause of all hosts, still heard no quorum, and could wait no longer."""
@@ -402,7 +416,7 @@ def ban_without_quorum(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.NEEDLESS_FENCING)
 def pause_beyond_the_watchdog(facts: Facts, claim: Claim) -> Times:
-    paused = _on_nodes(facts, claim, Fault.FROZEN).after(WATCHDOG_S - INSTANT_S)
+    paused = _on_nodes(facts, claim, Fault.FROZEN).after(WATCHDOG_S - 3 * INSTANT_S)  # A reset is judged two instants early.
     return paused.extended(INSTANT_S) if facts.configuration.has_watchdogs else NEVER
 
 
@@ -459,15 +473,8 @@ def two_routed_holders(facts: Facts, claim: Claim) -> Times:
     given_up = _unfenced(facts, claim, facts.outlasting(_away(facts, claim)))
     if facts.configuration.serves_alone:
         return _until_rejoined(facts, claim, given_up)
-    found = []
-    for node in claim.nodes:
-        hung = facts.times(Fault.HUNG, node=node, subject="engine").touching(given_up)
-        no_keeper = hung.touching(facts.times(Fault.HUNG, node=node, subject="keeper"))
-        found += [
-            claim.seen.touching(hung).first(MEMBERSHIP_LEASE_S),
-            claim.seen.touching(no_keeper).first(_kernel_lease_s(facts)),
-        ]
-    return union(found)
+    no_keeper = _on_nodes(facts, claim, Fault.HUNG, subject="keeper").touching(given_up)
+    return claim.seen.touching(no_keeper & _on_nodes(facts, claim, Fault.HUNG, subject="engine")).first(_kernel_lease_s(facts))
 
 
 @excuses(Harm.MISROUTED, Harm.MISDIRECTED)

@@ -245,10 +245,10 @@ class Facts:
         return (self.in_quorum(node) - union(voting)) | self._third_vote_lost_unasked(node)
 
     def _third_vote_lost_unasked(self, node: str) -> Times:
-        """Return when a lone node still reached the third vote, but lost it before it had a reason to ask for it."""
+        """Return when a lone node still reached the third vote, but lost it or got a rival before it could ask for it."""
         reached = self.partitions[node,]
         unasked = reached - reached.touching(self.outlasting(self.alone(node)))
-        return unasked.extended(INSTANT_S).touching(self.times(Fault.NO_THIRD_VOTE, node=node)) & unasked
+        return unasked.extended(INSTANT_S).touching(self.alone(node) - reached) & unasked
 
     @remembered
     def _joining(self, node: str) -> Times:

@@ -71,7 +71,9 @@ def fencing_comes_first(facts: Facts) -> Iterator[Claim]:
     """Rule 1 with fencing: nothing is taken over from a lost node before it is fenced, or is back to report its stops."""
     exclusive = [role for role, is_exclusive in facts.configuration.roles.items() if is_exclusive]
     for role, old in product(exclusive, facts.nodes) if facts.configuration.has_fencing else ():
-        unknown = _unfenced_absences(facts, old).touching(facts.active(role, old).extended(INSTANT_S))
+        # The cluster has not run an address that someone added by hand, so it takes nothing over from that node.
+        running = facts.active(role, old) - facts.times(Fault.ADDED_BY_HAND, node=old, subject=role.resource)
+        unknown = _unfenced_absences(facts, old).touching(running.extended(INSTANT_S))
         # Within the tolerated silence, a keeper may still report its stop directly to the next holder.
         unknown &= facts.outlasting(unknown) | facts.times(Fault.POWER_OFF, node=old)
         for new in (node for node in facts.nodes if node != old):

@@ -358,17 +358,17 @@ def test_holder_may_take_the_route_back_once_from_a_peer_that_has_booted_unheard
     assert route_harms(*entries) == {Harm.CONTESTED_ROUTE}
 
 
-@pytest.mark.parametrize(("daemons", "overlap_s"), [(["engine"], 1.5), (["engine", "keeper"], 6)])
-def test_hung_holder_keeps_a_routed_address_only_until_its_lease_ends(daemons: list[str], overlap_s: float) -> None:
-    def has_two_holders(for_s: float, *, is_routed: bool = True) -> bool:
+def test_hung_holder_keeps_a_routed_address_only_until_its_lease_ends() -> None:
+    def has_two_holders(for_s: float, daemons: tuple[str, ...] = ("engine", "keeper"), *, is_routed: bool = True) -> bool:
         configuration = Configuration(("n1", "n2", "n3"), 1.5, 2, roles={Role("vip"): True}, addresses={"vip": "192.0.2.100"})
         configuration.routed_addresses = {"vip"} if is_routed else set()
         holders = Entry(Seen.ADDRESS, 2, 52 + for_s, "n1", "vip"), Entry(Seen.ADDRESS, 52, node="n2", subject="vip")
         trace = Trace(configuration, [*holders, *(hang(50, 100, daemon) for daemon in daemons)])
         return Harm.TWO_HOLDERS in {each.claim.harm for each in findings(trace, END_S)}
 
-    assert not has_two_holders(overlap_s)
-    assert has_two_holders(overlap_s + 0.5)
+    assert not has_two_holders(6)
+    assert has_two_holders(6.5)
+    assert has_two_holders(0.1, ("engine",))
     assert has_two_holders(0.1, is_routed=False)
 
 
@@ -508,3 +508,17 @@ def test_times_combine_like_sets() -> None:
         assert moments(one | other) == moments(one) | moments(other)
         assert moments(one & other) == moments(one) & moments(other)
         assert moments(one - other) == moments(one) - moments(other)
+
+
+def test_address_that_was_only_added_by_hand_is_not_taken_over_from_its_host() -> None:
+    by_hand = [Entry(kind, 49, 52, "n3", "vip") for kind in (Fault.ADDED_BY_HAND, Seen.ADDRESS)]
+    entries = [*silence("n3", 50, 70), Entry(Seen.ADDRESS, 60, node="n2", subject="vip")]
+    assert Harm.UNFENCED_TAKEOVER not in harms(*by_hand, *entries)
+    assert Harm.UNFENCED_TAKEOVER in harms(by_hand[1], *entries)
+
+
+@pytest.mark.parametrize(("paused_s", "is_excused"), [(4, True), (3.99, False)])
+def test_watchdog_may_reset_a_host_that_was_paused_just_before_its_next_feeding(paused_s: float, is_excused: bool) -> None:
+    pauses = [Entry(Fault.FROZEN, 50, 50 + paused_s, node) for node in ("n1", "n2", "n3")]
+    reset = Entry(Seen.WATCHDOG_RESET, 50 + paused_s, 50 + paused_s, "n3")
+    assert (Harm.NEEDLESS_FENCING not in harms(*pauses, reset, has_watchdogs=True)) is is_excused
