@@ -219,6 +219,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
             host.ppm = drift.between(-settings.ppm, settings.ppm)
         self.segment.changed = self.invariants.segment_changed
         self.segment.start_clients(settings.clients, ADDRESS)
+        self.segment.has_gateway = settings.has_routed_clients and not settings.clients
 
         self.switch: PowerSwitch = PowerSwitch(
             SeededRandom(seed, "switch"), self.at, self.power_off, self.boot, lambda node: self.hosts[node].is_powered

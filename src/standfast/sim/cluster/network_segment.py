@@ -24,6 +24,7 @@ FOREIGN_HOST_SWITCH_PORT = 99
 STALE_NEIGHBOUR_AGE_S = 60
 FOREIGN_HOST_MAC = b"\xaa\x00\x00\x00\x00\x01"
 GATEWAY_MAC = b"\xaa\x00\x00\x00\x00\x02"
+GATEWAY_IP = "172.16.0.1"
 SWITCH_KINDS = ("plain", "suppress", "stale", "proxy", "ovn")
 """The kinds of simulated switch. They differ in whether the network answers ARP requests on behalf of the hosts.
 
@@ -92,6 +93,7 @@ class NetworkSegment:
         self.changed: Callable[[], None] = lambda: None
         self.announced: dict[tuple[str, int], int] = {}
         self.has_ring = False
+        self.has_gateway = False  # If True, a router stands in for the clients, and every survey asks it.
         self._surveys: dict[NodeId, RunningNeighbourSurvey] = {}
 
     # ---- links ------------------------------------------------------------------------------------------------------
@@ -248,7 +250,7 @@ class NetworkSegment:
             return
         first = not survey.answered
         known = [n.ip for n in self.neighbours_of(node)]
-        ports = {address: self._port(address) for address in (*survey.effect.ips, *known)}
+        ports = {address: self._port(address) for address in (*survey.effect.ips, *known, GATEWAY_IP)}
         asked = {address: port for address, port in ports.items() if port is not None and port != node}
         if self.switch == "ovn":
             survey.mirrored = tuple(address for address in asked if address.startswith("172.16."))
@@ -301,6 +303,8 @@ class NetworkSegment:
         return (*clients, *(ip.Neighbour(permanent_address_of(n, self.number), self._mac_of(n), age_s) for n, age_s in ages))
 
     def _port(self, address: str) -> int | None:
+        if address == GATEWAY_IP:
+            return FIRST_CLIENT_SWITCH_PORT if self.has_gateway else None
         number = int(address.rpartition(".")[2])
         # An address in 10.0.0.0/8 is a node's cluster link address, whose last byte is the node id.
         # The node answers for that address on this segment too, because Linux answers ARP on any interface.
