@@ -173,9 +173,13 @@ class Services:
             self.run(length_ms)
 
 
+LOSSY_THEN_CUT_MS = (250, 130) * 3 + (600, 200, 4000)
+"""The gaps make the link lossy. The peers are still testing it when the last cut begins, so the host awaits its readmission."""
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("seed", "pattern_ms"), repeats([(1, (600, 300, 4000)), (2, (600, 300) * 6), (3, (450, 150) * 8), (4, (900, 400, 3000))], 1)
+    ("seed", "pattern_ms"), repeats([(1, LOSSY_THEN_CUT_MS), (2, (600, 300) * 6), (3, (450, 150) * 8), (4, (900, 400, 3000))], 1)
 )
 def test_service_never_runs_twice_while_its_host_can_send_only_intermittently(seed: int, pattern_ms: tuple[int, ...]) -> None:
     cluster = Services(seed, FAST)
@@ -191,7 +195,7 @@ def test_invariant_checker_detects_an_isolated_host_that_never_stops_its_service
 ) -> None:
     monkeypatch.setattr(StepDownTimer, StepDownTimer.on_view_installed.__name__, lambda *_: None)
     with pytest.raises(InvariantViolated, match="R1: svc runs twice"):
-        Services(1, FAST).flap_one_way((600, 300, 4000))
+        Services(1, FAST).flap_one_way(LOSSY_THEN_CUT_MS)
 
 
 @pytest.mark.slow
