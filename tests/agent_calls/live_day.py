@@ -240,15 +240,14 @@ class LiveDay:
         host = self._lab.hosts[node]
         self._done.begin(Fault.POWER_OFF, self.now_s, node)
         self._world.change(node, "off", is_true=True)
-        host.signal_all(signal.SIGSTOP)
-        host.signal_all(signal.SIGKILL)
+        self._lab.cut_power(node)
         self._record_dead_daemons(node)
         configuration = self._done.configuration
         deletions = "".join(
             f"ip address del {address}/24 dev eth{int(resource in configuration.second_addresses)}; "
             for resource, address in configuration.addresses.items()
         )
-        host.type(f"{deletions}rm -rf /run/standfast/* /run/resource-agents/* /run/crm/* /run/*.pid /dev/shm/* {NOTES}/state.*")
+        host.type(f"{deletions}rm -rf /run/crm/* /run/*.pid {NOTES}/state.*")
 
     def _record_dead_daemons(self, node: str) -> None:
         for daemon in self._daemons:

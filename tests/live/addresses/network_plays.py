@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import signal
 import subprocess
 import sys
 import time
@@ -13,6 +12,7 @@ from dataclasses import dataclass
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Keepalived, Standfast
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
+from tests.live.rigs.durations import holds_for
 
 VIP6, FRONT, ROUTED, FAR = "fd00::100", "172.16.91.100", "203.0.113.7", "198.51.100.9"
 OWN = "172.16.0.{n}/24"
@@ -128,14 +128,7 @@ class Play:
             time.sleep(0.3)
 
     def power_off(self, host: Host) -> None:
-        """Simulate a power loss on `host`.
-
-        The links go down before the processes are killed. Otherwise one process could see another exit and
-        announce a clean shutdown.
-        """
-        host.signal_all(signal.SIGSTOP)
-        host.type("for card in $(ls /proc/sys/net/ipv4/conf); do ip link set $card down; ip addr flush dev $card; done; true")
-        host.signal_all(signal.SIGKILL)
+        self.lab.cut_power(host.name)
         self.hosts.remove(host)
 
 
@@ -192,7 +185,7 @@ def vlan(play: Play) -> None:
 def vlans_made_anew(play: Play, holder: Host) -> None:
     for host in sorted(play.hosts, key=lambda host: host is holder):
         play.on(host, f"ip link del eth0.91; sleep 1; {VLAN}")
-        time.sleep(2)
+        holds_for("the new VLAN is up", 2)
 
 
 def vrf(play: Play) -> None:
@@ -221,14 +214,13 @@ def advertised(play: Play) -> None:
 
 
 def keeps_its_source(play: Play, holder: Host) -> None:
-    time.sleep(6)  # Wait longer than a lease. The route of the advertised prefix must not expire with it.
+    holds_for("the advertised prefix outlives a lease", 6, lambda: "fd00::/64" in holder.type("ip -6 route"))
     assert f"src {VIP6} " not in holder.type("ip -6 route get fd00::200")
-    assert "fd00::/64" in holder.type("ip -6 route")
 
 
 def firewalld_starts(play: Play, _holder: Host) -> None:
     play.each(PUBLIC_ZONE)
-    time.sleep(7)  # until the standby has given up its start
+    holds_for("the firewalls are up for longer than the standby tries to start", 7)
 
 
 def drops_all_input(play: Play, holder: Host) -> None:
@@ -238,7 +230,7 @@ def drops_all_input(play: Play, holder: Host) -> None:
     """
     play.on(holder, "ip link set eth0 address 02:00:00:00:00:01; sleep 1")
     play.on(holder, "nft 'table inet closed { chain input { type filter hook input priority 0; policy drop; iif lo accept; }; }'")
-    time.sleep(12)  # until the standby reports the firewall
+    holds_for("the firewall is up for long enough to be reported", 12)
 
 
 def two_cards(play: Play) -> None:
@@ -248,10 +240,10 @@ def two_cards(play: Play) -> None:
 
 def macvlans(play: Play) -> None:
     """Replace each host's eth0 with a macvlan whose parent is in another namespace, as in a container."""
-    play.switch("ip link add parent up type veth peer name uplink; ip link set uplink master br0 up")
     play.each("ip link del eth0")
-    for host in play.hosts:
-        play.switch(f"ip link add link parent name eth0 netns {host.pid} type macvlan mode bridge")
+    for number, host in enumerate(play.hosts):
+        play.switch(f"ip link add parent{number} up type veth peer name p-{host.name}; ip link set p-{host.name} master br0 up")
+        play.switch(f"ip link add link parent{number} name eth0 netns {host.pid} type macvlan mode bridge")
     play.each(f"ip link set eth0 up; ip addr add {OWN} dev eth0")
 
 

@@ -11,6 +11,7 @@ import pytest
 from standfast.base.ids import US_PER_S
 from standfast.engine.embedded.manager_liveness import CIB_AGREEMENT_US_MAX
 from standfast.lab.outage_measurements import BusyHost, Rig
+from tests.live.rigs.durations import holds_for
 
 pytestmark = pytest.mark.live
 
@@ -34,13 +35,13 @@ def unserved_s(rig: Rig, since_s: float) -> float:
 def test_manager_paused_for_seconds_causes_no_outage(cluster: Rig) -> None:
     host = cluster.lab.hosts[cluster.probe.wait_steady(10)]
     # A manager that stalls right after a view change may hold up its peers, and is replaced for that reason.
-    time.sleep(CIB_AGREEMENT_US_MAX / US_PER_S)
+    holds_for("the view is unchanged", CIB_AGREEMENT_US_MAX / US_PER_S)
     start_s = time.monotonic()
     (manager,) = host.named("sf-manager")
     os.kill(manager, signal.SIGSTOP)
-    time.sleep(PAUSE_S)
+    holds_for("the paused manager's host has the address", PAUSE_S, lambda: cluster.watch.holders() == [host.name])
     os.kill(manager, signal.SIGCONT)
-    time.sleep(1)
+    holds_for("the resumed manager's host has the address", 1, lambda: cluster.watch.holders() == [host.name])
     assert unserved_s(cluster, start_s) < GAP_S_MAX
     assert cluster.watch.holders() == [host.name]
 

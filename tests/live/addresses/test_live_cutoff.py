@@ -14,6 +14,7 @@ import pytest
 from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import CLIENT_IP, Host, wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 from tests.repeats import repeats
 
 pytestmark = pytest.mark.live
@@ -58,7 +59,7 @@ def up(rig: Rig) -> tuple[Host, Host]:
 def watch_the_merge(rig: Rig) -> None:
     """Wait until the nodes are one cluster again, and then for as long as a second holder would need to show itself."""
     rig.stack.wait_until_ready()
-    time.sleep(AFTER_MERGE_S)
+    holds_for("the nodes are one cluster", AFTER_MERGE_S)
 
 
 @pytest.mark.slow
@@ -77,8 +78,7 @@ def test_isolated_holder_releases_the_address_and_does_not_take_it_back(
     assert f"Started {holder.name} (SUSPENDED: not served there now)" in status
     assert "returned 'OCF_DEGRADED' (172.16.0.100 is suspended on this node: this node is cut off on eth0" in status
     assert "fail-count" not in holder.type("cibadmin --query"), "nothing is counted"
-    time.sleep(ISOLATED_S)
-    assert rig.watch.holders() == [other.name]
+    holds_for("only the other host has the address", ISOLATED_S, lambda: rig.watch.holders() == [other.name])
     healed_s = time.monotonic()
     heal()
     watch_the_merge(rig)
@@ -111,7 +111,7 @@ def test_isolated_standby_that_knows_no_other_host_yields_when_it_is_reconnected
     rig.lab.silence(other.name)
     cut_s = time.monotonic()
     wait_until("the standby has the address", other.holds, 20)
-    time.sleep(ISOLATED_S)
+    holds_for("the standby is isolated", ISOLATED_S)
     healed_s = time.monotonic()
     rig.lab.hear(other.name)
     watch_the_merge(rig)
@@ -129,12 +129,13 @@ def test_lone_survivor_restores_the_address_when_its_link_returns(rig: Rig) -> N
         assert holder.holds()
         rig.lab.cut(holder.name)
         wait_until("nothing is held without a carrier", lambda: not holder.holds(), 5)
-        time.sleep(1)  # The kernel may merge changes of the carrier that are less than a second apart.
+        # The kernel may merge changes of the carrier that are less than a second apart.
+        holds_for("nothing is held without a carrier", 1, lambda: not holder.holds())
         rig.lab.heal(holder.name)
         back_s = time.monotonic()
         wait_until("the address is back with the link", holder.holds, 10)
         print(f"measured back_s: {time.monotonic() - back_s:.2f}")
-        time.sleep(1.5)  # The address must stay.
+        holds_for("the address stays", 1.5, holder.holds)
     holder.type("crm_resource --wait --timeout 30")
     assert f"Started {holder.name}" in holder.type("crm status")
 
@@ -171,9 +172,8 @@ def test_survivor_keeps_the_address_on_a_network_without_other_hosts(rig: Rig) -
     rig.stack.wait_until_ready()
     rig.stack.kill_all(holder)
     wait_until("the survivor takes it", other.holds, 20)
-    for _ in range(40):
-        assert other.holds()
-        time.sleep(0.1)
+    taken_s = time.monotonic()
+    holds_for("the survivor keeps it", 4, lambda: rig.watch.lost_s(other.name, taken_s) is None and other.holds())
     assert "OCF_DEGRADED" not in other.type("crm status")
 
 

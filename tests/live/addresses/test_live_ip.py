@@ -19,6 +19,8 @@ from typing import Any
 import pytest
 
 from standfast.agents.ip.address_lease import EXPIRY_LATENESS_IMPLYING_STALL_US
+from standfast.lab.lab_network import wait_until
+from tests.live.rigs.durations import holds_for
 
 pytestmark = pytest.mark.live
 
@@ -111,6 +113,10 @@ class Node:
                 return line
         raise AssertionError(f"{self.namespace} never said {kind} {like}: {self.said[-20:]}")
 
+    def wait_for_renewal(self) -> None:
+        self.hear_all()
+        self.wait("PutAddress")
+
     def hear_all(self) -> list[dict[str, Any]]:
         while True:
             try:
@@ -193,8 +199,7 @@ def test_failover_ip_is_added_renewed_and_removed_on_stop(lab: dict[str, Node]) 
     (copy,) = a.addresses()
     assert copy["prefixlen"] == 32
     assert copy["valid_life_time"] <= 2
-    time.sleep(3.5)
-    assert len(a.addresses()) == 1, "renewed"
+    holds_for("the address is renewed", 3.5, lambda: len(a.addresses()) == 1)
     a.ip("addr", "add", f"{VIP}/24", "dev", "eth0")
     a.ip("addr", "add", f"{VIP}/16", "dev", "lo")
     assert a.stop()["rc"] == 0
@@ -255,14 +260,14 @@ def test_stopping_the_address_resets_the_connections_of_waiting_clients(lab: dic
 def test_kernel_removes_the_address_when_a_frozen_nodes_lease_expires(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
-    time.sleep(1)
+    a.wait_for_renewal()
     a.signal(signal.SIGSTOP)
-    time.sleep(0.05)
-    last = max(line["at"] for line in a.hear_all() if line["kind"] == "PutAddress")
     gone = until(lambda: not a.addresses())
+    last = max(line["at"] for line in a.hear_all() if line["kind"] == "PutAddress")
     measured("expiry_s", round(gone - last, 2))
     assert 1.9 < gone - last < 3.6
-    time.sleep(2 * EXPIRY_LATENESS_IMPLYING_STALL_US / 1e6)  # An expiry that is noticed sooner does not count as a pause.
+    # An expiry that is noticed sooner does not count as a pause.
+    holds_for("the frozen host has no address", 2 * EXPIRY_LATENESS_IMPLYING_STALL_US / 1e6, lambda: not a.addresses())
     a.signal(signal.SIGCONT)
     assert a.wait("Changed")["rc"] == 0, "nobody has taken it over, so it is back without a failure"
     since = [line for line in a.hear_all() if line["at"] > gone]
@@ -275,15 +280,13 @@ def test_kernel_removes_the_address_when_a_frozen_nodes_lease_expires(lab: dict[
 def test_address_deleted_by_hand_is_restored_at_once(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
-    time.sleep(0.7)
     gaps = []
     for _ in range(4):
-        a.hear_all()
+        a.wait_for_renewal()
         a.ip("addr", "del", f"{VIP}/32", "dev", "eth0")
         deleted = time.monotonic()
         assert a.wait("Tell", code="ip.deleted")
         gaps.append(a.wait("PutAddress")["at"] - deleted)
-        time.sleep(0.1)
     measured("put_back_ms", [round(1000 * gap, 1) for gap in gaps])
     assert sorted(gaps)[1] < 0.05
     assert len(a.addresses()) == 1
@@ -408,7 +411,7 @@ def test_clients_arp_cache_switches_to_the_new_holder_within_50_ms(lab: dict[str
 def test_new_holder_waits_until_the_frozen_holders_lease_has_expired(lab: dict[str, Node]) -> None:
     a, b = lab["a"].drive(), lab["b"].drive()
     assert a.start()["rc"] == 0
-    time.sleep(1.2)
+    a.wait_for_renewal()
     frozen = time.monotonic()
     a.signal(signal.SIGSTOP)
     run = b.ask("start")
@@ -426,9 +429,7 @@ def test_new_holder_waits_until_the_frozen_holders_lease_has_expired(lab: dict[s
     assert done["rc"] == 0, done
     assert not both
     a.signal(signal.SIGCONT)
-    time.sleep(1)
-    assert a.addresses() == []
-    assert len(b.addresses()) == 1
+    holds_for("the thawed host leaves the address alone", 1, lambda: (len(a.addresses()), len(b.addresses())) == (0, 1))
 
 
 @pytest.mark.timed
@@ -446,15 +447,14 @@ def test_ipv6_address_fails_over_and_updates_the_neighbour_cache(lab: dict[str, 
     (copy,) = a.addresses(VIP6)
     assert copy["prefixlen"] == 64
     assert not copy.get("tentative")
-    time.sleep(2.5)
+    holds_for("the address outlives its first lease", 2.5, lambda: a.addresses(VIP6))
     routes = json.loads(a.ip("-j", "-6", "route", "show", "fd77::/64"))
     assert not [r for r in routes if "expires" in r], "the shared prefix route must not inherit the lease"
     known = c.ip("-6", "neigh", "show", VIP6)
     assert a.mac() in known
     assert "router" in known, "what was announced meanwhile must not take the default router away"
     refused = b.ask("start", parameters)  # While a renews the address, b must not take it.
-    time.sleep(1)
-    assert b.addresses(VIP6) == []
+    holds_for("b does not take it", 1, lambda: not b.addresses(VIP6))
     a.signal(signal.SIGKILL)
     assert b.wait("Done", run=refused)["rc"] == 0
     assert a.addresses(VIP6) == []
@@ -470,8 +470,7 @@ def test_address_is_suspended_while_isolated_and_restored_after_reconnecting(lab
     sh("ip", "netns", "exec", a.namespace, "ping", "-c1", "-W2", neighbour)
     assert a.start({"ip": VIP6} if ":" in neighbour else SEED)["rc"] == 0
     a.tell(doubt=True)
-    time.sleep(4)
-    assert not [line for line in a.hear_all() if line["kind"] == "Changed"], "in company"
+    holds_for("nothing changes in company", 4, lambda: all(line["kind"] != "Changed" for line in a.hear_all()))
     sh("ip", "-n", switch, "link", "set", "pa", "nomaster")
     cut = time.monotonic()
     changed = a.wait("Changed", rc=190)
@@ -491,7 +490,7 @@ def test_address_is_suspended_while_isolated_and_restored_after_reconnecting(lab
 def test_restarted_manager_adopts_the_address_without_packet_loss(lab: dict[str, Node]) -> None:
     a, c = lab["a"].drive(), lab["c"]
     assert a.start()["rc"] == 0
-    time.sleep(1)
+    a.wait_for_renewal()
     probe = subprocess.Popen(
         ["ip", "netns", "exec", c.namespace, "ping", "-i", "0.05", "-c", "80", "-W", "1", VIP], stdout=subprocess.PIPE, text=True
     )
@@ -522,7 +521,6 @@ def test_lost_interface_is_reported_and_the_address_starts_again_when_it_returns
     a.ip("link", "del", "eth0")
     reason = a.wait("Changed")["reason"]
     assert "gone" in reason or "down" in reason, "it goes down before it goes away"
-    time.sleep(0.2)
     assert a.start()["rc"] == 5
     switch = a.namespace[:-1] + "sw"
     sh("ip", "-n", switch, "link", "add", "pa", "type", "veth", "peer", "name", "eth0", "netns", a.namespace)
@@ -530,14 +528,14 @@ def test_lost_interface_is_reported_and_the_address_starts_again_when_it_returns
     a.ip("link", "set", "eth0", "up")
     a.ip("addr", "add", "172.16.77.10/24", "dev", "eth0")
     until(a.is_link_up)
-    time.sleep(0.3)
+    holds_for("the link is up", 0.3, a.is_link_up)
     assert a.start()["rc"] == 0
     assert len(a.addresses()) == 1
     a.ip("link", "set", "eth0", "down")
     assert "down" in a.wait("Changed")["reason"]
     a.ip("link", "set", "eth0", "up")
     until(a.is_link_up)
-    time.sleep(0.3)
+    holds_for("the link is up", 0.3, a.is_link_up)
     assert a.start()["rc"] == 0, "the connected route is known again"
 
 
@@ -595,16 +593,17 @@ def test_deleted_failover_ip_is_still_restored_after_a_flood_of_netlink_messages
     subprocess.run(["ip", "-n", a.namespace, "-batch", "-"], input=storm, text=True, check=True)
 
     def is_told() -> bool:
-        """Delete the address, and return True if a deletion has been reported.
+        """Return True if a deletion has been reported, and otherwise delete the address.
 
         On a busy host, a renewal may restore the address before the deletion is noticed. The caller then tries again.
         """
+        if any(line.get("code") == "ip.deleted" for line in a.hear_all()):
+            return True
         a.ip("addr", "del", f"{VIP}/32", "dev", "eth0", check=False)
-        time.sleep(0.3)
-        return any(line.get("code") == "ip.deleted" for line in a.hear_all())
+        return False
 
-    until(is_told, 15)
+    wait_until("a deletion is reported", is_told, 15, 0.3)
     a.wait("PutAddress")
-    time.sleep(2.5)
+    holds_for("the driver runs for longer than a lease", 2.5)
     assert len(a.addresses()) == 1
     assert a.wait("Done", run=a.ask("monitor"))["rc"] == 0

@@ -18,6 +18,7 @@ from standfast.lab.outage_measurements import NAMES
 from tests.live.addresses.configured_pair import ADDRESS, start, status
 from tests.live.addresses.idle_connections import ServingPair
 from tests.live.rigs.clean_stop import stop_nodes
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
 
@@ -73,16 +74,16 @@ def test_unmanaged_address_survives_a_pulled_cable_and_frozen_or_killed_daemons(
     wait_until("the standby knows", lambda: "unmanaged" in status(standby), 30)
     watch, since_s = lab.watch(), time.monotonic()
     lab.cut(holder.name)
-    time.sleep(3)
+    holds_for("the holder's cable is cut", 3)
     lab.heal(holder.name)
     wait_until("both are online", stack.is_settled, 60)
     holder.signal_all(signal.SIGSTOP)
-    time.sleep(4)
+    holds_for("the holder is frozen", 4)
     holder.signal_all(signal.SIGCONT)
     wait_until("both are online", stack.is_settled, 60)
     for host in (standby, holder):
         stack.kill_all(host)
-    time.sleep(3)
+    holds_for("no daemon runs", 3)
     assert (watch.lost_s(holder.name, since_s), watch.two_holders_s(since_s)) == (None, 0)
     assert ping(lab)
 
@@ -96,8 +97,8 @@ def test_address_stays_up_when_a_node_in_maintenance_restarts_and_is_leased_when
     stop_nodes(holder)
     assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
     stack.boot_host(holder)
-    time.sleep(8)  # An attempt of the standby to start the address would be over by then.
-    assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
+    # An attempt of the standby to start the address would be over by then.
+    holds_for("the address is permanent", 8, lambda: "dynamic" not in holder.type(f"ip -o address show to {VIP}"))
 
     holder.type(f"crm node ready {holder.name}")
     wait_until("the lease is on", lambda: "dynamic" in holder.type(f"ip -o address show to {VIP}"), 30)
@@ -130,8 +131,7 @@ def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab):
     lab.switch.run(["nft", f"table bridge cut {{ chain f {{ type filter hook forward priority 0; {rules} }}; }}"])
     assert ping(lab)
     wait_until("the standby has decided", lambda: standby.holds() or "SUSPENDED" in status(standby), 30)
-    time.sleep(2)
-    assert not standby.holds()
+    holds_for("the standby does not take the address", 2, lambda: not standby.holds())
     assert "counter packets 0 " in lab.switch.run(["nft", "list table bridge cut"]).stdout
     lab.switch.run(["nft", "delete table bridge cut"])
     wait_until("both are online", stack.is_settled, 60)
@@ -169,8 +169,7 @@ def test_address_restart_caused_by_a_group_edit_resets_no_client_connections(lab
         pair.first.write("/tmp/edit.crm", crm.encode())
         pair.first.type("crm --wait configure load update /tmp/edit.crm")
         wait_until("the address has restarted", lambda: watch.lost_s(pair.first.name, since_s) and pair.first.holds(), 30)
-        time.sleep(1.5)
-        assert clients.reset_count == 0
+        holds_for("no connection is reset", 1.5, lambda: clients.reset_count == 0)
 
 
 @pytest.mark.timed
@@ -178,14 +177,13 @@ def test_standby_takes_over_from_a_dead_holder_once_the_switch_is_powered_on_aga
     """The survivor's carrier returns, and the client's answer shows that the switch forwards."""
     stack, holder, standby = start(lab, f"{ADDRESS}{SERVICE}group g service vip\n")
     wait_until("the client is served", lambda: ping(lab), 30)
-    time.sleep(1)
+    stack.wait_until_ready()
     for host in (standby, holder):
         host.run(["ip", "link", "del", "eth1"], check=False)  # Otherwise the second network would still give the host a carrier.
         lab.cut(host.name)
     stack.kill_all(holder)
     wait_until("the survivor knows that it is cut off", lambda: "this host is cut off" in stack.log(standby).read_text(), 30)
-    time.sleep(2)
-    assert not runs_service(standby)
+    holds_for("the service does not start without a carrier", 2, lambda: not runs_service(standby))
     lab.heal(standby.name)
     back_s = wait_until("the service and its address run", lambda: runs_service(standby) and standby.holds(), 60, 0.1)
     print(f"measured back_s: {back_s:.1f}")

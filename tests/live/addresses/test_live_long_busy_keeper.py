@@ -13,6 +13,7 @@ import pytest
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, wait_until
 from standfast.lab.outage_measurements import NAMES
 from tests.live.addresses.configured_pair import ADDRESS, start, status
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
 
@@ -59,7 +60,8 @@ def test_address_stays_when_the_keeper_restarts_on_a_host_with_many_routes(lab: 
     commands = "".join(f"route add {prefix} via {CLIENT_IP} proto {protocol}\n" for prefix in prefixes)
     subprocess.run(holder.command(["ip", "-batch", "-"]), input=commands, text=True, check=True)
     holder.signal_all(signal.SIGTERM, "sf-keeper")
-    time.sleep(12)  # The next monitor runs within this time.
+    # The next monitor runs within this time.
+    holds_for("the address stays up", 12, lambda: watch.lost_s(holder.name, since_s) is None)
     assert (watch.holders(), watch.lost_s(holder.name, since_s)) == ([holder.name], None)
 
 

@@ -13,6 +13,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import VIP, Lab, wait_until
 from standfast.lab.outage_measurements import NAMES
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timed]
 
@@ -38,7 +39,7 @@ def test_renewals_pause_long_enough_for_ntpd_and_a_frozen_holder_is_gone_before_
         wait_until("both addresses are up", lambda: lab.holders() == lab.holders(VIP6) != [], 30)
         standby, holder = sorted(lab.hosts.values(), key=lambda host: host.holds())
         watches = lab.watch(), lab.watch(VIP6)
-        time.sleep(4)
+        holds_for("the cluster is idle, so that the renewals find their pace", 4)
 
         events = holder.type("timeout 8 ip -ts -o monitor address", check=False).splitlines()
         times_s = [datetime.fromisoformat(line[1:].partition("]")[0]).timestamp() for line in events]
@@ -55,5 +56,4 @@ def test_renewals_pause_long_enough_for_ntpd_and_a_frozen_holder_is_gone_before_
         wait_until("the standby has both", lambda: standby.holds() and standby.holds(VIP6), PACEMAKERS_TAKEOVER_S)
         print(f"measured takeover_s: {time.monotonic() - frozen_s:.2f}")
         holder.signal_all(signal.SIGCONT)
-        time.sleep(1)
-        assert [watch.two_holders_s(frozen_s) for watch in watches] == [0, 0]
+        holds_for("no address has two holders", 1, lambda: [watch.two_holders_s(frozen_s) for watch in watches] == [0, 0])

@@ -10,7 +10,6 @@ test_live_long_networks_uml.py runs them instead.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -20,6 +19,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Keepalived, online
 from standfast.lab.lab_network import Lab, is_possible, wait_until
 from tests.live.addresses.network_plays import FRONT, NETWORKS, Network, Play, kernel_has
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 
@@ -58,7 +58,8 @@ def test_exactly_one_host_serves_the_failover_ip_on_each_kind_of_network(name: s
     network = NETWORKS[name]
     with playing(network, is_standfast=True) as play:
         assert play.outcome(20) == "served"
-        time.sleep(11 if name.endswith("its-mac") else 0)  # The initial announcements would mask a missing one.
+        # The initial announcements would mask a missing one.
+        holds_for("the initial announcements go on", 11 if name.endswith("its-mac") else 0)
         network.event(play, play.holders()[0])
         if network.remedy:
             follow_advice(play)
@@ -83,11 +84,10 @@ def test_survivor_holds_the_address_on_a_network_that_only_the_nodes_share() -> 
 
     with playing(Network("", build, "", address=FRONT, parameters="cidr_netmask=24"), is_standfast=True) as play:
         wait_until("the address is up", play.holders, 20)
-        time.sleep(2)
+        play.stack.wait_until_ready()
         play.power_off(play.holders()[0])
         wait_until("the survivor has it", play.holders, 20)
-        time.sleep(3)
-        assert play.holders()
+        holds_for("the survivor keeps the address", 3, play.holders)
 
 
 @pytest.mark.parametrize("name", NETWORKS)
@@ -98,7 +98,8 @@ def test_keepalived_baseline_has_the_recorded_outcome_on_each_kind_of_network(na
     with playing(network, is_standfast=False) as play:
         found = play.outcome(10)
         if found == "served":
-            time.sleep(6 if name.endswith("its-mac") else 0)  # keepalived announces again after 5 s.
+            # keepalived announces again after 5 s.
+            holds_for("the initial announcements go on", 6 if name.endswith("its-mac") else 0)
             network.event(play, play.holders()[0])
             found = play.outcome(network.within_s)
         if found == "served":

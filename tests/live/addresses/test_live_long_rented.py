@@ -27,6 +27,7 @@ from standfast.lab.rented_servers import (
     RentedServers,
 )
 from tests.live.rigs import chromium
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.timeout(200)]
 
@@ -81,8 +82,7 @@ def test_route_follows_a_move_and_a_power_cut_and_the_token_stays_secret(lab: He
     assert 'standfast_route_info{resource="ha-vip",state="at-holder",target="two"} 1.0' in one.type("standfast-exporter --once")
 
     lab.api.action_s = 3
-    lab.cut("two")
-    two.signal_all(signal.SIGKILL)
+    lab.cut_power(two.name)
     assert client.wait_steady(30, not_from="two") == "one"
     wait_for(one, "crm history -o json", "node-lost")
     (failover,) = (each for each in json.loads(one.type("crm history failovers -o json")) if each["cause"] == "node-lost")
@@ -103,7 +103,7 @@ def test_blip_and_outage_of_the_api_move_nothing_and_a_healed_split_ends_at_the_
 
     since_s = time.monotonic()
     lab.part()
-    time.sleep(1.2)
+    holds_for("the nodes are partitioned", 1.2)
     lab.part(healed=True)
     lab.api.is_down = True
     assert "unavailable" in wait_for(one, "crm doctor", "the calls of one to Hetzner for ha-vip fail")
@@ -112,7 +112,7 @@ def test_blip_and_outage_of_the_api_move_nothing_and_a_healed_split_ends_at_the_
 
     lab.part()
     assert client.wait_steady(20, not_from="one") == "two"
-    time.sleep(8)
+    holds_for("the partition lasts", 8)
     assert [each.server for each in lab.api.writes(since_s)] == [2]
     lab.part(healed=True)
     wait_until("the route ends at the only holder", lambda: lab.holders(FLOATING_IP) == [lab.routed_host()], 30)
@@ -194,7 +194,7 @@ def test_address_on_aws_passes_a_drill_and_survives_a_power_cut(ip: str, driver:
         wait_until("the standby has read the route", lambda: any(each.sender == two.address for each in lab.api.requests), 30)
         wait_for(one, "crm doctor", "OK")
         assert "The drill passed" in one.type("crm -F drill")
-        lab.cut("one")
+        lab.cut_power("one")
         assert lab.probe(ip).wait_steady(20, not_from="one") == "two"
 
 

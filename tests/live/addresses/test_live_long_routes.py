@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -17,6 +16,7 @@ import pytest
 
 from standfast.lab.cluster_stacks import Standfast, online
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, is_possible, wait_until
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.live_faults import DISK
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
@@ -81,7 +81,7 @@ def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pu
 
 def test_routes_lost_when_the_address_lease_expired_are_restored_after_a_node_restart(stack: Standfast) -> None:
     holder, _ = grouped(stack, SOURCE, "default")
-    time.sleep(1)
+    stack.wait_until_ready()
     holder.kill_all()
     wait_until("the lease ends", lambda: not holder.holds(), 10, 0.2)
     assert not holder.type("ip route")
@@ -94,7 +94,7 @@ def test_routes_lost_with_an_address_in_maintenance_are_restored_after_a_node_re
     holder, _ = grouped(stack, SOURCE, "default")
     holder.type("crm configure property maintenance-mode=true")
     wait_until("the address is permanent", lambda: "valid_lft forever" in holder.type(f"ip addr show to {VIP}"), 10, 0.2)
-    time.sleep(1)
+    stack.wait_until_ready()
     holder.kill_all()
     holder.type(f"ip addr flush to {VIP}")
     assert not holder.type("ip route")
@@ -110,7 +110,7 @@ def test_routes_are_restored_together_with_a_failover_ip_that_was_deleted_by_han
         wait_until("the route is back", lambda: uses_it(holder, "10.9.0.0/16"), 5)
     stack.lab.cut(holder.name)
     wait_until("it lets go", lambda: not holder.holds(), 10)
-    time.sleep(1)
+    holds_for("the route could come back", 1)
     assert "10.9.0.0" not in holder.type("ip route")
 
 
@@ -140,7 +140,7 @@ def test_routes_are_as_before_after_a_dhcp_client_has_flushed_the_interface(stac
     reconfigure = f"ip -4 addr flush eth0; sleep 0.2; ip addr add {holder.address}/24 dev eth0 metric 100"
     holder.type(reconfigure)
     wait_until("its own source", lambda: f"src {holder.address} " in holder.type(f"ip route get {CLIENT_IP}", check=False), 5)
-    time.sleep(2)
+    holds_for("the keeper could add a route", 2)
     assert VIP not in holder.type("ip route")
 
     holder.type(f"ip route add 10.1.0.0/16 via {CLIENT_IP} src {VIP} metric 7 mtu 1400 realm 5")
@@ -149,7 +149,7 @@ def test_routes_are_as_before_after_a_dhcp_client_has_flushed_the_interface(stac
     holder.type(f"ip nexthop add id 4 via {CLIENT_IP} dev eth0; ip route add 10.4.0.0/16 nhid 4 src {VIP}")
     before = holder.type("ip -4 route show table all")
     holder.type(reconfigure)
-    time.sleep(2)
+    holds_for("the keeper has time to restore the routes", 2)
     assert holder.type("ip -4 route show table all") == before
 
 
@@ -191,7 +191,7 @@ def test_daemons_survive_six_seconds_of_failing_forks_and_the_service_runs_only_
     wait_until("the service runs", lambda: running() == [holder], 30)
     before = daemons()
     with without_fork(holder):
-        time.sleep(6)
+        holds_for("the host cannot fork", 6)
     assert daemons() == before
     wait_until("one host has both", lambda: len(running()) == 1 and stack.lab.holders() == [running()[0].name], 60, 0.5)
     assert stack.is_settled()

@@ -6,7 +6,6 @@ This must work for 10,000 connections, and through firewalls and routers. Health
 from __future__ import annotations
 
 import signal
-import time
 
 import pytest
 
@@ -16,6 +15,7 @@ from standfast.lab.namespaces import Space
 from standfast.lab.outage_measurements import NAMES
 from standfast.sharing.shared_connections import CONNECTION_SCAN_INTERVAL_US
 from tests.live.addresses.idle_connections import PORT, VIP6, ServingPair, known_connections, takeover_s
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
 
@@ -39,7 +39,7 @@ def test_ten_thousand_connections_are_reset_within_200_ms_of_the_takeover(pair, 
     clients = pair.connect(ip, 10_000)
     print(f"measured known_s: {pair.wait_until_known(pair.second, {ip: 10_000}):.2f}")
     crashed_s = pair.crash(pair.first)
-    time.sleep(1.5)  # Polling would compete for the CPU.
+    holds_for("the test does not compete for the processor by polling", 1.5)
     reset_s = clients.wait_for_resets() - takeover_s(watch, pair.second, crashed_s)
     print(f"measured reset_s: {reset_s:.3f}")
     assert reset_s <= 0.2
@@ -144,12 +144,12 @@ def test_connections_are_reset_after_a_failover_on_each_external_engine(engine):
 def test_failover_resets_no_connections_if_the_tickle_connections_parameter_is_false(pair):
     pair.start(parameters="tickle_connections=false")
     clients = pair.connect(VIP, 10)
-    time.sleep(4 * CONNECTION_SCAN_INTERVAL_US / 1e6)
-    assert known_connections(pair.second) == {}
+    holds_for(
+        "the standby knows no connection", 4 * CONNECTION_SCAN_INTERVAL_US / 1e6, lambda: known_connections(pair.second) == {}
+    )
     pair.crash(pair.first)
     wait_until("the takeover", pair.second.holds, 30)
-    time.sleep(2)
-    assert clients.reset_count == 0
+    holds_for("no connection is reset", 2, lambda: clients.reset_count == 0)
 
 
 def test_tickle_acks_from_a_standby_that_wrongly_has_the_address_do_not_reset_connections(pair):
@@ -171,7 +171,7 @@ connections = [client + port.to_bytes(2) for port in {client_ports}]
 for is_fallback in (False, True):
     send_tickles("{VIP}", "", connections, cancelled=threading.Event(), is_fallback=is_fallback)"""
     pair.second.type("python -", stdin=program)
-    time.sleep(1)
+    holds_for("no connection is reset", 1, lambda: clients.reset_count == 0)
     assert int(pair.lab.client.run(["nstat", "-asz", "TcpExtTCPChallengeACK"]).stdout.split()[2]) == 20, "the tickles arrived"
     assert pair.lab.client.run(["ip", "neigh", "show", VIP]).stdout.split()[4] == entry
     assert clients.reset_count == 0

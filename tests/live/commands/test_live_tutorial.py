@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from standfast.lab.engine_clusters import NAMES
-from standfast.lab.lab_network import Lab, is_possible
+from standfast.lab.lab_network import Lab, is_possible, wait_until
 from tests.live.commands.tutorial_steps import TUTORIAL, Command, Deed, Lines, Step, read
 
 pytestmark = [pytest.mark.live, pytest.mark.skipif(not is_possible(), reason="network namespaces need root")]
@@ -76,24 +76,32 @@ class Typist:
 
     def compare(self, step: Command) -> None:
         """Run the command and record any difference. Repeat a read-only command until it matches or PATIENCE_S has passed."""
-        printed = self.do(step)
-        end_s = time.monotonic() + PATIENCE_S
-        while masked(printed) != masked(step.expected) and is_look(step.line) and time.monotonic() < end_s:
-            time.sleep(0.2)
+        printed = ""
+
+        def matches() -> bool:
+            nonlocal printed
             printed = self.do(step)
-        if masked(printed) != masked(step.expected):
+            return masked(printed) == masked(step.expected)
+
+        try:
+            wait_until("the output matches", matches, PATIENCE_S if is_look(step.line) else 0, 0.2)
+        except TimeoutError:
             diff = difflib.unified_diff(masked(step.expected), masked(printed), "tutorial", "printed", lineterm="")
             self.differences.append(f"{step.host}# {step.line}  (docs/tutorial.md:{step.first})\n" + "\n".join(diff))
 
     def settled(self, step: Command) -> str:
         """Return the command's output. Repeat a read-only command until its output is stable for STEADY_S."""
-        printed, since_s, end_s = self.do(step), time.monotonic(), time.monotonic() + PATIENCE_S
-        while is_look(step.line) and time.monotonic() < min(since_s + STEADY_S, end_s):
-            time.sleep(0.2)
-            again = self.do(step)
-            if masked(again) != masked(printed):
+        printed, since_s = self.do(step), time.monotonic()
+
+        def is_steady() -> bool:
+            nonlocal printed, since_s
+            earlier, printed = printed, self.do(step)
+            if masked(earlier) != masked(printed):
                 since_s = time.monotonic()
-            printed = again
+            return time.monotonic() - since_s >= STEADY_S
+
+        if is_look(step.line):
+            wait_until(f"the output of {step.line} is steady", is_steady, PATIENCE_S, 0.2)
         return printed
 
 

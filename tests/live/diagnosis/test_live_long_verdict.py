@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import re
 import shutil
-import time
 from collections.abc import Iterator, Sequence
 
 import pytest
 
 from standfast.lab.lab_network import VIP, Lab, is_possible, wait_until
 from tests.live.rigs import verdict_cases as cases
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.verdict_cases import Case, Service
 from tests.live.rigs.verdict_cluster import (
     AT_HOME,
@@ -22,7 +22,6 @@ from tests.live.rigs.verdict_cluster import (
     ONE,
     TWO,
     VerdictCluster,
-    cut_power,
     doctor_causes,
     forecast,
     wait_for_first_proof,
@@ -157,8 +156,8 @@ def test_failure_prediction_says_why_the_standby_would_not_take_over(hosts: Verd
     drift(hosts, [case])
     text = forecast(hosts.one)["text"]
     assert re.match(rf"If {ONE} fails, .*{case.service.name} stays? down: .*{case.cause}", text), text
-    cut_power(hosts.lab, hosts.one)
-    time.sleep(NO_FAILOVER_S)
+    hosts.lab.cut_power(ONE)
+    holds_for("the holder is off", NO_FAILOVER_S)
     assert unserved(hosts, [case.service], TWO) == {case.service.name}
 
 
@@ -180,5 +179,5 @@ def test_service_grouped_with_a_failover_ip_runs_only_once_when_the_cluster_link
     wait_for_first_proof(hosts.two)
     assert [loss["effect"] for loss in hosts.forecast()["losses"] if loss["kind"] == "network"] == [""]
     hosts.lab.cut_link(TWO, 1)
-    time.sleep(NO_FAILOVER_S)
+    holds_for("the standby's link is cut", NO_FAILOVER_S)
     assert [bool(host.named("nginx")) for host in (hosts.one, hosts.two)] == [True, False]

@@ -15,7 +15,8 @@ from standfast.lab.lab_network import Host, is_possible, wait_until
 from tests.live.rigs import patroni_pair
 from tests.live.rigs.database_cluster import DatabaseCluster
 from tests.live.rigs.databases import ADDRESS, DATABASES, UNDER_WAY
-from tests.live.rigs.verdict_cluster import cut_power, doctor_causes, forecast, wait_for_first_proof
+from tests.live.rigs.durations import holds_for
+from tests.live.rigs.verdict_cluster import doctor_causes, forecast, wait_for_first_proof
 
 pytestmark = [
     pytest.mark.live,
@@ -52,7 +53,7 @@ def healthy(name: str) -> Iterator[DatabaseCluster]:
 
 
 def fail_over(cluster: DatabaseCluster, lost: str) -> None:
-    cut_power(cluster.lab, cluster.host(lost))
+    cluster.lab.cut_power(lost)
     wait_until("another host has the address", lambda: set(cluster.lab.holders(ADDRESS)) - {lost}, 120, 0.5)
     since_s = time.monotonic()
     wait_until("the client writes", lambda: cluster.writer.has_written(since_s), 120, 0.5)
@@ -88,10 +89,9 @@ def test_losing_a_galera_server_with_half_the_quorum_weight_stops_the_others_as_
 
         cluster.host(primary).type("mysql -e \"set global wsrep_provider_options='pc.weight=2'\"")
         assert harms(cluster.host()) == {primary: f"stays down: the other Galera servers have no quorum without {primary}"}
-        cut_power(cluster.lab, cluster.host(primary))
+        cluster.lab.cut_power(primary)
         since_s = time.monotonic()
-        time.sleep(GALERA_WATCHED_S)
-        assert not cluster.writer.has_written(since_s)
+        holds_for("nothing is written", GALERA_WATCHED_S, lambda: not cluster.writer.has_written(since_s))
 
 
 def test_rabbitmq_queue_whose_mirrors_are_not_synchronised_loses_messages() -> None:
@@ -133,6 +133,6 @@ def test_patroni_replica_that_may_not_be_promoted_leaves_no_leader() -> None:
             "the leader knows the tag", lambda: "nofailover" in leader.type("curl -s http://127.0.0.1:8008/cluster"), 60, 1
         )
         assert harms(leader) == {leader.name: f"stays down: Patroni's replica {replica.name} has the tag nofailover"}
-        cut_power(pair.lab, leader)
-        time.sleep(PATRONI_WATCHED_S)
+        pair.lab.cut_power(leader.name)
+        holds_for("the leader is off", PATRONI_WATCHED_S)
         assert pair.role(replica) == "replica"

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from standfast.lab.lab_network import VIP, Lab, is_possible, wait_until
-from tests.live.rigs.verdict_cluster import AT_HOME, ONE, TWO, VerdictCluster, cut_power, wait_for_first_proof
+from tests.live.rigs.verdict_cluster import AT_HOME, ONE, TWO, VerdictCluster, wait_for_first_proof
 
 pytestmark = [
     pytest.mark.live,
@@ -98,7 +98,7 @@ def test_predicted_failover_ip_outage_matches_the_one_measured_by_a_client(hosts
     probe = hosts.lab.probe()
     assert probe.wait_steady(30) == ONE
     since_s = time.monotonic()
-    cut_power(hosts.lab, hosts.one)
+    hosts.lab.cut_power(hosts.one.name)
     assert probe.wait_steady(30, not_from=ONE) == TWO
     assert_close(predicted, probe.outage_s(since_s))
 
@@ -111,7 +111,7 @@ def test_predicted_web_server_outage_matches_the_one_measured_by_a_client(hosts:
     if is_frozen:
         assert_close(freeze, web_outage_s(hosts, lambda: hosts.one.signal_all(signal.SIGSTOP)))
     else:
-        assert_close(power_cut, web_outage_s(hosts, lambda: cut_power(hosts.lab, hosts.one)))
+        assert_close(power_cut, web_outage_s(hosts, lambda: hosts.lab.cut_power(hosts.one.name)))
 
 
 def test_predicted_outage_includes_starts_delayed_by_the_limit_on_parallel_actions(hosts: VerdictCluster) -> None:
@@ -120,7 +120,7 @@ def test_predicted_outage_includes_starts_delayed_by_the_limit_on_parallel_actio
     hosts.create()
     services = "".join(f"primitive s{number} ocf:site:Slow op monitor interval=10s\n" for number in range(12))
     predicted, _ = predicted_s(hosts, f"{services}property node-action-limit=4 load-threshold=10000%\n")
-    cut_power(hosts.lab, hosts.one)
+    hosts.lab.cut_power(hosts.one.name)
     since_s = time.time()
 
     def starts_s() -> list[float]:

@@ -28,6 +28,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.engine_clusters import Client
 from standfast.lab.lab_network import Lab, is_possible, wait_until
 from tests.engine_contract_check import History
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(180)]
 
@@ -227,7 +228,7 @@ def test_etcd_leader_failure_changes_no_view_and_loses_no_message(careful: Caref
     for n in range(20):
         careful.clients["n1"].say(f"during {n}")
         careful.clients["n2"].say(f"meanwhile {n}")
-        time.sleep(0.05)
+        holds_for("the views are unchanged", 0.05, lambda: {name: careful.clients[name].life.view for name in NODES} == views)
     sent = {payload for client in careful.clients.values() for payload in client.life.sent}
     wait_until("delivered", lambda: all(sent <= set(careful.clients[n].life.delivered()) for n in NODES), 30)
     assert {name: careful.clients[name].life.view for name in NODES} == views
@@ -260,16 +261,22 @@ def test_paused_node_reconnects_after_etcd_compacts_unread_history(careful: Care
         os.kill(pid, signal.SIGCONT)
     careful.clients["n1"].say("after the compaction")
     careful.agree(*NODES)
-    wait_until("n2 goes on", lambda: _says_and_hears(careful), 40, 0.5)
+    _wait_until_a_new_message_arrives(careful)
     told = careful.log("n2-client").read_text()
     assert told.count("etcd.connected") == 2, told
 
 
-def _says_and_hears(careful: CarefulEtcd) -> bool:
-    text = f"hello again {time.monotonic_ns()}"
-    careful.clients["n2"].say(text)
-    time.sleep(1)
-    return all(text.encode() in careful.clients[name].life.delivered() for name in NODES)
+def _wait_until_a_new_message_arrives(careful: CarefulEtcd) -> None:
+    """Let n2 send messages until all nodes have one of them. A message that is sent while n2 reconnects may be refused."""
+    sent: set[bytes] = set()
+
+    def has_arrived() -> bool:
+        text = f"hello again {time.monotonic_ns()}"
+        sent.add(text.encode())
+        careful.clients["n2"].say(text)
+        return bool(sent.intersection(*(careful.clients[name].life.delivered() for name in NODES)))
+
+    wait_until("a new message of n2 reaches all nodes", has_arrived, 40, 0.5)
 
 
 def children(client: Client) -> list[int]:
@@ -293,9 +300,9 @@ def test_new_certificates_and_another_password_are_read_without_a_restart(carefu
         host.signal_all(signal.SIGKILL)
         careful.start_store(name)
         wait_until("it is back", lambda: "is healthy" in careful.ctl("endpoint health", at=name, check=False), 20, 0.2)  # noqa: B023
-        time.sleep(1)
+        _wait_until_a_new_message_arrives(careful)
     careful.ctl("user passwd standfast --interactive=false", is_open=False, stdin="opensesame2\n")
     for host in careful.lab.hosts.values():
         host.write(f"{FOLDER}/password", b"opensesame2", 0o400)
-    wait_until("they go on", lambda: _says_and_hears(careful), 40, 0.5)
+    _wait_until_a_new_message_arrives(careful)
     assert "are in use" in careful.log("n1-client").read_text()

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -16,6 +15,7 @@ import pytest
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.runtime.other_engines.etcd_connection import RETRY_INTERVAL_S
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.engine_hosts import ETCD, EngineHosts
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
@@ -64,7 +64,7 @@ def test_loss_and_return_of_an_idle_host_moves_nothing(hosts: EngineHosts) -> No
     other = next(name for name in hosts.names if name not in before)
     hosts.fault(other)
     hosts.power_off(other)
-    time.sleep(TAKEN_OVER_S[hosts.engine])
+    holds_for("the idle host is off", TAKEN_OVER_S[hosts.engine])
     hosts.untouched(before)
     hosts.power_on(other)
     assert hosts.settle() == before
@@ -138,7 +138,7 @@ def test_thawed_host_does_not_execute_a_stale_start_request(hosts: EngineHosts) 
     hosts.all_online(*(name for name in hosts.names if name != target))
     wait_until("the service runs", hosts.service.where, 30, 0.05)
     hosts.lab.hosts[runner].type("crm_resource --clear -r svc")
-    time.sleep(1)
+    holds_for("the target is frozen", 1)
 
     hosts.service.frozen.clear()
     hosts.lab.hosts[target].signal_all(signal.SIGCONT)
@@ -154,11 +154,11 @@ def test_killing_and_restarting_the_engine_daemon_moves_nothing(hosts: EngineHos
     for host, process, start in hosts.daemons():
         if host.name in before or hosts.engine == ETCD:
             host.signal_all(signal.SIGKILL, process)
-            time.sleep(0.3)
+            holds_for("the daemon is down", 0.3)
             start()
             if hosts.engine != ETCD:
                 break
-    time.sleep(8)
+    holds_for("the daemons run again", 8)
     assert hosts.settle() == before
     hosts.untouched(before)
 
@@ -214,7 +214,7 @@ def test_repeatedly_paused_engine_daemons_move_nothing(hosts: EngineHosts) -> No
             for sign, pause_s in ((signal.SIGSTOP, 0.3), (signal.SIGCONT, 0.7)):
                 for pid in pids:
                     os.kill(pid, sign)
-                time.sleep(pause_s)
+                holds_for("the daemons are paused or run", pause_s)
     finally:
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
     assert hosts.settle() == before
@@ -227,7 +227,7 @@ def test_service_never_runs_twice_while_etcd_members_fail_one_by_one(hosts: Engi
     before = hosts.settle()
     hosts.fault()
     hosts.lab.others["s3"].signal_all(signal.SIGKILL, "etcd")
-    time.sleep(6)
+    holds_for("one member of etcd is down", 6)
     hosts.untouched(before)
     hosts.lab.others["s2"].signal_all(signal.SIGKILL, "etcd")
     wait_until("nothing runs without etcd's quorum", lambda: not hosts.service.where() and not hosts.watch.holders(), 20, 0.05)
@@ -281,7 +281,8 @@ def test_config_change_on_a_full_etcd_completes_once_space_is_freed(hosts: Engin
     hosts.etcdctl("alarm disarm")
     # If etcd had already refused one of n2's own messages, n2 rejected the change instead of queueing it.
     if "then repeat the change" in said:
-        time.sleep(4 * RETRY_INTERVAL_S)  # n2 learns that etcd works again when it resends that message.
+        # n2 learns that etcd works again when it resends that message.
+        holds_for("n2 resends its refused message", 4 * RETRY_INTERVAL_S)
         hosts.lab.hosts["n2"].type("crm configure property batch-limit=9")
     wait_until("the change is made", lambda: "batch-limit=9" in hosts.lab.hosts["n3"].type("crm configure show"), 30, 0.5)
     assert hosts.settle() == before

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.lab_network import wait_until
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.engine_hosts import EngineHosts
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(180)]
@@ -27,7 +26,7 @@ def test_losing_an_idle_host_moves_no_resource_when_corosync_is_the_engine() -> 
         before = hosts.settle()
         hosts.fault()
         hosts.power_off(next(name for name in hosts.names if name not in before))
-        time.sleep(12)
+        holds_for("the idle host is off", 12)
         hosts.untouched(before)
 
 

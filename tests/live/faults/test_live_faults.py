@@ -21,6 +21,7 @@ from standfast.lab.engine_clusters import CONF_PATH, COROSYNC_CONF, KEY_BYTES, K
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 from standfast.lab.namespaces import ending_with_parent
 from standfast.lab.outage_measurements import Rig, delete_address
+from tests.live.rigs.durations import holds_for
 from tests.repeats import repeats
 
 pytestmark = pytest.mark.live
@@ -185,7 +186,8 @@ def test_killing_the_manager_causes_no_outage(cluster: Rig) -> None:
         os.kill(before[0], signal.SIGKILL)
         wait_until("a new manager", lambda: host.named("sf-manager") not in ([], before), 10)  # noqa: B023
         wait_until("both nodes online", cluster.stack.is_settled, 20)
-        time.sleep(LEASED_S)  # By now the address would have expired if it had not been adopted.
+        # By now the address would have expired if it had not been adopted.
+        holds_for("the host has the address", LEASED_S, lambda: cluster.watch.holders() == [host.name])
         undisturbed(cluster, start_s)
     said(cluster, host, "the manager died of signal SIGKILL")
 
@@ -213,9 +215,9 @@ def test_briefly_paused_engine_is_not_declared_down(cluster: Rig) -> None:
     views = [cluster.stack.log(host).read_text().count("engine.view") for host in hosts]
     for host in (*hosts, *hosts):
         host.signal_all(signal.SIGSTOP, "sf-engine")
-        time.sleep(0.9)
+        holds_for("the engine is paused", 0.9)
         host.signal_all(signal.SIGCONT, "sf-engine")
-        time.sleep(1.5)
+        holds_for("the engine runs again", 1.5)
     undisturbed(cluster, start_s)
     assert [cluster.stack.log(host).read_text().count("engine.view") for host in hosts] == views
     assert all("was not running for" in cluster.stack.log(host).read_text() for host in hosts)

@@ -18,6 +18,7 @@ import pytest
 from standfast.cib.journal import COMPACTION_THRESHOLD_BYTES_MIN
 from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
 from standfast.lab.play_cluster import PlayStack
+from tests.live.rigs.durations import holds_for
 
 CHANGES = int(os.environ.get("LIFE_CHANGES", "240"))
 PAUSE_S = float(os.environ.get("LIFE_PAUSE_S", "0.5"))
@@ -107,7 +108,7 @@ def test_long_running_cluster_leaks_no_memory_file_descriptors_or_files() -> Non
         seen: list[list[dict[str, Daemon]]] = []
         begun_s = time.monotonic()
         for number in range(1, CHANGES + 1):
-            time.sleep(max(0.0, begun_s + number * PAUSE_S - time.monotonic()))
+            holds_for("the next change is not due", max(0.0, begun_s + number * PAUSE_S - time.monotonic()))
             change(hosts[number // 8 % 2], number)
             if number % CUT_EVERY == 0:
                 cut(lab, stack, hosts[number // CUT_EVERY % 2].name, number)

@@ -13,6 +13,7 @@ import pytest
 
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.power_switch import Switch, start_with_fencing
 
 pytestmark = pytest.mark.live
@@ -74,8 +75,7 @@ def test_failing_fence_device_blocks_the_takeover_and_the_reason_is_shown(rig: R
     rig.lab.cut_power(holder.name)
     failed = "Failed Fencing Actions"
     wait_until("the failure is shown", lambda: failed in other.type("crm_mon -1 -r", check=False), 40, 0.5)
-    time.sleep(NO_TAKEOVER_S)
-    assert not other.holds(), "nothing starts before the lost node is fenced"
+    holds_for("nothing starts before the lost node is fenced", NO_TAKEOVER_S, lambda: not other.holds())
     status = other.type("crm_mon -1 -r")
     assert f"Node {holder.name}: UNCLEAN (offline)" in status
     assert "the switch does not answer" in status

@@ -9,6 +9,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import wait_until
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.shared_disk import Verdict, judge, shared_disk
 
 pytestmark = [
@@ -30,7 +31,7 @@ def test_fabric_fenced_node_regains_disk_access_only_after_a_restart() -> None:
         disk.lab.heal(lost)
         wait_until("the lost node learns that it was fenced", lambda: not host.named("sf-manager"), 30, 0.2)
         moved_s = time.time()
-        time.sleep(WATCHED_S)
+        holds_for("nobody else writes", WATCHED_S, lambda: {line.host for line in disk.lines(moved_s)} <= {holder})
         assert {line.host for line in disk.lines(moved_s)} == {holder}
         assert [(throw.action, throw.target) for throw in disk.thrown if throw.target == lost][-1] == ("off", lost)
 
@@ -54,6 +55,5 @@ def test_coordinator_node_whose_resource_fails_to_stop_is_fenced_exactly_once() 
         disk.wait_for_writer(40, not_on=first.name)
         (disk.folder / f"busy.{first.name}").unlink()
         wait_for_cluster(disk.lab.hosts.values())
-        time.sleep(WATCHED_S)
-        assert disk.shot() == [first.name]
+        holds_for("nobody else is fenced", WATCHED_S, lambda: disk.shot() == [first.name])
         assert judge(disk.lines()) == Verdict()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from types import SimpleNamespace
 
@@ -10,6 +9,7 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.power_switch import AGENT, MOUNT, Switch
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
@@ -67,7 +67,7 @@ def test_witness_is_never_fenced_and_decides_which_node_is(lab: Lab, switch: Swi
     one, two, third = lab.hosts.values()
     third.type("crm cluster join", stdin=one.type("crm cluster invite --witness").split()[-1])
     lab.silence(third.name)
-    time.sleep(FENCING_S)
+    holds_for("nobody is fenced", FENCING_S, lambda: switch.thrown_s == {})
     assert "is OFFLINE" in one.type("crm status")
     assert "third" in one.type("stonith_admin --reboot third", check=False)
     assert (switch.thrown_s, runs(one, "app")) == ({}, True)
@@ -83,14 +83,14 @@ def test_hosts_that_boot_without_hearing_each_other_do_not_fence_in_a_loop(lab: 
     one, two, _ = lab.hosts.values()
     lab.cut_power(one.name)
     wait_until("the peer takes over", lambda: runs(two, "app"), BACK_S)
-    time.sleep(2)  # It stores the fact that it runs alone in the background.
+    holds_for("the peer runs alone", 2)  # It stores the fact that it runs alone in the background.
     lab.cut_power(two.name)
     switch.thrown_s.clear()
     lab.part()
 
     boot(lab, switch, one)
     wait_until("its clones run", lambda: runs(one, "ha-vip-check") and runs(one, "cache"), BACK_S)
-    time.sleep(FENCING_S)
+    holds_for("nobody is fenced", FENCING_S, lambda: switch.thrown_s == {})
     assert (switch.thrown_s, runs(one, "app"), lab.holders()) == ({}, False, [])
 
     boot(lab, switch, two)
@@ -99,7 +99,7 @@ def test_hosts_that_boot_without_hearing_each_other_do_not_fence_in_a_loop(lab: 
 
     switch.thrown_s.clear()
     boot(lab, switch, one)
-    time.sleep(FENCING_S)
+    holds_for("nobody is fenced", FENCING_S, lambda: switch.thrown_s == {})
     assert (switch.thrown_s, runs(one, "app"), runs(two, "app"), lab.holders()) == ({}, False, True, [two.name])
 
     lab.part(healed=True)

@@ -15,6 +15,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Pacemaker, Stack
 from standfast.lab.lab_network import wait_until
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.shared_disk import SharedDisk, Verdict, judge, shared_disk
 
 pytestmark = [
@@ -29,14 +30,14 @@ BACK_S = 60.0
 
 def cable(disk: SharedDisk, holder: str) -> None:
     disk.lab.cut(holder)
-    time.sleep(7)
+    holds_for("the cable is cut", 7)
     disk.lab.heal(holder)
 
 
 def frozen(seconds: float) -> Callable[[SharedDisk, str], None]:
     def fault(disk: SharedDisk, holder: str) -> None:
         disk.lab.hosts[holder].signal_all(signal.SIGSTOP)
-        time.sleep(seconds)
+        holds_for("the holder is frozen", seconds)
         disk.lab.hosts[holder].signal_all(signal.SIGCONT)
 
     return fault
@@ -56,7 +57,7 @@ def stop_fails(disk: SharedDisk, holder: str) -> None:
 def device_is_down(disk: SharedDisk, holder: str) -> None:
     disk.mode(disk.agent, "down")
     killed(disk, holder)
-    time.sleep(12)
+    holds_for("the fence device is down", 12)
     assert disk.writer() == "", "nobody knows whether the lost host still writes"
     disk.mode(disk.agent)
     survivor = next(host for name, host in disk.lab.hosts.items() if name != holder)
@@ -77,12 +78,12 @@ def helper_dies(disk: SharedDisk, holder: str) -> None:
     killed(disk, holder)
     wait_until("a host has asked the device to fence", disk.delayed_hosts, 30)
     (helper,) = disk.delayed_hosts()
-    time.sleep(1)
+    holds_for("the agent still runs", 1, lambda: disk.lab.hosts[helper].named(disk.agent))
     assert disk.lab.hosts[helper].named(disk.agent), "the agent has ended too early"
     disk.may_be_shot.add(helper)
     disk.power_off(helper)
     disk.mode(disk.agent)
-    time.sleep(disk.boot_s)
+    holds_for("the host boots", disk.boot_s)
     disk.power_on(helper)
 
 
@@ -103,7 +104,7 @@ def check(disk: SharedDisk, fault: Callable[[SharedDisk, str], None]) -> None:
     disk.may_be_shot = {holder}
     fault(disk, holder)
     disk.wait_for_writer(BACK_S)
-    time.sleep(5)
+    holds_for("a second writer could show itself", 5)
     disk.wait_for_writer(BACK_S)
     assert judge(disk.lines()) == Verdict()
     assert set(disk.shot(since_s)) <= disk.may_be_shot, "a healthy host was cut off"
@@ -137,7 +138,7 @@ def test_only_one_of_two_partitioned_hosts_is_fenced() -> None:
         disk.lab.part()
         wait_until("one of them is cut off", lambda: disk.shot(since_s), 30)
         disk.lab.part(healed=True)
-        time.sleep(8)
+        holds_for("a second fencing could follow", 8)
         disk.wait_for_writer(BACK_S)
         assert disk.shot(since_s) == ["test-node-2"], "test-node-1 has the head start"
         assert judge(disk.lines()) == Verdict()

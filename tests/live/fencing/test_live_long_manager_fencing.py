@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 from pathlib import Path
 
 import pytest
 
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.power_switch import Switch, start_with_fencing
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
@@ -23,8 +23,7 @@ OBSERVATION_S = 10.0
 def test_node_is_fenced_only_if_its_dead_manager_is_not_restarted(rig: Rig, switch: Switch) -> None:
     holder, other = start_with_fencing(rig, switch)
     holder.signal_all(signal.SIGKILL, "sf-manager")
-    time.sleep(OBSERVATION_S)
-    assert switch.thrown_s == {}
+    holds_for("nobody is fenced", OBSERVATION_S, lambda: switch.thrown_s == {})
     assert rig.probe.wait_steady(20) == holder.name
 
     manager = holder.named("sf-manager")[0]

@@ -9,6 +9,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.lab_network import wait_until
 from tests.live.rigs.debian_sbd_hosts import missing, sbd_hosts
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.shared_disk import Verdict, judge
 
 pytestmark = [
@@ -28,7 +29,7 @@ PATIENT_LEASE_OVER_S = 10
 def test_the_service_of_a_crashed_host_is_back_within_15_s_in_a_fast_cluster(lost: str, other: str) -> None:
     with sbd_hosts(DEVICE, watchdog_s=4, msgwait_s=8) as disk:
         disk.lab.hosts[other].type("crm corosync set standfast.silence_floor_ms 375")
-        time.sleep(PATIENT_LEASE_OVER_S)
+        holds_for("the lease from before the change may be in force", PATIENT_LEASE_OVER_S)
         if disk.writer() != lost:
             disk.lab.hosts[other].type("crm --wait node standby; crm --wait node online")
         wait_until(f"{lost} writes", lambda: disk.writer() == lost, 30, 0.2)

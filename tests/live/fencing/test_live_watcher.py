@@ -14,6 +14,7 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, Lab, wait_until
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.watcher_hosts import THEIRS, FifoWatchdog, Watched, loop_device
 
 pytestmark = [
@@ -151,8 +152,7 @@ def test_missing_watchdog_device_is_armed_once_it_reappears(watched: Watched, di
     watched.watch(disk, "-P -P")
     watched.watchdog.close()
     watched.watchdog.path.unlink()
-    time.sleep(2)  # The watcher must survive two of its loops without the device.
-    assert watched.is_up()
+    holds_for("the watcher survives two of its loops without the device", 2, watched.is_up)
     watched.watchdog = FifoWatchdog(watched.watchdog.path)
     wait_until("it is fed", lambda: len(watched.watchdog.fed_s) > 2, 10, 0.1)
 
@@ -183,7 +183,7 @@ def test_sbd_watcher_keeps_feeding_the_watchdog_under_heavy_cpu_and_disk_load(wa
     write = f"dd if=/dev/zero of={disk}.$n bs=64k count=64 conv=fsync 2>/dev/null"
     for count, work in ((64, ":"), (4, write)):
         watched.host.type(f"for n in $(seq {count}); do n=$n timeout 12 sh -c 'while :; do {work}; done' & done >/dev/null 2>&1")
-    time.sleep(12)
+    holds_for("the host is under load", 12)
     assert watched.is_up()
     assert watched.watchdog.longest_gap_s() < 2.5
 

@@ -12,6 +12,7 @@ from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Lab, wait_until
 from tests.live.rigs.debian_sbd_hosts import MSGWAIT_S, WATCHDOG_S, SbdHosts, missing, sbd_hosts
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.live_faults import ThreeHosts
 from tests.live.rigs.shared_disk import Verdict, judge
 from tests.live.rigs.watcher_hosts import OURS, Watched
@@ -55,8 +56,7 @@ def test_sbd_resets_a_frozen_host_but_not_hosts_that_lose_only_the_sbd_disk() ->
 
         disk.resets.clear()
         subprocess.run(["dd", "if=/dev/zero", f"of={disk.messages}", "count=1", "oflag=direct", "status=none"], check=True)
-        time.sleep(2 * MSGWAIT_S)
-        assert disk.resets == []
+        holds_for("no host is reset", 2 * MSGWAIT_S, lambda: disk.resets == [])
         assert disk.writer() == other
         lost_s = time.time()
         disk.power_off(lost)
@@ -76,10 +76,10 @@ def test_diskless_sbd_resets_only_the_isolated_host() -> None:
                 each.watch("")
             stack.boot()
             stack.configure()
-            time.sleep(3)
+            stack.wait_until_ready()
             for process in ("sf-manager", "sf-engine"):  # Each daemon restarts before the watchdog expires.
                 lab.hosts[names[1]].signal_all(signal.SIGKILL, process)
-                time.sleep(5)
+                holds_for("no host is reset", 5, lambda: all(each.is_up() for each in watched.values()))
             assert [each.is_up() for each in watched.values()] == [True, True, True]
             cut_s = time.monotonic()
             lab.silence(names[2])

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from standfast.lab.lab_network import Host, wait_until
 from tests.live.guides.guide_cluster import SETTLE_S_MAX, GuideCluster
+from tests.live.rigs.durations import holds_for
 
 PAUSE_OF_TOKEN = 0.9
 AFTERMATH_S = 5
@@ -42,14 +43,14 @@ def pause_of_holder(cluster: GuideCluster, holder: Host) -> None:
     fenced = len(cluster.hardware.fenced)
     token_s = cluster.guide.token_ms / 1000
     cluster.hardware.pause(holder, PAUSE_OF_TOKEN * token_s)
-    time.sleep(AFTERMATH_S + token_s)  # Corosync needs half a token to trust its links again.
+    holds_for("the host runs again", AFTERMATH_S + token_s)  # Corosync needs half a token to trust its links again.
     if holder.name in cluster.hardware.fenced[fenced:]:
         _reboot_after_takeover(cluster, holder)
 
 
 def autoremove(cluster: GuideCluster, _holder: Host) -> None:
     print(f"{cluster.guide.name}: apt removes {cluster.autoremove() or 'nothing'}")
-    time.sleep(MONITORS_S)
+    holds_for("the monitors run without the removed packages", MONITORS_S)
 
 
 def power_cut(cluster: GuideCluster, holder: Host) -> None:
@@ -83,7 +84,7 @@ def loss_by(cluster: GuideCluster, fault: Callable[[GuideCluster, Host], object]
 
     fault(cluster, holder)
     cluster.settle()
-    time.sleep(AFTERMATH_S)
+    holds_for("the cluster is settled", AFTERMATH_S)
     assert cluster.conflicts() == []
     return Loss(
         fenced=["holder" if name == holder.name else "standby" for name in cluster.hardware.fenced[fenced:]],
@@ -116,6 +117,6 @@ def _wait_for_takeover(cluster: GuideCluster, lost: Host) -> None:
 def _reboot_after_takeover(cluster: GuideCluster, lost: Host) -> None:
     _wait_for_takeover(cluster, lost)
     cluster.hardware.power_off(lost)
-    time.sleep(AFTERMATH_S)
+    holds_for("the host is off", AFTERMATH_S)
     cluster.hardware.power_on(lost)
     cluster.boot(lost)

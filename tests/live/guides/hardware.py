@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import signal
 import subprocess
 import threading
 import time
@@ -44,11 +43,7 @@ class Hardware:
 
     def power_off(self, host: Host) -> None:
         self._powered_off.add(host.name)
-        self._connect(host, is_connected=False)
-        host.signal_all(signal.SIGSTOP)  # Otherwise a process could react to the death of another.
-        for _ in range(5):  # Repeat, to catch processes that were just being forked.
-            host.signal_all(signal.SIGKILL)
-            time.sleep(0.01)
+        self._lab.cut_power(host.name)
         self._delete_claims(host)
 
     def power_on(self, host: Host) -> None:
@@ -58,7 +53,7 @@ class Hardware:
             "ip -4 -o addr | awk '$4 ~ /^172.16.0.10[01]\\// { print $4, \"dev\", $2 }' | xargs -rL1 ip addr del"
         )
         (self._lab.folder / f"{host.name}.off").unlink(missing_ok=True)
-        self._connect(host, is_connected=True)
+        self._lab.restore_power(host.name)
         self._powered_off.discard(host.name)
 
     def pause(self, host: Host, duration_s: float) -> None:
@@ -78,10 +73,6 @@ class Hardware:
     def _delete_claims(self, host: Host) -> None:
         for claim in self._lab.folder.glob(f"claims/*.{host.name}"):
             claim.unlink(missing_ok=True)
-
-    def _connect(self, host: Host, *, is_connected: bool) -> None:
-        for network in range(1 + len(host.further)):
-            subprocess.run(self._port_command(host, network, is_connected=is_connected), check=True)
 
     def _port_command(self, host: Host, network: int, *, is_connected: bool) -> list[str]:
         """Return the command that makes a switch forward or drop the host's traffic."""

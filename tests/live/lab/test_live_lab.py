@@ -5,7 +5,6 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from standfast.lab.cluster_stacks import Standfast, wait_for_cluster
 from standfast.lab.engine_clusters import LOG_PATH, NAMES
 from standfast.lab.lab_network import Lab, is_possible, wait_until
 from tests.live.rigs import failure_evidence
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.skipif(not is_possible(), reason="network namespaces need root")]
 
@@ -33,7 +33,7 @@ def test_host_runs_no_more_code_while_its_processes_are_killed(monkeypatch: pyte
 
     def kill_on_a_busy_machine(pid: int, sign: int) -> None:
         kill(pid, sign)
-        time.sleep(0.2)
+        holds_for("the killing process gets no processor", 0.2)
 
     with Lab(["one"]) as lab:
         host, log = lab.hosts["one"], lab.folder / "child.out"

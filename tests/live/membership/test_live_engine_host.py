@@ -12,9 +12,10 @@ import pytest
 from standfast.engine.engine_effects import DatagramReceived, EngineInput, PortUnreachable
 from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.engine_clusters import COROSYNC_CONF
-from standfast.lab.lab_network import Lab, is_possible
+from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
 from standfast.runtime.engine import engine_process
 from standfast.runtime.engine.engine_process import EngineProcessRunner
+from tests.live.rigs.durations import holds_for
 
 pytestmark = pytest.mark.live
 
@@ -67,6 +68,10 @@ def test_datagram_queued_behind_a_port_unreachable_error_is_still_read() -> None
         each.close()
 
 
+def unreachable_errors(host: Host) -> int:
+    return int(host.run(["nstat", "-asz", "IcmpInDestUnreachs"]).stdout.split()[2])
+
+
 @pytest.mark.timed
 @pytest.mark.skipif(not is_possible(), reason="needs root, in a user namespace at least")
 @pytest.mark.thorough
@@ -80,7 +85,9 @@ def test_engine_does_not_spin_on_the_cpu_while_a_peer_is_unreachable(tmp_path: P
             host.start(["standfast", "node"], tmp_path / f"{host.name}.log")
         wait_for_cluster([one, two])
         lab.cut("test-node-2")
-        time.sleep(4)  # ARP gives up after three seconds
+        one.run(["ip", "neigh", "flush", "dev", "eth0"])  # Otherwise the kernel trusts the peer's MAC for up to a minute.
+        errors_before = unreachable_errors(one)
+        wait_until("ARP gives up", lambda: unreachable_errors(one) > errors_before, 20, 0.2)
         pid = next(p for p in one.processes() if Path(f"/proc/{p}/comm").read_text().strip() == "sf-engine")
 
         def used_s() -> float:
@@ -88,5 +95,5 @@ def test_engine_does_not_spin_on_the_cpu_while_a_peer_is_unreachable(tmp_path: P
             return (int(fields[11]) + int(fields[12])) / 100
 
         before_s = used_s()
-        time.sleep(4)
+        holds_for("the peer is unreachable", 4)
         assert used_s() - before_s < 1.0, "the engine spins"

@@ -13,6 +13,7 @@ from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs.counted_service import CONFIGURE, SERVICE, is_told_running, starts
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.live_faults import write_for_three
 from tests.live.rigs.separate_daemons import Daemons, Units
 
@@ -77,7 +78,7 @@ def test_engine_restart_moves_neither_the_address_nor_a_service(daemons: tuple[R
     ):
         since_s = time.monotonic()
         stack.restart_engine(host, sign, away_s)
-        time.sleep(AFTER_S)
+        holds_for("the address stays up", AFTER_S, lambda: rig.watch.holders() == [holder.name])
         wait_until("all nodes online", stack.is_settled, 30)
         case = f"{sign.name} on {host.name}, away for {away_s} s"
         assert rig.probe.served_by(since_s) == [holder.name], case
@@ -102,11 +103,11 @@ def test_slow_restart_of_engine_or_keeper_does_not_move_the_address(daemons: tup
             former = holder.named(f"sf-{daemon}")
             holder.signal_all(signal.SIGKILL, f"sf-{killed}")
             if away_s:
-                time.sleep(away_s)
+                holds_for("the daemon's supervisor is away", away_s)
                 assert holder.named(f"sf-{daemon}") == former, "it works until another one is loaded"
                 stack.start(holder, daemon, -15)
             wait_until("another one", lambda: holder.named(f"sf-{daemon}") not in ([], former), 20)  # noqa: B023
-            time.sleep(AFTER_S)
+            holds_for("the address stays up", AFTER_S, lambda: rig.watch.holders() == [holder.name])
             wait_until("all nodes online", stack.is_settled, 30)
             case = f"{killed} killed"
             assert len(holder.named(f"sf-{daemon}")) == 1, case
@@ -127,8 +128,7 @@ def test_last_of_two_nodes_keeps_quorum_across_an_engine_restart(daemons: tuple[
 
     since_s = time.monotonic()
     stack.restart_engine(holder, signal.SIGKILL, 0.1)
-    time.sleep(AFTER_S)
-    assert rig.watch.lost_s(holder.name, since_s) is None
+    holds_for("the address stays up", AFTER_S, lambda: rig.watch.lost_s(holder.name, since_s) is None)
     assert "partition with quorum" in holder.type("crm_mon -1")
 
 
@@ -141,8 +141,7 @@ def test_stopping_manager_exits_only_after_the_unit_of_its_engine(daemons: tuple
     host.signal_all(signal.SIGSTOP, "sf-engine-start")
     host.signal_all(signal.SIGTERM, "sf-manager")
     wait_until("the engine has left", lambda: not host.named("sf-engine"), 30)
-    time.sleep(1)  # A manager that did not wait would have exited by now.
-    assert host.named("sf-manager")
+    holds_for("the manager waits", 1, lambda: host.named("sf-manager"))  # A manager that did not wait would have exited by now.
 
     host.signal_all(signal.SIGCONT)
     wait_until("the manager has exited", lambda: not host.named("sf-manager"), 30)
@@ -175,7 +174,7 @@ def test_service_stops_before_the_takeover_if_the_engine_of_a_cut_off_host_dies(
         stack.wait_until_ready()
 
         lab.silence(holder.name)
-        time.sleep(2.5)  # The engine has not declared its peers down yet.
+        holds_for("the host is silent", 2.5)  # The engine has not declared its peers down yet.
         assert runs_service(holder)
         holder.signal_all(signal.SIGKILL, "sf-engine")
 

@@ -18,6 +18,7 @@ from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from standfast.runtime.engine.corosync_conf_reload import RESTART_ALL_NODES_REMEDY
 from tests.live.rigs.counted_service import CONFIGURE, SERVICE, is_told_running, starts
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.power_switch import CONFIGURATION, Switch
 from tests.live.rigs.separate_daemons import Units
 
@@ -115,7 +116,7 @@ def test_restart_of_one_engine_at_a_time_gets_nobody_fenced_either(rig: Rig, swi
     rig.stack.restart_engine_unit(standby)
     assert manager.wait(30) == 75, "the unit starts the manager again after this exit code"
     rig.stack.start(standby, "manager", -15)
-    time.sleep(FENCING_S)
+    holds_for("the standby runs alone", FENCING_S)
     assert "WITHOUT quorum" in standby.type("crm_mon -1")
 
     rig.stack.restart_engine_unit(holder)

@@ -19,6 +19,7 @@ from standfast.lab.cluster_stacks import OnCorosync, Standfast
 from standfast.lab.lab_network import Host, is_possible, wait_until
 from tests.live.rigs import debian_sbd_hosts
 from tests.live.rigs.debian_sbd_hosts import SbdHosts
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.shared_disk import SharedDisk, Verdict, judge, shared_disk
 
 pytestmark = [
@@ -96,7 +97,7 @@ def fenced(disk: SharedDisk) -> list[tuple[float, str]]:
 
 def silence(disk: SharedDisk, host: Host) -> None:
     disk.lab.silence(host.name)
-    time.sleep(SHORTER_S)
+    holds_for("the host is silent", SHORTER_S)
     disk.lab.hear(host.name)
 
 
@@ -105,7 +106,7 @@ def stall_daemons(_disk: SharedDisk, host: Host) -> None:
     for sign in (signal.SIGSTOP, signal.SIGCONT):
         for name in ("corosync", "sf-engine", "sf-manager", "sf-keeper"):
             host.signal_all(sign, name)
-        time.sleep(SHORTER_S if sign == signal.SIGSTOP else 0)
+        holds_for("the daemons are stalled", SHORTER_S if sign == signal.SIGSTOP else 0)
 
 
 @pytest.mark.parametrize("disk", CLUSTERS, indirect=True)
@@ -119,8 +120,7 @@ def test_host_is_fenced_only_if_its_silence_exceeds_the_token_timeout(disk: Shar
 
     for fault, host in itertools.product(faults, (standby, holder)):
         fault(disk, host)
-        time.sleep(TOKEN_S / 2)
-        assert fenced(disk) == []
+        holds_for("nobody is fenced", TOKEN_S / 2, lambda: fenced(disk) == [])
         assert len({line.session for line in disk.lines()}) == 1
         assert (watch.holders(), watch.lost_s(holder.name, since_s)) == ([holder.name], None)
 
@@ -147,6 +147,6 @@ def test_service_never_runs_twice_when_corosync_is_terminated_on_its_node() -> N
 
         holder.signal_all(signal.SIGTERM, "corosync")
         disk.wait_for_writer(TAKEOVER_S_MAX, not_on=holder.name)
-        time.sleep(2)
+        holds_for("a second writer could show itself", 2)
         assert judge(disk.lines()) == Verdict()
         assert not holder.holds()

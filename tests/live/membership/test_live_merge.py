@@ -13,6 +13,7 @@ from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 
 pytestmark = pytest.mark.live
 
@@ -63,7 +64,7 @@ def test_config_changes_made_while_the_active_host_is_frozen_are_kept(pair: Rig)
         begun_s = time.monotonic()
         assert pair.probe.wait_steady(20, not_from=frozen.name)
         other.type(f"crm configure primitive {name} ocf:heartbeat:Dummy")
-        time.sleep(max(0.0, FROZEN_S - (time.monotonic() - begun_s)))
+        holds_for("the host is frozen", max(0.0, FROZEN_S - (time.monotonic() - begun_s)))
         frozen.signal_all(signal.SIGCONT)
         returned(pair)
     for host in pair.lab.hosts.values():

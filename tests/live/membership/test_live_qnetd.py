@@ -12,6 +12,7 @@ from standfast.lab import lab_network
 from standfast.lab.engine_clusters import CONF_PATH
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.qnetd_stack import WithQnetd
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(400)]
@@ -76,14 +77,14 @@ def test_holder_keeps_the_address_in_a_partition_with_qnetd(parted: Parted) -> N
             rig.stack.unmove()
         start_s = parted.fault_s()
         parted.lab.part()
-        time.sleep(5)
+        holds_for("the holder keeps the address", 5, lambda name=name: rig.watch.holders() == [name])
         assert parted.one_has_it(start_s) == name
         assert (rig.probe.outage_s(start_s) or 0) < GAP_S
         assert "partition with quorum" in host.type("crm_mon -1")
         other = next(one for one in parted.lab.hosts.values() if one is not host)
         assert "partition WITHOUT quorum" in other.type("crm_mon -1")
         parted.meet()
-        time.sleep(2)
+        holds_for("the holder keeps the address", 2, lambda name=name: rig.watch.holders() == [name])
         assert parted.one_has_it(start_s) == name
 
 
@@ -93,11 +94,11 @@ def test_qnetd_lets_the_standby_take_over_when_the_address_holder_goes_silent(pa
     took_s = []
     for _ in range(3):
         holder = parted.settle()
-        time.sleep(JUST_CONNECTED_S)
+        holds_for("both nodes are connected to qnetd", JUST_CONNECTED_S)
         start_s = parted.fault_s()
         parted.lab.silence(holder)
         wait_until("the other serves", lambda holder=holder: holder not in rig_holders(parted), 10)
-        time.sleep(2)
+        holds_for("the old holder is silent", 2)
         assert parted.one_has_it(start_s) != holder
         took_s.append(parted.rig.probe.outage_s(start_s) or 0)
         parted.meet()
@@ -113,17 +114,21 @@ def rig_holders(parted: Parted) -> list[str]:
 @pytest.mark.thorough
 def test_survivor_keeps_serving_while_qnetd_restarts_or_pauses(parted: Parted) -> None:
     holder = parted.settle()
+
+    def has_it() -> bool:
+        return parted.rig.watch.holders() == [holder]
+
     parted.lab.silence(next(name for name in parted.lab.hosts if name != holder))
-    time.sleep(4)
+    holds_for("the survivor keeps the address", 4, has_it)
     start_s = parted.fault_s()
     parted.stack.stop_server()
-    time.sleep(1)
+    holds_for("the survivor keeps the address without qnetd", 1, has_it)
     parted.stack.start_server()
-    time.sleep(3)
+    holds_for("the survivor keeps the address with the new qnetd", 3, has_it)
     parted.stack.signal_server(signal.SIGSTOP)
-    time.sleep(5)
+    holds_for("the survivor keeps the address while qnetd is paused", 5, has_it)
     parted.stack.signal_server(signal.SIGCONT)
-    time.sleep(3)
+    holds_for("the survivor keeps the address after the pause", 3, has_it)
     assert parted.one_has_it(start_s) == holder
     assert (parted.rig.probe.outage_s(start_s) or 0) < GAP_S
     parted.meet()
@@ -138,7 +143,7 @@ def test_slow_qnetd_still_gives_its_vote_to_the_node_that_holds_the_address(part
     while time.monotonic() < start_s + 6:  # Let qnetd run for only a tenth of the time.
         for sign, for_s in ((signal.SIGSTOP, 0.36), (signal.SIGCONT, 0.04)):
             parted.stack.signal_server(sign)
-            time.sleep(for_s)
+            holds_for("qnetd is paused or runs", for_s)
     assert parted.one_has_it(start_s) == holder
     assert (parted.rig.probe.outage_s(start_s) or 0) < GAP_S
     parted.meet()
@@ -151,12 +156,12 @@ def test_holder_that_is_back_from_a_blip_before_its_peer_restarts_nothing(parted
     host = parted.lab.hosts[holder]
     host.type("crm configure primitive db ocf:heartbeat:Dummy params state=/run/db meta target-role=Stopped")
     host.type(f"crm configure location db-here db inf: {holder}; crm --wait resource start db; echo first > /run/db")
-    time.sleep(JUST_CONNECTED_S)
+    holds_for("both nodes are connected to qnetd", JUST_CONNECTED_S)
     for name in parted.lab.hosts:
         parted.lab.silence(name)
-    time.sleep(4.2)
+    holds_for("both nodes are silent", 4.2)
     parted.lab.hear(holder)
-    time.sleep(6)
+    holds_for("only the holder is back", 6)
     state, holders = host.type("cat /run/db || true"), parted.rig.watch.holders()
     parted.meet()
     host.type("crm --wait resource stop db; crm configure delete db")
@@ -168,17 +173,17 @@ def test_while_qnetd_is_down_the_address_stays_up_until_the_hosts_are_partitione
     holder = parted.settle()
     start_s = parted.fault_s()
     parted.stack.stop_server()
-    time.sleep(3)
+    holds_for("the holder keeps the address", 3, lambda: parted.rig.watch.holders() == [holder])
     assert parted.one_has_it(start_s) == holder
     assert "Connect failed" in parted.lab.hosts[holder].type("corosync-qdevice-tool -s")
     parted.lab.part()
     wait_until("both let go", lambda: not parted.rig.watch.holders(), 6)
     parted.stack.start_server()
     wait_until("the server is back: one takes it", parted.rig.watch.holders, 30)
-    time.sleep(2)
+    holds_for("the nodes are partitioned", 2)
     parted.one_has_it(start_s)
     parted.meet()
-    time.sleep(2)
+    holds_for("the nodes are one cluster", 2)
     parted.one_has_it(start_s)
 
 
@@ -205,7 +210,7 @@ def test_qnetd_is_removed_and_added_by_a_reload_and_then_decides_a_partition(par
     wait_until("the nodes have disconnected", lambda: not server.type("ss -Htn state established sport = 5403"), 20, 0.2)
     reload(with_device, 3)
     holder = parted.settle()
-    time.sleep(JUST_CONNECTED_S)
+    holds_for("both nodes are connected to qnetd", JUST_CONNECTED_S)
     parted.lab.part()
     other = next(host for host in hosts if host.name != holder)
     wait_until("the standby has no quorum", lambda: "partition WITHOUT quorum" in other.type("crm_mon -1"), 30, 0.2)

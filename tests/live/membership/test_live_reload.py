@@ -9,6 +9,7 @@ import pytest
 from standfast.lab.engine_clusters import CONF_PATH
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough]
 
@@ -45,7 +46,11 @@ def test_new_token_timeout_is_applied_on_both_nodes_or_on_neither(cluster: Rig) 
     for host in (one, two):
         wait_until("it goes by it", lambda: "= 2345" in host.type(TOKEN), 5)  # noqa: B023
     assert "matches the running configuration" in one.type("corosync-cfgtool -R")
-    time.sleep(2)
+    holds_for(
+        "the views are unchanged",
+        2,
+        lambda: [cluster.stack.log(host).read_text().count(": view ") for host in (one, two)] == views,
+    )
     outage_s = cluster.probe.outage_s(start_s)
     assert outage_s is not None
     assert outage_s < 0.5

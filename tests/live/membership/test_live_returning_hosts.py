@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -11,6 +10,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Keepalived, Standfast, wait_for_cluster
 from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
+from tests.live.rigs.durations import holds_for
 
 pytestmark = pytest.mark.live
 
@@ -86,7 +86,7 @@ def test_after_split_brain_the_service_stays_on_the_host_that_clients_reached(la
     wait_until("both run it", lambda: started_at(other), 20, 0.1)
     assert lab.probe().wait_steady(30) == keeps.name
     before = started_at(keeps)
-    time.sleep(SERVED_S)
+    holds_for("the client reaches only one of the holders", SERVED_S)
     lab.hear(silent.name)
     wait_until("one copy is left", lambda: not (started_at(other) and started_at(holder)), 40, 0.2)
     wait_for_cluster(lab.hosts.values())

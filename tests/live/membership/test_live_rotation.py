@@ -9,6 +9,7 @@ import pytest
 from standfast.lab.engine_clusters import KEY_PATH
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough]
 
@@ -24,7 +25,7 @@ def test_key_rotation_causes_no_outage_and_no_view_change(cluster: Rig) -> None:
     assert "Created " in one.type("crm cluster rotate-key begin")
     new = one.read_bytes(KEY_PATH + ".next")
     assert new != one.read_bytes(KEY_PATH)
-    time.sleep(2)
+    holds_for("only one node has the next key", 2)
     assert "The next key is still missing on: 172.16.0.20" in one.type("crm cluster rotate-key status")
     refused = one.type("crm cluster rotate-key finish", check=False)
     assert "not seen with the next key yet: 172.16.0.20" in refused
@@ -36,7 +37,7 @@ def test_key_rotation_causes_no_outage_and_no_view_change(cluster: Rig) -> None:
     for host in (two, one):
         assert "uses only the new key" in host.type("crm cluster rotate-key finish")
         assert host.read_bytes(KEY_PATH) == new
-    time.sleep(2)
+    holds_for("both nodes use only the new key", 2)
     assert "One key is in use" in two.type("crm cluster rotate-key")
     outage_s = cluster.probe.outage_s(start_s)
     assert outage_s is not None

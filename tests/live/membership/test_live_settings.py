@@ -13,6 +13,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import online, wait_for_cluster
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.slow]
 
@@ -94,7 +95,8 @@ def test_lease_ms_setting_keeps_the_address_up_while_the_engine_hangs() -> None:
         watch = lab.watch()
 
         host.signal_all(signal.SIGSTOP, "sf-engine")
-        time.sleep(3.0)  # With the default, the keeper drops the address after 1.75 s.
+        # With the default, the keeper drops the address after 1.75 s.
+        holds_for("the address stays up", 3.0, lambda: watch.lost_s("one", 0) is None)
 
         assert watch.lost_s("one", 0) is None
         assert host.holds()

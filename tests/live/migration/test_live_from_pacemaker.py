@@ -11,6 +11,7 @@ import pytest
 
 from standfast.lab.engine_clusters import KEY_PATH
 from standfast.lab.lab_network import VIP, Host, Lab, is_possible, wait_until
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.migration_commands import MIGRATE, MOVE_S_MAX, begin, check, finish, is_serving, output
 
 pytestmark = [
@@ -50,7 +51,7 @@ def test_running_cluster_moves_from_pacemaker_and_back_without_an_outage(lab: La
     states = service_states(lab)
     assert all("Stateful-db" in each for each in states)
     probe = lab.probe()
-    time.sleep(0.5)
+    assert probe.wait_steady(20)
     since_s = time.monotonic()
 
     # A node without a key is refused, and neither the check nor the refusal changes the CIB.
@@ -81,7 +82,7 @@ def test_running_cluster_moves_from_pacemaker_and_back_without_an_outage(lab: La
     # On the way back the holder stays behind without quorum for longer than its lease.
     first = begin(lab, other, "--back")
     wait_until("the first node is back", lambda: other.named("pacemakerd"), 60, 0.2)
-    time.sleep(3)
+    holds_for("only one node is back on Pacemaker", 3)
     finish(lab, first, begin(lab, holder, "--back"))
     holder.type("crm_resource --wait")
     assert is_serving(holder.type("crm_mon -1"))
@@ -100,7 +101,7 @@ def test_migration_from_pacemaker_can_be_undone_after_only_one_node_has_switched
     holder = lab.hosts[lab.holders()[0]]
     states = service_states(lab)
     probe = lab.probe()
-    time.sleep(0.5)
+    assert probe.wait_steady(20)
     since_s = time.monotonic()
 
     assert begin(lab, holder, "--timeout", "3").wait(MOVE_S_MAX) == 124

@@ -12,6 +12,7 @@ import pytest
 
 from standfast.lab.lab_network import VIP, is_possible, wait_until
 from tests.live.rigs import keepalived_pairs as pairs
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [
     pytest.mark.live,
@@ -37,8 +38,7 @@ def test_running_keepalived_pair_is_migrated_from_its_backup_host() -> None:
         pair.load_imported(backup)
         for host in (backup, holder):  # in the order that the import's instructions give
             pair.end_keepalived(host)
-        time.sleep(2)
-        assert pair.lab.holders() == [holder.name]
+        holds_for("the holder keeps the address", 2, lambda: pair.lab.holders() == [holder.name])
         assert probe.served_by(since_s) == [holder.name]
         gap_s = probe.outage_s(since_s)
         assert gap_s is not None
@@ -65,8 +65,7 @@ def test_migration_calls_no_notify_script_with_stop_and_can_be_rolled_back() -> 
             wait_until("keepalived reloads", lambda log=log: "Reloading\n" in log.read_text(), 20, 0.1)
         for host in (backup, holder):
             pair.end_keepalived(host)
-        time.sleep(1)
-        assert holder.read(pairs.TOLD).split()[-2] == "MASTER"
+        holds_for("the last notification is MASTER", 1, lambda: holder.read(pairs.TOLD).split()[-2] == "MASTER")
 
         probe = pair.lab.probe()
         assert probe.wait_steady(20) == holder.name
@@ -76,7 +75,7 @@ def test_migration_calls_no_notify_script_with_stop_and_can_be_rolled_back() -> 
             host.type("crm cluster stop")
         assert "valid_lft forever" in holder.type(f"ip address show to {VIP}"), "the address must outlive Standfast"
         pair.run_master_then_backup()
-        time.sleep(2)
+        holds_for("the holder keeps the address", 2, lambda: pair.lab.holders() == [holder.name])
         print(f"longest gap of the rollback: {probe.outage_s(since_s)} s")
         assert pair.lab.holders() == [holder.name]
         assert probe.served_by(since_s) == [holder.name]

@@ -10,6 +10,7 @@ import pytest
 
 from standfast.lab.lab_network import VIP, Host, is_possible, wait_until
 from tests.live.rigs import keepalived_pairs as pairs
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [
     pytest.mark.live,
@@ -54,7 +55,7 @@ def test_outage_after_a_service_dies_is_shorter_than_with_keepalived() -> None:
                 phase_s = CHECK_INTERVAL_S * number / ROUNDS
                 for name, pair in stacks.items():
                     wait_until(f"{name} serves, and nothing moves", partial(clients[name].served_by, SETTLED_S), 60, 0.1)
-                    time.sleep((phase_s - time.monotonic()) % CHECK_INTERVAL_S)
+                    holds_for("the chosen phase of the check has not come", (phase_s - time.monotonic()) % CHECK_INTERVAL_S)
                     host = pair.lab.hosts[pair.lab.holders()[0]]
                     gaps[name].append(clients[name].back_s(pairs.kill_haproxy(host)))
                     start_web(host)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
 from tests.live.rigs import earlier_release
 from tests.live.rigs.clean_stop import stop_nodes
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(400)]
 
@@ -102,8 +102,7 @@ def test_upgraded_host_waits_while_its_peer_runs_an_unsupported_release(commit: 
         one, two = pair.one, pair.two
         pair.install(one, lab_network.path_of_commands())
         wait_until("it says why", lambda: f"it runs {release}" in one.type("crm status", check=False), 30, 0.5)
-        time.sleep(10)
-        assert not one.type(STATE, check=False).startswith("/run")
+        holds_for("the upgraded host starts nothing", 10, lambda: not one.type(STATE, check=False).startswith("/run"))
         assert two.type(STATE).startswith("/run")
         pair.install(two, lab_network.path_of_commands())
         wait_until("all are online", pair.stack.is_settled, 60, 0.2)

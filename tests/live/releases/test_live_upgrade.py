@@ -19,6 +19,7 @@ from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
 from tests.live.rigs import earlier_release
 from tests.live.rigs.clean_stop import stop_nodes
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 
@@ -104,7 +105,7 @@ class Upgrade:
 
     def check(self) -> None:
         """Assert that every host has all acknowledged changes, and that the client saw only the outages of planned moves."""
-        time.sleep(1)
+        holds_for("the upgraded cluster takes changes", 1)
         wait_until("enough changes are confirmed", lambda: len(self.confirmed) > 5, 30)
         self._is_over.set()
         self._writer.join()
@@ -148,7 +149,7 @@ def test_address_stays_served_if_each_rolling_upgrade_step_stops_the_address_hol
         cluster.settle()
         assert cluster.level(host) == (cluster.old_level if turn < 2 else NEWEST_PROTOCOL_LEVEL)
         if turn == 1:
-            time.sleep(MIXED_S)
+            holds_for("the cluster runs two releases", MIXED_S)
     cluster.check()
 
 

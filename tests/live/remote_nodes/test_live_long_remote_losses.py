@@ -14,6 +14,7 @@ from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs import remote_hosts
+from tests.live.rigs.durations import holds_for
 from tests.live.rigs.power_switch import AGENT, MOUNT, Switch
 
 pytestmark = [
@@ -130,7 +131,7 @@ def test_without_fencing_a_service_fails_over_from_a_lost_remote_node_and_back(f
     first = configure(far)
     frozen_s = lost(far, first, far.freeze, 90)
     assert "no answer" in first.type("crm_mon -1")
-    time.sleep(12)
+    holds_for("the remote host is frozen", 12)
     assert runs(first, *far.rig.lab.hosts), "a kernel that takes connections is no daemon"
     far.thaw()
     wait_until("it is back, and stopped elsewhere", partial(runs, first, "far"), 60, 0.2)
@@ -151,8 +152,7 @@ def test_lost_remote_node_is_fenced_once_and_its_service_moves_at_once(far: Far,
         moved_s = lost(far, first, fault, 60)
         thrown_s = switch.thrown_s["far"]
         print(f"measured {fault.__name__}_fenced_s: {thrown_s - begun_s:.1f} served_s: {moved_s:.1f}")
-        time.sleep(15)
-        assert switch.thrown_s == {"far": thrown_s}, "a host that boots is let be"
+        holds_for("a host that boots is let be", 15, lambda thrown_s=thrown_s: switch.thrown_s == {"far": thrown_s})
         far.boot()
         wait_until("it is back by itself", partial(runs, first, "far"), 60, 0.2)
 

@@ -13,6 +13,7 @@ from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs import remote_hosts
+from tests.live.rigs.durations import holds_for
 
 pytestmark = pytest.mark.live
 
@@ -85,10 +86,9 @@ def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remo
 
     earlier_losses = losses_told(other)  # The daemon's restart is one, if the dead member has passed it on.
     rig.lab.silence("far")
-    time.sleep(4)
+    holds_for("the remote host is silent", 4)
     rig.lab.hear("far")
-    time.sleep(2)
-    assert losses_told(other) == earlier_losses, "a blip is ridden out"
+    holds_for("a blip is ridden out", 2, lambda: losses_told(other) == earlier_losses)
 
     cut_s = time.monotonic()
     rig.lab.cut("far")

@@ -121,14 +121,16 @@ class DatabaseCluster:
         return self._back(self._cut, since_s)
 
     def power_off(self, name: str) -> None:
-        """Kill all processes of the host. If another host has the address, wait until the client writes again."""
-        self.stack.kill_all(self.host(name))
+        """Cut the host's power. If another host has the address, wait until the client writes again."""
+        self.lab.cut_power(name)
         if set(self.lab.holders(ADDRESS)) - {name}:
             self._writes(time.monotonic() + 1, time.monotonic())
 
     def power_on(self) -> None:
         """Boot all hosts after a complete outage, and wait until the client writes."""
         since_s = time.monotonic()
+        for name in self.lab.hosts:
+            self.lab.restore_power(name)
         self.stack.boot()
         self._writes(since_s, since_s)
 

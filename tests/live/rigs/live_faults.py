@@ -314,7 +314,8 @@ def _kill(name: str) -> Callable[[Storm, Host, Fault], None]:
 
 
 def _kill_all(_: Storm, host: Host, __: Fault) -> None:
-    host.signal_all(signal.SIGKILL)
+    """Kill the daemons only. Unlike after a power cut, the kernel keeps the address until its lease ends."""
+    host.kill_all()
 
 
 def _boot(storm: Storm, host: Host, _: Fault) -> None:

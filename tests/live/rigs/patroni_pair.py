@@ -217,14 +217,8 @@ class PatroniPair:
 
     # ---- faults and operations ------------------------------------------------------------------------------------------
 
-    def power_off(self, host: Host) -> None:
-        self.lab.cut(host.name)
-        host.signal_all(signal.SIGKILL)
-        host.run(["ip", "addr", "flush", "dev", "eth0"])
-        host.run(["ip", "addr", "add", f"{host.address}/24", "brd", "+", "dev", "eth0"])
-
     def power_on(self, host: Host) -> None:
-        self.lab.heal(host.name)
+        self.lab.restore_power(host.name)
         host.type("rm -f /run/pg/data/postmaster.pid")
         self.run_patroni(host)
         self.run_follower(host)

@@ -246,7 +246,7 @@ class SharedDisk:
         (self.folder / f"fence_power.{name}.off").unlink(missing_ok=True)
         host = self.lab.hosts[name]
         host.run(["rm", "-f", "/run/disk.open", "/run/disk.pid"])
-        self.lab.heal(name)
+        self.lab.restore_power(name)
         self.stack.boot_host(host)
 
 
@@ -286,5 +286,5 @@ def shared_disk(count: int, agent: str, stack: type[Stack] | None = None) -> Ite
             first.type("crm -F configure load update /etc/corosync/disk.crm")
             disk.wait_for_writer(60)
             wait_until("the devices are started", lambda: "Stopped" not in first.type("crm_mon -1 -r"), 30, 0.3)
-            time.sleep(1)
+            disk.stack.wait_until_ready()
             yield disk

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
-import os
 import re
-import signal
 import sys
 from typing import Any
 
@@ -81,17 +78,6 @@ def doctor_causes(host: Host) -> dict[str, str]:
     return found
 
 
-def cut_power(lab: Lab, host: Host) -> None:
-    """Simulate a power cut. The switch ports go down first, so that no dying process can notify its peers."""
-    pids = host.processes()
-    ports = [f"p{link or ''}-{host.name}" for link in range(1 + len(host.further))]
-    lab.switch.run(["ip", "-batch", "-"], stdin="".join(f"link set {port} down\n" for port in ports))
-    for pid in pids:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
-    host.signal_all(signal.SIGKILL)
-
-
 class VerdictCluster:
     """A cluster of two hosts: `one` runs every resource, and `two` is the standby."""
 
@@ -133,6 +119,6 @@ class VerdictCluster:
         return self.lab.client.run([sys.executable, "-c", FETCH, VIP, str(port)], check=False).stdout.strip()
 
     def lose_holder(self) -> None:
-        cut_power(self.lab, self.one)
+        self.lab.cut_power(self.one.name)
         wait_until("the loss is noticed", lambda: f"Online: [ {self.two.name} ]" in self.two.type("crm_mon -1"), 30)
         self.two.type("crm_resource --wait --timeout 20s", check=False)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import pytest
 
 from standfast.lab.lab_network import Host, wait_until
 from standfast.lab.outage_measurements import Rig
+from tests.live.rigs.durations import holds_for
 
 pytestmark = pytest.mark.live
 
@@ -94,8 +94,8 @@ def test_completely_full_file_system_stays_mounted_and_is_reported_as_full(patie
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until("it is told of", lambda: f"{DATA} is full" in hosts[0].type("crm status"), 60, 0.5)
     holder = next(host for host in hosts if host.type(f"test -s {DATA}/log && echo mounted", check=False) == "mounted\n")
-    time.sleep(25)  # The next monitor, after 20 s, must not move the resource. It would fail on the other host too.
-    assert holder.type(f"test -s {DATA}/log && echo mounted") == "mounted\n"
+    # The next monitor, after 20 s, must not move the resource. It would fail on the other host too.
+    holds_for("the file system stays mounted", 25, lambda: holder.type(f"test -s {DATA}/log && echo mounted") == "mounted\n")
     assert "fail-count" not in holder.type("cibadmin -Q -o status")
     holder.type(f"rm {DATA}/log")
     wait_until("nothing is told any more", lambda: "is full" not in holder.type("crm status"), 60, 0.5)

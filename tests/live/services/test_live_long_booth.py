@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -112,12 +111,16 @@ def test_a_ticket_goes_to_the_other_site_when_its_holder_is_cut_off(lab: Lab) ->
     assert "owner=" in said
 
     lab.cut(one.name)
-    start_s = time.monotonic()
-    while not is_served(two):
-        assert time.monotonic() - start_s < 3 * EXPIRE_S
-        is_still_at_one = is_served(one)
-        time.sleep(0.2)
-    assert not is_still_at_one, "the old site lets go before the new one begins"
+    was_served_at_one = [True]
+
+    def has_begun_at_two() -> bool:
+        if is_served(two):
+            return True
+        was_served_at_one.append(is_served(one))
+        return False
+
+    wait_until("the new site serves", has_begun_at_two, 3 * EXPIRE_S, 0.2)
+    assert not was_served_at_one[-1], "the old site lets go before the new one begins"
 
     lab.heal(one.name)
     wait_until(

@@ -9,6 +9,7 @@ import pytest
 
 from standfast.lab.lab_network import is_possible, path_of_commands, wait_until
 from tests.live.rigs import patroni_pair as patroni
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [
     pytest.mark.live,
@@ -41,11 +42,11 @@ class Story:
         pair = self.pair
         leader, replica = pair.settle()
         assert pair.writer is not None
-        time.sleep(2)
+        holds_for("the client writes undisturbed", 2)
         since_s = time.monotonic()
         match what:
             case "power":
-                pair.power_off(leader)
+                pair.lab.cut_power(leader.name)
             case "freeze":
                 leader.signal_all(signal.SIGSTOP)
             case "kill -9 of Patroni":
@@ -66,9 +67,9 @@ class Story:
         self.pair.settle()
         etcd, since_s = self.pair.lab.others[patroni.ETCD], time.monotonic()
         etcd.signal_all(signal.SIGSTOP, "etcd")
-        time.sleep(span_s)
+        holds_for("etcd is frozen", span_s)
         etcd.signal_all(signal.SIGCONT, "etcd")
-        time.sleep(5)
+        holds_for("etcd runs again", 5)
         self.pair.settle()
         self._told(f"etcd away for {span_s} s", since_s)
 

@@ -11,6 +11,7 @@ from standfast.lab.cluster_stacks import ON_ENGINES
 from standfast.lab.lab_network import is_possible, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs.counted_service import CONFIGURE, SERVICE, is_told_running, starts
+from tests.live.rigs.durations import holds_for
 from tests.repeats import repeats
 
 pytestmark = pytest.mark.live
@@ -45,7 +46,8 @@ def test_running_service_is_not_restarted_when_a_cluster_daemon_restarts(
     host.signal_all(sign, process)
     wait_until("a new manager", lambda: host.named("sf-manager") not in ([], managers), 20)
     wait_until("it knows the service", lambda: is_told_running(host), 30)
-    time.sleep(3)  # Allow for one monitor interval, and for any recovery that the monitor triggers.
+    # Allow for one monitor interval, and for any recovery that the monitor triggers.
+    holds_for("the new manager monitors the service", 3)
     cluster.stack.wait_until_ready()
 
     assert [starts(h) for h in cluster.lab.hosts.values() if starts(h).strip().isdigit()] == [before]
@@ -67,7 +69,7 @@ def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:
             hung = holder.named("sf-keeper")
             holder.signal_all(signal.SIGSTOP, "sf-keeper")
             wait_until("another keeper", lambda hung=hung: holder.named("sf-keeper") not in ([], hung), 10)
-            time.sleep(1)
-        time.sleep(4.5)  # By now the kernel has removed the address unless it was renewed.
-        assert cluster.watch.lost_s(holder.name, since_s) is None
+            holds_for("the new keeper runs", 1)
+        # By now the kernel has removed the address unless it was renewed.
+        holds_for("the address stays up", 4.5, lambda: cluster.watch.lost_s(holder.name, since_s) is None)
         assert cluster.probe.served_by(since_s) == [holder.name]
