@@ -16,6 +16,7 @@ import pytest
 
 import standfast
 from standfast.lab.lab_network import Lab, is_possible
+from tests.live.rigs.failure_evidence import player_texts
 from tests.live.rigs.player import Player
 
 pytestmark = [pytest.mark.live, pytest.mark.skipif(not is_possible(), reason="network namespaces need root")]
@@ -54,6 +55,9 @@ def test_practice_cluster_accepts_commands_and_faults_from_another_terminal(play
     assert "Started test-node-1" in player.type("on", "1", "crm_resource --wait --timeout 30 && crm status")[1]
     assert player.type("on", "test-node-2", "hostname")[1] == "test-node-2\n"
     assert player.type("on", "1", "exit 7")[0] == 7
+    evidence = dict(player_texts(player))
+    assert "TOTEM" in evidence["test-node-2.log"]
+    assert "ha-vip" in evidence["test-node-1.history"]
     assert player.type("cut", "1")[0] == 0
     player.wait("the other host serves", lambda: "Started test-node-2" in player.type("on", "2", "crm_mon -1")[1], BACK_S)
     player.type("heal")

@@ -13,12 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from standfast.lab.engine_clusters import LOG_PATH
+from standfast.lab.engine_clusters import LOG_PATH, NAMES
 from standfast.lab.lab_network import Host, Lab
 from standfast.lab.namespaces import ending_with_parent
+from tests.live.rigs.player import Player
 
 FOLDER = Path(__file__).parents[3] / "build" / "failures"
 REPORTED_LINES = 40
+SHOW_HISTORY = "timeout -s KILL 15 crm history events --all"
 STALL_METER = """
 import time
 last_s = time.monotonic()
@@ -38,7 +40,7 @@ def host_texts(host: Host) -> Iterator[tuple[str, str]]:
     with contextlib.suppress(OSError):
         yield f"{host.name}.log", (root / LOG_PATH.lstrip("/")).read_text(errors="replace")
     if (root / "var/lib/standfast/history.sqlite").exists():
-        yield f"{host.name}.history", host.type("timeout -s KILL 15 crm history events --all", check=False)
+        yield f"{host.name}.history", host.type(SHOW_HISTORY, check=False)
 
 
 def lab_texts(lab: Lab) -> list[tuple[str, str]]:
@@ -51,6 +53,14 @@ def lab_texts(lab: Lab) -> list[tuple[str, str]]:
     return texts
 
 
+def player_texts(player: Player) -> Iterator[tuple[str, str]]:
+    """Yield the log files and histories of a practice cluster, whose lab is in another process, each as (file name, text)."""
+    if player.process.poll() is None:
+        for name in NAMES:
+            yield f"{name}.log", player.type("on", name, f"cat {LOG_PATH}")[1]
+            yield f"{name}.history", player.type("on", name, SHOW_HISTORY)[1]
+
+
 class Evidence:
     """Follows all labs of a test session, however a test has opened them, and the stalls of the machine."""
 
@@ -58,6 +68,7 @@ class Evidence:
         self.test_began_s = 0.0
         self._stalls = stalls
         self._open_labs: list[Lab] = []
+        self._players: list[Player] = []
         self._texts_of_closed_labs: list[tuple[str, str]] = []
 
     @classmethod
@@ -67,6 +78,7 @@ class Evidence:
         with tempfile.NamedTemporaryFile() as stalls, pytest.MonkeyPatch.context() as patch:
             evidence = cls(Path(stalls.name))
             evidence._follow_labs(patch)
+            evidence._follow_players(patch)
             command = ending_with_parent([sys.executable, "-Sc", STALL_METER])
             with subprocess.Popen(command, stdout=stalls, start_new_session=True) as meter:
                 try:
@@ -77,6 +89,7 @@ class Evidence:
     def sections(self, test_id: str) -> list[tuple[str, str]]:
         """Return the sections for the report of a failed test, each as (title, text). Keep the whole texts in FOLDER."""
         texts = self._texts_of_closed_labs + [text for lab in self._open_labs for text in lab_texts(lab)]
+        texts += [text for player in self._players for text in player_texts(player)]
         folder = FOLDER / re.sub(r"[^\w.-]+", "_", test_id.rpartition("/test_")[2])[:200]
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
@@ -117,3 +130,12 @@ class Evidence:
 
         patch.setattr(Lab, "__init__", on_open)
         patch.setattr(Lab, "close", on_close)
+
+    def _follow_players(self, patch: pytest.MonkeyPatch) -> None:
+        start_player = Player.__init__
+
+        def on_start(player: Player, folder: Path) -> None:
+            start_player(player, folder)
+            self._players.append(player)
+
+        patch.setattr(Player, "__init__", on_start)
