@@ -57,6 +57,8 @@ class Chromium:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
+            # The kernel divides the processor among sessions first (autogroup in sched(7)), and each daemon of a lab has its own.
+            start_new_session=True,
         )
         os.close(theirs_in)
         os.close(theirs_out)
@@ -142,7 +144,7 @@ class Tab:
         begun_s = time.monotonic()
         while not all(word in self.text() for word in words):
             assert time.monotonic() < begun_s + within_s, f"{words} did not appear within {within_s:g} s on:\n{self.text()}"
-            time.sleep(0.02)
+            time.sleep(0.1)  # Reading the text makes the browser lay out the page, which competes with loading it.
         return time.monotonic() - begun_s
 
     def press(self, key: str) -> None:
