@@ -25,6 +25,7 @@ settings.load_profile("same")
 
 def pytest_configure(config: pytest.Config) -> None:
     """Make a plain `pytest` run the quick tests. Naming files or marks selects the slow ones, too."""
+    config.addinivalue_line("markers", "long: costs much, and another test covers its kind: left to .ci/run long")
     if config.args_source is pytest.Config.ArgsSource.TESTPATHS and not config.option.markexpr:
         config.option.markexpr = QUICK
 

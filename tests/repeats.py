@@ -15,9 +15,18 @@ def repeats(values: Iterable[Any], quick: int) -> list[Any]:
     Those are evenly spaced and include the first value. The others are marked `thorough`. A tuple holds one value for each of
     several parameter names.
     """
+    return _mark_all_but(values, quick, pytest.mark.thorough)
+
+
+def long_repeats(values: Iterable[Any], kept: int) -> list[Any]:
+    """Like `repeats`, for a slow test: `.ci/run` keeps at most `kept` of the values, and the others are marked `long`."""
+    return _mark_all_but(values, kept, pytest.mark.long)
+
+
+def _mark_all_but(values: Iterable[Any], count: int, mark: pytest.MarkDecorator) -> list[Any]:
     rows = [value if isinstance(value, tuple) else (value,) for value in values]
-    step = -(-len(rows) // quick)
-    return [pytest.param(*row, marks=[pytest.mark.thorough] if at % step else []) for at, row in enumerate(rows)]
+    step = -(-len(rows) // count)
+    return [pytest.param(*row, marks=[mark] if at % step else []) for at, row in enumerate(rows)]
 
 
 def examples(thorough: int) -> int:

@@ -23,7 +23,7 @@ from tests.differential.drawing.cluster import draw_cluster
 from tests.differential.known import DECISIONS, DEFECTS, WORDINGS, Decision, Defect, Wording
 from tests.differential.laws import check_laws, settles
 from tests.differential.shrink import dangling, shrink
-from tests.repeats import repeats
+from tests.repeats import long_repeats
 
 CASES = Path(__file__).with_name("cases")
 SCHEMA = Path("/usr/share/pacemaker/pacemaker-3.9.rng")
@@ -46,7 +46,7 @@ def test_previously_found_difference_from_pacemaker_does_not_recur(path: Path) -
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("first", repeats(range(0, CLUSTERS, 25), quick=1))
+@pytest.mark.parametrize("first", long_repeats(range(0, CLUSTERS, 25), kept=2))
 def test_scheduler_agrees_with_the_installed_pacemaker_on_random_clusters(first: int) -> None:
     if shutil.which("crm_simulate") is None:
         pytest.skip("crm_simulate is not installed (apt-get install pacemaker-cli-utils): nothing to compare with")
@@ -96,6 +96,7 @@ def test_crm_simulate_result_is_cached_and_not_computed_again(tmp_path: Path) ->
         assert oracle.ask(root) == said
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_random_clusters_need_no_actions_after_their_plans_are_executed() -> None:
     """The seeds in UNSETTLED are exempt: they have ordering cycles, or unique instances with history on several nodes."""
@@ -104,6 +105,7 @@ def test_random_clusters_need_no_actions_after_their_plans_are_executed() -> Non
         assert not left or seed in UNSETTLED, (seed, left)
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_plans_for_random_clusters_satisfy_the_invariants() -> None:
     for seed in range(200):

@@ -6,6 +6,7 @@ import pytest
 
 from standfast.base.ids import NodeId
 from standfast.engine.engine_effects import OperatorCommand
+from tests.repeats import long_repeats
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 
@@ -82,7 +83,7 @@ def test_last_host_stays_the_last_if_an_operator_stops_the_service(stop: str, st
 
 
 @pytest.mark.parametrize("restart", [("kill-manager 2",), ("power 2", "start 2"), ("stop 2", 2000, "start 2")], ids=str)
-@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize("nodes", long_repeats([2, 3], kept=1))
 def test_service_of_a_node_stopped_in_maintenance_starts_nowhere_else_after_a_restart(
     restart: tuple[str | int, ...], nodes: int
 ) -> None:

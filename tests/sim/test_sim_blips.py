@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from standfast.base.ids import US_PER_MS, NodeId
-from tests.repeats import repeats
+from tests.repeats import long_repeats, repeats
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 from tests.sim.world.simulated_people import SERVICE
@@ -141,7 +141,7 @@ def test_service_fails_over_soon_after_the_patient_timeout(cluster: str, limit_m
     assert 5_000 < site.pause_between_copies_ms(host) < limit_ms
 
 
-@pytest.mark.parametrize("is_fast", [False, True])
+@pytest.mark.parametrize("is_fast", long_repeats([False, True], kept=1))
 @pytest.mark.parametrize("cluster", ["pair", "trio", "third vote"])
 def test_service_stops_before_the_takeover_if_its_engine_hangs(cluster: str, is_fast: bool) -> None:
     site = Site(replace(CLUSTERS[cluster], has_silence_floor=is_fast))
@@ -172,7 +172,7 @@ def test_loser_of_the_third_vote_has_time_to_stop_its_service(is_fast: bool) -> 
     assert site.pause_between_copies_ms(host) >= 500
 
 
-@pytest.mark.parametrize("is_fast", [False, True])
+@pytest.mark.parametrize("is_fast", long_repeats([False, True], kept=1))
 @pytest.mark.parametrize(
     ("cluster", "name", "off_ms"),
     [("fenced trio", "silence", 4_000), ("fenced trio", "lost carrier", 20_000), ("fenced pair", "lost carrier", 4_000)],

@@ -6,6 +6,7 @@ import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.cluster.network_segment import NetworkSegment
+from tests.repeats import long_repeats
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
@@ -127,7 +128,7 @@ def test_holder_keeps_the_address_if_it_rejoins_while_the_majority_is_still_prob
     assert (counts.takeovers, counts.starts) == (1, 1)
 
 
-@pytest.mark.parametrize("heartbeat_phase_ms", [0, 90, 180])
+@pytest.mark.parametrize("heartbeat_phase_ms", long_repeats([0, 90, 180], kept=1))
 @pytest.mark.parametrize(("silent", "serving"), [(1, 2), (2, 1)], ids=["lower-mac", "higher-mac"])
 def test_silent_holder_that_knows_no_client_loses_its_service_to_the_node_that_clients_reached(
     silent: int, serving: int, heartbeat_phase_ms: int, monkeypatch: pytest.MonkeyPatch

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.repeats import long_repeats
 from tests.sim.service_rig import QUIET, SETTINGS, Cluster
 
 pytestmark = pytest.mark.slow
@@ -14,7 +15,10 @@ pytestmark = pytest.mark.slow
 @pytest.mark.parametrize("is_one_way", [False, True])
 @pytest.mark.parametrize(
     ("token_ms", "crash_ms", "restart_ms"),
-    [(0, 0, 950), (0, 200, 950), (0, 300, 950), (0, 360, 950), (0, 360, 5_000), (3_000, 2_900, 1_400), (3_000, 2_900, 9_000)],
+    long_repeats(
+        [(0, 0, 950), (0, 200, 950), (0, 300, 950), (0, 360, 950), (0, 360, 5_000), (3_000, 2_900, 1_400), (3_000, 2_900, 9_000)],
+        kept=3,
+    ),
 )
 def test_crash_on_a_cut_off_host_does_not_postpone_the_stop(
     token_ms: int, crash_ms: int, restart_ms: int, is_one_way: bool

@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 
 from standfast.base.ids import US_PER_MS
+from tests.repeats import long_repeats
 from tests.sim.runs.exhaustive_progress import BadTally, Tally
 from tests.sim.runs.exhaustive_search import (
     AT_MS,
@@ -26,6 +27,7 @@ from tests.sim.runs.exhaustive_search import (
 )
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # It takes about 20 s of processor time, and a busy machine stretches that.
 def test_service_never_runs_twice_for_any_timing_of_a_recurring_fault_on_three_nodes() -> None:
@@ -59,7 +61,7 @@ class TracedSearch(Search):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("first_command", ["cut 1 2", "freeze 2"])
+@pytest.mark.parametrize("first_command", long_repeats(["cut 1 2", "freeze 2"], kept=1))
 def test_every_last_move_that_is_left_out_has_the_trace_of_one_that_is_played(first_command) -> None:
     scope = Scope(faults=2, offsets_ms=(BEFORE_MS, AT_MS))
     first = next(move for node in (1, 2) for move in faults_of(node, 3) if move.commands[0] == first_command)

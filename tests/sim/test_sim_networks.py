@@ -6,7 +6,7 @@ import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.cib import merge_conflicts
-from tests.repeats import repeats
+from tests.repeats import long_repeats, repeats
 from tests.sim.runs.fault_commands import ADDED_ROUTE, FaultCommands
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 
@@ -114,7 +114,7 @@ def test_address_has_one_holder_after_merging_partitions_that_put_each_other_in_
 
 @pytest.mark.slow
 @pytest.mark.parametrize("holder", [1, 2], ids=["lower-mac", "higher-mac"])
-@pytest.mark.parametrize("closed", ["holder", "both"])
+@pytest.mark.parametrize("closed", long_repeats(["holder", "both"], kept=1))
 def test_address_moves_only_once_when_a_firewall_drops_all_incoming_packets(holder: int, closed: str) -> None:
     """The holder's kernel still answers ARP, and its address keeper still receives the other node's ARP packets."""
     world, standby = served(lan="apart"), 3 - holder

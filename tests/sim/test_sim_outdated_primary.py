@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
+from tests.repeats import long_repeats
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
@@ -55,7 +56,9 @@ class Database:
 
 
 @pytest.mark.parametrize(
-    "settings", [PAIR, ClusterSettings(nodes=2, policy="ignore", has_silence_floor=True)], ids=["two_node", "ignore"]
+    "settings",
+    long_repeats([PAIR, ClusterSettings(nodes=2, policy="ignore", has_silence_floor=True)], kept=1),
+    ids=["two_node", "ignore"],
 )
 @pytest.mark.parametrize("restart_s", [0, 3])
 @pytest.mark.parametrize("alone_s", [0, 1])

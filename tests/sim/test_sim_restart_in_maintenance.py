@@ -6,6 +6,7 @@ import pytest
 
 from standfast.base.ids import NodeId
 from standfast.sim.cluster.simulated_kernel import ADDRESS
+from tests.repeats import long_repeats
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 
@@ -144,7 +145,7 @@ def cluster_with_address_deleted_in_maintenance(*steps: str | int) -> Cluster:
     [(), ("stop 1", 2000, "start 1", 3000), ("kill-manager 1", 5000)],
     ids=["started here", "found by a probe", "new manager"],
 )
-@pytest.mark.parametrize("after", ["stop 1", "isolate 1", "kill-keeper 1", "kill-manager 1"])
+@pytest.mark.parametrize("after", long_repeats(["stop 1", "isolate 1", "kill-keeper 1", "kill-manager 1"], kept=2))
 def test_address_whose_resource_is_deleted_in_maintenance_stays_up(before: tuple[str | int, ...], after: str) -> None:
     cluster = cluster_with_address_deleted_in_maintenance(*before)
 

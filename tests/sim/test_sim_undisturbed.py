@@ -6,7 +6,7 @@ import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.sim.cluster.network_segment import SWITCH_KINDS
-from tests.repeats import repeats
+from tests.repeats import long_repeats, repeats
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.undisturbed_holder import AWAY, CUTS, STOOD_MS, STOOD_STILL, UPGRADED_MS, UndisturbedHolder
 from tests.sim.service_rig import QUIET, Cluster
@@ -32,7 +32,7 @@ def settled(nodes: int, seed: int = 1, clients: int = 1, lan: str = "shared", po
 
 @pytest.mark.slow
 @pytest.mark.parametrize("away", AWAY, ids=lambda pair: pair[0].split()[0])
-@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize("nodes", long_repeats([2, 3], kept=1))
 @pytest.mark.parametrize("clients", repeats([0, 1], quick=1))
 def test_address_holder_is_undisturbed_when_another_host_leaves_and_returns(
     away: tuple[str, str], nodes: int, clients: int
@@ -45,7 +45,7 @@ def test_address_holder_is_undisturbed_when_another_host_leaves_and_returns(
 @pytest.mark.slow
 @pytest.mark.parametrize("away", STOOD_STILL, ids=lambda pair: pair[1].format("").replace(" ", "-"))
 @pytest.mark.parametrize("nodes", [2, 3])
-@pytest.mark.parametrize("clients", [0, 1])
+@pytest.mark.parametrize("clients", long_repeats([0, 1], kept=1))
 def test_paused_address_holder_yields_to_its_successor_when_it_resumes(away: tuple[str, str], nodes: int, clients: int) -> None:
     """Pause twice in a row, so that the paused host is once the coordinator with the lower address and once the other."""
     judge = settled(nodes, clients=clients)
@@ -164,7 +164,7 @@ def test_upgrading_a_slow_host_does_not_disturb_the_address_holder(nodes: int, n
 
 @pytest.mark.slow
 @pytest.mark.parametrize("switch", SWITCH_KINDS[1:])
-@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize("nodes", long_repeats([2, 3], kept=1))
 def test_switch_that_answers_arp_for_a_dead_host_does_not_block_failover(switch: str, nodes: int) -> None:
     """If the switch imitates the dead host in everything except pings, failover waits until that host's leases expire."""
     judge = settled(nodes)

@@ -73,6 +73,7 @@ def _is_schema_matter(name: str, theirs: set[str]) -> bool:
     return not verdict.conforms and all(line.startswith("error: Cannot validate CIB") for line in theirs)
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 @pytest.mark.skipif(not SUITE.is_dir(), reason=MISSING)
 @pytest.mark.timeout(400, method="signal")

@@ -15,7 +15,7 @@ from standfast.lab.cluster_stacks import wait_for_cluster
 from standfast.lab.lab_network import CLIENT_IP, Host, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.rigs.durations import holds_for
-from tests.repeats import repeats
+from tests.repeats import long_repeats
 
 pytestmark = pytest.mark.live
 
@@ -63,7 +63,7 @@ def watch_the_merge(rig: Rig) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cut", repeats([silence, firewall], quick=1))
+@pytest.mark.parametrize("cut", long_repeats([silence, firewall], kept=1))
 def test_isolated_holder_releases_the_address_and_does_not_take_it_back(
     rig: Rig, cut: Callable[[Rig, Host], Callable[[], object]]
 ) -> None:
@@ -140,6 +140,7 @@ def test_lone_survivor_restores_the_address_when_its_link_returns(rig: Rig) -> N
     assert f"Started {holder.name}" in holder.type("crm status")
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_host_reconnected_to_a_slow_switch_port_does_not_take_the_address(rig: Rig) -> None:
     """The carrier returns 150 ms before the port forwards frames.

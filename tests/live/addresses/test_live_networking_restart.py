@@ -50,6 +50,7 @@ def test_address_stays_served_when_networking_restarts_on_each_node(lab: Lab) ->
         wait_until("it may return", lambda: "#dark-links" not in hosts[0].type("cibadmin --query"), 20, 0.2)
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_address_that_starts_on_a_dark_link_ends_up_on_the_node_whose_carrier_returns(lab: Lab) -> None:
     first = next(iter(lab.hosts.values()))

@@ -34,6 +34,7 @@ def stop(host: Host) -> int:
     return host.daemons[-1].wait(UP_S)
 
 
+@pytest.mark.long
 def test_declared_pair_serves_follows_a_change_and_ignores_an_old_declaration_on_an_empty_volume() -> None:
     with Lab(["one", "two"]) as lab:
         one, two = lab.hosts.values()

@@ -162,6 +162,7 @@ def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, brows
     assert max(failover_ms, move_ms) < SCREEN_MS_MAX
 
 
+@pytest.mark.long
 def test_resource_page_shows_masked_parameters_and_the_log_of_another_node(player: Player, browser: chromium.Chromium) -> None:
     PICTURES.mkdir(parents=True, exist_ok=True)
     for host in ("1", "2"):
@@ -196,6 +197,7 @@ def fill_in(tab: chromium.Tab, **values: str) -> None:
         tab.call("Input.insertText", text=value)
 
 
+@pytest.mark.long
 def test_ready_made_script_is_filled_in_previewed_committed_and_undone(player: Player, browser: chromium.Chromium) -> None:
     PICTURES.mkdir(parents=True, exist_ok=True)
     before = player.type("on", "1", "crm configure show")
@@ -243,6 +245,7 @@ def open_page_of_the_address(player: Player, browser: chromium.Chromium, width: 
     return tab
 
 
+@pytest.mark.long
 def test_form_of_a_resource_fits_a_phone(player: Player, browser: chromium.Chromium) -> None:
     tab = open_page_of_the_address(player, browser, PHONE_WIDTH)
     tab.go_to("Change ha-vip …")
@@ -252,6 +255,7 @@ def test_form_of_a_resource_fits_a_phone(player: Player, browser: chromium.Chrom
     assert browser.problems == []
 
 
+@pytest.mark.long
 def test_resource_is_changed_in_its_form(player: Player, browser: chromium.Chromium) -> None:
     before = player.type("on", "1", "crm configure show")
     tab = open_page_of_the_address(player, browser, 1280)
@@ -275,6 +279,7 @@ def test_resource_is_changed_in_its_form(player: Player, browser: chromium.Chrom
     assert browser.problems == []
 
 
+@pytest.mark.long
 def test_constraint_is_shown_and_removed_on_a_phone(player: Player, browser: chromium.Chromium) -> None:
     before = player.type("on", "1", "crm configure show")
     _, other = places(player)

@@ -22,7 +22,7 @@ from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 from standfast.lab.namespaces import ending_with_parent
 from standfast.lab.outage_measurements import Rig, delete_address
 from tests.live.rigs.durations import holds_for
-from tests.repeats import repeats
+from tests.repeats import long_repeats
 
 pytestmark = pytest.mark.live
 
@@ -101,6 +101,7 @@ def test_cable_cut_fails_over_and_reconnecting_causes_no_second_outage(cluster: 
     served_in_turn(cluster, start_s, lost, other)
 
 
+@pytest.mark.long
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_address_fails_over_in_a_partition_without_carrier_loss_and_ends_with_one_holder(cluster: Rig) -> None:
@@ -206,6 +207,7 @@ def test_killing_the_engine_causes_at_most_a_short_outage_and_no_second_holder(c
     assert cluster.watch.two_holders_s(start_s) == 0
 
 
+@pytest.mark.long
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_briefly_paused_engine_is_not_declared_down(cluster: Rig) -> None:
@@ -223,6 +225,7 @@ def test_briefly_paused_engine_is_not_declared_down(cluster: Rig) -> None:
     assert all("was not running for" in cluster.stack.log(host).read_text() for host in hosts)
 
 
+@pytest.mark.long
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_killing_all_daemons_fails_over_without_two_holders(cluster: Rig) -> None:
@@ -288,7 +291,7 @@ def _no_file(host: Host) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("spoil", "words"),
-    repeats(
+    long_repeats(
         [
             (_short_key, ("too short", "9 bytes", "corosync-keygen")),
             (_open_key, ("0644", "chmod 0400 /etc/corosync/authkey")),
@@ -298,7 +301,7 @@ def _no_file(host: Host) -> None:
             (_noise, ("corosync.conf",)),
             (_no_file, ("cannot read /etc/corosync/corosync.conf", "No such file")),
         ],
-        quick=2,
+        kept=2,
     ),
 )
 def test_invalid_config_or_key_file_stops_the_node_with_an_explanation(
@@ -312,7 +315,7 @@ def test_invalid_config_or_key_file_stops_the_node_with_an_explanation(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mend", repeats(["file", "address"], quick=1))
+@pytest.mark.parametrize("mend", long_repeats(["file", "address"], kept=1))
 def test_nodes_missing_from_the_nodelist_start_once_corosync_conf_or_their_ip_is_fixed(rig: Rig, mend: str) -> None:
     hosts = list(rig.lab.hosts.values())
     for host in hosts:

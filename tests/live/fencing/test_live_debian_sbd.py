@@ -61,6 +61,7 @@ def test_frozen_host_is_fenced_through_the_sbd_disk_before_its_service_starts_el
         assert disk.mailbox(lost) == "clear"
 
 
+@pytest.mark.long
 def test_without_a_disk_the_watchdog_takes_the_host_down_before_its_service_starts_elsewhere() -> None:
     with hosts_without_disk() as disk:
         lost = disk.wait_for_writer(10)

@@ -54,6 +54,7 @@ def test_host_that_recovers_from_two_short_freezes_is_not_fenced(rig: Rig, switc
     assert switch.thrown_s == {}
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_host_without_carrier_fences_nobody_and_reports_that_it_is_cut_off(rig: Rig, switch: Switch) -> None:
     holder, other = start_with_fencing(rig, switch)

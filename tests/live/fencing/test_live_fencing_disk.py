@@ -42,6 +42,7 @@ def test_fabric_fenced_node_regains_disk_access_only_after_a_restart() -> None:
         assert disk.shot() == [lost]
 
 
+@pytest.mark.long
 def test_coordinator_node_whose_resource_fails_to_stop_is_fenced_exactly_once() -> None:
     with shared_disk(2, "fence_power") as disk:
         first = disk.lab.hosts["test-node-1"]

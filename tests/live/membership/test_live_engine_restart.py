@@ -91,6 +91,7 @@ def test_engine_restart_moves_neither_the_address_nor_a_service(daemons: tuple[R
     assert holder.named("sf-engine"), "it leaves only with the manager"
 
 
+@pytest.mark.long
 @pytest.mark.timed
 @pytest.mark.thorough
 @pytest.mark.parametrize("daemons", [Units], indirect=True, ids=["units"])
@@ -116,6 +117,7 @@ def test_slow_restart_of_engine_or_keeper_does_not_move_the_address(daemons: tup
             assert (rig.probe.unanswered_s(since_s) or 9) < GAP_S_MAX, case
 
 
+@pytest.mark.long
 @pytest.mark.timed
 @pytest.mark.thorough
 @pytest.mark.parametrize("daemons", [TwoNode], indirect=True, ids=["two_node"])
@@ -155,6 +157,7 @@ def runs_service(host: Host) -> bool:
     return host.run(["/etc/init.d/counted", "status"], check=False).returncode == 0
 
 
+@pytest.mark.long
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_service_stops_before_the_takeover_if_the_engine_of_a_cut_off_host_dies() -> None:

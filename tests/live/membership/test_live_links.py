@@ -81,6 +81,7 @@ def heal(cluster: RecordedCluster, links: list[int]) -> None:
     cluster.wait(f"links {links} are back", lambda: are_only_these_links_down(cluster, []), 20)
 
 
+@pytest.mark.long
 def test_view_stays_the_same_while_redundant_links_fail_and_recover(opened: RecordedCluster) -> None:
     opened.wait("all links are up", lambda: are_only_these_links_down(opened, []), 20)
     before = turns(opened)

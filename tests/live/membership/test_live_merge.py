@@ -53,6 +53,7 @@ def returned(rig: Rig) -> None:
     wait_until("both nodes are online", rig.stack.is_settled, RETURNED_S)
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_config_changes_made_while_the_active_host_is_frozen_are_kept(pair: Rig) -> None:
     for name in ("kept-1", "kept-2"):

@@ -66,6 +66,7 @@ def flags(host: Host) -> str:
     return next(line for line in host.type("corosync-quorumtool -s").splitlines() if line.startswith("Flags:"))
 
 
+@pytest.mark.long
 @pytest.mark.timed
 def test_new_cluster_grows_from_two_hosts_to_five_and_shrinks_while_its_failover_ip_stays_up(lab: Lab) -> None:
     one, two, *others = lab.hosts.values()
@@ -116,6 +117,7 @@ def test_new_cluster_grows_from_two_hosts_to_five_and_shrinks_while_its_failover
     moves_to_another_address(lab, two, others[0])
 
 
+@pytest.mark.long
 def test_offline_host_receives_the_newer_corosync_conf_and_rejoins(lab: Lab) -> None:
     one, two, three, four, five = lab.hosts.values()
     one.type(f"crm cluster init --vip {VIP}/24 --yes")

@@ -69,6 +69,7 @@ def running(lab: Lab) -> list[Host]:
     return hosts
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_third_node_with_a_smaller_mtu_does_not_block_a_failover(make: Callable[..., Lab]) -> None:
     lab = make("test-node-1", "test-node-2", "test-node-3")
@@ -83,6 +84,7 @@ def test_third_node_with_a_smaller_mtu_does_not_block_a_failover(make: Callable[
     wait_until("the log names it", partial(says, other, log, f"do not reach {bystander.name}", "MTU"), BOUND_S, 0.5)
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_link_blocked_by_a_firewall_is_reported_with_its_udp_port(make: Callable[..., Lab]) -> None:
     lab = make("test-node-1", "test-node-2", links=2)

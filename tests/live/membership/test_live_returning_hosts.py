@@ -11,6 +11,7 @@ from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Keepalived, Standfast, wait_for_cluster
 from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
 from tests.live.rigs.durations import holds_for
+from tests.repeats import long_repeats
 
 pytestmark = pytest.mark.live
 
@@ -50,7 +51,7 @@ def serve(lab: Lab) -> tuple[Host, Host]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("whose", ["standby", pytest.param("holder", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("whose", long_repeats(["standby", "holder"], kept=1))
 def test_reconnecting_a_host_does_not_restart_the_service_on_the_other_host(lab: Lab, whose: str) -> None:
     holder, other = serve(lab)
     lost, keeps = (other, holder) if whose == "standby" else (holder, other)
@@ -72,7 +73,7 @@ def test_reconnecting_a_host_does_not_restart_the_service_on_the_other_host(lab:
 
 @pytest.mark.timed
 @pytest.mark.slow
-@pytest.mark.parametrize("whose", ["standby", "holder"])
+@pytest.mark.parametrize("whose", long_repeats(["holder", "standby"], kept=1))
 def test_after_split_brain_the_service_stays_on_the_host_that_clients_reached(lab: Lab, whose: str) -> None:
     """The switch forwards nothing to one host, whose carrier stays up, so both hosts run the service.
 
@@ -94,6 +95,7 @@ def test_after_split_brain_the_service_stays_on_the_host_that_clients_reached(la
     assert found == (before, ""), f"{keeps.name}, {silent.name}: {found}, and not {before}\n" + keeps.type("crm history")
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_cluster_starts_a_failover_ip_that_keepalived_holds_only_after_keepalived_exits(lab: Lab) -> None:
     if missing := Keepalived.missing():

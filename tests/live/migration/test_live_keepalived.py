@@ -49,6 +49,7 @@ def test_running_keepalived_pair_is_migrated_from_its_backup_host() -> None:
         wait_until("the address goes where HAProxy runs", lambda: pair.lab.holders() == [backup.name], 10)
 
 
+@pytest.mark.long
 def test_migration_calls_no_notify_script_with_stop_and_can_be_rolled_back() -> None:
     with pairs.Pair() as pair:
         for host in pair.hosts:

@@ -91,6 +91,7 @@ def test_first_release_tools_print_the_same_output_as_current_tools(earlier: Hos
         assert said == type_with(earlier, path_of_commands(), line), line
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", ["crm_mon --output-as=xml", "crm configure show xml ha-vip"])
 def test_xml_output_keeps_every_element_and_attribute_of_the_first_release(earlier: Host, line: str) -> None:
     old, new = (ET.fromstring(type_with(earlier, path, line).rpartition("= 0")[0]) for path in (earlier.path, path_of_commands()))

@@ -14,6 +14,7 @@ from standfast.lab.play_cluster import PlayStack
 from tests.live.rigs import earlier_release
 from tests.live.rigs.clean_stop import stop_nodes
 from tests.live.rigs.durations import holds_for
+from tests.repeats import long_repeats
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(400)]
 
@@ -79,6 +80,7 @@ def test_half_upgraded_pair_accepts_config_changes_and_a_new_host(pair: Pair) ->
     wait_until("the new host takes part", lambda: online(one) == online(three) == ["one", "three", "two"], 60, 0.2)
 
 
+@pytest.mark.long
 def test_node_downgraded_to_the_first_release_leaves_the_services_to_its_newer_peer(pair: Pair, tmp_path: Path) -> None:
     """The first release knows nothing about protocol levels, and in this cluster either node may run alone."""
     pair.upgrade(pair.one)
@@ -92,7 +94,9 @@ def test_node_downgraded_to_the_first_release_leaves_the_services_to_its_newer_p
     assert not pair.two.type(STATE, check=False).startswith("/run")
 
 
-@pytest.mark.parametrize(("commit", "release"), [(earlier_release.FIRST, "0.1.0"), (earlier_release.FIFTH, "0.5.0")])
+@pytest.mark.parametrize(
+    ("commit", "release"), long_repeats([(earlier_release.FIFTH, "0.5.0"), (earlier_release.FIRST, "0.1.0")], kept=1)
+)
 def test_upgraded_host_waits_while_its_peer_runs_an_unsupported_release(commit: str, release: str, tmp_path: Path) -> None:
     """The peer on the old release keeps running all resources, and does not see the upgraded host."""
     if not lab_network.is_possible():

@@ -66,6 +66,7 @@ def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remou
     assert "Failed to write" in told
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_full_data_disk_does_not_restart_the_file_system_resource(patient_cluster: Rig, disk: str) -> None:
     """A restart would interrupt readers that still work. A move would not help, because the disk is full on every host."""

@@ -20,6 +20,7 @@ pytestmark = [
 ]
 
 
+@pytest.mark.long
 def test_planned_switchover_of_a_new_redis_cluster_loses_no_writes() -> None:
     with DatabaseCluster(Redis()) as cluster:
         cluster.settle()

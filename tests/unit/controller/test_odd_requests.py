@@ -10,6 +10,7 @@ from standfast.api import permissions
 from standfast.api.request_fields import FIELDS
 from standfast.controller.requests.api_verbs import VERBS
 from tests.odd_requests import odd_requests
+from tests.repeats import long_repeats
 from tests.support.cluster import SimulatedCluster, simulated_cluster
 from tests.support.configuration import DUMMY, options
 
@@ -54,7 +55,7 @@ def test_manager_survives_requests_with_unusual_field_values(user: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("user", ["root", "writer", "owner"])
+@pytest.mark.parametrize("user", long_repeats(["root", "writer", "owner"], kept=1))
 def test_manager_survives_many_requests_with_unusual_field_values(user: str) -> None:
     send_odd_requests(user, seed=1, count=25)
 

@@ -18,6 +18,7 @@ from standfast.base.report import Refused, error
 from standfast.shell.editing import imported_text
 from standfast.tools import import_keepalived
 from tests.live.rigs import earlier_release
+from tests.repeats import long_repeats
 from tests.support.cluster import simulated_cluster
 from tests.support.hosts import Host
 from tests.support.part import Part, Proceed
@@ -132,12 +133,14 @@ EDITS = {
 }
 
 
-@pytest.mark.parametrize("edit", EDITS)
+@pytest.mark.parametrize("edit", long_repeats(EDITS, kept=4))
 def test_second_import_changes_only_what_was_edited(edit: str, tmp_path: Path) -> None:
     assert_only_the_edit_takes_effect(edit, "", tmp_path)
 
 
-@pytest.mark.parametrize("edit", ["addresses are added", "the check goes", "everything is renamed", "a synced instance goes"])
+@pytest.mark.parametrize(
+    "edit", long_repeats(["addresses are added", "the check goes", "everything is renamed", "a synced instance goes"], kept=1)
+)
 def test_import_by_an_earlier_release_is_replaced_too(edit: str, release: str, tmp_path: Path) -> None:
     assert_only_the_edit_takes_effect(edit, release, tmp_path)
 

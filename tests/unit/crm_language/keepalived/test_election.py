@@ -9,6 +9,7 @@ import pytest
 from lxml import etree
 
 from standfast.scheduler.plan import compute_plan, unpack
+from tests.repeats import long_repeats
 from tests.unit.crm_language.keepalived.imports import HOSTS, imported, instance
 
 CHECKS = ("a", "b")
@@ -64,7 +65,7 @@ def placed(cib: etree._Element, results: dict[str, dict[str, bool]], holder: str
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", long_repeats(range(4), kept=1))
 def test_scheduler_places_the_address_where_vrrp_would(seed: int) -> None:
     chance = random.Random(seed)
     for _ in range(15):
