@@ -215,11 +215,10 @@ class Controller:
                 self._tools.on_disconnect(connection)
             case node_effects.FailureProofUpdated():
                 self._tools.on_failure_prediction(event)
-            case TakeoverExpected():
-                self._role.on_address_keeper_event(event)
+            case TakeoverExpected(suspicion):
+                self._role.on_takeover_expected(suspicion)
             case ClusterLinkState():
                 self._node.rejoining.on_network_surveyed(is_empty=event.is_network_empty)
-                self._role.on_address_keeper_event(event)
             case node_effects.PlanMade():
                 self._role.on_plan_made(event)
             case FencingJobFinished(ran):

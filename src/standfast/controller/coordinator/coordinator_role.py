@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, UNSUPPORTED_RELEASES
@@ -267,14 +266,8 @@ class CoordinatorRole:
 
     def on_nodes_lost(self, event: NodesDeclaredLost) -> None:
         """Handle a report about unreachable nodes: which of them may be fenced, and whether this host itself is cut off."""
-        self.holds.lost_hosts.set_isolated(is_cut_off=bool(event.cut_off))
+        self.holds.lost_hosts.on_nodes_lost(event)
         self._feed_back_to_planning_loop(self.fencing.on_nodes_lost(event))
-
-    def on_address_keeper_event(self, event: TakeoverExpected | ClusterLinkState) -> None:
-        if isinstance(event, TakeoverExpected):
-            self.on_takeover_expected(event.suspicion)
-        else:
-            self.holds.lost_hosts.set_link_carries_traffic(is_forwarding=event.is_forwarding)
 
     def _is_being_fenced(self, node_name: str) -> bool:
         records = self.fencing.history.records()
