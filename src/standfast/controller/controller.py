@@ -275,6 +275,7 @@ class Controller:
                 if self._out.answers.is_awaiting_save_confirmations:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
+                self.managers.timeout_us = event.timeout_us
                 self._answer_engine()
                 self._keeper_policy.send_if_changed()
             case ViewInstalled():
