@@ -8,8 +8,8 @@ import pytest
 from standfast.api.monitoring_view import filter_reply_for_monitoring
 from standfast.base import exit_reasons
 from standfast.base.exit_reasons import ExitReason, ReasonCode
-from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
-from standfast.runtime.keeper.address_keeper_connection import ANSWER_FRAMING, decode_keeper_answer
+from standfast.base.operations import NativeOperationDone
+from standfast.runtime.keeper.address_keeper_connection import ANSWER_FRAMING
 
 MAC = "02:00:00:00:00:02"
 RELEASED_SENTENCES = [
@@ -60,14 +60,6 @@ def test_monitoring_client_does_not_see_agent_output_that_resembles_an_own_reaso
     assert b"MARK" not in msgspec.json.encode(filter_reply_for_monitoring({"situation": situation}))
 
 
-@pytest.mark.parametrize(("reason", "sentence"), RELEASED_SENTENCES)
-def test_answer_of_an_older_address_keeper_gets_its_codes_when_it_is_decoded(reason: ExitReason, sentence: str) -> None:
-    done = b"\0" + msgspec.msgpack.encode({"run": 7, "rc": 1, "reason": sentence, "status": 0})
-    changed = b"\1" + msgspec.msgpack.encode({"resource": "vip", "rc": 1, "reason": sentence})
-    assert decode_keeper_answer(done) == NativeOperationDone(7, 1, sentence, reason_codes=reason.codes)
-    assert decode_keeper_answer(changed) == NativeResourceStateChanged("vip", 1, sentence, reason.codes, reason.address)
-
-
 def test_codes_from_the_address_keeper_do_not_depend_on_the_wording() -> None:
     answer = NativeOperationDone(7, 1, "any other words", reason_codes=(ReasonCode.CUT_OFF,))
-    assert decode_keeper_answer(ANSWER_FRAMING.encode(answer)[4:]) == answer
+    assert ANSWER_FRAMING.decode(ANSWER_FRAMING.encode(answer)[4:]) == answer

@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -31,7 +30,6 @@ from standfast.agents.ip.ip_effects import (
     TakeoverExpected,
 )
 from standfast.agents.ip.keeper_stand_in import KeeperStandIn
-from standfast.base import exit_reasons
 from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.message_frames import FrameBuffer, MessageFrameCodec
@@ -79,20 +77,6 @@ KEEPER_START_DELAY_S = 2.0
 KEEPER_START_RETRY_INTERVAL_S = 10.0
 
 
-def decode_keeper_answer(body: bytes) -> Answer:
-    """Decode a frame from the address keeper. Raise Malformed if the frame is invalid.
-
-    A keeper of release 0.4.0 or older sends an exit reason only as a sentence, so its codes are added here.
-    """
-    answer: Answer = ANSWER_FRAMING.decode(body)
-    if not isinstance(answer, NativeOperationDone | NativeResourceStateChanged) or answer.reason_codes:
-        return answer
-    reason = exit_reasons.parse(answer.reason)
-    if isinstance(answer, NativeOperationDone):
-        return replace(answer, reason_codes=reason.codes)
-    return replace(answer, reason_codes=reason.codes, stray_address=reason.address)
-
-
 class KeeperConnection:
     """The manager's connection to the address keeper process. It reconnects automatically.
 
@@ -134,7 +118,7 @@ class KeeperConnection:
             try:
                 while data := await reader.read(1 << 16):
                     for body in buffer.feed(data):
-                        answer = decode_keeper_answer(body)
+                        answer = ANSWER_FRAMING.decode(body)
                         self._stand_in.on_answer(answer)
                         on_answer(answer)
             except (ConnectionError, Malformed) as fault:
