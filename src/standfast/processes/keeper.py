@@ -67,7 +67,7 @@ class AddressKeeper:
         self._has_manager = False
         self._manager_prepares_takeovers = False
         self._manager_wants_link_state = False
-        self._link_state = ip.ClusterLinkState(is_forwarding=False)
+        self._link_state = ip.ClusterLinkState()
         self._link_answered_us = 0
         self._addresses_known_us = 0
         # Counts how often this node has started or stopped suspecting that its peer has failed.
@@ -250,8 +250,7 @@ class AddressKeeper:
             self._link_state = replace(before, dark_links=dark_links)
         if isinstance(event, ip.NetworkChanged | ip.ReachabilitySurveyDone):
             self._link_answered_us = self._ips.cluster_link_answered_us
-            is_forwarding, is_empty = bool(self._link_answered_us), self._ips.is_network_empty(now_us)
-            self._link_state = ip.ClusterLinkState(is_forwarding, is_empty, self._link_state.dark_links)
+            self._link_state = replace(self._link_state, is_network_empty=self._ips.is_network_empty(now_us))
         if self._link_state is not before and self._link_state != before and self._has_manager and self._manager_wants_link_state:
             out.append(self._link_state)
 

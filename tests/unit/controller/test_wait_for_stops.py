@@ -12,6 +12,7 @@ from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.holds import Hold, HoldReason
 from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.scheduler.plan_result import Action, ActionKind
 from standfast.scheduler.settings import Settings
 
@@ -76,11 +77,11 @@ def test_isolated_host_takes_over_no_service_even_if_quorum_is_ignored(flags: tu
     """A replica that was promoted on the isolated host would need a full resynchronization afterwards."""
     setting, held = Setting(*flags), start(operation="promote")
     setting.wait.until_us = 0
-    setting.wait.set_isolated(is_cut_off=True)
+    setting.wait.on_nodes_lost(NodesDeclaredLost((), "eth0 has no carrier"))
     assert not setting.wait.find_hold(cib("ignore", expected="down"), start()), "nobody else can run it"
     assert not setting.wait.find_hold(cib("ignore"), start(FAILOVER_IP))
     assert setting.wait.find_hold(cib("ignore"), held) == Hold(HoldReason.HOST_IS_ISOLATED, "a")
-    setting.wait.set_isolated(is_cut_off=False)  # The host hears a peer again, but their common view is not installed yet.
+    setting.wait.on_nodes_lost(NodesDeclaredLost(()))  # The host hears a peer again, but has no common view with it yet.
     hold = setting.wait.find_hold(cib("ignore"), held)
     assert hold is not None
     setting.out.now.us = hold.recheck_us

@@ -751,14 +751,14 @@ class LateLeaseRenewalCount:
 
 @dataclass(frozen=True, slots=True)
 class ClusterLinkState:
-    """Tells the manager whether the network link to the other nodes carries traffic again after an outage.
+    """Tells the manager what the keeper knows about the networks of the failover IPs.
 
-    `is_forwarding` is True if the link is back up and a host has answered on it. It is False if the link has gone down again.
+    `is_forwarding` is never set. It remains because a manager of 0.7.0 cannot decode the message without it.
     `is_network_empty` is True if the cluster may be split, and no host has answered on the networks of the failover IPs.
     `dark_links` are the links on which this node reaches no clients, or None if the keeper cannot say yet.
     """
 
-    is_forwarding: bool
+    is_forwarding: bool = False
     is_network_empty: bool = False
     dark_links: DarkLinks | None = None
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from lxml.etree import _Element as Element
 
-from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.holds import Hold, HoldReason
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import cib_queries
@@ -19,11 +18,6 @@ START_DELAY_AFTER_RECONNECT_US_MAX = 5 * US_PER_S
 
 The host normally rejoins the other nodes within this time, and the scheduler then plans anew.
 """
-WAIT_FOR_PEERS_AFTER_RECONNECT_US = 2 * US_PER_S
-"""How long a reconnected host listens for its peers before it concludes that they are down and may start services.
-
-The wait begins once the host's switch port is known to forward traffic. A live peer sends many heartbeats in this time.
-"""
 
 TWO_NODE_QUORUM_FLAG = "2Node"
 
@@ -37,9 +31,8 @@ class StartDelayAfterHostLoss:
     `freeze`, `two_node`). A failover IP never waits, because its new holder probes for the address first.
 
     A host without a network carrier takes over nothing, whatever the policy. It reaches no client, and the other nodes already
-    run everything. A replica that was promoted there would diverge, and would need a full resynchronization. When the
-    carrier returns, the cluster layer keeps reporting the isolation for as long as a switch port may block. That wait ends early
-    if the address keeper gets an answer on the link and no peer is heard.
+    run everything. A replica that was promoted there would diverge, and would need a full resynchronization. The cluster
+    layer alone decides whether this host is isolated (engine/embedded/lost_nodes.py).
     """
 
     def __init__(self, managers: PresentManagers, out: OutgoingMessages) -> None:
@@ -47,8 +40,7 @@ class StartDelayAfterHostLoss:
         self._out = out
         self.until_us = 0
         self._is_lost_host_up = False
-        self._is_cut_off = self._is_link_proven = False
-        self._forwarding_since_us: int | None = None
+        self._report = NodesDeclaredLost(())
         self._rejoin_until_us = 0
 
     def on_membership_event(self, event: ViewInstalled | QuorumChanged) -> None:
@@ -61,59 +53,27 @@ class StartDelayAfterHostLoss:
         self._rejoin_until_us = 0
 
     def on_nodes_lost(self, event: NodesDeclaredLost) -> None:
-        self.set_isolated(is_cut_off=bool(event.cut_off))
-        self._is_link_proven = event.is_link_proven
-
-    def set_isolated(self, *, is_cut_off: bool) -> None:
         """Record whether this host is isolated from the network. An isolated host starts no services.
 
         When the isolation ends, starts stay delayed for another START_DELAY_AFTER_RECONNECT_US_MAX. In that time the host
         usually rejoins the other nodes, and finds that the services already run there.
         """
-        if self._is_cut_off and not is_cut_off:
+        if self._report.cut_off and not event.cut_off:
             self._rejoin_until_us = self._out.now.us + START_DELAY_AFTER_RECONNECT_US_MAX
-        self._is_cut_off = is_cut_off
-
-    def set_link_carries_traffic(self, *, is_forwarding: bool) -> None:
-        """Record whether this host's link to the other nodes is known to carry traffic.
-
-        After a link comes back up, that is known as soon as any host answers on it.
-        """
-        self._forwarding_since_us = self._out.now.us if is_forwarding else None
+        self._report = event
 
     @property
-    def _is_isolated(self) -> bool:
-        """Return True if this host must be treated as cut off from the network.
-
-        After a link comes back up, the switch port may block traffic for up to SWITCH_PORT_SETTLING_US. The cluster layer
-        therefore keeps reporting isolation for that long.
-
-        An answer from any host on the link shows that the port has opened early. This host then waits for
-        WAIT_FOR_PEERS_AFTER_RECONNECT_US, and ignores the reported isolation afterwards. If isolation is still reported
-        SWITCH_PORT_SETTLING_US after the answer, it has another cause, and counts again.
-        """
-        if not self._is_cut_off or self._forwarding_since_us is None:
-            return self._is_cut_off
-        return not WAIT_FOR_PEERS_AFTER_RECONNECT_US <= self._out.now.us - self._forwarding_since_us <= SWITCH_PORT_SETTLING_US
-
-    @property
-    def _isolation_recheck_us(self) -> int | None:
-        """Return when this host may stop counting as isolated, or None if that needs the network to return first."""
-        times_us = [self._rejoin_until_us]
-        if self._forwarding_since_us is not None:
-            times_us.append(self._forwarding_since_us + WAIT_FOR_PEERS_AFTER_RECONNECT_US)
-        return min((at_us for at_us in times_us if at_us > self._out.now.us), default=None)
-
-    @property
-    def _is_isolated_or_rejoining(self) -> bool:
-        return (self._is_isolated and not self._is_link_proven) or self._out.now.us < self._rejoin_until_us
+    def _is_rejoining(self) -> bool:
+        return self._out.now.us < self._rejoin_until_us
 
     def find_hold(self, root: Element, action: Action) -> Hold | None:
         """Return why `action` must wait for a missing host, or None if it need not."""
         if not is_service_start_or_promote(action):
             return None
         if self._may_unreachable_host_be_serving(root):
-            return Hold(HoldReason.HOST_IS_ISOLATED, self._missing_names(root), self._isolation_recheck_us)
+            return Hold(
+                HoldReason.HOST_IS_ISOLATED, self._missing_names(root), self._rejoin_until_us if self._is_rejoining else None
+            )
         if self._may_lost_host_be_stopping(root):
             return Hold(HoldReason.LOST_HOST_MAY_RUN_IT, self._missing_names(root), self.until_us)
         return None
@@ -143,7 +103,8 @@ class StartDelayAfterHostLoss:
 
     def _may_unreachable_host_be_serving(self, root: Element) -> bool:
         """Return True if this host is isolated or has not rejoined yet, and a missing host was last seen running."""
-        if not self._is_isolated_or_rejoining:
+        is_isolated = bool(self._report.cut_off) and not self._report.is_link_proven
+        if not (is_isolated or self._is_rejoining):
             return False
         return any(cib_queries.expected_node_state(root, node) == "member" for node in self._missing_nodes(root))
 

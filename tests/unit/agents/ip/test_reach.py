@@ -223,5 +223,5 @@ def test_routed_address_waits_for_no_lease_once_the_lost_host_is_back():
 def test_return_of_a_link_is_recorded_even_if_a_merge_has_already_dropped_the_attribute():
     """From seed 27. The node's backup kept the dark link, and a restart of the engine brought it back and moved the address."""
     tracker = KeeperRequestTracker(SimpleNamespace(cib=Cib.empty(), identity=SimpleNamespace(id=1)))
-    effects = tracker.step(0, ClusterLinkState(is_forwarding=True, dark_links=()))
+    effects = tracker.step(0, ClusterLinkState(dark_links=()))
     assert list(effects) == [SetNodeAttribute("#dark-links", "")]
