@@ -31,8 +31,6 @@ from standfast.agents.ip.phases.phase_types import Assigned, Serving, Suspended
 from standfast.base.dark_links import DarkLink, DarkLinks, LinkFault
 from standfast.base.ids import US_PER_MS, US_PER_S
 
-FAST_CLUSTER_DAMPING_US = 375 * US_PER_MS
-
 SUCCESSOR_HEAD_START_US = 2 * US_PER_S
 """How long an address that was yielded to a successor keeps the rest of its group off a dark link.
 
