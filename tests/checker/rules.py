@@ -10,7 +10,7 @@ from typing import NamedTuple
 from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_maintenance, lost, outranked, wins_fencing_race
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MARGIN_S, failover_s, recovering
-from tests.checker.facts import REJOIN_S, SUCCESS, Facts, bans, remembered
+from tests.checker.facts import MONITOR_S, REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.service_data import has_data, last_to_run, outdated
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault, Seen
@@ -71,8 +71,9 @@ def fencing_comes_first(facts: Facts) -> Iterator[Claim]:
     """Rule 1 with fencing: nothing is taken over from a lost node before it is fenced, or is back to report its stops."""
     exclusive = [role for role, is_exclusive in facts.configuration.roles.items() if is_exclusive]
     for role, old in product(exclusive, facts.nodes) if facts.configuration.has_fencing else ():
-        # The cluster has not run an address that someone added by hand, so it takes nothing over from that node.
-        running = facts.active(role, old) - facts.times(Fault.ADDED_BY_HAND, node=old, subject=role.resource)
+        # An address that someone added by hand is not the cluster's, until a monitor may have found it.
+        by_hand = facts.active(role, old).touching(facts.times(Fault.ADDED_BY_HAND, node=old, subject=role.resource))
+        running = facts.active(role, old) - by_hand.first(MONITOR_S)
         unknown = _unfenced_absences(facts, old).touching(running.extended(INSTANT_S))
         # Within the tolerated silence, a keeper may still report its stop directly to the next holder.
         unknown &= facts.outlasting(unknown) | facts.times(Fault.POWER_OFF, node=old)

@@ -511,7 +511,7 @@ def test_times_combine_like_sets() -> None:
 
 
 def test_address_that_was_only_added_by_hand_is_not_taken_over_from_its_host() -> None:
-    by_hand = [Entry(kind, 49, 52, "n3", "vip") for kind in (Fault.ADDED_BY_HAND, Seen.ADDRESS)]
+    by_hand = Entry(Fault.ADDED_BY_HAND, 49, 49, "n3", "vip"), Entry(Seen.ADDRESS, 49, 52, "n3", "vip")
     entries = [*silence("n3", 50, 70), Entry(Seen.ADDRESS, 60, node="n2", subject="vip")]
     assert Harm.UNFENCED_TAKEOVER not in harms(*by_hand, *entries)
     assert Harm.UNFENCED_TAKEOVER in harms(by_hand[1], *entries)
