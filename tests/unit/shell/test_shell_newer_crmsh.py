@@ -1,4 +1,4 @@
-"""Tests of what `crm configure` has learnt from crmsh 4.5 and later: completed statements, obscure_pattern and `schema`."""
+"""Tests of what `crm configure` has learnt from crmsh 4.5 and later, such as completed statements and obscure_pattern."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from lxml import etree
 
+from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import Action, AgentMetadata
-from standfast.shell import agent_lookup, preferences
+from standfast.shell import agent_lookup, preferences, stopped_node
 from tests.unit.shell import shell_rig
 
 DATABASE = AgentMetadata(
@@ -104,3 +106,59 @@ def test_schema_is_changed_only_to_a_known_version() -> None:
     assert "schema soon is not supported" in shell.run("configure", "schema", "soon")[2]
     assert shell.run("configure", "schema", "pacemaker-3.8")[0]
     assert shell.run("configure", "schema")[1] == "pacemaker-3.8\n"
+
+
+def test_two_monitors_with_one_interval_are_committed_with_a_warning() -> None:
+    monitors = " op monitor role=Promoted interval=3s op monitor role=Unpromoted interval=3s"
+    shown, warnings = typed(STATEMENTS.format(monitors, " meta promotable=true"))
+    assert shown.count("interval=3s") == 2
+    assert "WARNING: db: two monitors every 3s" in warnings
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_good"),
+    [
+        ("op start timeout=1s", True),
+        ("\ngroup deprecated db meta ordered=false", True),
+        ("meta requires=fencing", False),
+        ("\nprimitive web Dummy\norder both Serialize: db web symmetrical=true", False),
+    ],
+)
+def test_verify_fails_on_an_ignored_setting_but_not_on_advice(settings: str, is_good: bool) -> None:
+    shell = shell_rig.Shell()
+    assert shell.file(f"property stonith-enabled=false\nprimitive db ocf:site:Database {settings}\ncommit\n", "configure")[0]
+    result, _, warnings = shell.run("configure", "verify")
+    assert (result, "WARNING" in warnings, "ERROR" in warnings) == (is_good, True, False)
+
+
+def stopped_shell(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, has_terminal: bool) -> shell_rig.Shell:
+    """Return a shell on a stopped node whose copy of the CIB has the resource `db`."""
+    shell = shell_rig.Shell()
+    assert shell.file("property stonith-enabled=false\nprimitive db ocf:site:Database\ncommit\n", "configure")[0]
+    (tmp_path / "cib.xml").write_bytes(etree.tostring(shell.manager.tree()))
+    monkeypatch.setattr(stopped_node, "CIB_COPY_PATH", str(tmp_path / "cib.xml"))
+    shell = shell_rig.Shell(answers=("n",) * has_terminal)
+    for verb in ("cib.query", "status"):
+        shell.manager.refusals[verb] = Refused(error("client.not-running", "nothing answers"), exit_code=102)
+    return shell
+
+
+@pytest.mark.parametrize(
+    ("has_terminal", "option", "is_shown"), [(True, "", True), (False, "", False), (False, "yes", True), (True, "no", False)]
+)
+def test_stopped_node_shows_its_copy_to_a_person_and_to_scripts_that_ask_for_it(
+    crm_conf: Path, monkeypatch: pytest.MonkeyPatch, has_terminal: bool, option: str, is_shown: bool
+) -> None:
+    crm_conf.write_text(f"[core]\nread_stopped_node = {option}\n")
+    shell = stopped_shell(crm_conf.parent, monkeypatch, has_terminal=has_terminal)
+    is_good, shown, said = shell.run("configure", "show")
+    assert (is_good, "primitive db" in shown, shell.session.exit_code == 102) == (is_shown, is_shown, not is_shown)
+    assert ("so this is its copy" if is_shown else "core.read_stopped_node=yes") in said
+
+
+def test_copy_of_a_stopped_node_is_never_edited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shell = stopped_shell(tmp_path, monkeypatch, has_terminal=True)
+    before = (tmp_path / "cib.xml").read_bytes()
+    assert shell.type("configure", "show", "get-property stonith-enabled", "verify")[0]
+    assert "nothing answers" in shell.type("delete db", "commit")[2]
+    assert (tmp_path / "cib.xml").read_bytes() == before

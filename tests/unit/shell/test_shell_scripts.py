@@ -17,6 +17,7 @@ from standfast.base.report import Refused, error
 from standfast.crm_language.script_actions import parameters_of
 from standfast.host import agent_action
 from standfast.shell.editing.run_script import BUILTIN_SCRIPTS_DIR, ScriptFiles
+from standfast.shell.simulate_command import schema_and_scheduler_problems
 from standfast.tools.pacemaker import crm_simulate
 from tests.unit.shell.configured_shell import configured, ids
 
@@ -94,6 +95,7 @@ def test_each_built_in_script_creates_its_resources_and_is_idempotent(name: str)
     good, _, err = shell.run("script", "run", name, *given)
     assert good, err
     assert "svc" in ids(shell)
+    assert schema_and_scheduler_problems(shell.session, shell.session.cluster.configuration()) == []
     shell.session.options.is_forced = False
     before = len(shell.manager.requests)
     assert shell.run("script", "run", name, *given)[0], "the same again is no change"

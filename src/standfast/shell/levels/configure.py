@@ -65,6 +65,7 @@ from standfast.shell.shell_output import write_file
 
 OPTION_NAME_PATTERN = re.compile(r"[A-Za-z][\w-]*")
 LOAD_METHODS = ("update", "replace", "push")
+IGNORED_SETTING_CODES = ("scheduler.meta", "scheduler.constraint")
 
 
 class ConfigureLevel(Level):
@@ -308,15 +309,20 @@ class ConfigureLevel(Level):
 
     @command("verify", "check the pending configuration for errors")
     def do_verify(self, _call: CommandCall) -> bool:
-        """Run the semantic and scheduler checks on the whole configuration. Return False if there are errors."""
+        """Run the semantic and scheduler checks on the whole configuration.
+
+        An error makes the command fail. As in crmsh, so does a meta attribute or a constraint that the scheduler ignores.
+        """
         from standfast.shell.editing.configuration_faults import faults, verifiable_part
         from standfast.shell.simulate_command import schema_and_scheduler_problems
 
         missing = self.edit.apply_deferred_definitions()
         configuration = verifiable_part(self.session, self.edit.now)
-        reports = (*missing, *faults(configuration), *schema_and_scheduler_problems(self.session, configuration))
+        complaints = schema_and_scheduler_problems(self.session, configuration)
+        reports = (*missing, *faults(configuration), *complaints)
         self.output.print_reports(reports)
-        return not any(report.severity is Severity.ERROR for report in reports)
+        is_setting_ignored = any(report.code in IGNORED_SETTING_CODES for report in complaints)
+        return not is_setting_ignored and not any(report.severity is Severity.ERROR for report in reports)
 
     @command(
         "simulate [nograph] [v...] [scores] [utilization] [actions]",
