@@ -45,9 +45,11 @@ def test_host_without_the_network_returns_1_and_is_banned_until_it_has_the_netwo
         ("ip=172.16.0.100 arp_count=many", 6, 0),
     ],
 )
-def test_invalid_parameter_is_tried_on_one_node_only(parameters: str, rc: int, status: int) -> None:
+@pytest.mark.parametrize("symmetry", ["true", "false"])
+def test_invalid_parameter_is_tried_on_one_node_only(parameters: str, rc: int, status: int, symmetry: str) -> None:
     cluster = simulated_cluster(2)
-    cluster.shell.define(OPTIONS, f"primitive vip IPaddr2 params {parameters}", PREFERENCE)
+    options = f"{OPTIONS} symmetric-cluster={symmetry}"
+    cluster.shell.define(options, f"primitive vip IPaddr2 params {parameters}", PREFERENCE, "location second vip 1: n2")
     cluster.run(10)
     assert failed_starts(cluster) == [("n1", rc, status)]
     assert "in a way that no node can cure" in cluster.shell.crm("n1", "resource", "why", "vip")[2]

@@ -1,4 +1,4 @@
-"""Gives a failed start of a failover IP the exit code that resource-agents' own tests of IPaddr2 (tools/ocft) expect.
+"""Gives a failed start of a failover IP the exit code that resource-agents' own tests of IPaddr2 (ocft) expect.
 
 The keeper chooses its exit code by what the cluster should do next. Where IPaddr2's code would make the scheduler do something
 else, the operation's status demands the ban instead. Pacemaker and all releases of Standfast obey such a status.

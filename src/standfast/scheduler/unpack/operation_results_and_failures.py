@@ -344,7 +344,8 @@ def _apply_failed_operation(
     cluster: Cluster, result: _InterpretedOperationResult, on_fail: OnFail, role: Role, replay: HistoryReplayState
 ) -> None:
     rsc, node, entry = result.rsc, result.node, result.entry
-    if cluster.symmetric or result.rc != e.RC_NOT_INSTALLED:
+    # In an opt-in cluster, a node may well lack a program. A fatal failure stops the resource everywhere, so it is always listed.
+    if cluster.symmetric or result.rc != e.RC_NOT_INSTALLED or result.status == e.ERROR_FATAL:
         task = "probe" if entry.is_probe else entry.task
         what = f"Unexpected result ({_result_text(result)}) was recorded for {task} of {rsc.id} on {node.name}"
         cluster.add_report(warning("scheduler.failure", what))
