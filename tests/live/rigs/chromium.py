@@ -57,8 +57,6 @@ class Chromium:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            # The kernel divides the processor among sessions first (autogroup in sched(7)), and each daemon of a lab has its own.
-            start_new_session=True,
         )
         os.close(theirs_in)
         os.close(theirs_out)
