@@ -89,3 +89,13 @@ def test_new_check_moves_a_running_address_only_if_it_fails_there(strict: str, r
     rig.ran.clear()
     rig.shell.file(f"script run followed-ip id=web check=is-healthy strict={strict}\n")
     assert rig.ran == address_changes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("rc", "move"), [(0, []), (1, [f"n1 - {ADDRESS}", f"n2 + {ADDRESS}"])], ids=["good", "bad"])
+def test_new_address_leaves_its_first_host_only_if_the_slow_check_fails_there(rc: int, move: list[str]) -> None:
+    """The standby's result aborts the transition, and the next plan is made while the holder's check is still starting."""
+    rig = checked_hosts(n1=(1.4, rc), n2=(0.3, 0))
+    rig.shell.file("configure rsc_defaults resource-stickiness=1000\n")
+    rig.shell.file(f"script run followed-ip id=vip ip={ADDRESS} check=is-healthy\n")
+    assert rig.ran == [f"n1 + {ADDRESS}", *move]
