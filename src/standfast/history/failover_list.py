@@ -447,7 +447,10 @@ class PlacementReconstructor:
             return _outage_since_node_loss(start, state.ended, state.fenced) if state.fenced else {}
         is_near_merge = abs(state.ended.at_us - self._merged_us) < SIMULTANEOUS_EVENTS_GAP_US_MAX
         is_healing = is_near_merge and not (state.has_failed_to_recover or self._is_stop_for_node_shutdown(state.ended))
-        return _outage_since_stop(start, state.ended, HEALED if is_healing else state.cause)
+        outage = _outage_since_stop(start, state.ended, HEALED if is_healing else state.cause)
+        if unnoticed_ms := _unnoticed_ms(state.ended, state):
+            outage |= {"unserved_ms": round(outage["unserved_ms"] + unnoticed_ms, 1), "uncertain_ms": unnoticed_ms}
+        return outage
 
     def _outage_since_parting(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
         """Return the range of an outage whose holder ran on behind a split and has died there, or nothing in other cases."""
@@ -623,6 +626,14 @@ def _outage_since_stop(start: Entry, stop: Entry, cause: str) -> dict[str, Any]:
     basis = f"from its end on {stop.node} to the service on {start.node}, by the clocks of both"
     reason = {"reason": stop.facts["reason"]} if cause == FAILED and stop.facts.get("reason") else {}
     return {"from": stop.node, "cause": cause, "unserved_ms": round(_gap_ms(stop, start), 1), "basis": basis, **reason}
+
+
+def _unnoticed_ms(end: Entry, state: ReplayedResourceState) -> float:
+    """Return how long a resource may have been down before a failed monitor. The keeper of an address waits for none."""
+    interval_ms = end.facts.get("interval_ms")
+    if end.kind != "failed" or state.address or not isinstance(interval_ms, int):
+        return 0
+    return round(min(interval_ms, max(0, end.at_us - state.shown_us) / US_PER_MS), 1)
 
 
 def _gap_ms(earlier: Entry, later: Entry) -> float:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -20,6 +21,7 @@ from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry
 from standfast.history.log_causes import CauseTracker
 from standfast.runtime.agents.unit_failure import describe_end, reason_with_lines
+from standfast.runtime.readiness import listening_sockets
 from standfast.runtime.readiness.listening_sockets import ListeningSockets
 
 CONFIGURATION_TEST = ("/usr/sbin/nginx", ["nginx", "-t", "--password=MARK"], False, 0, 0, 0, 0, 77, os.CLD_EXITED, 1)
@@ -107,6 +109,17 @@ def test_udp_port_of_a_running_service_is_found_although_no_file_names_it(tmp_pa
         sockets = ListeningSockets()
         assert Listener(5301, "udp", address) in sockets.of_resource(resource, is_unit=False)
         assert Listener(5301, "udp", address) in sockets.of_host()
+
+
+def test_port_is_found_through_the_default_pid_file_and_a_wrapper(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listening_sockets, "PID_FILE_FOLDERS", (str(tmp_path),))
+    (tmp_path / "anything_dns.pid").write_text(f"{os.getpid()}\n")
+    with socket.socket(type=socket.SOCK_DGRAM) as server:
+        server.bind((address := f"127.54.{os.getpid() // 256 % 256}.{os.getpid() % 256}", 5301))
+        child = subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=[server.fileno()])
+    with child:
+        found = ListeningSockets().of_resource(ResourceUnderTest("dns", ("ocf", "heartbeat", "anything"), {}), is_unit=False)
+    assert Listener(5301, "udp", address) in found
 
 
 def test_large_change_names_the_new_objects_without_their_settings() -> None:

@@ -80,3 +80,10 @@ def test_days_of_service_behind_a_split_are_not_counted_as_a_possible_outage(is_
 def test_move_soon_after_a_time_without_quorum_is_planned(before: tuple[Said, ...]) -> None:
     moved = {**VIP, "from": "a", "cause": "moved", "unserved_ms": 500.0}
     assert last_outage(*before, (20.0, "a", "released", VIP), (20.5, "b", "taken", moved))[1] == "moved"
+
+
+def test_service_that_failed_while_its_successor_was_away_counts_from_its_last_good_monitor() -> None:
+    failure = {"resource": "dns", "operation": "monitor", "interval_ms": 10_000, "rc": 7}
+    started = {"resource": "dns", "cause": "started"}
+    said = (2.0, "a", "taken", started), (30.0, "a", "failed", failure), (60.0, "b", "taken", started)
+    assert last_outage(*said) == ("a", "failed", "30 s to 40 s")

@@ -18,6 +18,8 @@ REPORTED_LISTENERS_MAX = 256
 """The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
 _TCP_LISTEN, _UDP_UNCONNECTED = "0A", "07"
 _PID_FILE_PARAMETERS = ("pid", "pidfile", "pid_file")
+PID_FILE_FOLDERS = ("/run", "/run/resource-agents")
+"""HA_VARRUN and HA_RSCTMP of ocf-directories."""
 _OCF_INSTANCE_PREFIX = b"OCF_RESOURCE_INSTANCE="
 
 
@@ -38,14 +40,14 @@ class ListeningSockets:
         """Return the sockets of the resource's processes.
 
         Those are the processes of its unit. Otherwise they are those that have inherited the agent's environment, and the one
-        in its pid file.
+        in its pid file with its children. An agent that uses `su -` passes no environment on.
         """
         if is_unit:
             pids = self._pids_by_cgroup.get(full_unit_name(resource.agent[2]), [])
         else:
-            files = (resource.parameters.get(name, "") for name in _PID_FILE_PARAMETERS)
-            named = (word.decode() for path in files for word in _read(path).split()[:1] if word.isdigit())
-            pids = [*self._pids_by_resource.get(resource.id, []), *named]
+            named = [word.decode() for path in _pid_files(resource) for word in _read(path).split()[:1] if word.isdigit()]
+            children = (word.decode() for pid in named for word in _read(f"/proc/{pid}/task/{pid}/children").split())
+            pids = [*self._pids_by_resource.get(resource.id, []), *named, *children]
         return self._reportable(inode for inode in _socket_inodes(pids) if inode in self.by_inode)
 
     def _reportable(self, inodes: Iterable[str]) -> tuple[Listener, ...]:
@@ -77,6 +79,13 @@ class ListeningSockets:
                     instance = variable.removeprefix(_OCF_INSTANCE_PREFIX).decode(errors="replace")
                     found.setdefault(instance.partition(":")[0], []).append(pid)
         return found
+
+
+def _pid_files(resource: ResourceUnderTest) -> list[str]:
+    """Return the pid files that the resource's parameters name, or else the usual defaults of the OCF agents."""
+    named = [resource.parameters[name] for name in _PID_FILE_PARAMETERS if name in resource.parameters]
+    names = (resource.id, f"{resource.agent[2]}_{resource.id}", f"{resource.agent[2]}-{resource.id}")
+    return named or [f"{folder}/{name}.pid" for folder in PID_FILE_FOLDERS for name in names]
 
 
 def _read(path: str) -> bytes:
