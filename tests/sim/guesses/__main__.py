@@ -48,7 +48,8 @@ def compare(day: Day, guesses: Iterable[str], *, is_logged: bool = False) -> Pla
 
 
 def differs(day: PlayedDay, guess: str) -> bool:
-    return any(abs(one - other) >= NOTICEABLE for one, other in zip(day.with_all, day.without[guess], strict=True))
+    without = day.without.get(guess, day.with_all)
+    return any(abs(one - other) >= NOTICEABLE for one, other in zip(day.with_all, without, strict=True))
 
 
 def row(title: str, days: Sequence[PlayedDay], guess: str = "") -> str:
@@ -63,13 +64,13 @@ def row(title: str, days: Sequence[PlayedDay], guess: str = "") -> str:
 
 
 def table(days: Sequence[PlayedDay], guesses: Iterable[str]) -> Iterator[str]:
-    """Yield a row for each guess, below it one for each case in which it has made a difference, and the totals of all days."""
+    """Yield a row for each guess, below it one for each of its cases, and the totals of all days."""
     yield f"| with / without | {' | '.join(HEADINGS)} |"
     yield "|---" * (1 + len(HEADINGS)) + "|"
     for guess in guesses:
-        own = [day for day in days if guess in day.without]
+        own = [day for day in days if differs(day, guess)]
         yield row(f"**{guess}**", own, guess)
-        for case in dict.fromkeys(day.case for day in own if differs(day, guess)):
+        for case in dict.fromkeys(day.case for day in own):
             yield row(case, [day for day in own if day.case == case], guess)
     yield row("**all days, with all guesses**", days)
 
@@ -110,7 +111,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             say(row(f"seed {result.seed}, {result.case}: {guess}", [result], guess))
         gc.collect()  # Free the day's worlds.
     say("\n".join(table([played[day.plan.seed] for day in days], guesses)))
-    say(f"{len(days)} days were played. The row of a guess counts only those on which it has acted.")
+    say(f"{len(days)} days were played. The row of a guess counts only those on which it has made a difference.")
     return 0
 
 
