@@ -30,3 +30,9 @@ def test_service_does_not_move_to_a_node_whose_check_has_not_reported_yet() -> N
     trace = trace_without_findings("""nodes=2 witness=yes resources=vip+app+check setup=init
         at 3s cast vip; at 3s stop B until 7s start B; at 4s sick A; at 4s sick B; safety 10s""")
     assert len(trace.entries(Seen.ADDRESS)) == 1
+
+
+def test_plan_that_skips_a_settled_check_is_the_plan_from_scratch() -> None:
+    """From seed 27050336. The simulator compares the two plans."""
+    cluster = "seed=27050336 nodes=2 witness=yes resources=vip+app clients=0 fencing=yes parts=bgp setup=init"
+    trace_without_findings(f"{cluster} old_level=6 first_level=fails tuning=priority; safety 3s")

@@ -39,9 +39,10 @@ def resource_ties(cluster: Cluster) -> ResourceTies:
 def _followed_checks(cluster: Cluster, acting: set[Resource]) -> set[tuple[str, str]]:
     """Return (health check, id of one of `acting`) if a location rule on that check places the resource, or one beside it.
 
+    Only a check with an action counts, because another may have been skipped. One that is starting still lacks its monitor.
     A ping resource is left out, because it publishes its first result only after its `dampen`.
     """
-    checks = CheckResources(cluster, walk_resources(cluster.resources))
+    checks = CheckResources(cluster, walk_resources([top for top in cluster.resources if top in acting]))
     found: set[tuple[str, str]] = set()
     judged: set[Resource] = set()
     for top in acting if checks.checks else ():
