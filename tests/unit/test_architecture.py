@@ -174,7 +174,6 @@ READERS_OF_RELEASED_EXIT_REASONS = {
     "history/history_entries.py",
     # These modules read the messages of older releases.
     "controller/manager_messages.py",
-    "runtime/keeper/address_keeper_connection.py",
 }
 
 
