@@ -215,12 +215,12 @@ def test_lost_node_gets_time_to_stop_its_services_even_if_it_once_left_cleanly()
 def test_lost_carrier_marks_the_host_as_isolated_only_while_a_peer_is_missing() -> None:
     watch = LostNodeTracker(EngineTimeouts())
     watch.update_missing_nodes(NOW_US, [B], [A])
-    watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier")
+    watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier", answered_us=0)
     assert watch.cut_off == "no carrier"
 
     watch.update_missing_nodes(NOW_US, [B], [A, B])
     assert watch.cut_off == ""
-    watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier")
+    watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier", answered_us=0)
     assert watch.cut_off == ""
 
 
