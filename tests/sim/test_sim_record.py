@@ -45,6 +45,8 @@ DAYS = {
         ; at 10s pause 1 engine until 16s resume 1; safety 17s""",
     "order to stop that never arrives": f"""{PAIR} fencing=yes delay=base resources=vip
         ; at 4s move 1 2; at 8s filter 1 2; at 8500ms move 1 1; safety 17s""",
+    "holder that is back before the route moves": """nodes=2 two_node=yes clients=0 parts=routing-provider
+        ; at 10s power 1 until 16s start 1; at 10200ms provider down until 20s provider works; safety 26s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

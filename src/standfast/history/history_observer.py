@@ -52,6 +52,8 @@ OPERATIONS_THAT_SHOW_RESOURCE_STATE = ("start", "stop", "promote", "demote", "mi
 CACHE_ITEMS_MAX = 1000
 """The maximum number of items in each of the observer's caches, such as those of outages and agent output."""
 REPEATED_REPORT_SUPPRESS_US = 60 * US_PER_S
+REPEATED_CARRIER_LOSS_SUPPRESS_US = 10 * US_PER_S
+"""A loss of the carrier is recorded more often, because an outage may count from it."""
 TAKEOVER_AFTER_NODE_LOSS_US_MAX = 3600 * US_PER_S
 """A resource start counts as a takeover from a lost node only within this time after the loss."""
 STOP_BLAMED_ON_FAILURE_WINDOW_US = 5 * US_PER_S
@@ -207,7 +209,7 @@ class HistoryObserver:
     """Decides which of a manager's events become history entries. `local` is this node's name.
 
     Each method takes the monotonic time and returns the entries to store. Invariants: all state is bounded, and a repeated
-    report is recorded at most once a minute.
+    report is recorded at most once a minute, except for a loss of the carrier.
     """
 
     def __init__(self, local: str) -> None:
@@ -310,7 +312,8 @@ class HistoryObserver:
         if report.code not in CODES_LOGGED_BY_ALL_MEMBERS:
             pattern = without_numbers(pattern)
         last_us = self._last_recorded_us.get(pattern)
-        if last_us is not None and now_us - last_us < REPEATED_REPORT_SUPPRESS_US:
+        suppress_us = REPEATED_CARRIER_LOSS_SUPPRESS_US if report.code == "ip.blip" else REPEATED_REPORT_SUPPRESS_US
+        if last_us is not None and now_us - last_us < suppress_us:
             return ()
         store_in_bounded_cache(self._last_recorded_us, pattern, now_us)
         text = truncate_for_entry(report.as_one_line())

@@ -19,6 +19,7 @@ class NodeRecord:
 
     - `members` is its view since `view_us`. `parted_us` is when it last lost a peer, and `quorate_us` its last view with quorum.
     - `met_us` says when each peer was first in its view since its manager has started, at `begun_us`.
+    - `dark_us` is when one of its links last lost its carrier.
     """
 
     members: tuple[str, ...] = ()
@@ -27,6 +28,7 @@ class NodeRecord:
     quorate_us: int = 0
     fenced_us: int = 0
     begun_us: int = 0
+    dark_us: int = 0
     met_us: dict[str, int] = field(default_factory=dict)
 
 
@@ -42,6 +44,8 @@ class NodeTimes:
     def add(self, entry: Entry) -> None:
         if fenced := host_stopped_by_fencing(entry):
             self[fenced].fenced_us = entry.at_us
+        elif entry.facts.get("code") == "ip.blip":
+            self[entry.node].dark_us = entry.at_us
         elif entry.kind == "begun":
             record = self[entry.node]
             record.begun_us, record.members, record.met_us = entry.at_us, (), {}

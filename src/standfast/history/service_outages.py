@@ -38,6 +38,8 @@ They say how the check has failed. A node on a dark link may or may not report t
 _ORDERLY_STOPS = (MOVED, NO_QUORUM)
 RANGE_US_MIN = US_PER_S
 """A lost node that has served for less than this after its last heartbeat does not turn the outage into a range."""
+CARRIER_DAMPING_US_MAX = 10 * US_PER_S
+"""An outage that is noticed within this time after a loss of the carrier may have begun with that loss."""
 LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
 """A lapse that begins with a takeover is recorded within this time. A restarted manager marks later ones in the same way."""
 
@@ -135,14 +137,30 @@ class OutageJoiner:
         service.address = str(entry.facts.get("address", service.address))
         if entry.kind == "unserved":
             service.servers -= self._nodes.settled_peers(entry.node, entry.at_us)
+            if not entry.facts.get("from_start"):
+                dark_us = self._carrier_loss_before(service, entry.node, entry.at_us - int(entry.uncertain_ms * US_PER_MS))
+                entry = replace(entry, facts={**entry.facts, "uncertain_ms": _ms(entry.at_us - dark_us)}) if dark_us else entry
             return _on_lapse(service, entry)
         if entry.kind == "served":
             return self._on_served(service, entry)
         if entry.kind == "taken":
+            own = _onset_of(entry)
+            if (
+                own
+                and own.earliest_us < entry.at_us
+                and (dark_us := self._carrier_loss_before(service, own.node, own.earliest_us))
+            ):
+                entry = _with_outage(entry, own._replace(earliest_us=dark_us))
             return [_on_takeover(service, self._with_loss_as_its_node_saw_it(service, self._with_unseen_loss(service, entry)))]
         if shows_resource_stopped(entry):
             _on_release(service, entry)
         return [entry]
+
+    def _carrier_loss_before(self, service: _Service, node: str, onset_us: int) -> int:
+        """Return when the holder `node` lost a carrier, if the cluster was still riding that out at `onset_us`, or else 0."""
+        dark_us = self._nodes[node].dark_us
+        is_recent = RANGE_US_MIN < onset_us - dark_us < CARRIER_DAMPING_US_MAX
+        return dark_us if service.address and service.served_us < dark_us and is_recent else 0
 
     def _with_unseen_loss(self, service: _Service, start: Entry) -> Entry:
         """Return the start of an address with its known outage, if its holder has died while no other node ran."""

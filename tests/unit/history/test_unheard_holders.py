@@ -87,3 +87,9 @@ def test_service_that_failed_while_its_successor_was_away_counts_from_its_last_g
     started = {"resource": "dns", "cause": "started"}
     said = (2.0, "a", "taken", started), (30.0, "a", "failed", failure), (60.0, "b", "taken", started)
     assert last_outage(*said) == ("a", "failed", "30 s to 40 s")
+
+
+def test_outage_counts_from_a_loss_of_the_carrier_that_the_cluster_was_riding_out() -> None:
+    blip = 10.0, "a", "report", {"code": "ip.blip", "severity": "warning", "text": "eth0 has lost its carrier"}
+    stop = loss(15, "a", "b", quorate=False), (15.0, "a", "released", VIP)
+    assert last_outage(blip, *stop, (35.0, "a", "taken", STARTED)) == ("a", "no-quorum", "20 s to 25 s")

@@ -102,7 +102,7 @@ class Recorder:
         self._lost_nodes: set[str] = set()
         self._unseen_losses = UnseenLosses()
         self._loss_times: dict[str, NodeLossTimestamps] = {}
-        """The first reading for each of the lost nodes. An engine that restarts before the takeover no longer knows it."""
+        """The first reading after each node's last loss. The engine forgets it if either restarts before the takeover ends."""
         self._runs: dict[RunId, tuple[str, str]] = {}
         self._requested_changes: dict[int, dict[str, Any]] = {}
         self._before_change: _ConfigurationCopy | None = None
@@ -248,7 +248,7 @@ class Recorder:
                 self._fenced_holders.pop(event.resource, None)
             case ViewChanged():
                 self._lost_nodes = {*self._lost_nodes, *event.lost}.difference(event.members)
-                self._loss_times = {node: times for node, times in self._loss_times.items() if node in self._lost_nodes}
+                self._loss_times = {node: times for node, times in self._loss_times.items() if node not in event.lost}
                 self._fenced_holders = {
                     resource: node for resource, node in self._fenced_holders.items() if node not in event.joined
                 }
