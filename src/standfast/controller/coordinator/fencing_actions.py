@@ -247,7 +247,7 @@ class FencingActions:
             return (FencingFailed(action.id, reason, again=False),)
         if obstacle := self._grace.reason_to_delay_fencing(action.node_id, action.node):
             if action.node_id not in map(str, self._managers.engine_names):  # The engine will never declare it lost.
-                remedy = f"if it is gone for good: crm node delete {action.node}"
+                remedy = f"if it is gone for good: crm node delete {quoted(action.node)}"
                 obstacle = f"{action.node} is not fenced, because corosync.conf does not list it; {remedy}"
             return (FencingFailed(action.id, obstacle, again=False),)
 
