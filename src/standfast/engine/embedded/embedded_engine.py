@@ -554,6 +554,7 @@ class Engine:
         if ack.view == self._membership.view:
             self._membership.record_peer_installed_view(sender.node)
         self._ordering.on_ack(now_us, self._output, sender.node, ack)
+        self._advance_graceful_leave(now_us)
 
     def _on_view_proposal(self, now_us: int, sender: Incarnation, propose: ViewProposal) -> None:
         if not self._graceful_leave.has_announced_leave:
@@ -952,13 +953,13 @@ class Engine:
     def _advance_graceful_leave(self, now_us: int) -> None:
         """Take the next step in leaving the cluster gracefully.
 
-        The steps are: wait until this node's queued messages are delivered, announce the leave until all peers
+        The steps are: wait until the others have this node's messages, announce the leave until all peers
         acknowledge it, and exit.
         """
         if not self._graceful_leave.has_begun:
             return
         hears = [life.node for life in self._detector.hears]
-        for node in self._graceful_leave.run_timers(now_us, hears, is_flushed=self._ordering.outbox.is_empty):
+        for node in self._graceful_leave.run_timers(now_us, hears, is_flushed=self._ordering.is_flushed):
             self._output.send_on_all_links(node, Leaving(is_answer=False))
         if self._graceful_leave.is_done:
             left = notice("engine.left", f"{node_name_or_id(self._me.node, self._listed.names)} has left the cluster")

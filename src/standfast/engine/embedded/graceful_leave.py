@@ -14,7 +14,7 @@ LEAVE_RESEND_INTERVAL_US = 20 * US_PER_MS
 class GracefulLeave:
     """The state machine by which a node leaves the cluster gracefully.
 
-    The node first waits until its pending messages are delivered. It then sends a Leaving record until all peers acknowledge
+    The node first waits until its messages have reached the others. It then sends a Leaving record until all peers acknowledge
     it, and exits. A peer that receives the record drops the node from the membership immediately.
 
     Invariant: a deadline is set if and only if the leave is in progress.
@@ -57,7 +57,7 @@ class GracefulLeave:
     def run_timers(self, now_us: int, hears: Sequence[NodeId], *, is_flushed: bool) -> list[NodeId]:
         """Advance the graceful leave, and return the peers to which the leave must be announced now.
 
-        `hears` lists the reachable peers. `is_flushed` is True once all of this node's messages have been delivered.
+        `hears` lists the reachable peers. `is_flushed` is True once no message would be lost with this node.
         """
         if self._flush_us is None or self.is_done:
             return []

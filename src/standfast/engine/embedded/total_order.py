@@ -108,6 +108,14 @@ class TotalOrderBroadcast:
         return self._log.held
 
     @property
+    def is_flushed(self) -> bool:
+        """Return True if no message would be lost with this node.
+
+        The coordinator delivers a message before any other member has it, so it also needs their acknowledgements.
+        """
+        return self.outbox.is_empty and (self._sequencer is None or self._log.stable == self._log.held)
+
+    @property
     def is_recovery_complete(self) -> bool:
         """Return True if this node has delivered all the messages of the old view during a view change.
 
