@@ -430,7 +430,11 @@ class FailoverIps:
     def _on_carrier_change(self, old: Interface | None, link: Interface) -> None:
         if old is None or old.carrier == link.carrier or not (old.is_up and link.is_up):
             return
-        machines = [machine for machine in self._addresses_in_phases(Held) if machine.placement.interface == link.name]
+        # The clients of a routed address on lo may arrive on any link, so it is surely unserved only without the last one.
+        loopback = places.LOOPBACK_ROUTE[0]
+        others = (each for each in self._network.interfaces if each.name not in (link.name, loopback))
+        dependent = (link.name,) if any(each.is_up and each.carrier for each in others) else (link.name, loopback)
+        machines = [machine for machine in self._addresses_in_phases(Held) if machine.placement.interface in dependent]
         if not machines:
             return
         if link.carrier:
@@ -438,7 +442,7 @@ class FailoverIps:
             for machine in machines:  # The history counts an outage for each.
                 report = Report("ip.reachable-again", Severity.DEBUG, "its link is back", where=machine.resource)
                 self._effects.append(LogReport(report))
-            self._deliver(machines, CarrierReturned())
+            self._deliver([machine for machine in machines if machine.placement.interface == link.name], CarrierReturned())
         else:
             why = "its failover IPs move only if another node reaches their clients"
             report = warning("ip.blip", f"{link.name} has lost its carrier", why, "check cable and switch port")
