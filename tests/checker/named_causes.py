@@ -13,6 +13,8 @@ from tests.checker.trace import Entry, Fault, Seen, times_of
 NOTICED_S = 8
 """A fault that has lasted this long is known to every node, even in a patient cluster with a third vote."""
 SAME_MOMENT_S = 0.1
+SETTLING_S = 35
+"""A switch port may take this long to forward again, and a lone host says so meanwhile."""
 CALM_S = 30
 """A fault is an incident by itself if no other fault or command was in force for this long before it."""
 
@@ -60,7 +62,8 @@ def wrong_cause(facts: Facts, diagnosis: Diagnosis) -> str:
     code, sentence = diagnosis.problems[0]
     if code != "links.cut-off" and any(each == "links.cut-off" for each, _ in diagnosis.problems):
         return f"{said} begins with {code} ({sentence}), although it knows that its own cable is out"
-    if code == "links.cut-off" and diagnosis.at_s in facts.times(Seen.LINK_DOWN, node=diagnosis.node):
+    unplugged = facts.times(Seen.LINK_DOWN, node=diagnosis.node).extended(SETTLING_S if "its carrier is back" in sentence else 0)
+    if code == "links.cut-off" and diagnosis.at_s in unplugged:
         return ""
     # A finding about a route names the other node as its provider does, and the lack of quorum may name no node.
     needs_name = not code.startswith(("route.", "quorum.none"))

@@ -90,7 +90,7 @@ def _unseen_outage(facts: Facts, address: str, outage: Times) -> Times:
     for node in facts.workers:
         blocked = facts.times(Fault.NO_CARRIER, node=node) - facts.times(Seen.LINK_DOWN, node=node)
         silence = (blocked | facts.times(Fault.FROZEN, node=node)) & facts.active(Role(address), node)
-        unseen |= silence - silence.touching(silence.after(timeout_s))
+        unseen |= silence - silence.touching(silence.after(timeout_s, facts.all_frozen))  # A paused peer misses nobody.
     return unseen
 
 
