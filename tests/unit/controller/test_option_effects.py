@@ -565,6 +565,7 @@ TESTED_ELSEWHERE = {
     "dc-version": "test_imported_dc_version_property_is_corrected_once_and_not_rewritten_endlessly",
     "pe-input-series-max": "test_scheduler_input_archive_reuses_file_numbers_at_its_limit",
     "lone-boot": "test_nothing_starts_without_the_property_or_after_another_loss_of_quorum",
+    "demote-on-dark-link": "test_attribute_keeps_a_primary_and_not_the_name_of_its_agent",
 }
 ONLY_INFORMATION = {"cluster-infrastructure", "last-lrm-refresh", "description"}
 LIKE_PE_INPUT_SERIES_MAX = {"pe-error-series-max", "pe-warn-series-max"}
