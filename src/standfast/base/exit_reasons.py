@@ -149,7 +149,7 @@ def is_retryable_connection_failure(reason: ExitReason, rc: int) -> bool:
 
 
 def describe_missing_network(address: object, interface: str | None) -> str:
-    """Return the sentence that says that no connected network contains a failover IP, on `interface` or on any."""
+    """Return the error text for a failover IP that fits no connected network. `interface` is its `nic`, if it has one."""
     on = f" on {interface}" if interface else ""
     return f"{_NO_NETWORK_PREFIX}{address}: no connected network{on} contains it"
 

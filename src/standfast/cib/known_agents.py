@@ -82,7 +82,7 @@ def is_in_unpromoted_clone(primitive: Element) -> bool:
 
 
 def meet_needs(configuration: Element) -> list[Report]:
-    """Write the unmet needs into a `configuration` element, and return a notice for each."""
+    """Add the meta attributes that its resources lack to a `configuration` element, and return a notice for each."""
     needs = list(unmet_needs(configuration))
     for need in needs:
         set_id, pair_id = _ids_for(need, configuration)

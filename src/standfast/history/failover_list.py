@@ -44,7 +44,7 @@ BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""
 
 HEARTBEAT_GAP_US_MAX = US_PER_S
-"""A lost node that has started a resource later than this after its last heartbeat has done so out of contact."""
+"""If a lost node started a resource this long after its last heartbeat, it was already out of contact then."""
 
 UNSEEN_DEATH_RANGE_US_MAX = 3600 * US_PER_S
 """A holder that has run on behind a split for longer was probably serving. Its unseen death gets a lower bound, not a range."""
@@ -288,7 +288,7 @@ class PlacementReconstructor:
         self._lost: dict[str, ReplayedResourceState] = {}  # Resources that have been down since their node was lost.
         self._members: dict[str, tuple[str, ...]] = {}  # The members of each node's last view.
         self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
-        self._partings: dict[str, Entry] = {}  # The same, but kept if the node has come back only after a restart.
+        self._partings: dict[str, Entry] = {}  # Like `_loss_views`, but an entry outlasts the restart of its node.
         self.resources: dict[str, ReplayedResourceState] = {}
         self.primaries: dict[str, ReplayedResourceState] = {}  # The same for the promoted role of each clone.
         self.entries, self._lapses = with_service_outages(told for entry in entries for told in self._replay_entry(entry))
@@ -470,7 +470,7 @@ class PlacementReconstructor:
         holder, earliest_us = state.shown_on, state.shown_us
         loss = self._loss_views.get(holder)
         if loss is not None and self._has_outlived(holder, start.at_us) and (silent_ms := _silence_before_loss(loss, holder)[0]):
-            # The holder ran on, and would have noticed the silence of its third vote within the same timeout.
+            # The holder is alive, so it served until it lost the third vote. That was at most one timeout before this start.
             earliest_us = max(earliest_us, start.started_us - silent_ms * US_PER_MS)
         longest_ms = round(max(0, start.at_us - earliest_us) / US_PER_MS, 1)
         basis = f"from the last sign of health on {holder}, which was out of contact and may have served until now"

@@ -9,9 +9,9 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import Entry
 
 FORCED_STOP_DELAY_US_MAX = 10 * US_PER_S
-"""The first forced stop follows the view at once. A later stop may be planned, as with no-quorum-policy=ignore."""
+"""A stop counts as forced only this soon after quorum was lost. A later one may be planned, as with no-quorum-policy=ignore."""
 ROUNDING_US = 10 * US_PER_MS
-"""The time of a stop is computed from the rounded length of its outage."""
+"""A stop's time is computed from a rounded duration, so it can seem to precede the loss of quorum by this much."""
 
 
 class QuorumLosses:

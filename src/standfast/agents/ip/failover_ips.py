@@ -430,7 +430,7 @@ class FailoverIps:
     def _on_carrier_change(self, old: Interface | None, link: Interface) -> None:
         if old is None or old.carrier == link.carrier or not (old.is_up and link.is_up):
             return
-        # The clients of a routed address on lo may arrive on any link, so it is surely unserved only without the last one.
+        # The clients of a routed address on lo may arrive on any link, so it is unserved only if all links are dark.
         loopback = places.LOOPBACK_ROUTE[0]
         others = (each for each in self._network.interfaces if each.name not in (link.name, loopback))
         dependent = (link.name,) if any(each.is_up and each.carrier for each in others) else (link.name, loopback)

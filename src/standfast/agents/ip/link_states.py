@@ -142,7 +142,7 @@ class LinkStates:
         return all(any(route.interface == interface for _, route in network.routes_to(peer)) for peer in peers)
 
     def on_network_fell_silent(self, since_us: int, interface: str) -> None:
-        """Tolerate for one timeout that no neighbour answers. A fast cluster has already waited longer, for the survey."""
+        """Ride out the silence of all neighbours for one timeout. In a fast cluster, the survey itself has taken longer."""
         if interface in self._links and not self._is_fast:
             self._links[interface].silence_tolerated_until_us = since_us + self._timeout_us
 

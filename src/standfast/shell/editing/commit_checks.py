@@ -98,7 +98,7 @@ def report_changed_patience(session: CommandContext, before: Configuration, afte
 
 
 def settle_what_clones_need(session: CommandContext, edit: EditState) -> None:
-    """Add the meta attributes that well-known agents need to the edit, and say so. A file gets them from its cluster.
+    """Add the meta attributes that well-known agents need to the edit, and say so. A CIB_file is left as it is.
 
     A user at a terminal also learns of a new clone that would start on a host that boots alone, because it may have data too.
     """
