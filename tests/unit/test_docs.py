@@ -221,7 +221,7 @@ def test_numbers_in_the_docs_match_the_constants_in_the_code() -> None:
     assert f"| `totem.token_coefficient` | {DEFAULT_TOKEN_COEFFICIENT_MS} ms |" in configuration
     assert f"every {times.heartbeat_ms} ms" in detection
     assert f"silent for {times.suspect_ms} ms" in detection
-    assert f"every {times.probe_ms} ms" in detection
+    assert f"every {times.poll_ms} ms" in detection
     assert f"between {times.floor_ms} ms and" in detection
     assert f"{times.lease_ms / 1000:g} s" in detection
     assert f"{times.lease_ms / 1000:g} s" in promised

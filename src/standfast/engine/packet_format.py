@@ -52,7 +52,7 @@ class Heartbeat(Struct, frozen=True):
     - `echo_us` is the `sent_us` of the latest heartbeat received from the recipient, and `held_us` is how long ago it arrived.
     - `view` is the sender's current view, and `promised` the latest view that it has agreed to join.
     - `digest` is the checksum of the sender's table of which node hears which.
-    - `wants_answer` marks a probe, which must be answered immediately.
+    - `wants_answer` marks a poll, which must be answered immediately.
     - `may_be_patient` is the flag of embedded/patience.py.
     """
 

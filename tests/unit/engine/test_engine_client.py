@@ -124,9 +124,9 @@ def test_graceful_leave_times_out_if_no_peer_acknowledges_it() -> None:
 def test_engine_resuming_after_a_pause_waits_until_every_peer_has_answered() -> None:
     stall = StallRecovery(EngineTimeouts())
     stall.begin_waiting_for_peers(0, 500 * MS, [A, B])
-    assert not stall.on_probe_reply(A)
-    assert not stall.on_probe_reply(A)
-    assert stall.on_probe_reply(B)
+    assert not stall.on_poll_reply(A)
+    assert not stall.on_poll_reply(A)
+    assert stall.on_poll_reply(B)
 
 
 def test_engine_resuming_after_a_pause_does_not_give_up_on_a_peer_before_the_timeout() -> None:

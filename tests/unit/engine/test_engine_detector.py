@@ -43,14 +43,14 @@ def lost_after(d: FailureDetector, since_us: int) -> int:
     raise AssertionError("never lost")
 
 
-def test_silent_peer_is_probed_and_declared_down_at_the_minimum_timeout() -> None:
+def test_silent_peer_is_polled_and_declared_down_at_the_minimum_timeout() -> None:
     d = detector()
     last_us = alive_until(d, 2_000)
-    probes: list[int] = []
+    polls: list[int] = []
     while d.hears:
         now_us = d.next_deadline_us
-        probes += [(now_us - last_us) // MS for node, wants in d.run_timers(now_us) if wants and d.hears]
-    assert probes == [187, 212, 237, 262, 287, 312, 337, 362]
+        polls += [(now_us - last_us) // MS for node, wants in d.run_timers(now_us) if wants and d.hears]
+    assert polls == [187, 212, 237, 262, 287, 312, 337, 362]
     assert (now_us - last_us) // MS == 375
 
 
@@ -256,7 +256,7 @@ def test_peer_keeps_its_invariants_for_every_state_and_event(state: PeerState, s
         assert p.state is state
 
 
-def test_peer_with_a_closed_udp_port_is_probed_and_counts_as_alive_once_it_replies() -> None:
+def test_peer_with_a_closed_udp_port_is_polled_and_counts_as_alive_once_it_replies() -> None:
     d = detector()
     last_us = alive_until(d, 1_000)
     d.on_port_closed(last_us + 10 * MS, P)
@@ -317,7 +317,7 @@ def test_late_packets_from_a_peer_that_has_left_are_ignored() -> None:
 def test_local_stall_does_not_count_as_peer_silence() -> None:
     d = detector()
     last_us = alive_until(d, 1_000)
-    d.reprobe_peers(last_us + 60_000 * MS)
+    d.repoll_peers(last_us + 60_000 * MS)
     assert (P, True) in d.run_timers(last_us + 60_000 * MS)
     assert d.hears
     assert lost_after(d, last_us + 60_000 * MS) == 375
@@ -363,7 +363,7 @@ def lost_over_lossy_link(d: FailureDetector) -> int:
     return now_us + (lost_after(d, now_us) + 2_000) * MS
 
 
-def test_peer_that_was_lost_over_a_lossy_link_rejoins_only_after_it_has_answered_enough_probes() -> None:
+def test_peer_that_was_lost_over_a_lossy_link_rejoins_only_after_it_has_answered_enough_polls() -> None:
     d = detector()
     now_us = stays(d, lost_over_lossy_link(d), 15_000)
     left_ms = [d.peers[P].link_test_left_us // MS]
@@ -394,13 +394,13 @@ def test_peer_that_returns_soon_after_being_declared_down_gets_a_longer_timeout(
 
 
 @pytest.mark.parametrize("floor_ms", [375, 1_000, 3_000])
-def test_silent_peer_is_probed_at_most_24_times_before_it_is_declared_down(floor_ms: int) -> None:
+def test_silent_peer_is_polled_at_most_24_times_before_it_is_declared_down(floor_ms: int) -> None:
     d = detector(floor_ms=floor_ms, token_ms=4_000, lease_ms=7_000)
-    now_us, probes = alive_until(d, 20_000), 0
+    now_us, polls = alive_until(d, 20_000), 0
     while d.hears:
         now_us = max(now_us, d.next_deadline_us)
-        probes += sum(is_probe for _, is_probe in d.run_timers(now_us))
-    assert 7 <= probes <= 24
+        polls += sum(is_poll for _, is_poll in d.run_timers(now_us))
+    assert 7 <= polls <= 24
 
 
 @pytest.mark.parametrize(("echo_age_ms", "stays_reachable"), [(100, True), (1_100, False)])
@@ -420,7 +420,7 @@ def test_dead_peer_is_not_taken_for_a_deaf_one_after_a_stall_of_this_node() -> N
     last_us = alive_until(d, 1_000)
     answer(d, last_us, echo_us=last_us - 125 * MS)
     d.compensate_for_local_stall(last_us + 300 * MS, 200 * MS)
-    d.reprobe_peers(last_us + 300 * MS)
+    d.repoll_peers(last_us + 300 * MS)
     assert not d.hears_deaf_peer(last_us + lost_after(d, last_us) * MS)
 
 

@@ -379,7 +379,7 @@ class Engine:
     def _on_stall(self, now_us: int, stall_us: int) -> None:
         self._stall.begin_waiting_for_peers(now_us, stall_us, [life.node for life in self._detector.hears])
         self._membership.is_suspended = True
-        self._detector.reprobe_peers(now_us)
+        self._detector.repoll_peers(now_us)
 
     def _run_timers(self, now_us: int) -> None:
         self._advance_patience(now_us)
@@ -578,7 +578,7 @@ class Engine:
         if heartbeat.wants_answer:
             self._send_heartbeat(now_us, sender.node, wants_answer=False)
         self._membership.on_heartbeat(now_us, self._output, sender, heartbeat)
-        if heartbeat.echo_us >= self._stall.woke_us and self._stall.on_probe_reply(sender.node):
+        if heartbeat.echo_us >= self._stall.woke_us and self._stall.on_poll_reply(sender.node):
             self._resume_after_stall(now_us)
         if heartbeat.promised in (self._membership.view, self._membership.promised) and heartbeat.echo_us <= now_us:
             self._step_down.on_acknowledgement(sender.node, heartbeat.echo_us)
@@ -902,7 +902,7 @@ class Engine:
         self._update_timeouts(now_us)
         if self._patience.is_announcing:
             # Only a later timestamp tells a heartbeat with the flag from one that has just been sent without it.
-            self._detector.probe_reachable_peers(now_us + 1)
+            self._detector.poll_reachable_peers(now_us + 1)
 
     def _update_timeouts(self, now_us: int) -> None:
         """Recompute the engine's timeouts, and apply them if they have changed.

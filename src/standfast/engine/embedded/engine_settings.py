@@ -61,7 +61,7 @@ sooner. It would only turn each short stall of the peer's engine into a failover
 SUSPECT_PING_INTERVAL_US_MAX = 45 * US_PER_MS
 """The upper limit of the interval between ICMP pings to a peer that has stopped sending heartbeats.
 
-With the default timeouts, one ping is sent for every two of the engine's own probe packets.
+With the default timeouts, one ping is sent for every two of the engine's own polls.
 """
 
 PROCESS_STALL_THRESHOLD_US = 20 * US_PER_MS
@@ -88,7 +88,7 @@ lease is renewed at every third heartbeat, and one more heartbeat is in flight. 
 class EngineTimeouts:
     """The embedded engine's intervals and timeouts. Configured values are in milliseconds, derived ones in microseconds.
 
-    Heartbeats are sent every `heartbeat_ms`. After `suspect_ms` of silence, a peer is probed every `probe_ms`. It is declared
+    Heartbeats are sent every `heartbeat_ms`. After `suspect_ms` of silence, a peer is polled every `poll_ms`. It is declared
     down when the silence reaches its timeout, which adapts between `floor_ms` and `token_ms`. `promised_ms` is the
     silence that corosync.conf promises to tolerate, and replaces the lower limit. It is 0 if the file promises nothing.
 
@@ -115,7 +115,7 @@ class EngineTimeouts:
 
     heartbeat_ms: int = 125
     suspect_ms: int = 187
-    probe_ms: int = 25
+    poll_ms: int = 25
     floor_ms: int = DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
     token_ms: int = DEFAULT_TOKEN_MS
     lease_ms: int = DEFAULT_MEMBERSHIP_LEASE_MS
@@ -171,22 +171,22 @@ class EngineTimeouts:
     """If this process stalls for at least this long, a peer may have declared this node down in the meantime."""
 
     suspect_us: int = field(init=False)
-    """A peer becomes suspect after this much silence. It is at most half the minimum timeout, which leaves time to probe."""
+    """A peer becomes suspect after this much silence. It is at most half the minimum timeout, which leaves time to poll."""
 
     heartbeat_us: int = field(init=False)
     """The interval between heartbeats. It is at most two thirds of `suspect_us`, so that slight delays raise no suspicion."""
 
-    probe_us: int = field(init=False)
-    """The interval between probe packets to a peer whose heartbeats are overdue.
+    poll_us: int = field(init=False)
+    """The interval between polls of a peer whose heartbeats are overdue.
 
-    A paused host answers every queued probe when it resumes, and too many of them could make a slow host time out again. So
+    A paused host answers every queued poll when it resumes, and too many of them could make a slow host time out again. So
     the interval is longer if the timeout for a silent peer is longer, but it never exceeds the heartbeat interval.
     """
 
     ping_interval_us: int = field(init=False)
     """The minimum interval between ICMP pings that check whether a silent peer's host is still up.
 
-    It is shorter than two probe intervals, so that several pings are sent before even the shortest timeout expires.
+    It is shorter than two poll intervals, so that several pings are sent before even the shortest timeout expires.
     """
 
     compensated_stall_us_min: int = field(init=False)
@@ -270,7 +270,7 @@ class EngineTimeouts:
         bound_us_min = self.promised_ms * US_PER_MS or listen_us
         suspect_us = min(self.suspect_ms * US_PER_MS, bound_us_min // 2)
         heartbeat_us = min(self.heartbeat_ms * US_PER_MS, suspect_us * 2 // 3)
-        probe_us = min(max(self.probe_ms * US_PER_MS, bound_us_min // 15), bound_us_min // 12, heartbeat_us)
+        poll_us = min(max(self.poll_ms * US_PER_MS, bound_us_min // 15), bound_us_min // 12, heartbeat_us)
         self._store_derived_timeouts(
             listen_us=listen_us,
             bound_us_min=bound_us_min,
@@ -278,9 +278,9 @@ class EngineTimeouts:
             suspect_us=suspect_us,
             noticeable_stall_us=max(suspect_us, bound_us_min // 2 // US_PER_MS * US_PER_MS),
             heartbeat_us=heartbeat_us,
-            probe_us=probe_us,
-            ping_interval_us=min(SUSPECT_PING_INTERVAL_US_MAX, probe_us * 9 // 5),
-            compensated_stall_us_min=min(PROCESS_STALL_THRESHOLD_US, max(probe_us, TIMER_JITTER_US_MAX)),
+            poll_us=poll_us,
+            ping_interval_us=min(SUSPECT_PING_INTERVAL_US_MAX, poll_us * 9 // 5),
+            compensated_stall_us_min=min(PROCESS_STALL_THRESHOLD_US, max(poll_us, TIMER_JITTER_US_MAX)),
         )
 
     def _derive_lease(self) -> None:

@@ -1,8 +1,8 @@
-"""Failure detection: tracks which peers are reachable, and decides when to send heartbeats and probes.
+"""Failure detection: tracks which peers are reachable, and decides when to send heartbeats and polls.
 
-One timer sends the heartbeats to all peers. A probe is a heartbeat that asks for an answer. A peer that has been silent for
-`suspect_us` is suspect, and is probed until it answers or times out. A single lost packet therefore never matters: with the
-defaults, six probes are sent between suspicion and timeout.
+One timer sends the heartbeats to all peers. A poll is a heartbeat that asks for an answer, as in BFD. A peer that is silent for
+`suspect_us` is suspect, and is polled until it answers or times out. A single lost packet therefore never matters: with the
+defaults, six polls are sent between suspicion and timeout.
 
 The timeout adapts to stalls. A stall is the time by which a gap between two packets exceeded the heartbeat interval. Stalls of
 this node count too, because guests of one hypervisor run short of CPU together. Let `peak` be the longest recent stall, which
@@ -164,10 +164,10 @@ class FailureDetector:
         what = f"{node_name_or_id(peer.node, self._names)} was silent for {_format_duration(silent_us)}"
         self._log(notice("engine.blip", what, f"the cluster rode it out (limit: {_format_duration(peer.silence_timeout_us)})"))
 
-    def probe_reachable_peers(self, at_us: int) -> None:
+    def poll_reachable_peers(self, at_us: int) -> None:
         for p in self.peers.values():
             if p.is_reachable:
-                p.probe_us = at_us
+                p.poll_us = at_us
 
     def on_heartbeat(self, now_us: int, node: NodeId, heartbeat: Heartbeat) -> None:
         """Measure the round-trip time from a peer's heartbeat, and save its timestamp, which our next heartbeat echoes back."""
@@ -252,7 +252,7 @@ class FailureDetector:
                 self.peers[node].times_elsewhere = times
 
     def apply_new_timeouts(self, now_us: int, times: EngineTimeouts) -> None:
-        """Switch to new timeouts. Restart every peer's silence timer, and probe all reachable peers immediately."""
+        """Switch to new timeouts. Restart every peer's silence timer, and poll all reachable peers immediately."""
         self._times = times
         self._slack_us = 0
         self._next_beat_us = now_us
@@ -274,15 +274,15 @@ class FailureDetector:
         for p in self.peers.values():
             p.compensate_for_local_stall(now_us, stall_us)
 
-    def reprobe_peers(self, now_us: int) -> None:
-        """Probe every peer that is not down, and restart its timeout.
+    def repoll_peers(self, now_us: int) -> None:
+        """Poll every peer that is not down, and restart its timeout.
 
         This is called after this process has not run for a long time, so its knowledge of the peers is out of date.
         """
         for p in self.peers.values():
             if p.state is not PeerState.ABSENT:
                 p.heard_us = now_us
-                p.probe_us = now_us
+                p.poll_us = now_us
                 if p.is_reachable:
                     p.state = PeerState.SUSPECT
         self._next_beat_us = now_us
@@ -358,7 +358,7 @@ class FailureDetector:
     def run_timers(self, now_us: int) -> list[tuple[NodeId, bool]]:
         """Check each peer's timeout, and return (node, wants_answer) for each heartbeat that is due.
 
-        `wants_answer` is True for a probe, which is a heartbeat that the peer must answer.
+        `wants_answer` is True for a poll, which is a heartbeat that the peer must answer.
         """
         out: list[tuple[NodeId, bool]] = []
         is_any_peer_late = False
@@ -369,7 +369,7 @@ class FailureDetector:
             self._slack_us = 0
             self._last_heartbeat_us = now_us
         for p in self.peers.values():
-            if p.state is PeerState.ALIVE and p.probe_us is None and now_us < p.heard_us + self._times.suspect_us:
+            if p.state is PeerState.ALIVE and p.poll_us is None and now_us < p.heard_us + self._times.suspect_us:
                 if is_beat:
                     out.append((p.node, False))
                 continue
@@ -379,15 +379,15 @@ class FailureDetector:
             if was_counted and p.state is PeerState.ABSENT and p.expired_timeout_us:
                 silent = f"silent for {_format_duration(now_us - p.heard_us)} (limit: {_format_duration(p.expired_timeout_us)})"
                 self._log(notice("engine.silent", f"{node_name_or_id(p.node, self._names)} is lost", silent))
-            if p.probe_us is not None and now_us >= p.probe_us:
+            if p.poll_us is not None and now_us >= p.poll_us:
                 out.append((p.node, True))
                 if p.state is PeerState.SUSPECT:
-                    p.probe_us = now_us + self._times.probe_us
+                    p.poll_us = now_us + self._times.poll_us
                 elif p.link.is_under_test:
-                    p.link.on_probe_sent()
-                    p.probe_us = now_us + self._times.probe_us
+                    p.link.on_poll_sent()
+                    p.poll_us = now_us + self._times.poll_us
                 else:
-                    p.probe_us = None
+                    p.poll_us = None
             elif is_beat and (p.state is not PeerState.ABSENT or self._ticks % DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR == 1):
                 out.append((p.node, False))
         if is_any_peer_late:
@@ -510,7 +510,7 @@ class Peer:
     ended_silence: _SilenceMeasurement | None = None
     rtt_us: int = 0
     timeout_us: int = field(init=False)
-    probe_us: int | None = None
+    poll_us: int | None = None
     echo_us: int = 0
     echo_at_us: int = 0
     may_be_patient: bool = False
@@ -575,7 +575,7 @@ class Peer:
     @property
     def link_test_left_us(self) -> int:
         """Return how long the peer must at least go on answering before it may rejoin, or 0 if it is not about to rejoin."""
-        return self.link.answers_missing * self.times.probe_us if self.state is PeerState.HELD else 0
+        return self.link.answers_missing * self.times.poll_us if self.state is PeerState.HELD else 0
 
     def should_ping(self, now_us: int) -> bool:
         """Return True if the peer is suspect and a ping to its host is due. In that case, record the ping as sent."""
@@ -589,12 +589,12 @@ class Peer:
         self.ping_answered_us = max(self.ping_answered_us, min(ping_sent_us, self.pinged_us))
 
     def next_deadline_us(self) -> int:
-        """Return the time of the peer's next probe or timeout check. Do not call this for a peer that is down."""
+        """Return the time of the peer's next poll or timeout check. Do not call this for a peer that is down."""
         limit_us = self.times.suspect_us if self.state is PeerState.ALIVE else self.silence_timeout_us
         due_us = self.heard_us + limit_us
-        if self.probe_us is None:
+        if self.poll_us is None:
             return due_us
-        return min(due_us, self.probe_us)
+        return min(due_us, self.poll_us)
 
     def on_event(self, now_us: int, event: PeerEvent) -> None:
         """Apply one event to the peer's state machine. Combinations of state and event that are not listed are ignored."""
@@ -603,7 +603,7 @@ class Peer:
                 self._record_packet(now_us)
                 if self.state is PeerState.SUSPECT:
                     self.state = PeerState.ALIVE
-                    self.probe_us = None
+                    self.poll_us = None
                     self.link.on_heartbeat_gap(now_us)
             case PeerState.HELD, PeerEvent.HEARD:
                 self._record_packet(now_us)
@@ -613,13 +613,13 @@ class Peer:
                 self._on_first_packet_after_absence(now_us)
             case PeerState.ALIVE, PeerEvent.LATE:
                 self.state = PeerState.SUSPECT
-                self.probe_us = now_us
+                self.poll_us = now_us
             case ((PeerState.HELD | PeerState.SUSPECT), PeerEvent.SILENT):
                 if self.state is PeerState.SUSPECT and self.link.is_lossy(self.heard_us):
                     self.link.begin_test()
                 self.state = PeerState.ABSENT
                 self.lost_us = now_us
-                self.probe_us = None
+                self.poll_us = None
                 self.refused_us = None
             # The peer's engine has ended. When it starts again, it may rejoin without a test of its link.
             case _, PeerEvent.GONE:
@@ -628,7 +628,7 @@ class Peer:
                 self.boot = 0
                 self.lost_us = None
                 self.returned_us = None
-                self.probe_us = None
+                self.poll_us = None
                 self.refused_us = None
 
     def _on_first_packet_after_absence(self, now_us: int) -> None:
@@ -646,14 +646,14 @@ class Peer:
         self.heard_us = now_us
         if self.link.is_under_test:
             self.state = PeerState.HELD
-            self.probe_us = now_us
+            self.poll_us = now_us
         else:
             self._admit(now_us)
 
     def _admit(self, now_us: int) -> None:
         self.state = PeerState.ALIVE
         self.admitted_us = now_us
-        self.probe_us = None
+        self.poll_us = None
         self.returned_us = None
 
     def record_rtt(self, rtt_us: int) -> None:
@@ -664,7 +664,7 @@ class Peer:
         self._update_timeout()
 
     def on_port_closed(self, now_us: int) -> None:
-        """Mark the peer as suspect and probe it, because an ICMP error says that its UDP port is closed.
+        """Mark the peer as suspect and poll it, because an ICMP error says that its UDP port is closed.
 
         ICMP errors can be forged, so any packet from the peer ends the suspicion.
         """
@@ -718,13 +718,13 @@ class Peer:
         self._update_timeout()
 
     def apply_new_timeouts(self, now_us: int, times: EngineTimeouts) -> None:
-        """Switch to new timeouts. Unless the peer is down, restart its silence timer and probe it."""
+        """Switch to new timeouts. Unless the peer is down, restart its silence timer and poll it."""
         self.times = self.times_elsewhere = times
         if self.peak_us > times.learned_us_max:
             self.peak_us = 0  # Under the new timeouts, that stall would have counted as an outage.
         if self.state is not PeerState.ABSENT:
             self.heard_us = now_us
-            self.probe_us = now_us
+            self.poll_us = now_us
         self._update_timeout()
 
     def _update_timeout(self) -> None:

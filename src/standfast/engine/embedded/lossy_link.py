@@ -2,7 +2,7 @@
 
 A link that drops most packets still delivers a few heartbeats in a row now and then. That is enough to rejoin, but not to stay a
 member, so the membership would change every few seconds. Heartbeats are too rare to tell such a link from a good one quickly.
-The failure detector therefore probes the returning peer, and counts its answers (ADR 0017).
+The failure detector therefore polls the returning peer, and counts its answers (ADR 0017).
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ LOSSY_LINK_GAPS_MIN = 3
 LOSSY_LINK_GAP_DISTANCE_US_MAX = 2 * US_PER_S
 """A link is lossy after LOSSY_LINK_GAPS_MIN gaps in the peer's heartbeats that follow each other within this time."""
 
-PROBES_PER_ROUND = 40
+POLLS_PER_ROUND = 40
 ANSWERS_NEEDED = 14
-"""How many of PROBES_PER_ROUND probes must be answered to show that a lossy link has recovered.
+"""How many of POLLS_PER_ROUND polls must be answered to show that a lossy link has recovered.
 
 A link that drops 40 % in each direction reaches this on average, and keeps a membership up. One that drops 70 % reaches 4.
 """
@@ -31,16 +31,16 @@ class LossyLinkDetector:
     """
 
     is_under_test: bool = False
-    """True while the peer may not rejoin, because its link was lossy and it has not answered enough probes yet."""
+    """True while the peer may not rejoin, because its link was lossy and it has not answered enough polls yet."""
     _gaps: int = 0
     _last_gap_us: int = 0
-    _probes: int = 0
+    _polls: int = 0
     _answers: int = 0
     _last_answered_us: int = 0
 
     @property
     def answers_missing(self) -> int:
-        """Return how many more answers would end the test, or 0 if the peer has answered no probe of this round."""
+        """Return how many more answers would end the test, or 0 if the peer has answered no poll of this round."""
         return ANSWERS_NEEDED - self._answers if self.is_under_test and self._answers else 0
 
     def on_heartbeat_gap(self, now_us: int) -> None:
@@ -54,17 +54,17 @@ class LossyLinkDetector:
         return self._gaps == LOSSY_LINK_GAPS_MIN and now_us - self._last_gap_us <= LOSSY_LINK_GAP_DISTANCE_US_MAX
 
     def begin_test(self) -> None:
-        """Require the peer, which has just been declared down, to answer enough probes before it rejoins."""
+        """Require the peer, which has just been declared down, to answer enough polls before it rejoins."""
         self.is_under_test = True
         self._begin_round()
 
-    def on_probe_sent(self) -> None:
-        if self._probes == PROBES_PER_ROUND:
+    def on_poll_sent(self) -> None:
+        if self._polls == POLLS_PER_ROUND:
             self._begin_round()
-        self._probes += 1
+        self._polls += 1
 
     def on_heartbeat(self, heartbeat: Heartbeat) -> None:
-        """Count `heartbeat` if it answers a probe. An answer is sent without delay, and arrives once on every link."""
+        """Count `heartbeat` if it answers a poll. An answer is sent without delay, and arrives once on every link."""
         if heartbeat.held_us or heartbeat.echo_us == self._last_answered_us:
             return
         self._last_answered_us = heartbeat.echo_us
@@ -73,10 +73,10 @@ class LossyLinkDetector:
             self.is_under_test = False
 
     def _begin_round(self) -> None:
-        self._probes = 0
+        self._polls = 0
         self._answers = 0
 
     def check(self) -> None:
         assert self._gaps <= LOSSY_LINK_GAPS_MIN
-        assert self._probes <= PROBES_PER_ROUND
+        assert self._polls <= POLLS_PER_ROUND
         assert self._answers <= ANSWERS_NEEDED

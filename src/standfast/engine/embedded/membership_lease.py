@@ -18,7 +18,7 @@ If W is installed at T', all confirmations of X therefore expire before T' + lea
 (375 ms) earlier, because Y has not heard X for that long.
 
 What is not guaranteed: another view may exist before `until`, because views form within the timeout. A node that needs
-exclusive use of a resource must wait for `until`. Failover addresses do so, and are also probed before they are taken. Clocks
+exclusive use of a resource must wait for `until`. Failover addresses do so, and ARP probes precede their takeover. Clocks
 of different hosts are never compared, and only need to run at the same rate during one lease. A node alone in its view
 confirms itself until now + lease, unless it notices that it has stalled. If it freezes between a confirmation and its use,
 only mechanisms that expire by themselves protect it, such as the kernel's address lifetime or a watchdog.
@@ -136,7 +136,7 @@ class StallRecovery:
 
     A timer that fires much too late shows that the process was not running (SIGSTOP, a frozen machine, CPU starvation). That
     time does not count as peer silence. After a long stall, the node neither confirms its membership nor proposes views until
-    every previously reachable peer has answered a new probe or timed out. A majority's answers confirm the membership sooner.
+    every previously reachable peer has answered a new poll or timed out. A majority's answers confirm the membership sooner.
 
     A virtual machine paused by its hypervisor (suspend, snapshot, live migration) sees no late timer, because its clock
     stopped too. The peers' clocks kept running, and each heartbeat says how long ago its sender received the echoed heartbeat:
@@ -267,8 +267,8 @@ class StallRecovery:
             self.until_us = now_us + self._listen_us
         self._waiting = dict.fromkeys(peers, True)
 
-    def on_probe_reply(self, node: NodeId) -> bool:
-        """Record that `node` has answered a probe sent after the stall. Return True if it was the last peer being waited for."""
+    def on_poll_reply(self, node: NodeId) -> bool:
+        """Record that `node` has answered a poll sent after the stall. Return True if it was the last peer being waited for."""
         return self._waiting.pop(node, False) and not self._waiting
 
     def on_peers_lost(self, now_us: int, nodes: Sequence[NodeId]) -> bool:
@@ -286,7 +286,7 @@ class StallRecovery:
         return self.until_us is not None and now_us >= self.until_us
 
     def end_wait_after_stall(self) -> Report:
-        """Stop waiting for the peers that this node probed when it resumed. Return a warning about how long it was stalled."""
+        """Stop waiting for the peers that this node polled when it resumed. Return a warning about how long it was stalled."""
         self.until_us = None
         self._waiting = {}
         stood_us = self._stalled_us

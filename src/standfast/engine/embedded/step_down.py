@@ -97,7 +97,7 @@ class StepDownTimer:
         for peer in [peers[node] for node in deadlines_us if peers[node].has_answered_ping]:
             # A silent peer gets a longer timeout while its host answers pings.
             # The normal timeout applies again as soon as the peer sends a packet, so check again soon.
-            self.next_us = min(self.next_us, now_us + peer.times.probe_us)
+            self.next_us = min(self.next_us, now_us + peer.times.poll_us)
         return False
 
     def terms_for_manager(
