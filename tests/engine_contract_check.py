@@ -14,10 +14,8 @@ from itertools import combinations
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import (
-    GUARANTEES_BY_ENGINE,
     BroadcastDelivered,
     ClientAbsent,
-    EngineGuarantees,
     MembershipConfirmed,
     MessagesBecameStable,
     QuorumChanged,
@@ -29,6 +27,25 @@ from standfast.lab.engine_clusters import LEASE_MS, EngineCluster, Life
 
 PLACES = 1 << 62
 """A sentinel that is greater than any sequence number or timestamp."""
+
+
+@dataclass(frozen=True, slots=True)
+class EngineGuarantees:
+    """The rows of the table in engine/engine_contract.py that the checks depend on."""
+
+    stays_member_until_confirmed: bool
+    is_stable_in_memory: bool
+    transitional: bool
+    tells_absence: bool
+
+
+COROSYNC_GUARANTEES = EngineGuarantees(
+    stays_member_until_confirmed=False, is_stable_in_memory=True, transitional=True, tells_absence=True
+)
+ETCD_GUARANTEES = EngineGuarantees(
+    stays_member_until_confirmed=True, is_stable_in_memory=False, transitional=False, tells_absence=False
+)
+GUARANTEES_BY_ENGINE = {"embedded": COROSYNC_GUARANTEES, "corosync": COROSYNC_GUARANTEES, "etcd": ETCD_GUARANTEES}
 
 
 class History:
@@ -84,7 +101,7 @@ class History:
                 seen[life.node] = view.id
 
     def _stable(self) -> None:
-        if self.promises.stable != "held" or not self._client_holds:
+        if not self.promises.is_stable_in_memory or not self._client_holds:
             return
         held: list[tuple[int, int, Life, ViewId, int, bool]] = []
         for life in self.lives:
@@ -118,11 +135,10 @@ class History:
         view. Anything that it sends now is ordered after the view's end. So only views in which the client received
         something back are counted.
         """
-        beyond_us = 0 if self.promises.confirmed_by == "leased" else self.lease_us
+        beyond_us = 0 if self.promises.stays_member_until_confirmed else self.lease_us
         reigns = [reign for life in self.lives for reign in _reigns(life) if reign.is_live]
-        if (
-            self.promises.confirmed_by == "leased"
-        ):  # A view may be read after it has ended. A client acts in it only after a confirmation.
+        if self.promises.stays_member_until_confirmed:
+            # A view may be read after it has ended. A client acts in it only after a confirmation.
             reigns = [replace(r, begun_us=r.confirmations[0][0]) for r in reigns if r.confirmations]
         for life in self.lives:
             for mine in _reigns(life):

@@ -14,17 +14,23 @@ One conformance suite tests these guarantees for every provider:
   before the view without the peer.
 * `MembershipConfirmed(until_us)` lets the client act as a member until that time, and the client must stop acting then. The
   time is CLOCK_MONOTONIC, which all processes of a host share. A node that is paused, or that the others stop acknowledging,
-  gets no confirmation. `MembershipConfirmationBasis` says how early a view without this node can be agreed, provided that
-  the members' clocks run correctly: not before `until_us` with LEASED, and at most one lease duration earlier with ACKNOWLEDGED.
+  gets no confirmation.
 
-The types show what a provider cannot guarantee: `View.transitional` is None if the provider has no transitional views.
-`EngineGuarantees` lists the differences between providers. The module docstrings of membership_lease.py, corosync_engine.py and
-etcd_engine.py explain how each provider keeps its guarantees.
+The providers differ as follows, provided that the members' clocks run correctly:
+
+| | the embedded engine, and Corosync | etcd |
+|---|---|---|
+| a view without this node is agreed | at most one membership lease before `until_us` | not before `until_us` |
+| a stable message is | in the memory of every member with a manager | on the disks of a majority of etcd's servers |
+| partitions | each has its own view, and their votes decide | only one view is in force |
+| `View.transitional` | lists the members that come from the same view | is None |
+| a manager that exits | is announced as ClientAbsent | takes its node out of the view |
+
+The module docstrings of membership_lease.py, corosync_engine.py and etcd_engine.py explain how each keeps its guarantees.
 """
 
 from __future__ import annotations
 
-import dataclasses
 from enum import StrEnum
 
 from msgspec import Struct
@@ -413,68 +419,3 @@ class EngineStatus:
     """The shortest silence after which a peer is declared down. It is 0 with Corosync or etcd."""
     is_timeout_configured: bool = False
     """True if corosync.conf sets `timeout_ms`. Otherwise the timeout follows from the CIB."""
-
-
-class MembershipConfirmationBasis(StrEnum):
-    """The basis on which an engine promises, in a MembershipConfirmed event, that this node stays a member for some time.
-
-    ACKNOWLEDGED: other members have recently answered this node's heartbeat. They stop answering before they form a view
-    without this node. Such a view can be agreed before the promised time is over, but at most one lease duration earlier.
-
-    LEASED: an external store (etcd) decides the membership, and keeps this node as a member until the promised time. No view
-    without this node can be agreed earlier.
-    """
-
-    ACKNOWLEDGED = "acknowledged"
-    LEASED = "leased"
-
-
-class StableMessageGuarantee(StrEnum):
-    """How safe a broadcast message is from being lost once an engine has reported it as stable.
-
-    HELD: every member with a participating manager has the message in memory.
-
-    LOGGED: a majority of the etcd servers have the message on disk, ahead of all later messages. No surviving cluster member
-    can miss it.
-    """
-
-    HELD = "held"
-    LOGGED = "logged"
-
-
-@dataclass(frozen=True, slots=True)
-class EngineGuarantees:
-    """The guarantees that differ between the built-in engine, Corosync and etcd.
-
-    - `transitional` is True if each view lists the members that come from the same previous view.
-    - `one_view` is True if only one view is ever in force, so that no other partition can act whatever its votes.
-    - `tells_absence` is True if a manager that exits on a running host is announced as ClientAbsent. Otherwise its
-      host leaves the view.
-    """
-
-    engine: str
-    confirmed_by: MembershipConfirmationBasis
-    stable: StableMessageGuarantee
-    transitional: bool
-    one_view: bool
-    tells_absence: bool
-
-
-EMBEDDED_GUARANTEES = EngineGuarantees(
-    "embedded",
-    MembershipConfirmationBasis.ACKNOWLEDGED,
-    StableMessageGuarantee.HELD,
-    transitional=True,
-    one_view=False,
-    tells_absence=True,
-)
-COROSYNC_GUARANTEES = dataclasses.replace(EMBEDDED_GUARANTEES, engine="corosync")
-ETCD_GUARANTEES = EngineGuarantees(
-    "etcd",
-    MembershipConfirmationBasis.LEASED,
-    StableMessageGuarantee.LOGGED,
-    transitional=False,
-    one_view=True,
-    tells_absence=False,
-)
-GUARANTEES_BY_ENGINE = {promises.engine: promises for promises in (EMBEDDED_GUARANTEES, COROSYNC_GUARANTEES, ETCD_GUARANTEES)}

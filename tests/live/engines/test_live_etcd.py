@@ -23,11 +23,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from standfast.base.ids import US_PER_MS, NodeId
-from standfast.engine.engine_contract import GUARANTEES_BY_ENGINE
 from standfast.lab import engine_clusters
 from standfast.lab.engine_clusters import Client
 from standfast.lab.lab_network import Lab, is_possible, wait_until
-from tests.engine_contract_check import History
+from tests.engine_contract_check import ETCD_GUARANTEES, History
 from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(180)]
@@ -80,7 +79,7 @@ class CarefulEtcd:
     def __init__(self) -> None:
         self.lab = Lab(list(NODES), others=STORES)
         self.stores = {name: self.lab.others[name] for name in STORES}
-        self.history = History(GUARANTEES_BY_ENGINE["etcd"], engine_clusters.LEASE_MS * US_PER_MS)
+        self.history = History(ETCD_GUARANTEES, engine_clusters.LEASE_MS * US_PER_MS)
         self.clients: dict[str, Client] = {}
         self.servers: dict[str, subprocess.Popen[bytes]] = {}
         self.authority = certificate(_named("lab authority"), None, [])

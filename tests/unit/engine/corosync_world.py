@@ -24,12 +24,9 @@ from standfast.engine.corosync.corosync_effects import (
     SendFrameToGroup,
 )
 from standfast.engine.corosync.corosync_engine import CorosyncEngine
-from standfast.engine.engine_contract import (
-    COROSYNC_GUARANTEES,
-)
 from standfast.engine.engine_effects import Requested
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE
-from tests.engine_contract_check import History
+from tests.engine_contract_check import COROSYNC_GUARANTEES, History
 from tests.unit.engine.engine_world import MS, A, B, C, EngineHost, EngineWorld
 
 TIMES = CorosyncEngineTimeouts()

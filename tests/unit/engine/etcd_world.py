@@ -7,9 +7,6 @@ from typing import Any
 
 from standfast.base.effects import TimerFired
 from standfast.base.ids import NodeId
-from standfast.engine.engine_contract import (
-    ETCD_GUARANTEES,
-)
 from standfast.engine.engine_effects import Requested
 from standfast.engine.etcd import etcd_effects
 from standfast.engine.etcd.etcd_effects import (
@@ -28,7 +25,7 @@ from standfast.engine.etcd.etcd_effects import (
 )
 from standfast.engine.etcd.etcd_engine import EtcdEngine
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE
-from tests.engine_contract_check import History
+from tests.engine_contract_check import ETCD_GUARANTEES, History
 from tests.unit.engine.engine_world import MS, A, B, C, EngineHost, EngineWorld
 
 TTL_S = 5

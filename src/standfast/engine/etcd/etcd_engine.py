@@ -9,7 +9,7 @@ view only after its key has been deleted.
 
 *Order.* A message is a write that fails unless its view is still current. Revisions order all writes. etcd stores
 a write on a majority of its disks before anyone reads it or any later write. So a message is stable as soon as it
-is delivered (see `StableMessageGuarantee.LOGGED`).
+is delivered.
 
 *Confirmations.* etcd counts a lease from the arrival of a renewal, which is later than its sending. So until `sent + ttl` the
 key exists and no view without this node can be written. Membership is confirmed until then, less 10 % for clock drift, if a
@@ -23,7 +23,7 @@ has changed. For one ttl it drops no member from the view, so that the others ca
 expire. A node that kept its key cannot distinguish an early revocation from an expiry. If etcd may have such a leader,
 that node waits for NODE_KEY_REWRITE_GRACE_US.
 
-`engine_contract.ETCD_GUARANTEES` lists the limits: there are no transitional views, and a manager that exits takes its node
+engine_contract.py lists the limits: there are no transitional views, and a manager that exits takes its node
 out of the view.
 """
 
