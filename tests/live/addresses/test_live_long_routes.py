@@ -140,8 +140,7 @@ def test_routes_are_as_before_after_a_dhcp_client_has_flushed_the_interface(stac
     reconfigure = f"ip -4 addr flush eth0; sleep 0.2; ip addr add {holder.address}/24 dev eth0 metric 100"
     holder.type(reconfigure)
     wait_until("its own source", lambda: f"src {holder.address} " in holder.type(f"ip route get {CLIENT_IP}", check=False), 5)
-    holds_for("the keeper could add a route", 2)
-    assert VIP not in holder.type("ip route")
+    holds_for("the keeper adds no route", 2, lambda: VIP not in holder.type("ip route"))
 
     holder.type(f"ip route add 10.1.0.0/16 via {CLIENT_IP} src {VIP} metric 7 mtu 1400 realm 5")
     holder.type(f"ip route add 10.2.0.0/16 src {VIP} via inet6 fe80::1 dev eth0")
@@ -149,8 +148,8 @@ def test_routes_are_as_before_after_a_dhcp_client_has_flushed_the_interface(stac
     holder.type(f"ip nexthop add id 4 via {CLIENT_IP} dev eth0; ip route add 10.4.0.0/16 nhid 4 src {VIP}")
     before = holder.type("ip -4 route show table all")
     holder.type(reconfigure)
-    holds_for("the keeper has time to restore the routes", 2)
-    assert holder.type("ip -4 route show table all") == before
+    wait_until("the routes are as before", lambda: holder.type("ip -4 route show table all") == before, 5)
+    holds_for("no route is added", 1, lambda: holder.type("ip -4 route show table all") == before)
 
 
 @contextlib.contextmanager

@@ -158,7 +158,7 @@ def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, brows
     player.type("kill", "1")
     dark.wait("No connection to this node since")
     player.type("heal")
-    player.type("on", "1", "crm cluster wait-for-startup")
+    player.type("on", "1", "crm cluster wait-for-startup; crm --wait resource clear ha-vip")
     assert max(failover_ms, move_ms) < SCREEN_MS_MAX
 
 

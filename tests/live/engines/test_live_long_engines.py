@@ -9,6 +9,7 @@ import json
 import os
 import signal
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
@@ -282,8 +283,8 @@ def test_config_change_on_a_full_etcd_completes_once_space_is_freed(hosts: Engin
     # If etcd had already refused one of n2's own messages, n2 rejected the change instead of queueing it.
     if "then repeat the change" in said:
         # n2 learns that etcd works again when it resends that message.
-        holds_for("n2 resends its refused message", 4 * RETRY_INTERVAL_S)
-        hosts.lab.hosts["n2"].type("crm configure property batch-limit=9")
+        repeat = partial(hosts.lab.hosts["n2"].type, "crm configure property batch-limit=9", check=False)
+        wait_until("n2 takes changes again", lambda: "etcd is full" not in repeat(), 30, RETRY_INTERVAL_S)
     wait_until("the change is made", lambda: "batch-limit=9" in hosts.lab.hosts["n3"].type("crm configure show"), 30, 0.5)
     assert hosts.settle() == before
 

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from standfast.engine.embedded.lone_run import LONE_RUN_FILE
 from standfast.lab import lab_network
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 from tests.live.rigs.durations import holds_for
@@ -15,6 +16,7 @@ from tests.live.rigs.power_switch import AGENT, MOUNT, Switch
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 
 BACK_S = 60.0
+LONE_RUN_PATH = f"/var/lib/standfast/engine/{LONE_RUN_FILE}"
 FENCING_S = 9
 """By this time, a node that is lost or unseen would have been fenced."""
 
@@ -83,7 +85,7 @@ def test_hosts_that_boot_without_hearing_each_other_do_not_fence_in_a_loop(lab: 
     one, two, _ = lab.hosts.values()
     lab.cut_power(one.name)
     wait_until("the peer takes over", lambda: runs(two, "app"), BACK_S)
-    holds_for("the peer runs alone", 2)  # It stores the fact that it runs alone in the background.
+    wait_until("it has stored that it runs alone", lambda: two.type(f"cat {LONE_RUN_PATH}", check=False) == "1\n", BACK_S)
     lab.cut_power(two.name)
     switch.thrown_s.clear()
     lab.part()

@@ -17,7 +17,8 @@ from tests.live.rigs.qnetd_stack import WithQnetd
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(400)]
 JUST_CONNECTED_S = 3.5
-"""For this long after reconnecting to qnetd, a node does no immediate takeover (engine/quorum/qnetd_client.py)."""
+"""Three heartbeats or more. A node takes over at once only if its peer has acknowledged a heartbeat since qnetd acknowledged
+their view (engine/quorum/qnetd_client.py)."""
 GAP_S = 0.2
 """An upper bound of the gap between two replies from an address that has not moved."""
 
