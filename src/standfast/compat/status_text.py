@@ -14,6 +14,7 @@ from standfast.base.cib_values import INFINITY, escape_xml
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.node_attributes import resource_of_failure_attribute
+from standfast.base.operations import OpStatus
 from standfast.compat.date_text import DateFormatter, ctime_text, iso_text
 from standfast.compat.exit_codes import exec_status_text, interval_text, is_probe_failure_treated_as_stopped, ocf_exit_code_text
 from standfast.compat.status_sections import Ticket, ticket_line
@@ -44,6 +45,8 @@ PACEMAKERD_TEXT_BY_LOCAL_STATE = {
     "stopping": "Pacemaker daemons are shutting down",
 }
 _NODE_STATE_ATTRIBUTES = ("shutdown", "terminate", "standby")
+_STATUSES_WITH_EXIT_CODE = (OpStatus.DONE, OpStatus.ERROR_HARD, OpStatus.ERROR_FATAL)
+"""The agent has run in all of these. The two errors only say from which nodes the resource is banned."""
 
 
 def render_status_text(
@@ -354,7 +357,7 @@ def _plain_language_failure_line(operation: OperationStatus, date: DateFormatter
     text = f"{_operation_resource_name(operation)} {interval}{operation_display_name(operation)} on {operation.node}"
     if not {ReasonCode.CHECK_FAILED, ReasonCode.NOTIFY_FAILED}.isdisjoint(operation.parsed_exit_reason.codes):
         text += f" reports that {operation.exit_reason}"  # The exit code "degraded" only carries that reason.
-    elif operation.status == 0:
+    elif operation.status in _STATUSES_WITH_EXIT_CODE:
         text += f" returned '{ocf_exit_code_text(operation.rc)}'" + (
             f" ({operation.exit_reason})" if operation.exit_reason else ""
         )

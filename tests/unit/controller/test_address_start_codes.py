@@ -27,6 +27,8 @@ def test_host_without_the_network_returns_1_and_is_banned_until_it_has_the_netwo
         cluster.shell.define(OPTIONS, "primitive vip IPaddr2 params ip=172.16.0.100", PREFERENCE)
         cluster.run(10)
         assert failed_starts(cluster) == [("n1", 1, 5)]
+        status = cluster.shell.crm("n1", "status")[2]
+        assert "vip start on n1 returned 'error' (no interface for 172.16.0.100: no connected network contains it" in status
         assert "running on: n2" in cluster.shell.crm("n1", "resource", "status", "vip")[2]
         assert "value=1\n" in cluster.shell.crm("n1", "resource", "failcount", "vip", "show", "n1")[2]
 
@@ -52,4 +54,5 @@ def test_invalid_parameter_is_tried_on_one_node_only(parameters: str, rc: int, s
     cluster.shell.define(options, f"primitive vip IPaddr2 params {parameters}", PREFERENCE, "location second vip 1: n2")
     cluster.run(10)
     assert failed_starts(cluster) == [("n1", rc, status)]
+    assert "could not be executed" not in cluster.shell.crm("n1", "status")[2]
     assert "in a way that no node can cure" in cluster.shell.crm("n1", "resource", "why", "vip")[2]

@@ -26,7 +26,6 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
 from standfast.base.exit_reasons import (
     ExitReason,
-    describe_missing_network,
     interface_down_reason,
     interface_gone_reason,
     no_carrier_reason,
@@ -36,6 +35,17 @@ from standfast.base.report import Refused, error
 NAMES_IN_ERROR_MESSAGE_MAX = 8
 LOOPBACK_ROUTE = ("lo", 8)
 """The interface and prefix length for 127.0.0.0/8, which has no route in the main table."""
+
+
+class NoPlacement(Refused):
+    """Raised if no interface of this host fits the address."""
+
+    def __init__(self, problem: str, why: str, remedy: str) -> None:
+        super().__init__(error("ip.no-place", problem, why, remedy), exit_code=EXIT_NOT_INSTALLED)
+
+
+class NetworkMissing(NoPlacement):
+    """Raised if no connected network of this host contains the address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +71,7 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
         primary_name = next((link.name for link in network.interfaces if parameters.nic in link.altnames), None)
         if primary_name is not None:
             return choose_address_placement(replace(parameters, nic=primary_name), network)
-        raise _no_placement_error(
+        raise NoPlacement(
             f"there is no interface {parameters.nic}", f"there are {_format_names(tuple(sorted(interfaces)))}", "correct nic="
         )
 
@@ -69,8 +79,8 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
     if name is None or prefix is None:
         best = _best_route(parameters, network)
         if best is None:
-            raise _no_placement_error(
-                describe_missing_network(parameters.ip, parameters.nic),
+            raise NetworkMissing(
+                f"no interface for {parameters.ip}: no connected network{f' on {name}' if name else ''} contains it",
                 f"there are {_describe_networks(parameters, network)}",
                 "give the interface an address in that network, or set nic= and cidr_netmask=",
             )
@@ -334,10 +344,6 @@ def _broadcast_address(parameters: Parameters, prefix: int, network_prefix: int)
     if parameters.broadcast == "+" or (not parameters.broadcast and prefix < 31):
         return str(IPv4Address(int(parameters.ip) | host_mask))
     return parameters.broadcast or None
-
-
-def _no_placement_error(problem: str, why: str, remedy: str) -> Refused:
-    return Refused(error("ip.no-place", problem, why, remedy), exit_code=EXIT_NOT_INSTALLED)
 
 
 def _format_names(names: tuple[str, ...]) -> str:
