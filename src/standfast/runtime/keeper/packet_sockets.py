@@ -8,13 +8,13 @@ or ends with a FramesMissed event.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import socket
 import struct
 from collections.abc import Callable, Collection
 from dataclasses import field
+from typing import TYPE_CHECKING
 
 from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, FramesMissed, Interface
 from standfast.base.dataclass import dataclass
@@ -22,6 +22,9 @@ from standfast.base.report import Report, warning
 from standfast.runtime.keeper import arp_ndp, socket_filters
 from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV4, ETH_IPV6
 from standfast.runtime.keeper.socket_filters import Program, attach_filter
+
+if TYPE_CHECKING:  # The manager imports this module before it forks its helpers, which should not inherit asyncio.
+    import asyncio
 
 FRAMES_PER_WAKEUP_MAX = 1024
 """The most frames to read from one socket before other work gets a turn."""
