@@ -106,7 +106,6 @@ def apply(
     answers: list[str] = []
     try:
         for operation in change.operations:
-            element_lookup.check_xpath_supported_by_all_members(operation.xpath, change.origin.level)
             match operation.kind:
                 case OpKind.QUERY:
                     answers.append(query(cib, operation.scope, operation.xpath))
@@ -512,8 +511,7 @@ def _record_author(root: Element, edit: CibTransaction, origin: Origin) -> None:
     # Use ctime format (`Sun Aug 23 10:00:00 2026`) in UTC, so that all nodes write the same text.
     values = (datetime.fromtimestamp(origin.now_s, UTC).ctime(), origin.node, origin.client, origin.user)
     # The schemas pacemaker-1.0 and 1.1 have no attributes for the author of a change, so Pacemaker omits them.
-    # A change from an older Standfast release (protocol level 1) gets the attributes anyway, as it does on that release.
-    knows_client = origin.level < 2 or root.get("validate-with") not in ("pacemaker-1.0", "pacemaker-1.1")
+    knows_client = root.get("validate-with") not in ("pacemaker-1.0", "pacemaker-1.1")
     for name, value in zip(LAST_CHANGE_ATTRIBUTES, values, strict=True):
         if value and (knows_client or name == "cib-last-written"):
             edit.set(root, name, value)

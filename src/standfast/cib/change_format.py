@@ -109,8 +109,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     the change, so that every node writes the same date.
 
     `level` is the protocol version that the cluster used when the change was sent. Every node applies the change by that
-    version's rules. Versions 1 and 2 must still be handled, because supported earlier releases fall back to them while a
-    node's manager is absent.
+    version's rules (base/releases.py).
     """
 
     user: str = ""

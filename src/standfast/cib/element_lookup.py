@@ -176,17 +176,6 @@ def simple_path_steps(expression: str) -> list[tuple[str, str]] | None:
     return _XPATH_STEP_PATTERN.findall(expression)
 
 
-def check_xpath_supported_by_all_members(expression: str, level: int) -> None:
-    """Raise Refused if the XPath uses a feature that a cluster member with an older release does not support.
-
-    `level` is the protocol version that all members support. Every node evaluates the XPath, and all must get the same result.
-    """
-    newer = ((2, "::", "axes"), (3, "translate", "translate()"))
-    for since, mark, what in newer:
-        if level < since and mark in expression:
-            raise _xpath_not_allowed_error(expression, f"a member of the cluster runs a release that knows no {what}")
-
-
 @lru_cache(maxsize=512)  # Tools repeat the same few XPath expressions. An invalid one raises, and is not cached.
 def _compile_xpath(expression: str) -> etree.XPath:
     _check_xpath(expression)

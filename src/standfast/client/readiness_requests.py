@@ -68,7 +68,7 @@ class ReadinessRequester:
         try:
             silent = self._ask(ReadinessRequest(_new_token(), RequestedStep.VALIDATE, limit_s, resources=chosen), tested)
             for node, resources in tested.items():
-                if silent or not all(report.takes_turns for report in self.reports.values()):
+                if silent:
                     break  # Another node may have a session open.
                 if login_s := sum(_login_time_s(each, context.plan.fencing, node, online) for each in resources):
                     turn = ReadinessRequest(_new_token(), RequestedStep.LOG_IN, ANSWER_TIMEOUT_S + login_s, node, chosen)

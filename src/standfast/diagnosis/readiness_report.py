@@ -200,7 +200,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `key_id` identifies the key used for the files' checksums. Only checksums made with the same key are comparable.
     - `action_limit` is how many operations the node runs at once.
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
-    - `takes_turns` is False for release 0.5.0, whose nodes answer every request by logging in to all fence devices.
+    - `takes_turns` is always True. Without it, the commands of 0.6.0 and 0.7.0 request no log-in to a fence device.
     - `units` describes the systemd units of the resources, and those that the requests have asked about.
     - `listeners` are the sockets of all programs on the node.
     """
@@ -242,7 +242,7 @@ class ReadinessRequest(Struct, frozen=True, omit_defaults=True):
 
 
 def decode_request(text: str) -> ReadinessRequest:
-    """Return the request in a node attribute. Any other text, such as the bare token of release 0.5.0, asks only for reading."""
+    """Return the request in a node attribute. Anybody can set that attribute, and any other text asks only for reading."""
     try:
         return msgspec.json.decode(text, type=ReadinessRequest)
     except DECODE_ERRORS:

@@ -539,16 +539,6 @@ def _write_accept(record: AcceptView) -> bytes:
     )
 
 
-def _read_protocol_version(reader: Reader) -> int:
-    """Read the protocol version at the end of a record, or return 1 if there is none.
-
-    Release 0.3.0 omits the field as long as its cluster uses version 1.
-    """
-    if reader.bytes_left:
-        return reader.u8("level")
-    return 1
-
-
 def _write_install(record: InstallView) -> bytes:
     w = _write_view_id(Writer(), record.id).u16(len(record.origins))
     for origin in record.origins:
@@ -564,7 +554,7 @@ def _read_install(reader: Reader) -> InstallView:
         for _ in range(count)
     ]
     _validate_members("install.origins", view, [origin.incarnation.node for origin in origins])
-    return InstallView(view, tuple(origins), _read_protocol_version(reader))
+    return InstallView(view, tuple(origins), reader.u8("level"))
 
 
 def _validate_members(field: str, view: ViewId, nodes: list[NodeId]) -> None:
@@ -609,9 +599,7 @@ _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
 _READERS: dict[int, Callable[[Reader], Record]] = {
     2: _read_gossip,
     3: _read_propose,
-    4: lambda r: AcceptView(
-        _read_view_id(r), _read_view_id(r), r.u64("accept.held"), read_peer_votes(r), _read_protocol_version(r)
-    ),
+    4: lambda r: AcceptView(_read_view_id(r), _read_view_id(r), r.u64("accept.held"), read_peer_votes(r), r.u8("level")),
     5: lambda r: RefuseView(_read_view_id(r), _read_view_id(r)),
     6: lambda r: RecoverMissedMessages(_read_view_id(r), _read_view_id(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder"))),
     7: lambda r: RecoveryCompleted(_read_view_id(r)),

@@ -42,12 +42,6 @@ none uses this interface.
 
 _SYSCTL_NAMES = ("ipv4/arp_ignore", "ipv4/forwarding", "ipv4/proxy_arp_pvlan", "ipv4/rp_filter", "ipv6/disable_ipv6")
 
-ARP_ANNOUNCE_FEATURE_LEVEL = 3
-"""The first feature level (version) of the cluster protocol in which nodes answer ARP probes with a gratuitous ARP.
-
-Only such nodes help to detect a switch that answers ARP in their place. runtime/engine/own_address_conflicts.py
-sends the gratuitous ARPs.
-"""
 PROBES, PROBE_S = 3, 0.05
 _ETH_ARP, _ARP_REQUEST, _ARP_REPLY = 0x0806, 1, 2
 _ARP_PACKET_STRUCT = struct.Struct("!HHBBH6s4s6s4s")
@@ -227,9 +221,8 @@ def _probe_for_proxy_arp(addresses: Mapping[str, Mapping[str, str]], links: Sequ
         return
     engine, own_macs = engine_status(), {link.get("address") for link in links}
     others = (peer for peer in engine.get("peers", ()) if peer["member"] and peer["node"] != engine["local"])
-    announcing = [
-        ip for peer in others if peer.get("level", 0) >= ARP_ANNOUNCE_FEATURE_LEVEL for ip, is_up in peer["links"] if is_up
-    ]
+    # Only the embedded engine has a level, and only it announces its address (runtime/engine/own_address_conflicts.py).
+    announcing = [ip for peer in others if peer.get("level") for ip, is_up in peer["links"] if is_up]
     places = list(_interfaces_of_failover_ips(addresses, links))
     failover_ips = {str(ip) for _, ip, _, _ in places}
     cards = {link["ifname"]: link for _, ip, link, _ in places if link and ip.version == 4 and link.get("link_type") == "ether"}

@@ -76,8 +76,7 @@ class SecretLedger:
 
     def _store_next_version(self, key: SecretParameterId, digest: str, data: bytes, now_us: int) -> tuple[Path, ...]:
         with self._lock():
-            # The new version must win even if this host's clock is behind. Release 0.5.0 announces an overwritten file
-            # with the recorded stamp plus 1, so add 2.
+            # The new version must win even if this host's clock is behind, and also against the expiry of the old one.
             before = secret_files.read_version(self._ledger, key)
             stamp_us = max(now_us, before.stamp_us + 2 if before else 1)
             return self._store(key, SecretVersion(stamp_us, digest), data)

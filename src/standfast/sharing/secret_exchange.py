@@ -23,7 +23,7 @@ Without a limit, the secret would be sent forever to a member that cannot store 
 SECRETS_PER_BATCH_MAX = 8
 """The most secrets in one batch. This many fit into one message even if all have the maximum size."""
 ANNOUNCEMENT_TIMEOUT_US = 3 * US_PER_S
-"""How long to wait for the other members to announce which secrets they have. A member with an older release never does."""
+"""How long to wait for the other members to announce which secrets they have. A member whose manager hangs never does."""
 SECRET_TIMESTAMP_US_MAX = 2**62
 _UNKNOWN_VERSION = SecretVersion(0, "")
 
@@ -32,7 +32,7 @@ class SecretVersionList(msgspec.Struct, frozen=True, tag="announcement"):
     """A message that lists the names and versions of the sender's secrets, without their values.
 
     If `asks` is True, every other member replies with its own list. `unexplained` is only for `crm doctor`: the sender counts
-    as lacking those secrets. Release 0.5.0 ignores that field.
+    as lacking those secrets.
     """
 
     versions: tuple[tuple[SecretParameterId, SecretVersion], ...]

@@ -97,25 +97,11 @@ def test_document_with_an_old_schema_is_still_valid_after_a_change() -> None:
     assert len(list(Cib.parse(cib.xml(), "again").root.iter("primitive"))) == 2
 
 
-def test_change_with_protocol_level_1_is_validated_by_the_rules_of_release_0_1_0() -> None:
-    """All nodes must apply a change by the rules of its level, so that they keep the same document."""
-    cib = Cib.empty()
-    do(cib, OpKind.REPLACE, "cib", '<cib epoch="9" num_updates="0" validate-with="pacemaker-1.0"><configuration/></cib>')
-    old = Origin("hacluster", "cibadmin", "n1")
-    apply(cib, Change((Operation(OpKind.CREATE, "resources", xml=DUMMY),), old))
-    with pytest.raises(Refused, match="update-origin"):
-        apply(cib, Change((Operation(OpKind.CREATE, "resources", xml=DUMMY.replace('"p"', '"q"')),), old))
-    with pytest.raises(Refused, match="knows no axes"):
-        apply(cib, Change((Operation(OpKind.DELETE, xpath="//resources/child::primitive"),), old))
-
-
-def test_xpath_translate_function_is_refused_in_a_change_with_protocol_level_below_3() -> None:
+def test_xpath_with_an_axis_or_translate_is_accepted_in_a_preview() -> None:
+    """A preview names no protocol level."""
     cib = Cib.empty()
     do(cib, OpKind.CREATE, "resources", DUMMY)
-    lower = Operation(OpKind.DELETE, xpath="//primitive[translate(@id,'P','p')='p']")
-    with pytest.raises(Refused, match=r"knows no translate\(\)"):
-        apply(cib, Change((lower,), Origin("hacluster", "cibadmin", "n1", level=2)))
-    apply(cib, Change((lower,), Origin("hacluster", "cibadmin", "n1", level=3)))
+    apply(cib, Change((Operation(OpKind.DELETE, xpath="//resources/child::primitive[translate(@id,'P','p')='p']"),), Origin()))
     assert not list(cib.root.iter("primitive"))
 
 

@@ -552,7 +552,6 @@ class EngineProcessRunner:
 
     def _on_tool_request(self, caller: Caller, request: ApiMessage) -> None:
         # The request engine.reload rereads corosync.conf, and engine.change also supplies the file's new contents.
-        # They are two requests because engines of older releases understand only engine.reload.
         if request["verb"] in ("engine.reload", "engine.change"):
             self._reloading.on_reload_request(caller, request, self._step_engine, self._tools.send)
             return

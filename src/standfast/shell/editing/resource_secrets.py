@@ -203,13 +203,7 @@ class ResourceSecrets:
         """
         if selected_cib_file():  # The shell works on a CIB file, so there is no running cluster manager to ask.
             return {"is_shared": False, "held": {}}
-        try:
-            return self._session.cluster.call("secrets")
-        except Refused as refused:
-            if refused.reports[0].code != "api.unknown-verb":
-                raise
-            # A cluster manager of an older release lacks the `secrets` API call, and does not share secrets between nodes.
-            return {"is_shared": False, "held": {}}
+        return self._session.cluster.call("secrets")
 
     @contextlib.contextmanager
     def _raise_file_errors_as_refused(self) -> Iterator[None]:
