@@ -8,9 +8,9 @@ takeover is a DELETE by id followed by a POST. Between them nobody holds the loc
 itself: it loses the lock `hold` after *sending* the last PUT that was answered with 200. Revisions are not used, because
 If-Match is no compare-and-swap (a database retry ignores it).
 
-The winner may take over only when both of the peer's leases have expired:
+The winner may take over only when both of these have expired:
 
- * the lease of the shared view, which expires at `PeerLost.free_us`, one lease after the view without the peer;
+ * the peer's membership lease in the shared view, which expires at `PeerLost.free_us`;
  * a lock that the peer held. Its last renewal preceded the creation of ours, so it expires at most `hold` plus a margin for
    clock drift after our own success, however late any message arrives.
 
@@ -49,7 +49,7 @@ CALLS_WITHOUT_BACKOFF_MAX = 5
 That is enough to read, delete and create the lock and to lose one race against the peer, but it prevents a busy loop.
 """
 RENEWALS_PER_LOCK_LIFETIME = 5
-"""How many times the lock is renewed within its lease duration (`hold_ms`), so that the lock survives a few failed calls."""
+"""How many times the lock is renewed within `hold_ms`, so that the lock survives a few failed calls."""
 API_CALL_TIMEOUT_MS_MAX = 3_000
 
 
@@ -167,13 +167,13 @@ class NeutronLockArbiter:
 
     # ---- events of the engine ----------------------------------------------------------------------------------------
 
-    def _on_peer_lost(self, peer_lease_end_us: int | None) -> None:
+    def _on_peer_lost(self, membership_lease_end_us: int | None) -> None:
         if self.state is not LockState.TOGETHER:
             return  # The peer's loss was already reported, and this node already holds the lock or is trying to get it.
         self.state = LockState.ASKING
         self._again_us, self._hops = RETRY_DELAY_US_MIN, 0
         self._holding_number += 1
-        self._free_us = peer_lease_end_us
+        self._free_us = membership_lease_end_us
         self._watched, self._open, self._logged_outcome = None, None, ""
         self._send_lock_call(_LockCall.MAKE)
 
@@ -320,14 +320,14 @@ class NeutronLockArbiter:
         self._out.append(QuorumDeviceAnswer(until_us, self._from_us, "this node has the lock in Neutron", is_first))
         if is_news:
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
-            why = f"takeover may begin in {wait_ms} ms, when the peer's lease has expired"
+            why = f"takeover may begin in {wait_ms} ms, when the peer's membership lease has expired"
             self._out.append(LogReport(notice("openstack.lock-won", "Neutron votes for this node", why)))
             self._logged_outcome = "won"
 
     def _on_lock_vanished(self) -> None:
         """Give up the tie-breaking vote and compete for the lock again, because someone else deleted this node's lock port.
 
-        The peer may have held the lock in the meantime. So if this node wins again, it waits for a full lease (`hold_ms`)
+        The peer may have held the lock in the meantime. So if this node wins again, it waits for all of `hold_ms`
         before it takes over services.
         """
         self._id, self._free_us = "", None
@@ -374,7 +374,7 @@ class NeutronLockArbiter:
 
     def _on_lock_held_by_other(self, port: OpenStackObject) -> None:
         """Handle a lock that is held by the peer or by another run of this node's engine. Take the lock over once it has not
-        been renewed for its lease duration (`hold_ms`).
+        been renewed for `hold_ms`.
         """
         self._free_us = None
         seen = port["id"], _string_field(port, "description")

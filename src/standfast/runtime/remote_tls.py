@@ -549,7 +549,7 @@ class RemoteConnections:
                 self._report_connection_failed(number, refusal.reports[0].as_one_line(), is_final=True)
                 return
             if effect.only_looks:
-                await self._probe_remote_daemon(number, connection, login)
+                await self._check_remote_daemon(number, connection, login)
                 return
             tls = TlsSession(connection, login)
             refused = CERTIFICATE_REFUSED_TEXT if login.has_certificate else KEY_MISMATCH_TEXT
@@ -560,12 +560,12 @@ class RemoteConnections:
             self._schedule_silence_check()
             line.on_socket_ready()
 
-    async def _probe_remote_daemon(self, connection_id: int, connection: socket.socket, login: TlsCredentials) -> None:
+    async def _check_remote_daemon(self, connection_id: int, connection: socket.socket, login: TlsCredentials) -> None:
         """Check that the daemon on a remote node responds, by starting a TLS handshake and waiting for any reply.
 
         A TCP connect is not enough, because the kernel also accepts connections for a hung daemon.
 
-        The handshake is never finished. Otherwise the daemon would take the probe for a client, and report it to the cluster
+        The handshake is never finished. Otherwise the daemon would take this check for a client, and report it to the cluster
         node that manages the remote node. That node would then drop its connection.
         """
         answer = b""

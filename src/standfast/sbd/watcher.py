@@ -127,7 +127,7 @@ class Watcher:
         self._read_us: list[int | None] = [None for _ in rules.disks]
         self._broken = [False for _ in rules.disks]
         self._membership = ConfirmedMembership()
-        self._longest_lease_us = 0
+        self._longest_membership_lease_us = 0
         """The longest time for which the cluster engine has guaranteed this node's membership in advance.
 
         The engine reports only when its guarantee ends. Subtracting this value from that end gives the time at which the
@@ -230,15 +230,15 @@ class Watcher:
         # An end time of 0 means that the engine has restarted, or no longer guarantees this node's membership.
         # The engine's next guarantees may be shorter, so forget the longest one seen so far.
         if not membership.until_us:
-            self._longest_lease_us = 0
+            self._longest_membership_lease_us = 0
         # The failure timeout (`token`) has changed, which changes for how long the engine guarantees membership.
         # So forget the longest membership guarantee seen so far.
         if membership.grace_us != self._membership.grace_us:
-            self._longest_lease_us = 0
+            self._longest_membership_lease_us = 0
         self._membership = membership
         if _is_sole_quorate_partition(membership) and membership.until_us > now_us:
-            self._longest_lease_us = max(self._longest_lease_us, membership.until_us - now_us)
-            self._confirmed_us = max(self._confirmed_us, membership.until_us - self._longest_lease_us)
+            self._longest_membership_lease_us = max(self._longest_membership_lease_us, membership.until_us - now_us)
+            self._confirmed_us = max(self._confirmed_us, membership.until_us - self._longest_membership_lease_us)
 
     # ---- disks -----------------------------------------------------------------------------------------------------
 

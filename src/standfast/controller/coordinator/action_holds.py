@@ -38,8 +38,8 @@ HELD_ACTIONS_SHOWN_MAX = 256
 CLONE_STOP_DELAY_US = BLIP_US_MAX + 2 * US_PER_S
 """How long plain clones run on after quorum is lost. It covers a blip, and the time that the nodes then need to rejoin."""
 
-LEASE_BEYOND_TIMEOUT_US = with_drift_margin_us((DEFAULT_MEMBERSHIP_LEASE_MS - DEFAULT_FAILURE_TIMEOUT_FLOOR_MS) * US_PER_MS)
-"""How long a node's membership lease can last after it was declared down. A longer timeout lengthens the lease equally."""
+MEMBERSHIP_BEYOND_TIMEOUT_US = with_drift_margin_us((DEFAULT_MEMBERSHIP_LEASE_MS - DEFAULT_FAILURE_TIMEOUT_FLOOR_MS) * US_PER_MS)
+"""How long a node's membership lease can last after it was declared down. A longer timeout lengthens it equally."""
 
 _OPERATION_NAMES_FOR_USERS = {"stonith": "fencing", "do_shutdown": "shutdown"}
 
@@ -53,7 +53,7 @@ class ActionHolds:
         self._is_being_fenced = is_being_fenced
         self._is_quorate = True  # A restarted manager cannot know whether quorum was lost only a moment ago.
         self._clones_run_until_us = 0
-        self._lost_host_lease_end_us = 0
+        self._lost_membership_end_us = 0
         self._first_view_us: int | None = None
         self._managers = managers
         self._replica = replica
@@ -64,8 +64,8 @@ class ActionHolds:
     def on_membership_event(self, event: ViewInstalled | QuorumChanged) -> None:
         self.lost_hosts.on_membership_event(event)
         if isinstance(event, ViewInstalled):
-            lease_end_us = min(self._out.now.us + LEASE_BEYOND_TIMEOUT_US, event.stopping_until_us)
-            self._lost_host_lease_end_us = lease_end_us if event.is_lost_host_up else 0
+            end_us = min(self._out.now.us + MEMBERSHIP_BEYOND_TIMEOUT_US, event.stopping_until_us)
+            self._lost_membership_end_us = end_us if event.is_lost_host_up else 0
         if self._first_view_us is None:
             self._first_view_us = self._out.now.us
         was_quorate, self._is_quorate = self._is_quorate, event.quorum.quorate
@@ -98,10 +98,10 @@ class ActionHolds:
         """Hold the start of an address that a provider routes, while a lost host that answers pings may still have it.
 
         No probe would find that holder. Its keeper removes the address when the membership lease ends. The wait is pointless
-        if the host can keep its lease by itself, as with `two_node`.
+        if the host can renew its membership lease by itself, as with `two_node`.
         """
         managers, root = self._managers, self._replica.cib.root
-        if self._out.now.us >= self._lost_host_lease_end_us or action.operation != "start" or not action.uses_builtin_ipaddr2:
+        if self._out.now.us >= self._lost_membership_end_us or action.operation != "start" or not action.uses_builtin_ipaddr2:
             return None
         if not dict(action.attributes).get("routed_by") and action.resource not in managers.settings.addresses_moved_by_agents:
             return None
@@ -110,7 +110,7 @@ class ActionHolds:
         if managers.settings.keeps_resources_without_quorum or self.lost_hosts.is_no_host_lost(root):
             return None
         lost = [name for node, name in cib_queries.configured_nodes(root) if node not in managers.members]
-        return Hold(HoldReason.LOST_HOST_MAY_RUN_IT, ", ".join(lost), self._lost_host_lease_end_us)
+        return Hold(HoldReason.LOST_HOST_MAY_RUN_IT, ", ".join(lost), self._lost_membership_end_us)
 
     def _hold_for_late_member(self, action: Action) -> Hold | None:
         """Hold the start or promotion of a service while a member that may be running it has not announced itself.

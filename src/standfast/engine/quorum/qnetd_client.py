@@ -4,21 +4,21 @@ The server gives the vote to one of two partitioned nodes, and informs the winne
 the server drops a silent node without that node's knowledge. So each node limits its own vote: the vote expires `hold` after
 the node *sent* the last request that the server answered.
 
-The winner may take over only when both of the peer's leases have expired:
+The winner may take over only when both of these have expired:
 
- * the lease of the shared view, which expires at `free_us` (supplied by the engine);
+ * the peer's membership lease in the shared view, which expires at `free_us` (supplied by the engine);
  * a vote that the peer had earlier, which expires `hold` after a request answered before the server voted for this node.
 
 The peer cannot have had an earlier vote if the server learned of the shared view on the same connection on which it sends its
 first decision: while the server saw this node in that view, it could not count the peer as alone. In that case (`is_first`)
-only the first lease matters, and this node's resources run without a gap. In all other cases the winner waits for both.
+only the membership lease matters, and this node's resources run without a gap. In all other cases the winner waits for both.
 
 The winner also waits for both if it connected in the middle of the shared view, and the peer has acknowledged no heartbeat
 since. A node that was frozen still believes in that view when it resumes and reconnects, while the peer has been alone and
 held the vote. A lost connection may thus cost a restart, so the server is asked to keep it for almost as long as the shared
 view's lease lasts. The winner has to wait that long anyway.
 
-A peer whose vote is still valid extends it if the server votes for it again. So a winner that waits for both leases must keep
+A peer whose vote is still valid extends it if the server votes for it again. So a winner that waits for both must keep
 the server's vote for the whole wait. Its vote counts only once the server has answered, on the same connection, a request that
 was sent after the wait. If the connection is lost before that, the wait starts again.
 
@@ -381,7 +381,7 @@ class QnetdClient:
         if self._logged_outcome != "won":
             self._logged_outcome = "won"
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
-            why = f"takeover may begin in {wait_ms} ms, when the peer's lease has expired"
+            why = f"takeover may begin in {wait_ms} ms, when the peer's membership lease has expired"
             self._out.append(LogReport(notice("quorum.device-won", f"the vote of {self._server} is for this node", why)))
 
     @property

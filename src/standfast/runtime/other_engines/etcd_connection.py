@@ -67,7 +67,7 @@ DISTINCT_LOGGED_PROBLEMS_MAX = 16
 SPACE_CHECK_INTERVAL_S = 2.0
 """The minimum time between two checks of etcd's free space."""
 
-WRITE_PROBE_INTERVAL_S = 30.0
+WRITE_TEST_INTERVAL_S = 30.0
 """How often to test whether etcd accepts writes.
 
 An idle cluster writes nothing for hours, so it would not otherwise notice that etcd rejects writes.
@@ -110,7 +110,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         self._reading = WatchProgress(0, ())
         self._reported_problems: dict[str, None] = {}  # Problems already logged. Cleared when etcd works again.
         self._outages: dict[str, Report] = {}  # Maps each etcd endpoint to its last error while this node is disconnected.
-        self._probe_at_s = self._look_at_s = 0.0
+        self._write_test_at_s = self._look_at_s = 0.0
         self._maintenance = EtcdMaintenance(endpoints, prefix, on_report)
 
     async def serve(self, said: EventCallback, lost: DisconnectCallback) -> None:
@@ -136,7 +136,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             what = f"connected to etcd at {self._current_endpoint.url} as node {self._nodes.local}"
             self._tell(notice("etcd.connected", what, f"a silent node is dropped after {opened.ttl_s} s"))
             self._reading = WatchProgress(opened.revision, opened.entries)
-            self._probe_at_s = asyncio.get_running_loop().time()
+            self._write_test_at_s = asyncio.get_running_loop().time()
             self._watching = self._start_task(self._watch_cluster_keys())
             self._step(opened)
             reason = await self._ended
@@ -345,7 +345,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
 
         if is_renewed and node_key(self._prefix, self._nodes.local) in keys:
             self._step(LeaseRenewed(sent_us, keys.get(view_key(self._prefix), 0)))
-        await self._probe_writability()
+        await self._test_writability()
 
     async def _restore_own_key(self, effect: RestoreNodeKey) -> None:
         """Recreate this node's etcd lease and key after etcd has dropped them.
@@ -380,14 +380,14 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             self._watching.cancel()
         self._watching = self._start_task(self._watch_cluster_keys())
 
-    async def _probe_writability(self) -> None:
+    async def _test_writability(self) -> None:
         """Test whether etcd accepts writes, with a transaction whose condition is never true. It changes nothing, but an etcd
         that is out of space still rejects it.
         """
         now_s = asyncio.get_running_loop().time()
-        if now_s < self._probe_at_s:
+        if now_s < self._write_test_at_s:
             return
-        self._probe_at_s = now_s + WRITE_PROBE_INTERVAL_S
+        self._write_test_at_s = now_s + WRITE_TEST_INTERVAL_S
         self._start_space_check()
         key = view_key(self._prefix)
         try:
