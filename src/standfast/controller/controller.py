@@ -522,7 +522,7 @@ class Controller:
         is_configuration = outcome.has_configuration_changes
         if outcome.changed:
             self._role.scheduler.on_change_applied(outcome, message.change)
-            self._node.on_cib_changed(message.change, is_mine=is_mine, is_status=outcome.has_status_changes)
+            self._node.on_cib_changed(message.change, outcome, is_mine=is_mine)
         if outcome.has_status_changes:
             self._dampener.update()
         if is_mine and self.managers.view is not None:

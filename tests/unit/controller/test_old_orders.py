@@ -1,4 +1,4 @@
-"""A host that resumes after a freeze must not execute the stale commands in its queue."""
+"""A host must not execute the commands in its queue that a freeze or a change of the configuration has made stale."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from tests.support.configuration import DUMMY, VIP, options
 from tests.support.fencing import Fencing, device
 from tests.support.freezing import Freezing
 from tests.support.remote_host import RemoteHost
+from tests.support.slow_agents import SlowAgents, service, with_slow_agents
 
 PREFERS = '<rsc_location id="{0}-on-{1}" rsc="{0}" node="{1}" score="{2}"/>'
 
@@ -109,6 +110,44 @@ def test_queued_starts_still_run_when_an_unrelated_host_dies(after_ms: int) -> N
     rig.run(3)
     assert rig.running == {("n2", name) for name in SERVICES}
     assert not [done for done in rig.ran if done.endswith(" stop")]
+
+
+def with_queued_starts() -> tuple[SimulatedCluster, set[str]]:
+    """Return a cluster in which slow starts fill all slots of n2, and the services whose starts are queued behind them."""
+    rig = with_slow_agents("".join(f"{service(name)}location {name}-on-n2 {name} 100: n2\n" for name in SERVICES))
+    agents = rig.part(SlowAgents)
+    rig.configure("n1", "crm_config", options(stop_all_resources="true"))
+    rig.run(2)
+    agents.take_calls()
+    agents.slow = {f"n2 {name} start" for name in SERVICES}
+    rig.configure("n1", "crm_config", options(stop_all_resources="false"))
+    rig.run(2)
+    queued = set(SERVICES) - {call.split()[1] for call in agents.take_calls()}
+    assert 0 < len(queued) < len(SERVICES)
+    return rig, queued
+
+
+@pytest.mark.parametrize(
+    ("scope", "xml"),
+    [
+        ("crm_config", options(maintenance_mode="true")),
+        ("crm_config", options(stop_all_resources="true")),
+        ("constraints", '<rsc_location id="ban" rsc-pattern="s.*" node="n2" score="-INFINITY"/>'),
+    ],
+    ids=["maintenance", "stop", "ban"],
+)
+def test_queued_start_does_not_run_after_the_configuration_has_forbidden_it(scope: str, xml: str) -> None:
+    rig, _ = with_queued_starts()
+    rig.configure("n1", scope, xml)
+    rig.part(SlowAgents).release()
+    assert not [call for call in rig.part(SlowAgents).calls if call.startswith("n2") and call.endswith(" start")]
+
+
+def test_queued_start_runs_once_after_an_unrelated_change() -> None:
+    rig, queued = with_queued_starts()
+    rig.configure("n1", "crm_config", options(cluster_recheck_interval="5min"))
+    rig.part(SlowAgents).release()
+    assert sorted(rig.part(SlowAgents).calls) == sorted(f"n2 {name} start" for name in queued)
 
 
 def with_far(value: str) -> SimulatedCluster:

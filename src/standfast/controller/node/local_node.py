@@ -22,6 +22,7 @@ from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
 from standfast.base.operations import STARTING_ACTIONS, OperationRequest, OpStatus, Rc, StartMayBeRetried
 from standfast.base.report import Report, error, notice, warning
+from standfast.cib.apply_change import ChangeOutcome
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import SetPermanentAttributes
@@ -119,6 +120,8 @@ class LocalNode:
 
         The other nodes may have acted since then, so such work must not start any more.
         """
+        self._keys_of_old_configuration: frozenset[str] = frozenset()
+        """The transition keys of the operations that were pending when the configuration last changed."""
 
         self._phase = _Phase.RUNNING
         self._asked_to_stop_s = 0
@@ -141,11 +144,9 @@ class LocalNode:
         match event:
             case Result():
                 self._on_operation_result(event)
-            # These starts waited in the executor's queue, and the cluster may have moved on in the meantime.
-            # Run them only after confirming that this node is still a member.
             case DelayedStartsDropped(requests):
                 for request in requests:
-                    if self.managers.view is not None and request.transition_key not in self._stale_keys:
+                    if self._is_queued_start_still_valid(request):
                         self.orders.submit(request)
                     else:
                         self._erase_history_to_force_probe(request)
@@ -170,6 +171,15 @@ class LocalNode:
                 self.terminate()
             case _:
                 raise AssertionError(f"not the controller's: {event!r}")
+
+    def _is_queued_start_still_valid(self, request: OperationRequest) -> bool:
+        """Return False if the cluster may have moved on while the start waited in the executor's queue.
+
+        A change of the configuration may forbid the start, so the next plan decides. A migration that has begun must finish.
+        """
+        if self.managers.view is None or request.transition_key in self._stale_keys:
+            return False
+        return request.transition_key not in self._keys_of_old_configuration or request.action == "migrate_from"
 
     def _on_operation_result(self, result: Result) -> None:
         own = self.identity
@@ -444,14 +454,16 @@ class LocalNode:
         ):
             self._out.propose(due)
 
-    def on_cib_changed(self, change: bytes, *, is_mine: bool, is_status: bool) -> None:
-        """Restore any part of this node's status that a CIB change has removed or overwritten."""
+    def on_cib_changed(self, change: bytes, outcome: ChangeOutcome, *, is_mine: bool) -> None:
+        """Note the operations that a CIB change has overtaken, and restore what it has removed of this node's status."""
         root = self._replica.cib.root
+        if outcome.has_configuration_changes:
+            self._keys_of_old_configuration = self._operations.pending_transition_keys
         if due := self.attributes.restore_promotion_scores(root, change, is_mine=is_mine):
             self._out.propose(due)
         if is_mine:
             self.attributes.on_local_cib_change_applied(root)
-        is_lost = is_status and self.attributes.has_change_marked_this_node_offline(root, change)
+        is_lost = outcome.has_status_changes and self.attributes.has_change_marked_this_node_offline(root, change)
         # Restore this node's deleted status, unless the cluster deleted it because it considers this node absent.
         if is_lost and self.identity.id in self.managers.present_node_ids:
             self._out.propose(
