@@ -144,6 +144,8 @@ class PresentManagers:
     """The number of the last view in which this manager had quorum."""
     has_witness_served_others: bool = False
     """True if the witness has had quorum without this node, until a coordinator has recorded what follows from that."""
+    has_watchdog: bool | None = None
+    """True if this host's watchdog is in use, or None until that is known."""
     timeout_us: int = 0
     """The silence that the engine tolerated from a node at its last confirmation, or 0 if it does not say."""
     clocks: HostClocks = field(default_factory=HostClocks)

@@ -542,7 +542,8 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
 
     quorate = managers.quorum is not None and managers.quorum.quorate
     out.append(Operation(OpKind.MODIFY, "cib", xml=xml_element_text("cib", have_quorum=int(quorate), dc_uuid=managers.local)))
-    return (*out, *_update_out_of_cluster_attribute(root, managers), *update_builtin_cluster_options(root, cluster_name))
+    out += _update_out_of_cluster_attribute(root, managers)
+    return (*out, *update_builtin_cluster_options(root, managers, cluster_name))
 
 
 def update_member_maintenance_flags(root: Element, settings: Settings) -> Iterator[Operation]:
@@ -619,38 +620,23 @@ def _re_add_lost_nodes_to_node_list(
             yield _build_modify_operation("nodes", xml_element_text("node", id=int(key), uname=name))
 
 
-def update_builtin_cluster_options(root: Element, cluster_name: str) -> tuple[Operation, ...]:
+def update_builtin_cluster_options(root: Element, managers: PresentManagers, cluster_name: str) -> tuple[Operation, ...]:
     """Return the operations that correct the options that the cluster maintains itself, such as dc-version.
 
-    A loaded configuration file may contain the values of another cluster.
+    A loaded configuration file may contain the values of another cluster. As in Pacemaker, the coordinator's watchdog decides
+    have-watchdog for the whole cluster.
     """
     ours = {"dc-version": DC_VERSION, "cluster-infrastructure": "corosync"}
-    defaults = {"have-watchdog": "false"}
-    if cluster_name:
-        defaults["cluster-name"] = cluster_name
+    if managers.has_watchdog is not None or not cib_queries.cluster_option(root, "have-watchdog", ""):
+        ours["have-watchdog"] = "true" if managers.has_watchdog else "false"
+    ours["cluster-name"] = cib_queries.cluster_option(root, "cluster-name", cluster_name)
     due = [(name, value) for name, value in ours.items() if cib_queries.cluster_option(root, name, "") != value]
-    due += [(name, value) for name, value in defaults.items() if cib_queries.cluster_option(root, name, "") == ""]
-    return _set_cluster_options(root, due)
-
-
-def set_have_watchdog_option(root: Element, *, is_fed: bool) -> tuple[Operation, ...]:
-    """Return the operation that sets the cluster option have-watchdog to `is_fed`, or nothing if it has that value already.
-
-    `is_fed` is True if this host's watchdog is in use. As in Pacemaker, the coordinator's value applies to the whole cluster.
-    """
-    value = "true" if is_fed else "false"
-    if cib_queries.cluster_option(root, "have-watchdog", "") == value:
+    if not due:
         return ()
-    return _set_cluster_options(root, [("have-watchdog", value)])
-
-
-def _set_cluster_options(root: Element, options: list[tuple[str, str]]) -> tuple[Operation, ...]:
     there = root.iterfind("configuration/crm_config/cluster_property_set[@id='cib-bootstrap-options']/nvpair")
     # Iterate in reverse so that the first of two options with the same name wins.
     ids = {pair.get("name", ""): pair.get("id", "") for pair in reversed(list(there))}
-    if not options:
-        return ()
-    return (set_cluster_properties(options, ids),)
+    return (set_cluster_properties(due, ids),)
 
 
 def set_watchdog_timeout(root: Element, node_name: str, resets_in_s: int) -> tuple[Operation, ...]:

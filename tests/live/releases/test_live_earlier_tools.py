@@ -69,9 +69,7 @@ def earlier(cluster: Rig, tmp_path_factory: pytest.TempPathFactory) -> Host:
     release = earlier_release.install(earlier_release.FIRST, tmp_path_factory.mktemp("first-release"))
     wait_until("all nodes online", cluster.stack.is_settled, 60, 0.1)
     host = next(iter(cluster.lab.hosts.values()))
-    # The tests compare outputs, so the CIB must not change between them. The coordinator corrects a loaded dc-version late.
-    wait_until("dc-version is corrected", lambda: "standfast" in host.type("crm_attribute -n dc-version --query"), 60, 0.2)
-    host.type("crm_resource --wait --timeout 30")
+    host.type("crm_resource --wait --timeout 30")  # The tests compare outputs, so the status must not change between them.
     host.path = release
     assert "(standfast 0.1.0)" in host.type("crm --version")
     return host

@@ -493,9 +493,11 @@ def test_have_watchdog_property_reflects_only_the_watchdog_of_the_coordinator() 
         rig.step(host, fx.WatchdogStatus(is_there))
         rig.run(1)
         assert shown() == expected
+    rig.configure("n1", "crm_config", '<nvpair id="cib-bootstrap-options-have-watchdog" name="have-watchdog" value="true"/>')
+    assert shown() == "false", "a loaded value is corrected with the change"
 
 
-def test_imported_dc_version_property_is_corrected_once_and_not_rewritten_endlessly() -> None:
+def test_imported_dc_version_property_is_corrected_at_once_and_not_rewritten_endlessly() -> None:
     """The imported options have their own XML ids. A duplicate under the default id would be rewritten endlessly."""
     rig = simulated_cluster(parts=[Fencing()])
     rig.run(1)
@@ -504,10 +506,7 @@ def test_imported_dc_version_property_is_corrected_once_and_not_rewritten_endles
     rig.configure(
         "n1", "crm_config", f'<cluster_property_set id="cib-bootstrap-options">{content}</cluster_property_set>', "replace"
     )
-    for _ in range(2):
-        rig.step(coordinator, fx.WatchdogStatus(is_there=False))
-        rig.run(1)
-        epoch = coordinator.node.controller.cib.version.epoch
+    epoch = coordinator.node.controller.cib.version.epoch
     pairs = {
         pair.get("name"): pair.get("value") for pair in coordinator.node.controller.cib.root.iterfind(".//crm_config//nvpair")
     }

@@ -13,6 +13,7 @@ from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, UNSUPPORTED_RELEASES
 from standfast.base.report import LogReport, Refused, error, warning
 from standfast.cib.apply_change import ChangeOutcome
+from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, manager_messages, status_records
 from standfast.controller.coordinator import action_requests, planning_loop
@@ -131,9 +132,13 @@ class CoordinatorRole:
         """Add what the CIB lacks after a change. Return True if an addition was proposed, which the next plan must wait for."""
         if not self._managers.is_coordinator:
             return False
-        additions = self.election.additions_for_known_agents() if outcome.has_configuration_changes else ()
-        if additions:
-            self._out.propose(additions)
+        additions: tuple[Operation, ...] = ()
+        if outcome.has_configuration_changes:
+            additions = self.election.additions_for_known_agents()
+            # No plan waits for the options. Their correction changes nothing if a rule hides their property set.
+            options = status_records.update_builtin_cluster_options(self._replica.cib.root, self._managers, self._cluster_name)
+            if additions or options:
+                self._out.propose((*additions, *options))
         return self._restore_missing_members(outcome) or bool(additions)
 
     def _restore_missing_members(self, outcome: ChangeOutcome) -> bool:
@@ -156,7 +161,7 @@ class CoordinatorRole:
         what = "the new configuration lacks members of the cluster, or has them under other ids: they were added back"
         remedy = "to remove a node that is gone for good: crm node delete NODE"
         self._out.log(warning("controller.members-repaired", what, f"the change that led to version {outcome.after}", remedy))
-        self._out.propose((*lacking, *status_records.update_builtin_cluster_options(root, self._cluster_name)))
+        self._out.propose(lacking)
         return True
 
     def on_takeover_expected(self, suspicion_number: int) -> None:

@@ -212,11 +212,9 @@ class LocalNode:
         root = self._replica.cib.root
         due: tuple[Operation, ...] = ()
         if isinstance(event, node_effects.WatchdogStatus):
+            self.managers.has_watchdog = event.is_there
             if self.managers.is_coordinator:
-                due = (
-                    *status_records.update_builtin_cluster_options(root, own.cluster_name),
-                    *status_records.set_have_watchdog_option(root, is_fed=event.is_there),
-                )
+                due = status_records.update_builtin_cluster_options(root, self.managers, own.cluster_name)
             due += status_records.set_watchdog_timeout(root, own.name, event.resets_in_s)
         elif isinstance(event, SetPermanentAttributes):
             due = status_records.set_permanent_attributes(own.id, own.name, dict(event.values))
