@@ -149,6 +149,16 @@ def test_rejoined_node_takes_an_address_whose_server_runs_nowhere_else() -> None
     assert moves(cib(resources, follows + broken + anywhere, running={"ip": "node2", "web": "node1"})) == [("ip", "Move")]
 
 
+@pytest.mark.parametrize(("address_node", "verb"), [("", "Start"), ("node2", "Move")])
+def test_address_goes_to_the_rejoined_node_that_runs_its_unmanaged_service(address_node: str, verb: str) -> None:
+    unmanaged = '<meta_attributes id="m"><nvpair id="m1" name="maintenance" value="true"/></meta_attributes>'
+    resources = DUMMY.format("ip") + DUMMY.format("web").replace("/>", f">{unmanaged}</primitive>")
+    together = '<rsc_colocation id="c" score="INFINITY" rsc="web" with-rsc="ip"/>'
+    text = cib(resources, together, running={"ip": address_node, "web": "node1"})
+    assert moves(text) == [("ip", verb)]
+    assert [action.node for action in plan(text).graph.actions if action.operation == "start"] == ["node1"]
+
+
 def test_explanation_says_until_when_a_rejoined_node_is_avoided_and_how_to_override_it() -> None:
     root = etree.fromstring(cib(DUMMY.format("ip"), prefers("ip", "100"), running={"ip": "node2"}))
     (found,) = explain(SchedulerInput(root, NOW_S, clock=lambda second: f"+{second - NOW_S} s"), "ip")

@@ -32,24 +32,28 @@ def find_needed_nodes(cluster: Cluster) -> None:
         judged |= service
         members = [rsc for rsc in service if _is_wanted_primitive(rsc)]
         able = [node for node in cluster.nodes if _can_serve(members, node, checks)]
-        if all(node.calm_from_s and not _is_serving(members, node) for node in able):
+        if all(node.calm_from_s for node in able):
+            # After a split, the holder counts as rejoined too. That alone must not end the delay for the other nodes.
+            serving = [node for node in able if any(node in rsc.active_nodes for rsc in filter(_is_exclusive, members))]
             for rsc in service:
-                rsc.needed_nodes = tuple(able)
+                rsc.needed_nodes = tuple(serving or able)
 
 
 def _is_wanted_primitive(rsc: Resource) -> bool:
     return not rsc.children and not is_disabled_by_target_role(rsc)
 
 
-def _is_serving(members: list[Resource], node: Node) -> bool:
-    """Return True if the service runs on `node` now. A clone instance counts only if it is promoted.
-
-    After a split, the holder counts as rejoined too. That alone must not end the delay for the other nodes.
-    """
-    exclusive = (rsc for rsc in members if rsc.outermost_parent().variant != Variant.CLONE or rsc.role == Role.PROMOTED)
-    return any(node in rsc.active_nodes for rsc in exclusive)
+def _is_exclusive(rsc: Resource) -> bool:
+    """Return False for a clone instance, unless it is promoted."""
+    return rsc.outermost_parent().variant != Variant.CLONE or rsc.role == Role.PROMOTED
 
 
 def _can_serve(members: list[Resource], node: Node, checks: CheckResources) -> bool:
-    is_allowed = all((entry := rsc.allowed.get(node.id)) is not None and entry.score >= 0 for rsc in members)
-    return node.is_available() and is_allowed and all(would_work_on(rsc, node, checks) for rsc in members)
+    return node.is_available() and all(_may_run_on(rsc, node) and would_work_on(rsc, node, checks) for rsc in members)
+
+
+def _may_run_on(rsc: Resource, node: Node) -> bool:
+    if not rsc.managed and rsc.active_nodes and _is_exclusive(rsc):
+        return node in rsc.active_nodes
+    entry = rsc.allowed.get(node.id)
+    return entry is not None and entry.score >= 0
