@@ -57,6 +57,14 @@ def test_output_of_an_agent_that_gave_no_reason_is_shown_whole_and_is_not_the_ca
 
 
 @pytest.mark.slow
+def test_outage_just_before_a_takeover_names_the_offline_node() -> None:
+    text = CIB.format(resources=f"<primitive {WEB}/>", history="")
+    root = etree.fromstring(text.replace("</nodes>", '<node id="2" uname="n2"/></nodes>'))
+    outage = find_problems(Facts(status_reply_for_cib(root), None, lambda: root))[0]
+    assert (outage.state, outage.detail) == ("web is not running", "n2 is offline; the start on n1 is about to begin")
+
+
+@pytest.mark.slow
 @pytest.mark.usefixtures("cib_file")
 def test_cluster_without_resources_is_not_said_to_run_all_services(capsys: pytest.CaptureFixture[str]) -> None:
     assert crm(["doctor"]) == 0

@@ -284,7 +284,8 @@ class Explanation:
         If the resource is waiting for another resource, return the reasons why that other resource is down.
         """
         if self.target:
-            return [ExplanationClause(f"it is about to start on {self.target}")]
+            offline = _group_nodes_into_clauses(place for place in self.places if place.clause == OFFLINE_PHRASE)
+            return [*offline, ExplanationClause(f"the start on {self.target} is about to begin")]
         origins = [cause for cause in self.causes if not cause.blames] or [*self.causes]
         return [
             *(ExplanationClause(cause.what) for cause in origins),
