@@ -12,6 +12,7 @@ from typing import NamedTuple
 from xml.etree.ElementTree import Element
 
 COLOCATED = "rsc", "with-rsc"
+DEFAULT_TIMEOUT = "20s"
 
 
 class Role(NamedTuple):
@@ -77,6 +78,8 @@ class Configuration:
     """The address for which the trace says which nodes the clients reach."""
     lag_s: float = 0
     """How much later than on an idle machine a daemon or a command may act. Virtual time has no lag."""
+    transition_delay_s: float = 0
+    """How long the owner wants each plan to wait."""
     roles: dict[Role, bool] = field(default_factory=dict)
     """Every role, and whether only one node may have it."""
     addresses: dict[str, str] = field(default_factory=dict)
@@ -89,6 +92,7 @@ class Configuration:
     checks: set[str] = field(default_factory=set)
     monitor_intervals_s: dict[str, float] = field(default_factory=dict)
     """For each primitive, the longest time between two monitors. For a check, that times the failures which it tolerates."""
+    monitor_timeouts_s: dict[str, float] = field(default_factory=dict)
     checked_addresses: dict[str, bool] = field(default_factory=dict)
     """The addresses that follow a health check, and whether a failed check bans them."""
     followed: dict[str, Role] = field(default_factory=dict)
@@ -106,6 +110,8 @@ class Configuration:
         self._add_preferences(xml)
         for pair in xml.iterfind(".//nvpair[@name='lone-boot']"):
             self.serves_after_lone_boot = pair.get("value") == "serve"
+        for pair in xml.iterfind(".//nvpair[@name='transition-delay']"):
+            self.transition_delay_s = _seconds(pair.attrib["value"])
         created = [Setting(f"create {each.get('id')}", "on") for each in xml.iter("primitive") if each.get("class")]
         return [*created, *self._settings_in(xml)]
 
@@ -117,6 +123,7 @@ class Configuration:
             for monitor in primitive.iterfind("operations/op[@name='monitor']"):
                 interval_s = _seconds(monitor.attrib["interval"]) * int(_value(primitive, "fall") or 1)
                 self.monitor_intervals_s[name] = max(interval_s, self.monitor_intervals_s.get(name, 0))
+                self.monitor_timeouts_s[name] = _seconds(monitor.get("timeout", DEFAULT_TIMEOUT))
             if primitive.get("type") == "check":
                 self.checks.add(name)
             is_built_in_helper = primitive.get("provider") == "standfast"

@@ -89,7 +89,9 @@ def _after_faults_and_commands(facts: Facts, roles: frozenset[Role]) -> Times:
 
 def _until_due(facts: Facts, news: Times, published_s: float) -> Times:
     """Return the time from each piece of news to its deadline, which is `published_s` away unless there is a storm."""
-    calm = news.extended(published_s + MARGIN_S + facts.configuration.lag_s, facts.at_work())
+    # Any call may change the status, after which the next plan waits for transition-delay.
+    waiting = facts.at_work().extended(facts.configuration.transition_delay_s)
+    calm = news.extended(published_s + MARGIN_S + facts.configuration.lag_s, waiting)
     return calm | (news & storms(facts)).extended(_storm_recovery_s(facts), facts.at_work())
 
 
