@@ -332,6 +332,7 @@ class Controller:
 
         managers.configured_names = dict(cib_queries.configured_nodes(self.cib.root))
         managers.engine_names = dict(event.names)
+        managers.lost_members = event.lost_members
         managers.install(self._out.now.us, view, quorum)
         reason = managers.put_node_names_in_text(quorum.reason)
 

@@ -127,6 +127,8 @@ class PresentManagers:
     """Node names from the CIB, used for display until each manager has announced its own name."""
     engine_names: Mapping[NodeId, str] = field(default_factory=dict)
     """The name or address by which the cluster layer knows each node."""
+    lost_members: tuple[NodeId, ...] = ()
+    """The missing nodes that the engine has seen fail. Unlike the CIB's status, this survives a restart of the manager."""
     incarnations: dict[NodeId, str] = field(default_factory=dict)
     """The id of the latest manager process on each node. A manager gets a new id each time that it starts."""
     without_journal: dict[NodeId, str] = field(default_factory=dict)

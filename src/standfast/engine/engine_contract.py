@@ -119,6 +119,9 @@ class ViewInstalled:
     A node that was lost from the view may be merely isolated, and still run services. By the time `stopping_until_us`, that
     node will have noticed its isolation and stopped the services that stop quickly. The value is 0 if no node was lost, or if
     an isolated node is notified before the others. `is_lost_host_up` is True if a lost node's host still answers pings.
+
+    `lost_members` are the missing nodes that were members since the engine started, and did not leave gracefully. From them, a
+    restarted manager knows which nodes have failed, and are not merely slow to start.
     """
 
     view: View
@@ -126,6 +129,7 @@ class ViewInstalled:
     names: tuple[tuple[NodeId, str], ...] = ()
     stopping_until_us: int = 0
     is_lost_host_up: bool = False
+    lost_members: tuple[NodeId, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -231,8 +231,9 @@ class FencingActions:
 
     def execute_action(self, action: Action, key: TransitionKey) -> tuple[CoordinatorFeedback, ...]:
         """Start the fencing operation for a plan's `stonith` action, or fail the action if the target may not be fenced yet."""
-        is_unseen = action.node_id.isdecimal() and not cib_queries.expected_node_state(
-            self._replica.cib.root, NodeId(int(action.node_id))
+        node = NodeId(int(action.node_id)) if action.node_id.isdecimal() else None
+        is_unseen = node is not None and not (
+            node in self._managers.lost_members or cib_queries.expected_node_state(self._replica.cib.root, node)
         )
         deadtime_ms = self._managers.settings.duration_ms("dc-deadtime")
         deadtime_ends_us = (self._first_plan_us or 0) + deadtime_ms * US_PER_MS
@@ -240,13 +241,13 @@ class FencingActions:
             self._out.add(SetTimer(deadtime_ends_us, ControllerTimer.DEADTIME))
             reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {deadtime_ms / 1000:g} s"
             return (FencingFailed(action.id, reason, again=False),)
-        if action.node_id in map(str, self._members_awaiting_manager_start()):
+        if node in self._members_awaiting_manager_start():
             self._out.add(SetTimer(self._managers.join_announcement_deadline_us, ControllerTimer.LATE_MEMBER))
             timeout_s = MEMBER_ANNOUNCE_TIMEOUT_US // 10**6
             reason = f"{action.node} is slow to report, perhaps because of its disk: it has {timeout_s} s for that"
             return (FencingFailed(action.id, reason, again=False),)
         if obstacle := self._grace.reason_to_delay_fencing(action.node_id, action.node):
-            if action.node_id not in map(str, self._managers.engine_names):  # The engine will never declare it lost.
+            if node not in self._managers.engine_names:  # The engine will never declare it lost.
                 remedy = f"if it is gone for good: crm node delete {quoted(action.node)}"
                 obstacle = f"{action.node} is not fenced, because corosync.conf does not list it; {remedy}"
             return (FencingFailed(action.id, obstacle, again=False),)

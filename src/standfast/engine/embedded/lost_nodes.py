@@ -58,6 +58,8 @@ class LostNodeTracker:
         self._handover_until_us = 0
         self._fencing_us_min: dict[NodeId, int] = {}
         self._left: dict[NodeId, None] = {}
+        self._expected: set[NodeId] = set()
+        """The nodes that have been members, and have not left gracefully since."""
         self._lost: tuple[NodeId, ...] = ()
         self._is_wanted = False
         self._last_reported: NodesDeclaredLost | None = None
@@ -72,6 +74,10 @@ class LostNodeTracker:
     def has_given_up_missing_nodes(self) -> bool:
         """Return True if all missing nodes are lost, and a check of the links has shown that this host is not isolated."""
         return bool(self._missing_us) and self._last_reported == NodesDeclaredLost(tuple(self._missing_us), "")
+
+    @property
+    def lost_members(self) -> tuple[NodeId, ...]:
+        return tuple(node for node in self._missing_us if node in self._expected)
 
     def on_manager_attached(self, output: StepOutput, *, is_wanted: bool) -> None:
         """Tell a manager that has just connected which nodes may be fenced.
@@ -91,6 +97,7 @@ class LostNodeTracker:
         self._missing_us = missing_us
         self._fencing_us_min = {node: self._fencing_us_min.get(node, self._handover_until_us) for node in missing_us}
         self._left = {node: None for node in self._left if node in self._missing_us}
+        self._expected = {*members, *self.lost_members} - self._left.keys()
         self._lost = tuple(node for node in self._lost if node in self._missing_us)
         if not self._missing_us:
             self.cut_off = ""
