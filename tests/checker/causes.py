@@ -6,11 +6,13 @@ and a pause of all hosts.
 
 from __future__ import annotations
 
+from math import inf
+
 from tests.checker.configuration import Role
 from tests.checker.deadlines import storms
 from tests.checker.facts import MONITOR_S, REJOIN_S, Facts, remembered
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
-from tests.checker.trace import Fault
+from tests.checker.trace import Fault, times_of
 
 FENCING_S = 2.5
 """A fence agent may still be called this long after its target has returned, plus the configured delay."""
@@ -79,9 +81,17 @@ def causes_to_stop(facts: Facts, roles: frozenset[Role], node: str) -> Times:
         sources = [node, *(each for each in facts.nodes if facts.configuration.roles[role])]
         failures = [facts.times(Fault.CRASH, node=each, subject=role.resource) & _had(facts, role, each) for each in sources]
         failures.append(facts.times(Fault.BAD_AGENT, Fault.ADDED_BY_HAND, subject=role.resource))
+        failures += [_monitors_timed_out(facts, role, each) for each in sources]
         causes += [union(failures).extended(MONITOR_S), facts.doubled(role), facts.maybe(f"move {role} from {node}", node)]
     unable = facts.at_work() | facts.maybe_unmanaged(roles, node) | ~facts.in_quorum(node) | facts.times(Fault.BAD_FENCE_DEVICE)
     return union(causes).extended(REJOIN_S, unable)
+
+
+def _monitors_timed_out(facts: Facts, role: Role, node: str) -> Times:
+    """Return when an overload had kept a monitor from answering within its timeout. That counts as a hanging service."""
+    timeout_s = facts.configuration.monitor_timeouts_s.get(role.resource, inf)
+    monitors = times_of([call for call in facts.calls[role.resource, node] if call.action == "monitor"])
+    return monitors.after(timeout_s - INSTANT_S) & facts.times(Fault.OVERLOAD, node=node)
 
 
 def _had(facts: Facts, role: Role, node: str) -> Times:

@@ -491,12 +491,12 @@ def route_on_a_dead_host(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.CONTESTED_ROUTE)
 def unheard_boot(facts: Facts, claim: Claim) -> Times:
-    """Return the node's first move of the route after a peer, which had shut down beside it, has booted without hearing it."""
+    """Return the node's first move of the route after a peer, which went down beside it, has booted without hearing it."""
     (node,), found = claim.nodes, []
     moves = facts.times(Seen.ROUTE, node=node, subject=claim.role.resource)
     for peer in (each for each in facts.workers if each != node):
         met = facts.engines.together(node, peer)
-        unmet = between(facts.times(Fault.SHUTDOWN, node=peer).touching(met).ends, met.begins)
+        unmet = between(facts.reboots(peer).touching(met.extended(INSTANT_S)).ends, met.begins)
         for begin_s, end_s in unmet:
             found += (instants(moves.begins) & facts.doubled(claim.role) & Times([(begin_s, end_s)])).begins[:1]
     return instants(found) if facts.configuration.serves_after_lone_boot else NEVER
