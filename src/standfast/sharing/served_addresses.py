@@ -94,4 +94,4 @@ def _address_of(operation: RunIpOperation, is_tracked: Callable[[Parameters], bo
         return None
     if not is_tracked(parameters):
         return None
-    return ServedAddress(operation.resource, str(parameters.ip), parameters.nic or "")
+    return ServedAddress(operation.resource, parameters.ip_text, parameters.nic or "")

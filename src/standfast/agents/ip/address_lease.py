@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
+from operator import attrgetter
 from typing import NamedTuple
 
 from standfast.agents.ip.ip_effects import PutAddress, RenewAddresses
@@ -16,6 +17,8 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import lease_expiry_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.releases import LONG_LEASE_PROTOCOL_LEVEL
+
+NEVER_US = 1 << 62
 
 RENEWAL_PERIOD_US = 3 * US_PER_S
 """The pause between two renewals. ntpd scans the addresses only after 2 s without a change, and 3 s in some versions."""
@@ -114,11 +117,11 @@ class Lease:
     period_us: int
     overhang_us: int | None = None
     cut_s: int = 0
-    is_due: bool = False
+    is_in_round: bool = False
 
     def renew(self, now_us: int, member_until_us: int) -> PutAddress:
         """Begin a new lifetime, and return the effect that sets it."""
-        self.renewed_us, self.cut_s, self.is_due = now_us, self._needed_cut_s(now_us, member_until_us), False
+        self.renewed_us, self.cut_s, self.is_in_round = now_us, self._needed_cut_s(now_us, member_until_us), False
         if not self.cut_s:
             return self.put
         valid_s = (self.put.valid_s or 0) - self.cut_s
@@ -134,8 +137,13 @@ class Lease:
 
     @property
     def start_us(self) -> int:
-        """Return when a whole lifetime with the same end would have begun. The next renewal is due one period later."""
+        """Return when a whole lifetime with the same end would have begun."""
         return self.renewed_us - self.cut_s * US_PER_S
+
+    @property
+    def due_us(self) -> int:
+        """Return when the next renewal is due, or NEVER_US if the lifetime is unlimited."""
+        return NEVER_US if self.put.valid_s is None else self.start_us + self.period_us
 
     def valid_until_us(self, member_until_us: int) -> int:
         """Return the time until which this node may keep the failover IP.
@@ -161,20 +169,29 @@ class Lease:
 
 
 class Renewals:
-    """Renews a node's `leases`. Call `on_timer` at `wake_us`, and end expired leases before each call.
+    """Renews a node's `leases` in rounds. Call `on_timer` at `wake_us`, and end expired leases before each call.
 
-    Invariant: a lifetime is renewed only on a confirmation of the membership, or within the grace after one. Peers tolerate
-    a silence of that length, so a successor need only wait for one lifetime after it has given this node up.
+    Invariant: a round begins only on a confirmation of the membership, or within the grace after one. Peers tolerate a silence
+    of that length, so a successor need only wait for one lifetime after it has given this node up.
     """
 
     def __init__(self, leases: Collection[Lease]) -> None:
         self._leases = leases
         self._grace_until_us = 0
+        self.due_us = NEVER_US
+        """No lease needs a renewal before this time."""
         self.wake_us: int | None = None
         self.late_count = 0
 
+    def watch(self, lease: Lease) -> None:
+        """Take note of a lease that is new, or whose period may have changed."""
+        self.due_us = min(self.due_us, lease.due_us)
+
     def on_confirmation(self, now_us: int, member_until_us: int, grace_us: int) -> list[RenewAddresses]:
         self._grace_until_us = now_us + grace_us
+        if now_us < self.due_us:
+            self.wake_us = self.due_us if self.due_us < self._grace_until_us else None
+            return []
         return self._renew(now_us, member_until_us, self._leases)
 
     def on_timer(self, now_us: int, member_until_us: int) -> list[RenewAddresses]:
@@ -187,20 +204,24 @@ class Renewals:
     def _renew(self, now_us: int, member_until_us: int, candidates: Iterable[Lease]) -> list[RenewAddresses]:
         """Renew the `candidates` that are due, and all other leases with the same lifetime, to keep their renewals together.
 
-        At most RENEWALS_PER_STEP_MAX leases are renewed now. The rest follow at `wake_us`.
+        At most RENEWALS_PER_STEP_MAX leases are renewed now. The rest follow at `wake_us`. On a slow host, a round outlasts
+        the next confirmation. The leases that still wait then begin no second round, and the oldest ones go first.
         """
-        lifetimes_s = {lease.put.valid_s for lease in candidates if now_us - lease.start_us >= lease.period_us} - {None}
-        due = [lease for lease in self._leases if lease.is_due or lease.put.valid_s in lifetimes_s]
-        for lease in due:
-            lease.is_due = not lease.would_renewal_shorten(now_us, member_until_us)
-        due = [lease for lease in due if lease.is_due]
-        batch, before_us = due[:RENEWALS_PER_STEP_MAX], member_until_us
+        lifetimes_s = {lease.put.valid_s for lease in candidates if now_us >= lease.due_us and not lease.is_in_round} - {None}
+        waiting = [lease for lease in self._leases if lease.is_in_round or lease.put.valid_s in lifetimes_s]
+        for lease in waiting:
+            lease.is_in_round = lease.overhang_us is None or not lease.would_renewal_shorten(now_us, member_until_us)
+        waiting = sorted((lease for lease in waiting if lease.is_in_round), key=attrgetter("renewed_us"))
+        batch, before_us = waiting[:RENEWALS_PER_STEP_MAX], member_until_us
         for lease in batch:
             before_us = lease.valid_until_us(before_us)
             assert now_us < before_us, f"{lease.put.ip}: renewal after the lease has expired"
             self.late_count += lease.is_late(now_us)
         puts = tuple(lease.renew(now_us, member_until_us) for lease in batch)
-        dates_us = (lease.start_us + lease.period_us for lease in self._leases)
-        next_us = min((at_us for at_us in dates_us if now_us < at_us < self._grace_until_us), default=None)
-        self.wake_us = now_us + 1 if len(due) > len(batch) else next_us
+        if len(waiting) > len(batch):
+            self.due_us, self.wake_us = now_us, now_us + 1
+        else:
+            dates_us = [lease.due_us for lease in self._leases]
+            self.due_us = min(dates_us, default=NEVER_US)
+            self.wake_us = min((at_us for at_us in dates_us if now_us < at_us < self._grace_until_us), default=None)
         return [RenewAddresses(puts, before_us)] if batch else []

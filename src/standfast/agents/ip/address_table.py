@@ -6,12 +6,10 @@ import heapq
 from collections import Counter
 from itertools import count
 
-from standfast.agents.ip.address_lease import Lease
+from standfast.agents.ip.address_lease import NEVER_US, Lease, Renewals
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.failover_ip import FailoverIp
 from standfast.agents.ip.phases.phase_types import AwaitingKernel, Serving
-
-NEVER_US = 1 << 62
 
 
 class TimerHeap:
@@ -66,6 +64,8 @@ class AddressTable:
         self.by_run: dict[int, FailoverIp] = {}
         self.count_by_interface: Counter[str] = Counter()
         self.leases: dict[FailoverIp, Lease] = {}
+        self.renewals = Renewals(self.leases.values())
+        self.simply_held: set[FailoverIp] = set()
         self.expected_ips: set[str] = set()
         """The addresses that the kernel should have."""
         self.awaiting_kernel: dict[FailoverIp, None] = {}
@@ -88,15 +88,21 @@ class AddressTable:
             self.awaiting_kernel[machine] = None
         else:
             self.awaiting_kernel.pop(machine, None)
+        if machine.is_simply_held:
+            self.simply_held.add(machine)
+        else:
+            self.simply_held.discard(machine)
         self._index_run(machine, machine.run)
         self.timers.set(machine, machine.timer_us)
         self._expiries.set(machine, machine.expiry_us)
         lease = machine.lease
         if lease is None:
             self.leases.pop(machine, None)
-        elif lease is not self.leases.get(machine):
-            self.leases[machine] = lease
-            self._leases_end_us = lease.valid_until_us(self._leases_end_us)
+        else:
+            self.renewals.watch(lease)
+            if lease is not self.leases.get(machine):
+                self.leases[machine] = lease
+                self._leases_end_us = lease.valid_until_us(self._leases_end_us)
         if machine.is_idle:
             self.by_resource.pop(machine.resource, None)
         else:
@@ -111,6 +117,7 @@ class AddressTable:
             self._expiries.set(machine, None)
             self.leases.pop(machine, None)
             self.awaiting_kernel.pop(machine, None)
+            self.simply_held.discard(machine)
 
     def next_us(self, member_until_us: int) -> int:
         """Return when the next timer is due or the next lease may end, or NEVER_US."""
@@ -138,6 +145,8 @@ class AddressTable:
         assert self.by_run == {machine.run: machine for machine in machines if machine.run is not None}
         assert self.leases == {machine: machine.lease for machine in machines if machine.lease is not None}
         assert all(self._leases_end_us <= lease.valid_until_us(NEVER_US) for lease in self.leases.values())
+        assert all(self.renewals.due_us <= lease.due_us for lease in self.leases.values())
+        assert self.simply_held == {machine for machine in machines if machine.is_simply_held}
         for machine in machines:
             assert self.timers.due_us(machine) == machine.timer_us, machine.resource
             assert self._expiries.due_us(machine) == machine.expiry_us, machine.resource

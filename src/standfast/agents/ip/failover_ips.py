@@ -26,9 +26,9 @@ from standfast.agents.ip.address_inputs import (
     ValidateAllOperation,
     WatchUnmanagedAddress,
 )
-from standfast.agents.ip.address_lease import LeaseTerms, Renewals
+from standfast.agents.ip.address_lease import NEVER_US, LeaseTerms
 from standfast.agents.ip.address_place import AddressPlacement
-from standfast.agents.ip.address_table import NEVER_US, AddressTable
+from standfast.agents.ip.address_table import AddressTable
 from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
 from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, PreTakeoverArpProbes
@@ -137,7 +137,7 @@ class FailoverIps:
         self._level: int | None = None
         self._routed_by_agents: frozenset[str] = frozenset()
         self._table = AddressTable()
-        self.renewals = Renewals(self._table.leases.values())
+        self.renewals = self._table.renewals
         self.reach = ClientReach(self._table.by_resource, self._isolation)
         self._client_interfaces: dict[str, int] = {}
         """For each configured address, the index of the interface on which its clients are overheard."""
@@ -258,10 +258,11 @@ class FailoverIps:
         self._terms = LeaseTerms(math.ceil(event.grace_us / US_PER_S), self._level, event.patience_us > 0)
         self._lifetime_inputs = self._terms, self._isolation.peers, self._routed_by_agents
         self._lost_memberships = event.lost_memberships
-        machines: Iterable[FailoverIp] = self._table.by_resource.values()
-        if self._lifetime_inputs == before:
-            machines = (each for each in machines if not each.is_simply_held or each.resource in self._unmanaged)
-        self._deliver(list(machines), event)
+        machines, held = self._table.by_resource.values(), self._table.simply_held
+        if self._lifetime_inputs != before:
+            self._deliver_to_all(event)
+        elif len(held) < len(machines) or self._unmanaged:
+            self._deliver([each for each in machines if each not in held or each.resource in self._unmanaged], event)
         self._effects += self.renewals.on_confirmation(self._now_us, self._member_until_us, event.grace_us)
 
     def _on_settings_changed(self, event: _SettingsEvent) -> None:

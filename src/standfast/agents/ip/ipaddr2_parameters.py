@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from dataclasses import field
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 
@@ -62,33 +63,22 @@ class Parameters:
     address_label: int | None = None
     tickles_connections: bool = True
     routed_by: RoutedBy | None = None
+    is_v6: bool = field(init=False, compare=False, repr=False)
+    ip_text: str = field(init=False, compare=False, repr=False)
 
-    @property
-    def is_v6(self) -> bool:
-        return self.ip.version == 6
-
-    @property
-    def ip_text(self) -> str:
-        return _format_address(self.ip)
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "is_v6", self.ip.version == 6)
+        object.__setattr__(self, "ip_text", str(self.ip))
 
 
 @lru_cache(maxsize=CACHED_ADDRESSES_MAX)
-def _format_address(ip: Address) -> str:
-    return str(ip)
-
-
 def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
     """Return the validated parameters, or raise Refused with one report for each error.
 
     The exit code is OCF_ERR_CONFIGURED, because the parameters are wrong on every node. The names that the cluster adds
     (`CRM_meta_*`, `crm_feature_set`) are ignored.
     """
-    return _parse_own_parameters(tuple(pair for pair in parameters if not _is_cluster_meta_parameter(pair[0])))
-
-
-@lru_cache(maxsize=CACHED_ADDRESSES_MAX)
-def _parse_own_parameters(parameters: tuple[tuple[str, str], ...]) -> Parameters:
-    given = {name: value.strip() for name, value in parameters if value.strip()}
+    given = {name: value.strip() for name, value in parameters if value.strip() and not _is_cluster_meta_parameter(name)}
     faults: list[Refused] = []
 
     def read(name: str, parser: Callable[[str, str], object]) -> object | None:

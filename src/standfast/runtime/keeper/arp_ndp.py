@@ -1,16 +1,19 @@
 """Builds and parses ARP and IPv6 neighbour discovery frames.
 
 Raw Ethernet frames are built, because the kernel will not send a neighbour advertisement from an address that it is still adding.
+Probes and announcements are cached, because each address repeats the same few frames.
 """
 
 from __future__ import annotations
 
 import socket
 import struct
+from functools import lru_cache
 from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Literal
 
+from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.runtime.keeper.netlink_messages import format_ipv6
 
 ETH_IPV4, ETH_ARP, ETH_IPV6 = 0x0800, 0x0806, 0x86DD
@@ -26,6 +29,7 @@ _SOLICITED_NODE_PREFIX = IPv6Address("ff02::1:ff00:0").packed[:13]
 _UNSPECIFIED_IPV6_ADDRESS = bytes(16)
 
 
+@lru_cache(maxsize=FAILOVER_IPS_MAX)
 def arp_probe(mac: bytes, ip: str) -> bytes:
     """Build an ARP probe for `ip` (RFC 5227 2.1.1). Its sender is 0.0.0.0, so that it updates no ARP cache."""
     return _build_arp_frame(mac, _ARP_REQUEST, bytes(4), _ZERO_MAC, socket.inet_aton(ip))
@@ -54,6 +58,7 @@ def as_unicast(frame: bytes, mac: bytes) -> bytes:
     return mac + frame[6:] if mac else frame
 
 
+@lru_cache(maxsize=FAILOVER_IPS_MAX)
 def arp_announcements(mac: bytes, ip: str) -> tuple[bytes, bytes]:
     """Build gratuitous ARP as both a request and a reply, because some switches and hosts learn from only one form.
 
@@ -68,6 +73,7 @@ def _build_arp_frame(mac: bytes, operation: int, sender: bytes, target_mac: byte
     return (head + mac + sender + target_mac + target).ljust(60, b"\0")
 
 
+@lru_cache(maxsize=FAILOVER_IPS_MAX)
 def nd_duplicate_address_probe(mac: bytes, ip: str) -> bytes:
     """Build a neighbour solicitation from the address ::, as used in duplicate address detection (RFC 4862 5.4.2)."""
     target = socket.inet_pton(socket.AF_INET6, ip)
@@ -83,6 +89,7 @@ def nd_solicitation(mac: bytes, own_ip: str | None, ip: str) -> bytes:
     return _build_icmpv6_frame(mac, socket.inet_pton(socket.AF_INET6, own_ip), solicited_node_address(ip).packed, body)
 
 
+@lru_cache(maxsize=FAILOVER_IPS_MAX)
 def nd_advertisement(mac: bytes, ip: str, *, is_router: bool = False) -> bytes:
     """Build an unsolicited neighbour advertisement to all nodes, with the Override flag and our MAC (RFC 4861 7.2.6).
 

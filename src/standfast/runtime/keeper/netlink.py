@@ -263,7 +263,7 @@ class KernelNetworkIo:
         requests = []
         for put in effect.puts:
             link = self._interface_by_name(put.interface)
-            requests.append(rtnl.build_add_address_request(put, 0 if link is None else link.index, rtnl.RENEWAL_SEQUENCE))
+            requests.append(rtnl.build_renewal_request(put, 0 if link is None else link.index))
         try:
             if time.monotonic_ns() // 1000 < effect.before_us:
                 self._requests.send(b"".join(requests))

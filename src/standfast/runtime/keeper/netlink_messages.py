@@ -16,7 +16,7 @@ from socket import AF_INET, AF_INET6, inet_pton
 from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, PutAddress, RouteWithSourceAddress, SetAddressLabel
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.base.input_limits import IPV6_FAILOVER_IPS_MAX
+from standfast.base.input_limits import FAILOVER_IPS_MAX, IPV6_FAILOVER_IPS_MAX
 
 NEWLINK, DELLINK, GETLINK = 16, 17, 18
 NEWADDR, DELADDR, GETADDR = 20, 21, 22
@@ -360,6 +360,12 @@ def build_add_address_request(effect: PutAddress, interface_index: int, sequence
         attributes.append((_IFA_LABEL, effect.label.encode() + b"\0"))
     acknowledgement = 0 if sequence == RENEWAL_SEQUENCE else _ACK
     return _build_request(NEWADDR, acknowledgement | _CREATE | REPLACE_FLAG, sequence, fixed, attributes)
+
+
+@lru_cache(maxsize=2 * FAILOVER_IPS_MAX)
+def build_renewal_request(effect: PutAddress, interface_index: int) -> bytes:
+    """Build the request for a routine renewal, which is the same each time."""
+    return build_add_address_request(effect, interface_index, RENEWAL_SEQUENCE)
 
 
 def build_delete_address_request(effect: DropAddress, interface_index: int, sequence: int) -> bytes:

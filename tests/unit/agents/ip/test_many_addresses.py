@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 
 from standfast.agents.ip import ip_effects as ip
-from standfast.agents.ip.address_lease import RENEWALS_PER_STEP_MAX
+from standfast.agents.ip.address_lease import RENEWALS_PER_STEP_MAX, Lease
 from standfast.agents.ip.direct_handover import CONCURRENT_HANDOVERS_MAX, derive_handover_signal
 from standfast.agents.ip.failover_ip import FailoverIp
 from standfast.agents.ip.failover_ips import FailoverIps
@@ -76,10 +76,12 @@ class Node:
         self.ips.check(end_us)
 
 
-def restarted_holder(size):
+def restarted_holder(size, level=None, lease=()):
     node = Node(map(address, range(size)))
+    if level is not None:
+        node.give(ip.ProtocolLevelChanged(level))
     for number in range(size):
-        node.give(ip.AdoptAddress(f"ip{number}", parameters(number)))
+        node.give(ip.AdoptAddress(f"ip{number}", (*parameters(number), *lease)))
     node.join().report_network()
     return node
 
@@ -122,6 +124,26 @@ def test_addresses_that_came_at_different_times_are_renewed_together(lease, peri
         node.confirm()
     assert node.renewals[:3] == [(S + n * period_us, 4) for n in (1, 2, 3)]
     assert (len(node.ips.held()), node.ips.renewals.late_count) == (4, 0)
+
+
+@pytest.mark.parametrize("lease", [(), (("lease", "2"),)])
+@pytest.mark.parametrize("grace_us", [0, S])
+def test_slow_kernel_renews_every_address_although_confirmations_arrive_during_the_round(lease, grace_us):
+    size = 3 * RENEWALS_PER_STEP_MAX
+    node = restarted_holder(size, level=6, lease=lease)
+    for _ in range(20):
+        node.give(ip.MayHoldAddressesUntil(node.now_us + 1_750 * MS, grace_us))
+        node.now_us += 375 * MS  # One batch takes until the next confirmation.
+    assert len(node.ips.held()) == size
+    assert lease or len(node.renewals) <= 6, "an address was renewed twice in one round"
+
+
+def test_confirmation_between_two_renewals_looks_at_no_address(monkeypatch):
+    node = restarted_holder(20, level=6)
+    node.run(400 * MS)
+    monkeypatch.delattr(FailoverIp, "is_simply_held")
+    monkeypatch.delattr(Lease, "period_us")
+    assert not [effect for effect in node.confirm() if not isinstance(effect, SetTimer)]
 
 
 def test_events_about_one_address_and_renewals_reach_no_other_state_machine(monkeypatch):
