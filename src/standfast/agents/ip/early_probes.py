@@ -10,7 +10,7 @@ known to be the next holder, and the addresses are added when it ends. The manag
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from itertools import islice
 
 from msgspec.structs import replace
@@ -29,10 +29,13 @@ from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, SendAddressPro
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
-EARLY_PROBED_ADDRESSES_MAX = 256
+EARLY_PROBED_ADDRESSES_MAX = 1024
 """The maximum number of failover IPs that get ARP probes in advance, while their holder is unresponsive but not yet declared
-down. The other addresses are probed when they start. A probe for each of this many fits into one interval.
+down. The other addresses are probed afterwards. With the default timeout, a whole round for this many fits into that time.
 """
+
+EARLY_PROBE_SPACING_US = 16
+"""Each address adds this much to the shortest interval of early probes, so that the manager has time to prepare the takeover."""
 
 ADDED_PER_STEP_MAX = 256
 """The most addresses that are added in one step. The probes for the others continue meanwhile."""
@@ -113,7 +116,7 @@ class PreTakeoverArpProbes:
         return due_us if due_us < self._probing_until_us else self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX
 
     def start_probing(
-        self, now_us: int, addresses: Iterable[AddressPlacement], suspicion_us: int = 0
+        self, now_us: int, addresses: Collection[AddressPlacement], suspicion_us: int = 0
     ) -> list[SetArpAndNdpListening | SendAddressProbe]:
         """Begin sending ARP probes for the failover IPs of a silent peer, and discard all earlier probes.
 
@@ -121,6 +124,8 @@ class PreTakeoverArpProbes:
         """
         fitting_us = suspicion_us // PROBE_INTERVALS_BEFORE_PEER_DOWN_MIN or PROBE_INTERVAL_US
         interval_us = min(max(fitting_us, PROBE_INTERVAL_US_MIN), PROBE_INTERVAL_US)
+        if suspicion_us:
+            interval_us = max(interval_us, len(addresses) * EARLY_PROBE_SPACING_US)
         effects: list[SetArpAndNdpListening | SendAddressProbe] = [*self._discard_all()]
         self._probing_until_us = now_us + PROBING_DURATION_US_MAX
         self._probes = replace(ProbeRound.begin(now_us, 0), interval_us=interval_us)
@@ -132,6 +137,12 @@ class PreTakeoverArpProbes:
     def queue_takeover(self, resource: str, start: AddAddressAheadOfStart) -> None:
         """Probe for the address in the next series, which begins at once unless other takeovers are being probed."""
         self._next_takeovers[start.place.ip] = resource, start
+
+    def queue_probed_takeover(self, now_us: int, resource: str, start: AddAddressAheadOfStart) -> None:
+        """Continue the current series for an address that is part of it, until there is time to add the address."""
+        self._takeovers[start.place.ip] = resource, start
+        self.takeover_interfaces.add(start.place.interface)
+        self._probing_until_us = now_us + PROBING_DURATION_US_MAX
 
     def cancel_takeovers(self, now_us: int) -> None:
         """Leave all addresses to their start operations."""

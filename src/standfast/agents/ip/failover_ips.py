@@ -31,7 +31,7 @@ from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.address_table import AddressTable
 from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
-from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, PreTakeoverArpProbes
+from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, IPV6_ADDED_PER_STEP_MAX, PreTakeoverArpProbes
 from standfast.agents.ip.failover_ip import FailoverIp
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
@@ -287,8 +287,9 @@ class FailoverIps:
             case PeerSuspected():
                 self._on_peer_suspected(event)
             case PeerDeclaredDown(addresses, are_starts_late):
-                for address in addresses:
-                    self._take_over_address_early(address, is_start_late=are_starts_late or len(self._configured) > 1)
+                is_late = are_starts_late or len(self._configured) > 1
+                for number, address in enumerate(addresses):
+                    self._take_over_address_early(address, is_start_late=is_late, is_step_full=number >= IPV6_ADDED_PER_STEP_MAX)
             case HandoverSignalHeard(signal):
                 self._on_handover_signal(signal)
 
@@ -342,7 +343,7 @@ class FailoverIps:
         for interface in dict.fromkeys(place.interface for place in addresses):
             self._effects += self._isolation.request_survey_ahead_of_takeover(interface)
 
-    def _take_over_address_early(self, address: AddressReadyForTakeover, *, is_start_late: bool) -> None:
+    def _take_over_address_early(self, address: AddressReadyForTakeover, *, is_start_late: bool, is_step_full: bool) -> None:
         """Take over a failover IP from a peer that was just declared down, without waiting for the cluster's start operation.
 
         The address is added as soon as probes show that it is free. If there is any doubt, it is left to the start operation.
@@ -358,7 +359,9 @@ class FailoverIps:
             self._now_us, place, is_split_possible=self._isolation.is_split_possible
         )
         start = AddAddressAheadOfStart(address.parameters, parameters, place, probes)
-        if probes is not None:
+        if probes is not None and is_step_full:
+            self._early_probes.queue_probed_takeover(self._now_us, address.resource, start)
+        elif probes is not None:
             self._add_ahead_of_start(address.resource, start)
         elif is_start_late and places.can_probes_reach_peers(place, self._isolation.peers, self._network):
             self._early_probes.queue_takeover(address.resource, start)

@@ -9,6 +9,7 @@ import pytest
 from standfast.agents.ip import ip_effects as ip
 from standfast.agents.ip.address_lease import RENEWALS_PER_STEP_MAX, Lease
 from standfast.agents.ip.direct_handover import CONCURRENT_HANDOVERS_MAX, derive_handover_signal
+from standfast.agents.ip.early_probes import IPV6_ADDED_PER_STEP_MAX
 from standfast.agents.ip.failover_ip import FailoverIp
 from standfast.agents.ip.failover_ips import FailoverIps
 from standfast.base.effects import SetTimer, TimerFired
@@ -176,6 +177,40 @@ def test_prepared_addresses_are_left_to_their_starts_if_a_doubt_arises(doubt):
     node.give(doubt)
     node.run(S)
     assert node.added_us == {}
+
+
+def standby_that_has_probed_in_advance(size):
+    node = Node().join()
+    for number in range(size):
+        node.operate("monitor", number, probe=True)
+    node.give(ip.PeerSuspected(is_suspect=True, suspicion_us=187 * MS))
+    node.run(187 * MS)
+    node.give(ip.MajorityChanged(is_alone=True))
+    node.give(ip.PeerSuspected(is_suspect=False))
+    node.give(ip.PeerDeclaredDown(tuple(ip.AddressReadyForTakeover(f"ip{n}", parameters(n)) for n in range(size))))
+    return node
+
+
+@pytest.mark.slow
+def test_early_takeover_of_a_thousand_addresses_needs_no_second_round_of_probes():
+    node = standby_that_has_probed_in_advance(1000)
+    node.run(60 * MS)
+    assert len(node.added_us) == 1000
+
+
+def test_address_that_was_probed_in_advance_is_not_added_if_a_host_claims_it_while_others_are_added():
+    node = standby_that_has_probed_in_advance(IPV6_ADDED_PER_STEP_MAX + 2)
+    node.give(ip.ArpOrNdpFrameReceived("eth0", address(IPV6_ADDED_PER_STEP_MAX), PEER, "reply"))
+    node.run(200 * MS)
+    assert list(node.added_us) == [*map(address, range(IPV6_ADDED_PER_STEP_MAX)), address(IPV6_ADDED_PER_STEP_MAX + 1)]
+
+
+@pytest.mark.parametrize("doubt", [ip.NodeJoined(), ip.FramesMissed("eth0"), ip.AddressesRevoked("stalled")])
+def test_doubt_ends_an_early_takeover_between_two_steps(doubt):
+    node = standby_that_has_probed_in_advance(IPV6_ADDED_PER_STEP_MAX + 1)
+    node.give(doubt)
+    node.run(200 * MS)
+    assert address(IPV6_ADDED_PER_STEP_MAX) not in node.added_us
 
 
 def test_planned_move_takes_only_a_few_addresses_down_at_a_time_even_if_one_manager_is_late():
