@@ -134,6 +134,7 @@ class RunOwner(StrEnum):
     FENCING = "fencing"
     HEALTH_CHECKS = "health-checks"
     NOTIFY = "notify"
+    REMOTE = "remote"
 
 
 class RunId(NamedTuple):

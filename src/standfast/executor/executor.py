@@ -118,7 +118,7 @@ class Executor:
         first_call_id: int = 1,
         own_action_limit: int = 0,
         *,
-        asks_agents: bool = False,
+        metadata: MetadataCache | None = None,
         returns_waited_starts: bool = False,
         is_device_needed_for_fencing: Callable[[str], bool] = lambda _device: False,
     ) -> None:
@@ -127,7 +127,7 @@ class Executor:
         - `parallel_max` limits concurrent one-shot operations and, separately, recurring ones. It is twice the core count.
         - `own_action_limit`, unless 0, limits one-shot operations regardless of the cluster's options.
         - `first_call_id` must exceed every call-id in this node's CIB history, because the scheduler sorts by call-id.
-        - `asks_agents` makes the executor fetch each agent's meta-data and include it in the results.
+        - With `metadata`, each result includes its agent's meta-data. The executor adds that of the agents that it runs itself.
         - With `returns_waited_starts`, a start that had to wait in the queue runs only if the cluster requests it again.
         - While `is_device_needed_for_fencing` returns True for a fence device, its start and its monitors wait.
         """
@@ -142,7 +142,7 @@ class Executor:
         self._runs: dict[int, JobExecution] = {}
         self._agenda = QueueWakeupSchedule()
         self._devices = StartedFenceDevices()
-        self._agents = MetadataCache(RESOURCES_MAX if asks_agents else 0)
+        self._agents = metadata or MetadataCache(0)
         self._started = StartParameterCache(RESOURCES_MAX)
         self._secrets = SecretsAwaited()
         self._armed_us: int | None = None

@@ -124,7 +124,11 @@ class MetadataCache:
         if request.agent.standard is not AgentClass.OCF or request.action not in _ACTIONS_NEEDING_METADATA:
             return False
         runs = outcome.status is OpStatus.DONE and is_running_exit_code(outcome.rc)
-        return runs and request.agent not in self._known and len(self._known) < self._limit
+        return runs and self.lacks(request.agent)
+
+    def lacks(self, agent: Agent) -> bool:
+        """Return True if the agent's meta-data is not cached, and there is room for it."""
+        return agent not in self._known and len(self._known) < self._limit
 
     def on_metadata(self, agent: Agent, event: AgentExited) -> None:
         try:

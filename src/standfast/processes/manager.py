@@ -75,7 +75,8 @@ from standfast.engine.engine_effects import ToClient
 from standfast.engine.engine_outage import EngineOutageHandler
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings, base_environment
-from standfast.executor.executor import Executor
+from standfast.executor.executor import RESOURCES_MAX, Executor
+from standfast.executor.started_resources import MetadataCache
 from standfast.fencing import device_actions as fencing
 from standfast.fencing import fencing_effects as fence
 from standfast.openstack import openstack_effects as cloud
@@ -127,6 +128,7 @@ _PART_BY_RUN_OWNER = {
     RunOwner.FENCING: Part.FENCING,
     RunOwner.HEALTH_CHECKS: Part.HEALTH_CHECKS,
     RunOwner.NOTIFY: Part.NOTIFY,
+    RunOwner.REMOTE: Part.REMOTE,
 }
 _PART_BY_NATIVE_AGENT = {HEALTH_CHECK_AGENT: Part.HEALTH_CHECKS, NOTIFY_AGENT: Part.NOTIFY, REMOTE_CONNECTION_AGENT: Part.REMOTE}
 """The built-in agents that run inside the manager. The failover IP runs in the address keeper."""
@@ -224,7 +226,7 @@ class ManagerEventRouter:
             agents,
             settings.parallel_max,
             own_action_limit=settings.own_action_limit,
-            asks_agents=True,
+            metadata=MetadataCache(RESOURCES_MAX),
             returns_waited_starts=True,
             is_device_needed_for_fencing=self._is_device_needed_for_fencing,
         )
@@ -244,7 +246,7 @@ class ManagerEventRouter:
         self._resources = LocalResources()
         self._checks = HealthChecks(base_environment(agents), self._resources.holds_address)
         self._notify = NotifyAgent(base_environment(agents), self._resources, self._peer_attributes)
-        self.remote = RemoteConnectionResources(self.controller.was_fenced, self.controller.is_banned_by_failed_start)
+        self.remote = RemoteConnectionResources(agents, self.controller.was_fenced, self.controller.is_banned_by_failed_start)
         self.openstack = openstack.OpenStackNodeMachine(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
         self.observers = Observers(self.controller, self.executor.is_using_fence_device)
         self.observations: tuple[Observation, ...] = ()

@@ -9,10 +9,13 @@ from standfast.base.api_message import ApiMessage
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import (
+    AgentExited,
     CancelNativeOperation,
+    KillAgent,
     NativeOperationDone,
     NativeResourceStateChanged,
     OperationRequest,
+    RunAgent,
     RunNativeOperation,
     StartMayBeRetried,
 )
@@ -110,6 +113,7 @@ RemoteInput = (
     | RemoteShutdownDecided
     | ManagerRepliedToTool
     | ConnectionEvent
+    | AgentExited
     | TimerFired
 )
 
@@ -192,4 +196,6 @@ RemoteEffect = (
     | NativeOperationDone
     | NativeResourceStateChanged
     | OperationRequest
+    | RunAgent
+    | KillAgent
 )

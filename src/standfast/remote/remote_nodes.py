@@ -18,6 +18,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.operations import (
+    AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
     NativeResourceStateChanged,
@@ -32,8 +33,10 @@ from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
 from standfast.executor.executor_effects import Result
+from standfast.executor.started_resources import MetadataCache
 from standfast.remote import remote_effects as fx
 from standfast.remote import remote_session
+from standfast.remote.member_metadata import MemberMetadata
 from standfast.remote.remote_effects import RemoteOperationFinished
 from standfast.remote.remote_session import DEFAULT_REMOTE_DAEMON_PORT, OtherClientConnected, RemoteSession, ToolMessage
 from standfast.remote.tool_sessions import ForwardToolRequestToManager, MessageToTool, ToolSessions, UnsupportedRequestReport
@@ -132,12 +135,13 @@ class RemoteConnectionResources:
     accepts no operations.
     """
 
-    def __init__(self, was_fenced: Callable[[str], bool], is_banned: Callable[[str], bool]) -> None:
+    def __init__(self, agents: Settings, was_fenced: Callable[[str], bool], is_banned: Callable[[str], bool]) -> None:
         """Create the manager of remote connections. Both callbacks take a connection's resource name.
 
         `was_fenced` returns True if its host was fenced and has not been seen since. `is_banned` returns True if a failed
         start still bans the resource from this node.
         """
+        self._metadata = MemberMetadata(agents)
         self._was_fenced = was_fenced
         self._is_banned = is_banned
         self._connections: dict[str, _Connection] = {}
@@ -162,9 +166,9 @@ class RemoteConnectionResources:
                 self._abort_operation(run)
             case fx.ConnectionOpened() | fx.ConnectionDataReceived() | fx.ConnectionClosed():
                 self._on_socket_event(event)
+            case AgentExited():
+                self._metadata.on_agent_exited(event)
             case TimerFired():
-                for name in [name for name in self._awaited if not self._is_banned(name)]:
-                    self._stop_polling_unreachable_host(name)
                 self._on_timer()
             case fx.RemoteNodeReady(node, first_call_id):
                 self._create_operation_queue(self._connections.get(node), first_call_id)
@@ -432,13 +436,15 @@ class RemoteConnectionResources:
             return
         connection.is_new = False
         if connection.queue is None:  # If RemoteNodeReady arrives a second time, keep the existing operation queue.
-            connection.queue = RemoteOperationQueue(connection.name, connection.session, first_call_id)
+            connection.queue = RemoteOperationQueue(connection.name, connection.session, first_call_id, self._metadata.cache)
 
     def _submit_remote_operation(self, connection: _Connection | None, node: str, operation: fx.RemoteExecutorCommand) -> None:
         queue = connection.queue if connection is not None else None
         if isinstance(operation, fx.ResourceHistoryDeleted):
             self._out += queue.forget_resource(self._now_us, self._wall_s, operation.resource) if queue is not None else ()
         elif queue is not None:
+            if isinstance(operation, OperationRequest):
+                self._out += self._metadata.on_request(self._now_us, operation)
             self._out += queue.step(self._now_us, self._wall_s, operation)
         else:
             request = operation if isinstance(operation, OperationRequest) else operation.as_request()
@@ -455,8 +461,11 @@ class RemoteConnectionResources:
     # ---- time ------------------------------------------------------------------------------------------------------
 
     def _on_timer(self) -> None:
+        for name in [name for name in self._awaited if not self._is_banned(name)]:
+            self._stop_polling_unreachable_host(name)
         stood_still = self._armed_us is not None and self._now_us > self._armed_us + FREEZE_DETECTION_TIMER_LATENESS_US
         self._armed_us = None
+        self._out += self._metadata.kill_overdue(self._now_us)
         for connection in tuple(self._connections.values()):
             if connection.start is not None and connection.next_us <= self._now_us:
                 if not (connection.line or stood_still or self._now_us >= connection.give_up_us):
@@ -483,6 +492,8 @@ class RemoteConnectionResources:
         times = [connection.next_us for connection in self._connections.values() if connection.start is not None]
         times += [each.queue.timer_us for each in self._connections.values() if each.queue and each.queue.timer_us is not None]
         times += [host.next_us for host in self._awaited.values()]
+        if (fetch_us := self._metadata.next_deadline_us) is not None:
+            times.append(fetch_us)
         nearest_us = min(times, default=None)
         if nearest_us is not None and nearest_us != self._armed_us:
             self._armed_us = nearest_us
@@ -504,7 +515,7 @@ class RemoteOperationQueue:
     Invariant: every operation is answered exactly once, by its result or, if the connection is lost, as cancelled.
     """
 
-    def __init__(self, node: str, session: RemoteSession, first_call_id: int) -> None:
+    def __init__(self, node: str, session: RemoteSession, first_call_id: int, metadata: MetadataCache) -> None:
         """Create the queue, which numbers its operations from `first_call_id`.
 
         That number must exceed every call id in the remote node's operation history.
@@ -512,7 +523,8 @@ class RemoteOperationQueue:
         self.timer_us: int | None = None
         self._node = node
         self._session = session
-        self._executor = Executor(Settings(node, patience_ms=OPERATION_TIMEOUT_MARGIN_MS), PARALLEL_OPERATIONS_MAX, first_call_id)
+        settings = Settings(node, patience_ms=OPERATION_TIMEOUT_MARGIN_MS)
+        self._executor = Executor(settings, PARALLEL_OPERATIONS_MAX, first_call_id, metadata=metadata)
         self._open: dict[str, OperationRequest] = {}
         self._repeated: dict[tuple[str, str, int], None] = {}
 
