@@ -4,6 +4,7 @@
 ./run sim --guesses census --case hypervisor         one guess, on those of the days whose case has this word
 ./run sim --guesses census --seed 10 --seeds 1 --log    the plan and both logs of one day
 ./run sim --guesses --tally FILE                     keep each day's costs in the file, and play only the days that it lacks
+./run sim --guesses --totals                         play each day only once, with all guesses, to compare two commits
 """
 
 from __future__ import annotations
@@ -91,11 +92,14 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--case", default="", metavar="WORD", help="play only the days whose case has this word")
     parser.add_argument("--verbose", action="store_true", help="a row for each day and guess, as soon as it is played")
     parser.add_argument("--tally", type=Path, metavar="FILE", help="the costs of each day, to resume a run with the same guesses")
+    parser.add_argument("--totals", action="store_true", help="switch no guess off, and print only the totals")
     parser.add_argument("--log", action="store_true", help="print the plan and the log of each play")
     options = parser.parse_args(argv)
     if unknown := [guess for guess in options.guesses if guess not in GUESSES]:
         parser.error(f"{unknown[0]} is none of {', '.join(GUESSES)}")
-    guesses = options.guesses or list(GUESSES)
+    if options.totals and options.guesses:
+        parser.error("--totals switches no guess off, so name none")
+    guesses = [] if options.totals else options.guesses or list(GUESSES)
     days = [day for day in map(choose_short_day, range(options.seed, options.seed + options.seeds)) if options.case in day.case]
     if not days:
         parser.error("none of these seeds draws such a day")
