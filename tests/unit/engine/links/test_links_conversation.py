@@ -344,7 +344,6 @@ def test_link_on_which_the_peer_does_not_hear_this_node_is_avoided() -> None:
             for flight in lab.flights(one, lab.nodes[one].send(lab.now_us, other, b"beat", all_links=True)):
                 if not (flight.sender == A and flight.link == 0):  # one way only
                     lab.deliver(flight)
-    assert [health.hears_us for health in lab.nodes[A].health(B)] == [False, True]
     assert [sent.link for sent in lab.nodes[A].send(lab.now_us, B, b"x")] == [1]
 
 

@@ -130,16 +130,14 @@ class ReceiveOutcome(Struct, frozen=True):
 class LinkHealth:
     """The health of one link to a peer.
 
-    `last_heard_us` is when the link last delivered a valid datagram in this session, or None. `hears_us` is True if the peer
-    reports that it hears this node on the link. `carries_bytes` is the largest datagram known to pass, or 0 without path MTU
-    discovery. `is_unusable` is True if only tiny datagrams pass. `is_narrow` is True if the path MTU is below
-    the configured size.
+    `last_heard_us` is when the link last delivered a valid datagram in this session, or None. `carries_bytes` is the
+    largest datagram known to pass, or 0 without path MTU discovery. `is_unusable` is True if only tiny datagrams pass.
+    `is_narrow` is True if the path MTU is below the configured size.
     """
 
     link: int
     address: Address
     last_heard_us: int | None
-    hears_us: bool
     carries_bytes: int = 0
     is_unusable: bool = False
     is_narrow: bool = False
@@ -228,7 +226,7 @@ class Links:
         for link, address in p.addresses.items():
             path = p.paths.get(link)
             sizes = (path.usable, path.is_unusable, path.is_mtu_below_configured_limit) if path else (0, False, False)
-            found.append(LinkHealth(link, address, p.heard_us.get(link), bool(p.hears >> link & 1), *sizes))
+            found.append(LinkHealth(link, address, p.heard_us.get(link), *sizes))
         return tuple(found)
 
     def take_ended_outages(self, peer: NodeId) -> dict[int, int]:
