@@ -3,6 +3,9 @@
 Each trial builds a new pair, watches it idle, moves all addresses to the second host, and then cuts that host's power. The
 products take turns. The exit code is 1 if a goal is missed.
 
+keepalived adds the addresses as soon as the timeout ends. By default, Standfast first probes for another holder, for 80 ms. The
+rows "early_takeover" show it tuned like keepalived.
+
 keepalived has two ways to move, and both are shown. If the holder is stopped, it resigns first, as Standfast's holder does. The
 goal refers to that move. If the standby preempts, it adds the addresses without waiting, so two holders take the place of a gap.
 """
@@ -33,10 +36,12 @@ from standfast.lab.lab_network import Host, Lab, command_in_network_namespace, t
 from standfast.lab.namespaces import Space
 from standfast.lab.outage_measurements import BACKGROUND_JOB_NAMES, NAMES
 from standfast.lab.timed_cut import evenly_spread_fractions, start_timed_cut
-from standfast.lab.tuned_stacks import KeepalivedAt375
+from standfast.lab.tuned_stacks import KeepalivedAt375, StandfastAt375
 
 NETWORKS = {4: ip_network("10.9.0.0/16"), 6: ip_network("fd00:9::/64")}
 SHAPES = ("independent", "group")
+EARLY = "early_takeover"
+"""Independent addresses, with the option of that name."""
 PEER = "keepalived, stopped"
 PREEMPTING_PEER = "keepalived, preempted"
 PATIENCE_S = 60
@@ -46,10 +51,11 @@ IDLE_S = 30
 FIRST_ANNOUNCEMENTS_S = 12
 
 CUT_RATIO_MAX = {100: 1.5, 1000: 3.0}
+EARLY_CUT_RATIO_MAX = {100: 1.2, 1000: 1.2}
 MOVE_RATIO_MAX = {100: 2.0}
 """The goals, by number of addresses, as multiples of keepalived's time."""
-IDLE_CPU_RATIO_MAX = {100: 2.0, 1000: 8.0}
-"""The goals, by number of addresses, as multiples of Standfast's CPU use with one address."""
+IDLE_CPU_RATIO_MAX = {4: {100: 2.0, 1000: 3.0}, 6: {100: 2.0, 1000: 6.0}}
+"""The goals, by IP version and number of addresses, as multiples of Standfast's CPU use with one address."""
 
 
 class Case(NamedTuple):
@@ -58,7 +64,7 @@ class Case(NamedTuple):
     family: int
     size: int
     shape: str
-    """One of SHAPES, PEER or PREEMPTING_PEER."""
+    """One of SHAPES, EARLY, PEER or PREEMPTING_PEER."""
 
     @property
     def addresses(self) -> list[str]:
@@ -84,6 +90,8 @@ class StandfastWithAddresses(Standfast):
     def __init__(self, lab: Lab, case: Case) -> None:
         super().__init__(lab)
         self._case = case
+        if case.shape == EARLY:
+            self.extra_sections = StandfastAt375.extra_sections
 
     def configure(self) -> None:
         case = self._case
@@ -227,9 +235,9 @@ def missed_goals(results: dict[Case, Figures]) -> Iterator[str]:
         theirs = results[case._replace(shape=PEER)]
         single = results.get(case._replace(size=1))
         for subject, figure, baseline, ratios_max in (
-            ("power cut", ours.cut_s, theirs.cut_s, CUT_RATIO_MAX),
+            ("power cut", ours.cut_s, theirs.cut_s, EARLY_CUT_RATIO_MAX if case.shape == EARLY else CUT_RATIO_MAX),
             ("planned move", ours.move_s, theirs.move_s, MOVE_RATIO_MAX),
-            ("idle CPU", ours.idle_cpu_percent, single.idle_cpu_percent if single else None, IDLE_CPU_RATIO_MAX),
+            ("idle CPU", ours.idle_cpu_percent, single.idle_cpu_percent if single else None, IDLE_CPU_RATIO_MAX[case.family]),
         ):
             ratio_max = ratios_max.get(case.size)
             if figure is None or baseline is None or ratio_max is None:
@@ -281,7 +289,8 @@ def _parse_options(words: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench addresses", description=__doc__)
     parser.add_argument("--count", type=int, nargs="+", default=[1, 100, 1000], help="numbers of addresses (1 100 1000)")
     parser.add_argument("--family", type=int, nargs="+", choices=NETWORKS, default=list(NETWORKS), help="IP versions (both)")
-    parser.add_argument("--shape", nargs="+", choices=SHAPES, default=SHAPES, help="how Standfast is configured (both)")
+    shapes = (*SHAPES, EARLY)
+    parser.add_argument("--shape", nargs="+", choices=shapes, default=shapes, help="how Standfast is configured (all)")
     parser.add_argument("--routes", type=int, default=0, help="further routes in each host's table, such as 1000000")
     parser.add_argument("--runs", type=int, default=3, help="trials of each case (3)")
     parser.add_argument("--no-idle", dest="idle", action="store_false", help="do not watch the idle pair")
