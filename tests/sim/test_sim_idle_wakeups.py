@@ -6,7 +6,9 @@ from collections import Counter
 
 import pytest
 
+from standfast.controller.node_effects import EngineEvent
 from standfast.engine.embedded.embedded_engine import Engine
+from standfast.engine.engine_contract import MembershipConfirmed
 from standfast.processes.keeper import AddressKeeper
 from standfast.processes.manager import ManagerEventRouter
 from tests.sim.service_rig import QUIET, Cluster
@@ -15,8 +17,11 @@ from tests.sim.world.checked_cluster import ClusterSettings
 pytestmark = pytest.mark.slow
 
 WATCHED_S = 20
-STEPS_PER_S = {Engine: 16, AddressKeeper: 3, ManagerEventRouter: 4}
-"""How often each daemon of a pair with one address handles an event, on average. Lower a figure when you have improved it."""
+STEPS_PER_S = {Engine: 15.8, AddressKeeper: 2.9, ManagerEventRouter: 1.3}
+"""How often each daemon of a pair with one address handles an event, on average. Lower a figure when you have improved it.
+
+The manager's figure leaves out the engine's confirmations, of which a real manager gets only every fourth.
+"""
 
 
 def test_daemons_of_an_idle_pair_wake_up_at_most_a_tenth_more_often_than_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -26,9 +31,9 @@ def test_daemons_of_an_idle_pair_wake_up_at_most_a_tenth_more_often_than_recorde
     def count_steps(daemon: type) -> None:
         step = daemon.step
 
-        def counted_step(*arguments):
-            steps[daemon] += 1
-            return step(*arguments)
+        def counted_step(self, now, event):
+            steps[daemon] += not (isinstance(event, EngineEvent) and isinstance(event.event, MembershipConfirmed))
+            return step(self, now, event)
 
         monkeypatch.setattr(daemon, "step", counted_step)
 
