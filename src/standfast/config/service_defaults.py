@@ -11,6 +11,7 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from functools import lru_cache
 from typing import Any
 
 from standfast.base.cib_values import FALSE_SPELLINGS, is_true
@@ -109,6 +110,7 @@ class SbdSettings:
     is_real_time: bool = True
 
 
+@lru_cache(maxsize=1)  # The manager reads the file every few seconds.
 def parse_sbd_settings(text: str, file: str = SBD_SETTINGS_FILES[0]) -> SbdSettings:
     """Parse the text of /etc/default/sbd. Empty text yields the defaults.
 

@@ -184,9 +184,10 @@ class TcpConnectionListExchange:
         room = CONNECTIONS_SENT_TO_PEERS_MAX
         for ip, own in self._own.items():
             scanned = connections_by_ip.get(ip, frozenset())
-            own.lasting = frozenset(islice(scanned & own.scanned, room))
-            own.scanned = scanned
-            room -= len(own.lasting)
+            if scanned or own.scanned:  # Of a thousand addresses, most may have no connection.
+                own.lasting = frozenset(islice(scanned & own.scanned, room))
+                own.scanned = scanned
+                room -= len(own.lasting)
 
     # ---- Events from the cluster ----
 

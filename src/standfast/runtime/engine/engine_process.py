@@ -15,7 +15,7 @@ import struct
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -72,7 +72,7 @@ from standfast.engine.host_isolation import isolation_reason
 from standfast.joining.join_messages import is_join_datagram
 from standfast.runtime.api_server import Caller, JsonLineServer, failure, success
 from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, ConfigReloader, MemberConfigFetcher
-from standfast.runtime.engine.heartbeat_loop import get_running_heartbeat_loop
+from standfast.runtime.engine.heartbeat_loop import DirectCallbackSelector, get_running_heartbeat_loop
 from standfast.runtime.engine.join_host import AuthkeyFiles, JoinServerIo
 from standfast.runtime.engine.own_address_conflicts import AddressWatch
 from standfast.runtime.engine.own_interfaces import read_interfaces
@@ -186,6 +186,11 @@ class EngineProcessRunner:
             "engine.invite": joining.issue_join_token,
         }
 
+    @cached_property
+    def _direct(self) -> DirectCallbackSelector:
+        """The running loop's selector. Looking the loop up costs a system call, and each heartbeat sets the timer."""
+        return get_running_heartbeat_loop().direct
+
     async def run(self) -> HaltEngine:
         """Run until the engine halts, and return the reason."""
         loop = asyncio.get_running_loop()
@@ -220,7 +225,7 @@ class EngineProcessRunner:
 
     def _open_socket(self, link: int, address: Address, *, may_lack: bool = False) -> socket.socket:
         sock = _bind_udp_socket(address, may_lack=may_lack)
-        get_running_heartbeat_loop().direct.add_reader(sock.fileno(), partial(self._on_readable, link, sock))
+        self._direct.add_reader(sock.fileno(), partial(self._on_readable, link, sock))
         return sock
 
     def _bind_new_addresses(self, addresses: tuple[Address, ...]) -> None:
@@ -273,10 +278,9 @@ class EngineProcessRunner:
                 self._former.remove(each)
                 self._close_socket(each)
 
-    @staticmethod
-    def _close_socket(sock: socket.socket | PingSocket) -> None:
+    def _close_socket(self, sock: socket.socket | PingSocket) -> None:
         if sock.fileno() >= 0:
-            get_running_heartbeat_loop().direct.remove_reader(sock.fileno())
+            self._direct.remove_reader(sock.fileno())
         sock.close()
 
     def leave(self) -> None:
@@ -322,7 +326,7 @@ class EngineProcessRunner:
                 case SendDatagram():
                     self._send_datagram(effect)
                 case SetTimer():
-                    get_running_heartbeat_loop().direct.set_timer(effect.at_us / 1e6, self._on_timer)
+                    self._direct.set_timer(effect.at_us / 1e6, self._on_timer)
                 case ToKeeper() | ToClient() | KillManager():
                     self._send_to_local_process(effect)
                 case SendPing():
@@ -450,7 +454,7 @@ class EngineProcessRunner:
     def _open_ping_socket(self, link: int, address: Address) -> PingSocket:
         echo = PingSocket(address[0], os.urandom(PING_COOKIE_BYTES))
         if echo.fileno() >= 0:
-            get_running_heartbeat_loop().direct.add_reader(echo.fileno(), partial(self._on_ping_reply, link, echo))
+            self._direct.add_reader(echo.fileno(), partial(self._on_ping_reply, link, echo))
         else:
             why = "a peer that stalls briefly is declared dead after the usual timeout"
             self._log_and_forward_report(notice("engine.no-echo", f"peers cannot be pinged on {address[0]}: {echo.fault}", why))
