@@ -38,7 +38,7 @@ def restart(at_s: float) -> list[Entry]:
     return [call(at_s, "n1", "app", "stop"), call(at_s + 0.2, "n1", "app", "start")]
 
 
-def trace_with(*entries: Entry, **settings: bool) -> Trace:
+def trace_with(*entries: Entry, **settings: float) -> Trace:
     """Return the trace of three healthy nodes with these further entries. Everything runs on n1."""
     configuration = Configuration(("n1", "n2", "n3"), 5, 5.5, **{"has_fencing": True, **settings})
     for _, xml in day_resources(["vip", "app", "db", "vm"], addresses=2, nodes=3):
@@ -56,7 +56,7 @@ def trace_with(*entries: Entry, **settings: bool) -> Trace:
     return Trace(configuration, [*healthy, *entries])
 
 
-def harms(*entries: Entry, **settings: bool) -> set[Harm]:
+def harms(*entries: Entry, **settings: float) -> set[Harm]:
     return {finding.claim.harm for finding in findings(trace_with(*entries, **settings), END_S)}
 
 
@@ -162,6 +162,20 @@ RIGHT = {
 def test_checker_finds_the_planted_violation(name: str) -> None:
     harm, entries = PLANTED[name]
     assert harm in harms(*entries)
+
+
+@pytest.mark.parametrize(("monitor_s", "overloaded", "is_needless"), [(40, "n1", False), (39, "n1", True), (40, "n2", True)])
+def test_only_a_monitor_that_an_overload_has_made_time_out_is_a_cause(
+    monitor_s: float, overloaded: str, is_needless: bool
+) -> None:
+    monitor = Entry(Seen.CALL, 60 - monitor_s, 60, "n1", "app", "monitor")
+    assert (Harm.NEEDLESS_STOP in harms(Entry(Fault.OVERLOAD, 10, 70, overloaded), monitor, *restart(61))) == is_needless
+
+
+@pytest.mark.parametrize(("delay_s", "is_late"), [(0, True), (0.5, True), (1, False)])
+def test_transition_delay_is_added_after_each_agent_call(delay_s: float, is_late: bool) -> None:
+    move = command(49.5, "ban vm n1"), call(49.6, "n1", "vm", "stop"), call(51.3, "n2", "vm", "start")
+    assert (Harm.OUTAGE in harms(*move, transition_delay_s=delay_s)) == is_late
 
 
 def test_each_harm_has_a_planted_violation() -> None:
@@ -351,9 +365,12 @@ def test_failing_api_excuses_a_late_route_but_no_stop() -> None:
 
 
 @pytest.mark.parametrize(("later_moves", "is_excused"), [([], True), ([(56, "n2"), (58, "n1")], False)])
-def test_holder_may_take_the_route_back_once_from_a_peer_that_has_booted_unheard(later_moves: list, is_excused: bool) -> None:
-    shutdown = Entry(Fault.SHUTDOWN, 40, 40.1, "n2"), Entry(Fault.DEAD, 40.1, 51, "n2", "engine")
-    entries = *SPLIT_PAIR, *shutdown, *routes((52.5, "n2"), (54, "n1"), *later_moves)
+@pytest.mark.parametrize("departure", [Entry(Fault.SHUTDOWN, 40, 40.1, "n2"), Entry(Fault.POWER_OFF, 40.1, 51, "n2")])
+def test_holder_may_take_the_route_back_once_from_a_peer_that_has_booted_unheard(
+    departure: Entry, later_moves: list, is_excused: bool
+) -> None:
+    boot = departure, Entry(Fault.DEAD, 40.1, 51, "n2", "engine")
+    entries = *SPLIT_PAIR, *boot, *routes((52.5, "n2"), (54, "n1"), *later_moves)
     assert (route_harms(*entries, serves_after_lone_boot=True) == set()) == is_excused
     assert route_harms(*entries) == {Harm.CONTESTED_ROUTE}
 
