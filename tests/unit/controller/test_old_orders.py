@@ -12,7 +12,7 @@ from tests.support.configuration import DUMMY, VIP, options
 from tests.support.fencing import Fencing, device
 from tests.support.freezing import Freezing
 from tests.support.remote_host import RemoteHost
-from tests.support.slow_agents import SlowAgents, service, with_slow_agents
+from tests.support.slow_agents import SlowAgents, database, service, with_slow_agents
 
 PREFERS = '<rsc_location id="{0}-on-{1}" rsc="{0}" node="{1}" score="{2}"/>'
 
@@ -148,6 +148,22 @@ def test_queued_start_runs_once_after_an_unrelated_change() -> None:
     rig.configure("n1", "crm_config", options(cluster_recheck_interval="5min"))
     rig.part(SlowAgents).release()
     assert sorted(rig.part(SlowAgents).calls) == sorted(f"n2 {name} start" for name in queued)
+
+
+@pytest.mark.parametrize(("option", "is_promoted"), [("maintenance_mode", False), ("enable_acl", True)])
+def test_queued_promotion_yields_only_to_maintenance(option: str, is_promoted: bool) -> None:
+    only_on_n2 = "".join(f"location not-{node} dbs role=Promoted -inf: {node}\n" for node in ("n1", "n3"))
+    rig = with_slow_agents(database("target-role=Unpromoted") + only_on_n2 + "property node-action-limit=1")
+    agents = rig.part(SlowAgents)
+    agents.slow = {"n2 busy start"}
+    rig.shell.define(service("busy") + "location here busy inf: n2")
+    rig.run(2)
+    rig.configure("n1", "resources", '<nvpair id="dbs-meta_attributes-target-role" name="target-role" value="Started"/>')
+    rig.run(2)
+    assert agents.take_calls() == ["n2 busy start"]
+    rig.configure("n1", "crm_config", options(**{option: "true"}))
+    agents.release()
+    assert agents.calls == ["n2 db promote"] * is_promoted
 
 
 def with_far(value: str) -> SimulatedCluster:

@@ -28,6 +28,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import SetPermanentAttributes
 from standfast.controller import cib_queries, node_effects, status_records
 from standfast.controller.coordinator import action_requests
+from standfast.controller.coordinator.awaited_results import primitive_id
 from standfast.controller.coordinator.batch_and_migration_limits import OUTSTANDING_ACTIONS_PER_SLOT_MAX
 from standfast.controller.coordinator.fencing_actions import FencingActions
 from standfast.controller.manager_messages import (
@@ -175,11 +176,15 @@ class LocalNode:
     def _is_queued_start_still_valid(self, request: OperationRequest) -> bool:
         """Return False if the cluster may have moved on while the start waited in the executor's queue.
 
-        A change of the configuration may forbid the start, so the next plan decides. A migration that has begun must finish.
+        Any change of the configuration may forbid a plain start, so the next plan decides. A promotion or migration yields only
+        to maintenance, because its resource would be probed again while it runs. A migration that has begun must finish.
         """
         if self.managers.view is None or request.transition_key in self._stale_keys:
             return False
-        return request.transition_key not in self._keys_of_old_configuration or request.action == "migrate_from"
+        if request.transition_key not in self._keys_of_old_configuration or request.action == "migrate_from":
+            return True
+        unmanaged = self.managers.settings.unmanaged_resources(self.identity.id)
+        return request.action != "start" and primitive_id(request.resource) not in unmanaged
 
     def _on_operation_result(self, result: Result) -> None:
         own = self.identity
