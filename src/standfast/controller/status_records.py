@@ -18,7 +18,7 @@ from types import MappingProxyType
 
 from lxml.etree import _Element as Element
 
-from standfast.base.cib_values import escape_xml, format_xml_attributes
+from standfast.base.cib_values import format_xml_attributes
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
@@ -70,10 +70,12 @@ def _node_state_xpath(node: NodeKey) -> str:
 
 def xml_element_text(tag: str, content: str = "", /, **attributes: str | int) -> str:
     """Return the XML text `<tag name="value" ...>content</tag>`. Underscores in attribute names become dashes."""
-    written = format_xml_attributes({name.replace("_", "-"): str(value) for name, value in attributes.items()})
-    if not content:
-        return f"<{tag}{written}/>"
-    return f"<{tag}{written}>{content}</{tag}>"
+    return _element_text(tag, {name.replace("_", "-"): str(value) for name, value in attributes.items()}, content)
+
+
+def _element_text(tag: str, attributes: dict[str, str], content: str = "") -> str:
+    written = format_xml_attributes(attributes)
+    return f"<{tag}{written}>{content}</{tag}>" if content else f"<{tag}{written}/>"
 
 
 def node_state(node: NodeKey, node_name: str, content: str = "", *, member: bool, manager: bool, expected: str) -> str:
@@ -92,10 +94,7 @@ def node_state(node: NodeKey, node_name: str, content: str = "", *, member: bool
     }
     if expected:
         attributes["expected"] = expected
-    written = format_xml_attributes(attributes)
-    if not content:
-        return f"<node_state{written}/>"
-    return f"<node_state{written}>{content}</node_state>"
+    return _element_text("node_state", attributes, content)
 
 
 def set_node_state(node: NodeKey, name: str, **values: str) -> Operation:
@@ -104,7 +103,7 @@ def set_node_state(node: NodeKey, name: str, **values: str) -> Operation:
     With no `values`, the operation changes nothing. A node sends such an empty change only for its timestamp, which shows the
     node's clock to the other members.
     """
-    return _build_modify_operation("status", f"<node_state{format_xml_attributes({'id': str(node), 'uname': name, **values})}/>")
+    return _build_modify_operation("status", _element_text("node_state", {"id": str(node), "uname": name, **values}))
 
 
 def delete_node_and_its_state(node: NodeKey) -> tuple[Operation, ...]:
@@ -485,8 +484,7 @@ def repair_remote_node_list(root: Element) -> tuple[Operation, ...]:
 
 
 def _add_remote_node(node_name: str) -> Operation:
-    node = f'<node id="{escape_xml(node_name)}" type="remote" uname="{escape_xml(node_name)}"/>'
-    return _build_modify_operation("nodes", node)
+    return _build_modify_operation("nodes", xml_element_text("node", id=node_name, type="remote", uname=node_name))
 
 
 def mark_guests_fenced(names: tuple[str, ...]) -> tuple[Operation, ...]:
@@ -531,9 +529,7 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
             if not (managers.settings.option("fencing-enabled") == "true" or managers.address_gate.cuts_off_lost_nodes(root)):
                 # Fencing is off, so a lost or unseen node may be running, and its `expected` state must stay as it is.
                 # DRBD's fence-peer handler would mistake expected="down" for a clean shutdown.
-                if member:
-                    expected = "down"
-                out += mark_manager_offline(node, name, member=member, expected=expected)
+                out += mark_manager_offline(node, name, member=member, expected="down" if member else expected)
             # A node that was never seen gets no node_state element, so that the startup-fencing option applies to it.
             elif expected:
                 out += mark_manager_offline(node, name, member=member, expected=expected)

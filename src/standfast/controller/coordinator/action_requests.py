@@ -71,54 +71,32 @@ def prepare_action(
     If the action is for a remote node, `router` is the cluster node that is connected to it. Raise Refused if this release
     cannot carry out the action.
     """
-    if action.node and not action.node_id.isdecimal():
-        return _prepare_for_remote_node(action, key, now_s, router)
-    node = action_node_id(action)
+    remote = action.node_id if action.node and not action.node_id.isdecimal() else ""
+    target = router if remote else action_node_id(action)
+    node: NodeKey = remote or action_node_id(action)
+
+    def relayed(command: ExecuteOperation | CancelRecurringOperation | ForgetResourceHistory) -> NodeCommand:
+        return RelayRemoteNodeCommand(remote, command) if remote else command
+
     match action.operation:
         case "clear_failcount":
             return PreparedAction(_clear_failcount_operations(action, node), completes_on_delivery=True)
-        case "do_shutdown":
-            return PreparedAction(
-                (status_records.mark_shutting_down(node, action.node),), StopNode(node), completes_on_delivery=True
-            )
         case "delete" | "lrm_delete":
-            forget = ForgetResourceHistory(((node, action.resource),))
-            return PreparedAction(
-                (status_records.delete_resource_history(node, action.resource),), forget, completes_on_delivery=True
-            )
+            forget = ForgetResourceHistory(((NodeId(0) if isinstance(node, str) else node, action.resource),))
+            deletion = status_records.delete_resource_history(node, action.resource)
+            return PreparedAction((deletion,), relayed(forget), completes_on_delivery=True)
+        case _ if target is None:
+            raise Refused(error("controller.no-connection", f"no node has the connection to {remote} at the moment"))
+        case "do_shutdown" if not remote:
+            leaving = status_records.mark_shutting_down(node, action.node)
+            return PreparedAction((leaving,), StopNode(target), completes_on_delivery=True)
         case "cancel":
-            return PreparedAction(order=_build_cancel_command(action, node, key))
+            return PreparedAction(order=relayed(_build_cancel_command(action, target, key)))
         case _ if action.resource:
             request = build_executor_request(action, key, handover=handover, is_restart=is_restart, successor=successor)
             return PreparedAction(
-                _pending_operation_records(request, node, action.node, now_s),
-                ExecuteOperation(node, request),
-                completes_on_delivery=not awaits_agent_result(action),
-            )
-        case _:
-            raise Refused(error("controller.unknown-action", f"{action.operation} on {action.node} is not known here"))
-
-
-def _prepare_for_remote_node(action: Action, key: TransitionKey, now_s: int, router: NodeId | None) -> PreparedAction:
-    """Prepare an action for a remote node. The command is sent to `router`, the cluster node that is connected to it."""
-    remote = action.node_id
-    match action.operation:
-        case "clear_failcount":
-            return PreparedAction(_clear_failcount_operations(action, remote), completes_on_delivery=True)
-        case "delete" | "lrm_delete":
-            forget = RelayRemoteNodeCommand(remote, ForgetResourceHistory(((NodeId(0), action.resource),)))
-            return PreparedAction(
-                (status_records.delete_resource_history(remote, action.resource),), forget, completes_on_delivery=True
-            )
-        case _ if router is None:
-            raise Refused(error("controller.no-connection", f"no node has the connection to {remote} at the moment"))
-        case "cancel":
-            return PreparedAction(order=RelayRemoteNodeCommand(remote, _build_cancel_command(action, router, key)))
-        case _ if action.resource:
-            request = build_executor_request(action, key, handover=False)
-            return PreparedAction(
-                _pending_operation_records(request, remote, remote, now_s),
-                RelayRemoteNodeCommand(remote, ExecuteOperation(router, request)),
+                _pending_operation_records(request, node, remote or action.node, now_s),
+                relayed(ExecuteOperation(target, request)),
                 completes_on_delivery=not awaits_agent_result(action),
             )
         case _:

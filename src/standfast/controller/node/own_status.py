@@ -101,7 +101,7 @@ class LocalOperationHistory:
             for entry in entries:
                 kept.pop(entry.id, None)
                 kept[entry.id] = entry
-            self._agents[request.resource] = agent_of(request)
+            self._agents[request.resource] = request.agent.parts
 
     def forget_resource_history(self, resource: str) -> tuple[CancelRecurring, ...]:
         """Delete a resource's history, and return the requests that cancel its recurring operations."""
@@ -178,11 +178,6 @@ def is_promoted(last_entry: lrm_rsc_op.LrmRscOp | Element | None) -> bool:
     """Return True if the history entry is a successful promote, or a monitor that found the resource promoted."""
     ends = {("promote", str(int(Rc.OK))), ("monitor", str(int(Rc.RUNNING_PROMOTED)))}
     return last_entry is not None and (last_entry.get("operation"), last_entry.get("rc-code")) in ends
-
-
-def agent_of(request: OperationRequest) -> tuple[str, str, str]:
-    """Return (class, provider, type) of the request's resource agent."""
-    return request.agent.standard.value, request.agent.provider, request.agent.type
 
 
 FAILURE_ATTRIBUTE_PREFIXES = ("fail-count-", "last-failure-")
@@ -323,12 +318,8 @@ class OwnAttributeBackup:
         return self._operations_to_set_attributes(lacking)
 
     def _operations_to_set_attributes(self, values: Mapping[str, str]) -> tuple[Operation, ...]:
-        operations = []
-        for key, value in values.items():
-            operations.append(status_records.delete_transient_attribute(self._node, key))
-            if value:
-                operations.append(status_records.set_transient_attribute(self._node, self._name, key, value))
-        return tuple(operations)
+        wanted = {key: value or None for key, value in values.items()}
+        return tuple(status_records.replace_transient_attributes(self._node, self._name, wanted))
 
     def restore_promotion_scores(self, root: Element, change: bytes, *, is_mine: bool) -> tuple[Operation, ...]:
         """Return the operations that restore a local primary's promotion score after another node has overwritten it.
@@ -419,8 +410,7 @@ class RemoteAttributeBackup:
         for key, value in kept.attributes.items():
             is_ours = key not in there or key in kept.promoted or there[key] == common.get(key)
             if is_ours and value != there.get(key) and not resource_of_failure_attribute(key):
-                yield status_records.delete_transient_attribute(node, key)
-                yield status_records.set_transient_attribute(node, node, key, value)
+                yield from status_records.replace_transient_attributes(node, node, {key: value})
         for key, value in there.items():
             if key not in kept.attributes and value == common.get(key):
                 yield status_records.delete_transient_attribute(node, key)

@@ -328,27 +328,21 @@ class PendingAnswers:
             "this node was out of contact (frozen, starved or cut off) when the change was made",
             "check crm configure show, then repeat the change",
         )
-        numbers = [number for number, change in self._changes.items() if change.stable_at is not None]
-        gone = [self._changes.pop(number) for number in numbers]
-        return [c.asker.failure_reply(Refused(reports, exit_code=EXIT_DISCONNECTED)) for c in gone]
+        return self._fail_changes(Refused(reports, exit_code=EXIT_DISCONNECTED), lambda change: change.stable_at is not None)
 
     def on_congestion(self, congestion: CongestionChanged) -> list[ClientReply]:
         """Return failure replies for the CIB changes that are not applied yet, because the cluster layer is congested. The
         changes may still be applied later.
         """
         refusal = Refused(_queued_change_report(congestion), exit_code=EXIT_DISCONNECTED)
-        out = [c.asker.failure_reply(refusal) for c in self._changes.values() if c.stable_at is None]
-        self._changes = {number: change for number, change in self._changes.items() if change.stable_at is not None}
-        return out
+        return self._fail_changes(refusal, lambda change: change.stable_at is None)
 
     def on_view_lost(self) -> list[ClientReply]:
         """Return failure replies for all pending CIB changes and fencing requests, because this node has lost its membership
         and cannot know their outcome.
         """
         refusal = _membership_lost_refusal("the engine stopped, or was cut off")
-        out = [c.asker.failure_reply(refusal) for c in self._changes.values()]
-        self._changes.clear()
-        return out + self._fail_fencing_requests(refusal)
+        return self._fail_changes(refusal, lambda _: True) + self._fail_fencing_requests(refusal)
 
     def on_excluded_from_cluster(self) -> list[ClientReply]:
         """Return failure replies for all pending fencing requests, because the cluster may have carried on without this node.
@@ -356,6 +350,10 @@ class PendingAnswers:
         The requests may be outdated: a node that was to be fenced may have rejoined in the meantime.
         """
         return self._fail_fencing_requests(_membership_lost_refusal("this node was frozen, starved or cut off"))
+
+    def _fail_changes(self, refusal: Refused, is_affected: Callable[[_ChangeAwaitingReply], bool]) -> list[ClientReply]:
+        numbers = [number for number, change in self._changes.items() if is_affected(change)]
+        return [self._changes.pop(number).asker.failure_reply(refusal) for number in numbers]
 
     def _fail_fencing_requests(self, refusal: Refused) -> list[ClientReply]:
         out = [asker.failure_reply(refusal) for asker in self._fences.values()]
