@@ -32,7 +32,6 @@ _WAS_CUT_OFF_TEXT = "this node was cut off on "
 _NO_CARRIER_TEXT = " has no carrier: its cable or switch port is down"
 _INTERFACE_DOWN_TEXT = " is down (ip link set "
 _INTERFACE_GONE_TEXT = " is gone"
-_NO_NETWORK_PREFIX = "no interface for "
 _PAUSED_PREFIX = "lease ran out: this node was paused"
 _UNCONFIRMED_PREFIX = "the cluster layer has not confirmed this node's membership"
 _NO_CONNECTION_PREFIX = "no connection to "
@@ -146,20 +145,6 @@ def is_retryable_connection_failure(reason: ExitReason, rc: int) -> bool:
     A connection that failed because of a wrong authentication key, as the exit code `rc` shows, is not retried.
     """
     return ReasonCode.NO_CONNECTION in reason.codes and rc != _WRONG_REMOTE_AUTHKEY_RC
-
-
-def describe_missing_network(address: object, interface: str | None) -> str:
-    """Return the error text for a failover IP that fits no connected network. `interface` is its `nic`, if it has one."""
-    on = f" on {interface}" if interface else ""
-    return f"{_NO_NETWORK_PREFIX}{address}: no connected network{on} contains it"
-
-
-def is_network_missing(text: str) -> bool:
-    """Return True if an exit reason begins with the sentence of `describe_missing_network`.
-
-    This condition has no ReasonCode, because the manager of an older release would refuse it from a newer keeper.
-    """
-    return text.startswith(_NO_NETWORK_PREFIX)
 
 
 def describe_suspended_address(address: object) -> str:

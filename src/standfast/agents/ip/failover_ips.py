@@ -73,7 +73,7 @@ from standfast.agents.ip.ip_effects import (
     SurveyReachability,
     UnmanagedResourcesChanged,
 )
-from standfast.agents.ip.ipaddr2_parameters import Parameters, parse, parse_ip_only
+from standfast.agents.ip.ipaddr2_parameters import MalformedAddress, Parameters, parse, parse_ip_only
 from standfast.agents.ip.isolation_check import SURVEY_TIMEOUT_MS, IsolationCheck, ReachabilityResult
 from standfast.agents.ip.lost_routes import LostRoutes, routes_to_restore
 from standfast.agents.ip.phases.phase_types import Adding, Held, Leased, Removing, Serving, Stopped, Suspended
@@ -101,6 +101,9 @@ STRAY_ADDRESS_REPORT_INTERVAL_US = 5 * US_PER_S
 """The minimum time between two reports that another program has added a failover IP to this host. A network manager may add
 the address again as soon as it is removed.
 """
+
+_IPADDR2_RC_OF_START: dict[type[Refused], int] = {places.NetworkMissing: Rc.UNKNOWN_ERROR, MalformedAddress: Rc.NOT_INSTALLED}
+"""The exit codes that resource-agents' own tests of IPaddr2 (ocft) expect, where the keeper's differ."""
 
 _SettingsEvent = UnmanagedResourcesChanged | ColocatedAddressGroupsChanged | ProtocolLevelChanged | RoutedResourcesChanged
 _IsolationEvent = (
@@ -704,9 +707,9 @@ class FailoverIps:
             ip = str(parse_ip_only(request.parameters) or "")
             self._stop(request, "" if self._is_own_address(ip) else ip)
         else:
-            self._report_operation_result(
-                request, Rc.NOT_RUNNING if request.is_resource_probe else refused.exit_code, str(refused)
-            )
+            rc = Rc.NOT_RUNNING if request.is_resource_probe else refused.exit_code
+            ipaddr2_rc = _IPADDR2_RC_OF_START.get(type(refused)) if request.action == "start" else None
+            self._effects.append(NativeOperationDone(request.run, rc, str(refused), ipaddr2_rc=ipaddr2_rc))
 
     def _start(self, operation: RunIpOperation, parameters: Parameters) -> None:
         owner = self._resolve_other_owner(operation, parameters.ip_text)

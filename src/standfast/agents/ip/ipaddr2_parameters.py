@@ -34,6 +34,10 @@ _LABEL_PATTERN = re.compile(r"[A-Za-z0-9_.-]+")
 Address = IPv4Address | IPv6Address
 
 
+class MalformedAddress(Refused):
+    """Raised if the address, its netmask or its broadcast address is given, but cannot be parsed."""
+
+
 @dataclass(frozen=True, slots=True)
 class Parameters:
     """The validated parameters of a failover IP.
@@ -106,18 +110,9 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
             return _build_parameters(values)
         except Refused as refused:
             faults.append(refused)
-    raise Refused(*(report for fault in faults for report in fault.reports), exit_code=EXIT_NOT_CONFIGURED)
-
-
-def has_malformed_address(parameters: tuple[tuple[str, str], ...]) -> bool:
-    """Return True if the address, its netmask or its broadcast address is given, but cannot be parsed."""
-    try:
-        for name, value in parameters:
-            if name in ("ip", "cidr_netmask", "broadcast") and value.strip():
-                _PARSERS[name](name, value.strip()[: PARAMETER_VALUE_CHARS_MAX + 1])
-    except Refused:
-        return True
-    return False
+    is_malformed = any(name in given and values.get(name) is None for name in ("ip", "cidr_netmask", "broadcast"))
+    refusal = MalformedAddress if is_malformed else Refused
+    raise refusal(*(report for fault in faults for report in fault.reports), exit_code=EXIT_NOT_CONFIGURED)
 
 
 def parse_ip_only(parameters: tuple[tuple[str, str], ...]) -> Address | None:

@@ -12,16 +12,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from standfast.agents.ip.ip_effects import RunIpOperation
-from standfast.agents.ip.ipaddr2_parameters import has_malformed_address
-from standfast.base.exit_reasons import is_network_missing
 from standfast.base.operations import NativeOperationDone, OpStatus, Rc
 
 
-def with_exit_code_of_ipaddr2(start: RunIpOperation, result: NativeOperationDone) -> NativeOperationDone:
-    """Return the keeper's answer to a start as the CIB records it."""
-    if result.rc == Rc.NOT_INSTALLED and is_network_missing(result.reason):
-        return replace(result, rc=Rc.UNKNOWN_ERROR, status=OpStatus.ERROR_HARD)
-    if result.rc == Rc.NOT_CONFIGURED and has_malformed_address(start.parameters):
-        return replace(result, rc=Rc.NOT_INSTALLED, status=OpStatus.ERROR_FATAL)
-    return result
+def with_exit_code_of_ipaddr2(result: NativeOperationDone) -> NativeOperationDone:
+    """Return the keeper's answer as the CIB records it."""
+    if result.ipaddr2_rc is None:
+        return result
+    status = OpStatus.ERROR_FATAL if result.rc == Rc.NOT_CONFIGURED else OpStatus.ERROR_HARD
+    return replace(result, rc=result.ipaddr2_rc, status=status)

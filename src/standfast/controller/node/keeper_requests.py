@@ -242,7 +242,7 @@ class KeeperRequestTracker:
         self._note_suspension(operation.resource, result.reason_codes)
         if operation.probe:
             yield from self._watch_unmanaged_addresses()
-        yield with_exit_code_of_ipaddr2(operation, result) if operation.action == "start" else result
+        yield with_exit_code_of_ipaddr2(result)
 
     def _watch_unmanaged_addresses(self) -> Iterator[ToKeeper]:
         if self._unwatched.is_empty:
