@@ -104,6 +104,21 @@ def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remo
 
 
 @pytest.mark.slow
+@pytest.mark.thorough
+def test_reloadable_parameter_is_applied_without_a_restart(remote: tuple[Rig, Host]) -> None:
+    rig, far = remote
+    first, since = next(iter(rig.lab.hosts.values())), began(far)
+    first.type("crm resource param web set fake other")
+    first.type("crm_resource --wait --timeout 30")
+    assert began(far) == since
+    assert "Transition Summary:\n  *" not in first.type("crm_simulate -LR"), "the new value is recorded"
+
+    first.type("crm resource param web set state /run/other.state")
+    first.type("crm_resource --wait --timeout 30")
+    assert far.type("ls /run/*.state") == "/run/other.state\n", "any other parameter restarts the service"
+
+
+@pytest.mark.slow
 def test_pacemaker_tools_on_a_remote_node_reach_this_cluster(remote: tuple[Rig, Host]) -> None:
     """The test runs the tools directly, and also through an agent that sets its promotion score."""
     rig, far = remote
