@@ -6,6 +6,7 @@ import pytest
 
 from standfast.base.ids import NodeId
 from standfast.engine.engine_effects import OperatorCommand
+from tests.checker.trace import Seen
 from tests.repeats import long_repeats
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
@@ -103,6 +104,20 @@ def test_end_of_its_maintenance_releases_the_service_of_a_dead_node_after_a_rest
     assert cluster.running() == []
     cluster.play("maintenance 2 n1 false", 3000)
     assert cluster.running() == [B]
+
+
+@pytest.mark.parametrize("lone_boot", ["serve", "wait"])
+def test_restarted_manager_does_not_wait_for_a_lost_peer_as_for_an_unseen_one(lone_boot: str) -> None:
+    cluster = pair(fencing=True, delay="base")
+    cluster.world.people.set_property(A, "lone-boot", lone_boot, lambda _answer: None)
+    cluster.play(500, "power 1", 6000, "kill-manager 2", 4500)
+    assert cluster.running() == [B]
+
+
+def test_restarted_manager_gives_a_peer_that_has_shut_down_the_time_to_start() -> None:
+    cluster = pair(fencing=True)
+    cluster.play("stop 1", 2000, "kill-manager 2", 10_000)
+    assert not cluster.world.recorder.trace.entries(Seen.FENCING)
 
 
 def test_absent_node_in_maintenance_that_ran_nothing_holds_nothing_up() -> None:
