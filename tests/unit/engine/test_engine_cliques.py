@@ -7,11 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.ids import NodeId
-from standfast.engine.embedded.reachability import ReachabilityTable, clique_containing_node
+from standfast.engine.embedded.reachability import ReachabilityTable, cliques_up_to_node
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.packet_format import NO_VIEW, Gossip, Incarnation, ReachabilityRow
 
 Hears = dict[NodeId, frozenset[NodeId]]
+
+
+def clique_containing_node(*arguments) -> tuple[NodeId, ...]:
+    return list(cliques_up_to_node(*arguments))[-1]
 
 
 def graph(nodes: int, *cuts: tuple[int, int]) -> Hears:
@@ -86,7 +90,7 @@ def test_reachability_table_keeps_only_the_newest_report_of_each_reachable_node(
     rows.set_reachable_peers((b,))
     assert rows.merge(Gossip((ReachabilityRow(b, 5, (a, c)), ReachabilityRow(c, 2, (b,)))), b)
     assert not rows.merge(Gossip((ReachabilityRow(b, 4, ()),)), b), "older"
-    assert rows.desired_view_members() == (a, b)
+    assert rows.desired_views()[-1] == (a, b)
     rows.set_reachable_peers(())
     assert rows.to_gossip_record().rows == (ReachabilityRow(a, 2, ()),)
     rows.check()
@@ -97,7 +101,7 @@ def test_gossip_about_unconfigured_nodes_is_ignored() -> None:
     rows = ReachabilityTable(a, {NodeId(1): 1})
     rows.set_reachable_peers((b,))
     rows.merge(Gossip((ReachabilityRow(b, 1, (a,)),)), b)
-    assert rows.desired_view_members() == (a,)
+    assert rows.desired_views()[-1] == (a,)
 
 
 def test_outdated_reachability_report_of_a_member_does_not_change_the_proposed_membership() -> None:
@@ -108,5 +112,5 @@ def test_outdated_reachability_report_of_a_member_does_not_change_the_proposed_m
     rows.set_reachable_peers((b,))
     rows.set_view(new, (a, b))
     rows.merge(Gossip((ReachabilityRow(b, 5, (a, c), old, (a, b, c)), ReachabilityRow(c, 2, (b,), old, (a, b, c)))), b)
-    assert rows.desired_view_members() == (a, b)
+    assert rows.desired_views()[-1] == (a, b)
     rows.check()

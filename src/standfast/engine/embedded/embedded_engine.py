@@ -646,6 +646,9 @@ class Engine:
     def votes_to_announce(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> AnnouncedQuorumState:
         self._advance_patience(now_us)
         nodes = tuple(life.node for life in members)
+        for life in self._detector.hears:
+            if life in self._membership.members and life not in members:
+                self._send_heartbeat(now_us, life.node, wants_answer=False)  # That member waits for this promise to leave.
         restarted = {life.node for life in set(self._membership.members) - set(members)}.intersection(nodes)
         handover = self._quorum.on_view_promised(view.seq, nodes, restarted)
         stopping_us = max(0, self._lost.missing_nodes_stop_deadline_us(self._detector.peers, nodes) - now_us)

@@ -16,6 +16,10 @@ MEMBERSHIP_SETTLE_DELAY_US, and until that node has the same table. A node that 
 its peers some time before they admit it. It waits for that admission, and does not form a view of its own meanwhile, unless it
 must step down (step_down.py).
 
+The best clique moves first. No node proposes or promises a view that leaves out a member of that clique, until that member has
+promised another view. The clique may contain a node that has died or left, which the others just have not noticed yet. It then
+never forms a view, and the nodes that it would have displaced stay members.
+
 A witness may be far away. A node that still hears only the witness therefore proposes their view at once, without first waiting
 for a round trip of gossip. The witness holds its answer back until its own table puts it on that node's side.
 
@@ -190,7 +194,7 @@ class Membership:
         self.recovery_source: NodeId | None = None
         """The member from which the coordinator of the promised view has told this node to fetch entries."""
         self._early_proposal: tuple[Incarnation, ViewProposal] | None = None
-        """On a witness, the latest proposal from a node whose rival the witness still prefers, with its sender."""
+        """The latest proposal that this node's table does not support yet, with its sender."""
 
         self._peers: dict[NodeId, tuple[int, ViewId, ViewId]] = {}
         self._hears_us: dict[NodeId, int] = {}
@@ -204,6 +208,7 @@ class Membership:
         self._changed_us = 0
 
         self._target: tuple[Incarnation, ...] = (me,)
+        self._best_clique = self._target
         self._repeat_us: int | None = None
         self._consider_us: int | None = None
         self._install: InstallView | None = None
@@ -344,10 +349,7 @@ class Membership:
     def propose_view_if_needed(self, now_us: int, output: StepOutput) -> None:
         """Work out which nodes should be members. If that requires a new view and this node has their lowest id, propose it."""
         self._consider_us = None
-        if self.table.revision != self._moves_seen:
-            self._moves_seen = self.table.revision
-            self._target = self.table.desired_view_members()
-
+        self._update_target()
         if self.table.changes != self._changes_seen:
             self._changes_seen = self.table.changes
             self._changed_us = now_us
@@ -376,6 +378,12 @@ class Membership:
                 self._propose_view(now_us, output, (self.me, *self.table.reachable_peers))
             return
         self._propose_view(now_us, output, target)
+
+    def _update_target(self) -> None:
+        if self.table.revision != self._moves_seen:
+            self._moves_seen = self.table.revision
+            cliques = self.table.desired_views()
+            self._best_clique, self._target = cliques[0], cliques[-1]
 
     @property
     def _is_left_with_witness(self) -> bool:
@@ -419,7 +427,8 @@ class Membership:
         if self._is_awaiting_readmission(now_us):
             settle_us = TWO_NODE_READMISSION_WAIT_US if len(self.configured) == 2 else READMISSION_WAIT_US
         settled_us = now_us if everybody else self._changed_us + settle_us
-        if self._would_drop_uninformed_member(members):
+        # If the tables differ, our copy of a member's row may be outdated, and still list a node that has died.
+        if any(life in self._best_clique or self._digests[life.node] != self.table.digest for life in self._left_out(members)):
             settled_us = max(settled_us, now_us + GOSSIP_INTERVAL_US_MIN)
         wait_us = max(self._rival_us, settled_us)
         is_joining = any(self._peers[life.node][1] != NO_VIEW for life in members if life.node in self._peers)
@@ -431,17 +440,14 @@ class Membership:
                 wait_us = max(wait_us, now_us + US_PER_S)
         return wait_us
 
-    def _would_drop_uninformed_member(self, members: tuple[Incarnation, ...]) -> bool:
-        """Return True if a view of `members` would leave out a member that is still reachable, and has another table than ours.
+    def _left_out(self, members: tuple[Incarnation, ...]) -> list[Incarnation]:
+        """Return the current members that a view of `members` would leave out, and for which this node may have to wait.
 
-        Our copy of its row may then be outdated, and still list a node that has died. Acting on it would split two healthy
-        nodes over a silence that is shorter than the timeout. The wait ends when the tables agree, when that member promises
-        another view, when it is declared down, or after DISAGREEING_HEARTBEATS_MAX.
+        No node waits for a member that is down, has promised another view, or has sent DISAGREEING_HEARTBEATS_MAX heartbeats.
         """
-        dropped = (life.node for life in self.table.reachable_peers if life in self.members and life not in members)
-        staying = (node for node in dropped if node in self._peers and self._peers[node][2] <= self.view)
-        awaited = (node for node in staying if self._disagreements.get(node, 0) < DISAGREEING_HEARTBEATS_MAX)
-        return any(self._digests[node] != self.table.digest for node in awaited)
+        dropped = (life for life in self.table.reachable_peers if life in self.members and life not in members)
+        staying = (life for life in dropped if life.node in self._peers and self._peers[life.node][2] <= self.view)
+        return [life for life in staying if self._disagreements.get(life.node, 0) < DISAGREEING_HEARTBEATS_MAX]
 
     def _is_awaiting_readmission(self, now_us: int) -> bool:
         """Return True if a peer has formed a newer view without this node, and has not let this node rejoin yet.
@@ -576,7 +582,9 @@ class Membership:
                 output.send(sender.node, RefuseView(propose.id, self.promised))
                 self._gossip_to(now_us, output, sender.node, -1)
                 return
-            if self.me.node in self.witnesses and sender not in self.table.desired_view_members():
+            self._update_target()
+            prefers_rival = self.me.node in self.witnesses and sender not in self._target
+            if prefers_rival or any(life in self._best_clique for life in self._left_out(propose.members)):
                 self._early_proposal = sender, propose
                 return
             self._proposal = None

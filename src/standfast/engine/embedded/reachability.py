@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import zlib
 from collections import Counter, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import structs
 
@@ -153,8 +153,15 @@ class ReachabilityTable:
     def to_gossip_record(self) -> Gossip:
         return Gossip(tuple(self._table[life] for life in sorted(self._table)))
 
-    def desired_view_members(self) -> tuple[Incarnation, ...]:
-        """Return the nodes that should form the next membership according to the table, sorted and including this node."""
+    def members_of_view(self, view: ViewId) -> tuple[Incarnation, ...]:
+        """Return the members of `view`, or () if no row names that view."""
+        return next((row.members for row in self._table.values() if row.view == view), ())
+
+    def desired_views(self) -> list[tuple[Incarnation, ...]]:
+        """Return the sorted members of the views that should form according to the table.
+
+        The list begins with the best clique, and ends with the one that contains this node.
+        """
         hears = {life: frozenset(row.hears) for life, row in self._table.items()}
         # A restarting node may briefly have two rows in the table, one for its old and one for its new engine process.
         # Choose one process per node, preferring the one from which this node receives packets.
@@ -166,11 +173,11 @@ class ReachabilityTable:
         candidates = frozenset(chosen.values())
         if all(candidates - hears[life] <= {life} for life in candidates):
             # All nodes hear each other. This is the usual case, and after a view change it is checked once for each member.
-            return tuple(sorted(candidates))
+            return [tuple(sorted(candidates))]
         by_node = {node: frozenset([other.node for other in hears[life] & candidates]) for node, life in chosen.items()}
         ranks = {node: self._table[life].rank for node, life in chosen.items()}
-        clique = clique_containing_node(self.me.node, by_node, self._votes, self._latest_view_by_node(chosen), ranks)
-        return tuple(chosen[node] for node in clique)
+        cliques = cliques_up_to_node(self.me.node, by_node, self._votes, self._latest_view_by_node(chosen), ranks)
+        return [tuple(chosen[node] for node in clique) for clique in cliques]
 
     def _latest_view_by_node(self, chosen: Mapping[NodeId, Incarnation]) -> dict[NodeId, ViewId]:
         """Return the latest membership view that each node is known to have been in.
@@ -328,14 +335,14 @@ def best_clique(
     return search.best
 
 
-def clique_containing_node(
+def cliques_up_to_node(
     me: NodeId,
     heard_by_node: Mapping[NodeId, frozenset[NodeId]],
     votes: Mapping[NodeId, int],
     views: Mapping[NodeId, ViewId],
     ranks: Mapping[NodeId, int],
-) -> tuple[NodeId, ...]:
-    """Split the nodes into groups in which all hear each other (cliques), and return the group of the node `me`.
+) -> Iterator[tuple[NodeId, ...]]:
+    """Split the nodes into groups in which all hear each other (cliques). Yield them, best first, up to that of the node `me`.
 
     `heard_by_node` maps each node to the nodes that it hears. `views` holds each node's current view.
     """
@@ -351,8 +358,7 @@ def clique_containing_node(
     places = [views.get(node, NO_VIEW) for node in nodes]
     weights = [votes.get(node, 1) for node in nodes]
     left = (1 << len(nodes)) - 1
-    while True:
+    while left >> index[me] & 1:
         clique = best_clique(adjacent, weights, places, [ranks.get(node, 0) for node in nodes], left)
-        if clique >> index[me] & 1:
-            return tuple(nodes[v] for v in _indexes_of_one_bits(clique))
+        yield tuple(nodes[v] for v in _indexes_of_one_bits(clique))
         left &= ~clique
