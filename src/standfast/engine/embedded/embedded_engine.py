@@ -322,18 +322,21 @@ class Engine:
         its addresses after losing quorum.
         """
         may_serve_alone = self._ignores_quorum or self._quorum.is_two_node
-        may_lose_peer = (
-            self._is_client_member_silent if self._listed.witnesses else may_serve_alone and self._detector.has_suspects
-        )
+        may_lose_peer = (may_serve_alone or bool(self._listed.witnesses)) and self._is_client_member_silent
         may_send_arp_probes = may_lose_peer and may_serve_alone and self.times.has_early_takeover
         window_us = self._detector.early_arp_probe_window_us if may_send_arp_probes else 0
         self._output.report_suspected_peers(window_us, may_lose_peer=may_lose_peer, has_suspects=may_send_arp_probes)
 
     @property
     def _is_client_member_silent(self) -> bool:
-        """Return True if a member other than the witness is suspect, or is down while the witness's vote is still awaited."""
+        """Return True if a member other than the witness is suspect, or is down while the next view is still awaited.
+
+        Other nodes do not count. One that does not hear this node sends so rarely that it is suspect several times a second,
+        and early probes at that rate would keep every node with a higher MAC from starting the address.
+        """
         members = self._client_view.members if self._client_view else ()
-        return any(p.state is not PeerState.ALIVE and node in members for node, p in self._detector.peers.items())
+        silent = [node for node, p in self._detector.peers.items() if p.state is not PeerState.ALIVE and node in members]
+        return bool(silent)
 
     def _next_deadline_us(self) -> int:
         next_us = self._detector.next_deadline_us
