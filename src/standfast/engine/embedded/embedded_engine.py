@@ -572,9 +572,10 @@ class Engine:
             return
         if (stood_us := self._stall.detect_vm_pause_us(now_us, heartbeat)) >= self._stall.noticeable_us:
             self._on_stall(now_us, stood_us)
-        if self._stall.has_stalled_recently(now_us) and self._membership.is_excluded_by(sender, heartbeat):
+        is_excluded = self._membership.is_excluded_by(sender, heartbeat)
+        if is_excluded and self._stall.has_stalled_recently(now_us) and self._may_take_over(sender, heartbeat.view):
             self._output.mark_excluded_from_view()
-        if self._stall.is_waiting_for_peers and self._membership.is_excluded_by(sender, heartbeat):
+        if is_excluded and self._stall.is_waiting_for_peers:
             self._stall.on_excluded_from_view()
             self._step_down.check_again_at(now_us)
         self._detector.on_heartbeat(now_us, sender.node, heartbeat)
@@ -591,6 +592,15 @@ class Engine:
             if self._patience.is_announcing:
                 self._advance_patience(now_us)
             self._renew_membership_lease(now_us)
+
+    def _may_take_over(self, peer: Incarnation, view: ViewId) -> bool:
+        """Return True if the view to which `peer` has moved is known to be large enough to replace this node's view.
+
+        A peer that has merely stepped down takes nothing over. Half of the votes may do, with `two_node` or a tie-breaker.
+        """
+        votes = self._listed.votes
+        gathered = sum(votes[life.node] for life in self._table.members_of_view(view) or (peer,))
+        return self._ignores_quorum or 2 * gathered >= sum(votes.get(node, 0) for node in self.members())
 
     def _on_gossip(self, now_us: int, sender: Incarnation, gossip: Gossip) -> None:
         self._membership.on_gossip(now_us, self._output, sender, gossip)
