@@ -382,6 +382,8 @@ class Engine:
     def _on_stall(self, now_us: int, stall_us: int) -> None:
         self._stall.begin_waiting_for_peers(now_us, stall_us, [life.node for life in self._detector.hears])
         self._membership.is_suspended = True
+        # A lone node's messages need no acknowledgement, so they would confirm an order to fence or start that is out of date.
+        self._ordering.is_suspended = len(self.members()) == 1
         self._detector.repoll_peers(now_us)
 
     def _run_timers(self, now_us: int) -> None:
@@ -617,8 +619,9 @@ class Engine:
     def _resume_after_stall(self, now_us: int) -> None:
         self._output.log(self._stall.end_wait_after_stall())
         self._step_down.check_again_at(now_us)
-        self._membership.is_suspended = False
+        self._membership.is_suspended = self._ordering.is_suspended = False
         self._membership.propose_view_if_needed(now_us, self._output)
+        self._ordering.send_queued_segments(now_us, self._output)
 
     def _sync_reachable_peers(self, now_us: int) -> None:
         """Pass any change in the set of reachable peers from the failure detector to the other parts of the engine."""

@@ -90,6 +90,8 @@ class TotalOrderBroadcast:
         self._quorate_pair: Collection[NodeId] = ()
         self._sequencer: _Sequencer | None = None
         self._frozen = True
+        self.is_suspended = False
+        """While True, this node's own messages stay in the outbox."""
         self._cut: int | None = None
         self._holder = local
         self.next_us: int | None = None
@@ -193,7 +195,7 @@ class TotalOrderBroadcast:
         self.send_queued_segments(now_us, output)
 
     def send_queued_segments(self, now_us: int, output: StepOutput) -> None:
-        while not self._frozen and (segments := self.outbox.next_segments()):
+        while not (self._frozen or self.is_suspended) and (segments := self.outbox.next_segments()):
             for segment in segments:
                 if self._sequencer is None:
                     output.send(self._log.view.coordinator, self._build_submit_record(segment))
