@@ -132,21 +132,26 @@ class ActionHolds:
         return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(map(managers.name, late)), managers.join_announcement_deadline_us)
 
     def _hold_for_unseen_node(self, action: Action) -> Hold | None:
-        """Hold the start or promotion of a service just after this node has started, because a blip may hide its peers.
+        """Hold a start or promotion just after this node has started, because a blip may hide its peers.
 
         This concerns only a node that serves without a majority. As in Pacemaker, the wait lasts for `dc-deadtime`.
         A failover IP waits with its service, because it would only draw the clients from a hidden peer meanwhile.
+        Any other address waits for the tolerated silence, in which its holder may miss the probes too, unless `lone-boot=serve`.
         """
         managers, root = self._managers, self._replica.cib.root
         if self._first_view_us is None or managers.quorum is None:
             return None
-        if not is_service_start_or_promote(action) and not (action.operation == "start" and action.waits_for_peer):
+        is_address_start = action.operation == "start" and action.uses_builtin_ipaddr2
+        if not (is_address_start or is_service_start_or_promote(action)):
             return None
         if managers.quorum.quorate and TWO_NODE_QUORUM_FLAG not in managers.quorum.flags:
             return None
         if managers.settings.stake is None or _runs_on_every_node(action, len(cib_queries.configured_nodes(root))):
             return None
-        until_us = self._first_view_us + managers.settings.duration_ms("dc-deadtime") * US_PER_MS
+        wait_us = managers.settings.duration_ms("dc-deadtime") * US_PER_MS
+        if is_address_start and not action.waits_for_peer:
+            wait_us = 0 if serves_without_peer(root, managers) else min(wait_us, managers.timeout_us)
+        until_us = self._first_view_us + wait_us
         if self._out.now.us >= until_us:
             return None
         seen = {*managers.members, *managers.incarnations}
