@@ -220,6 +220,8 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
         self.held: dict[str, tuple[tuple[str, str], ...]] = {}
         self._membership = ConfirmedMembership()
         self._reported: ServingState | None = None
+        self._unreported: ConfirmedMembership | None = None
+        """The last membership of a previous engine, until the keeper runs and can pass it on to the new one."""
 
     def start(self) -> None:
         if self.is_running or not self.host.is_powered:
@@ -236,7 +238,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
 
     def end(self) -> None:
         """Kill the keeper, the process that manages the failover IPs. Those IPs stay in the kernel."""
-        self.keeper = None
+        self.keeper = self._unreported = None
         self._on_process_ended()
         self.kernel.watched.clear()
 
@@ -247,10 +249,13 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
 
     def engine_started(self) -> None:
         """Handle a restart of the cluster engine: the address keeper sends it the last membership that the keeper knows."""
-        keeper = self.keeper
-        if keeper is not None and not self.is_paused:
-            self.world.at(IPC_LATENCY_US, lambda: self.world.give(self.id, keeper.membership))
+        if self.keeper is not None:
+            self._unreported = self._membership if self.is_paused else self.keeper.membership
         self._reported = None
+        self._report_to_engine()
+
+    def resume(self) -> None:
+        super().resume()
         self._report_to_engine()
 
     def _step(self, event: KeeperInput | NetworkChange) -> None:
@@ -260,6 +265,9 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
     def _report_to_engine(self) -> None:
         if self.keeper is None or self.is_paused or not self.host.is_up:
             return
+        if (former := self._unreported) is not None:
+            self._unreported = None
+            self.world.at(IPC_LATENCY_US, lambda: self.world.give(self.id, former))
         state = self.keeper.serving_state(is_serving=bool(self.held))
         if state != self._reported:
             self._reported = state
