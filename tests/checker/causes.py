@@ -12,7 +12,7 @@ from tests.checker.configuration import Role
 from tests.checker.deadlines import storms
 from tests.checker.facts import MONITOR_S, REJOIN_S, Facts, remembered
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
-from tests.checker.trace import Fault, times_of
+from tests.checker.trace import Entry, Fault, times_of
 
 FENCING_S = 2.5
 """A fence agent may still be called this long after its target has returned, plus the configured delay."""
@@ -136,11 +136,26 @@ def wins_fencing_race(facts: Facts, node: str) -> Times:
     return between(((instants(split.begins) & calm) - trouble).begins, split.ends + trouble.begins)
 
 
+def _is_one_way_blip(facts: Facts, fault: Entry) -> bool:
+    if fault.kind is not Fault.CUT:
+        return False
+    silence = facts.cut(fault.node, fault.subject).bridged(1).touching(times_of([fault]))
+    return not facts.outlasting(silence) and not silence & facts.times(Fault.CUT, node=fault.subject, subject=fault.node)
+
+
 def causes_to_fence(facts: Facts, node: str) -> Times:
-    """Return when fencing the node was justified. Its silence counts only while the others have quorum without it."""
+    """Return when fencing the node was justified. Its silence counts only while the others have quorum without it.
+
+    They keep that quorum through a one-way blip between them, in which one of them still hears the other.
+    """
     others = [members for members in facts.partitions if node not in members]
-    # The engines count votes and silence, so a peer's manager or keeper may restart meanwhile.
-    engines = facts.without(lambda fault: fault.node != node and fault.subject in ("manager", "keeper"))
+
+    def is_ridden_out(fault: Entry) -> bool:
+        # The engines count votes and silence, so a peer's manager or keeper may restart meanwhile.
+        is_harmless = fault.subject in ("manager", "keeper") or _is_one_way_blip(facts, fault)
+        return is_harmless and node not in (fault.node, fault.subject)
+
+    engines = facts.without(is_ridden_out)
     missed = union(engines.may_have_quorum(*members) - engines.together(node, *members) for members in others)
     power_cuts = facts.times(Fault.POWER_OFF, node=node)
     failed_stops = union(facts.failures(role.resource, node, "stop") for role in facts.configuration.roles)
