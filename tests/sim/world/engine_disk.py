@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from standfast.base.ids import US_PER_S
+from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE
 from standfast.runtime.engine.state_files import FAILED_WRITE_RETRY_INTERVAL_S
 
@@ -40,6 +41,8 @@ class EngineDisk:
         is_clock_wrong = any(machine.wall_us for machine in self._world.machines.values())
         if VIEW_NUMBER_FILE in self._unwritten and is_clock_wrong:
             self._world.checks.disk_replaced(self._host.id)  # Neither the disk nor the clock knows the used view numbers.
+        if PROTOCOL_LEVEL_FILE in self._unwritten:
+            self._world.checks.level_write_lost(self._host.id)
         self._unwritten = {}
 
     def _begin_write(self, queue: dict[str, bytes]) -> None:

@@ -124,6 +124,10 @@ class EngineInvariants:
         paused_us = self._world.now_us - host.paused_us
         life.was_last_pause_long = paused_us > self._longest_lease_us(host) // 2 + host.engine.times.heartbeat_us
 
+    def level_write_lost(self, node: NodeId) -> None:
+        """Forget the node's protocol level, because its engine has ended before that was on disk. No view waits for a write."""
+        self._level_of.pop(node, None)
+
     def disk_replaced(self, node: NodeId) -> None:
         """Forget the views that the node coordinated. With a new disk, its engine may reuse their numbers."""
         self._newest_seq.pop(node, None)
