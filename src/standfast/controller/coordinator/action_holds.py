@@ -154,7 +154,7 @@ class ActionHolds:
         until_us = self._first_view_us + wait_us
         if self._out.now.us >= until_us:
             return None
-        seen = {*managers.members, *managers.incarnations}
+        seen = {*managers.members, *managers.lost_members, *managers.incarnations}
         unseen = [name for node, name in cib_queries.configured_nodes(root) if node not in seen]
         return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(unseen), until_us) if unseen else None
 
@@ -163,7 +163,7 @@ class ActionHolds:
 
         A fencing that is refused as too early would abort the transition, and with it the starts that need no fencing.
         """
-        if action.operation != FENCING_OPERATION or self._first_view_us is None:
+        if action.operation != FENCING_OPERATION or self._first_view_us is None or self._managers.lost_members:
             return None
         until_us = self._first_view_us + self._managers.settings.duration_ms("dc-deadtime") * US_PER_MS
         if self._out.now.us >= until_us or not serves_without_peer(self._replica.cib.root, self._managers):

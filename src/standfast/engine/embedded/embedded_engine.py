@@ -753,7 +753,8 @@ class Engine:
         until_us = self._lost.missing_nodes_stop_deadline_us(self._detector.peers, view.members)
         until_us = max(until_us, self._third_vote.peer_stopping_until_us)
         is_lost_host_up = self._lost.is_missing_host_up(self._detector.peers, view.members)
-        self._output.notify_client(ViewInstalled(view, self._quorum.current_quorum, names, until_us, is_lost_host_up))
+        quorum = self._quorum.current_quorum
+        self._output.notify_client(ViewInstalled(view, quorum, names, until_us, is_lost_host_up, self._lost.lost_members))
 
     # ---- membership confirmation ----------------------------------------------------------------------------------
 
