@@ -10,6 +10,8 @@ import time
 from pathlib import Path
 
 START_S = 60.0
+NAMES = {"1": "test-node-1", "2": "test-node-2"}
+"""The name of each host, by the number that the commands take."""
 
 
 class Player:
@@ -31,6 +33,20 @@ class Player:
         command = [sys.executable, "-m", "standfast.tools.play", *words]
         done = subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=60, check=False)
         return done.returncode, done.stdout + done.stderr
+
+    def holder_and_standby(self) -> tuple[str, str]:
+        """Return the numbers of the host that holds the address and of the other host."""
+        return ("1", "2") if " 172.16.0.100/" in self.type("on", "1", "ip -o addr")[1] else ("2", "1")
+
+    def wait_until_page_is_served(self) -> None:
+        """Wait for the web servers, which start a moment after the cluster."""
+        self.wait("the page is served", lambda: all(self.type("on", host, "crm web status")[0] == 0 for host in NAMES), START_S)
+
+    def page_link(self, host: str) -> str:
+        """Return a link that logs in to the web page of `host`."""
+        code, text = self.type("on", host, "crm web open 2>/dev/null")
+        assert code == 0, text
+        return text.strip()
 
     @staticmethod
     def wait(what: str, condition: object, within_s: float) -> None:
