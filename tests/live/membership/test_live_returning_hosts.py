@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from standfast.agents.ip.isolation_check import RECENT_ISOLATION_WINDOW_US
+from standfast.base.ids import US_PER_S
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Keepalived, Standfast, wait_for_cluster
 from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
@@ -18,8 +20,8 @@ pytestmark = pytest.mark.live
 STATE = "/run/resource-agents/Dummy-db.state"
 """The file that ocf:heartbeat:Dummy creates on start and deletes on stop."""
 
-SERVED_S = 0.3
-"""Time for the clients and the hosts to find out which host the clients reach (agents/ip/duplicate_holders.py)."""
+SERVED_S = RECENT_ISOLATION_WINDOW_US / US_PER_S
+"""For this long after its first answer from a client, a host that knew no neighbour cannot rule out that it was cut off."""
 
 
 @pytest.fixture
