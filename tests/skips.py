@@ -69,6 +69,7 @@ LACKS = (
     package("resource-agents", r"resource-agents", "resource-agents"),
     package("ClusterLabs' sbd", r"package sbd", "sbd"),
     package("jq", r"needs jq", "jq curl"),
+    package("Ansible", r"ansible-playbook", "ansible-core"),
     package("groff", r"groff", "groff-base"),
     package("gpg or dpkg-dev", r"no gpg", "gnupg dpkg-dev"),
     package("openssl", r"openssl", "openssl"),

@@ -6,6 +6,9 @@ Each line of calls.txt, crm_calls.txt and release_calls.txt is run on fresh file
 checkout. If the exit status, the CIB or the standard output differs, the line is also run with the installed Pacemaker or
 crmsh (the "original"). A result that now matches the original is a correction. Any other difference needs a reason in
 release_differs.txt. Additional elements, keys and lines in the output do not count as differences.
+
+The playbook and the containers' declarations of each earlier release are compared too, which needs root and ansible-core.
+Their names begin with "playbook" and "container".
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
+from tests.live.releases import compare_declarations
 from tests.live.rigs import earlier_release
 from tests.texts.ask_calls import HERE, calls
 from tests.texts.type_lines import FOLDER, Answer
@@ -151,7 +155,7 @@ def _holds_json(old: object, new: object) -> bool:
 
 
 def main(pattern: str = "") -> int:
-    """Print the differences without a listed reason, among the command lines that match `pattern`."""
+    """Print the differences without a listed reason, among the command lines and declarations that match `pattern`."""
     typed = [line for line in lines() if re.search(pattern, line)]
     with tempfile.TemporaryDirectory() as folder:
         found = [each for each in differences(typed, Path(folder)) if each.aspects()]
@@ -160,7 +164,13 @@ def main(pattern: str = "") -> int:
         f"{len(typed)} lines: {len(found)} differ from the release and from the original, {len(unexplained)} without a reason"
     )
     print(*unexplained, summary, sep="\n")
-    return bool(unexplained)
+
+    lost_by_name = {
+        name: compare_declarations.lost_facts(name) for name in compare_declarations.plays() if re.search(pattern, name)
+    }
+    for name, facts in lost_by_name.items():
+        print(f"{name}: {len(facts)} facts are lost", *facts, sep="\n    ")
+    return bool(unexplained) or any(lost_by_name.values())
 
 
 if __name__ == "__main__":

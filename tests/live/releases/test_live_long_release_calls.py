@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from standfast.lab.lab_network import is_possible
+from tests.live.releases import compare_declarations
 from tests.texts import compare_release
 from tests.texts.type_lines import Answer
 
@@ -23,6 +25,15 @@ def test_command_output_has_no_unexplained_differences_from_the_last_release(tmp
     assert not unexplained, "\n".join(unexplained)
     assert not [each.line for each in found if "traceback" in each.aspects()], "no reason excuses a traceback"
     assert reasons.keys() <= {each.line for each in found}, "these answer as the release again"
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.skipif(not is_possible(), reason="network namespaces need root")
+@pytest.mark.parametrize("name", compare_declarations.plays())
+def test_declaration_of_an_earlier_release_yields_what_it_did(name: str) -> None:
+    if name.startswith("playbook") and not shutil.which("ansible-playbook"):
+        pytest.skip("ansible-playbook is not installed")
+    assert compare_declarations.lost_facts(name) == []
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,11 @@ SEVENTH = "83955df5"
 """The commit of release 0.7.0."""
 FIFTH_REVISED = "31fed39c"
 """A build after 0.5.0 that counts as a release too. It reports itself as 0.6.0.dev0."""
+SIXTH_REVISED, SEVENTH_REVISED = "e956a59f", "6bc6a5ce"
+"""Builds after 0.6.0 and 0.7.0 that count as releases too."""
+
+WITH_ANSIBLE_ROLE = (FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED, SEVENTH, SEVENTH_REVISED)
+WITH_CONTAINER = (SEVENTH, SEVENTH_REVISED)
 
 ROLLING_UPGRADE_LEVELS = {SIXTH: 5, SEVENTH: 6}
 """The protocol level of each release from which a rolling upgrade must work."""
