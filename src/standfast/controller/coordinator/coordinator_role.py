@@ -385,8 +385,7 @@ class CoordinatorRole:
             self._feed_back_to_planning_loop(self.fencing.execute_action(action, start.key))
             return
         # `handover` lets a failover IP start without ARP probes, because its stop on another node is confirmed.
-        # Do not skip the probes while a host that recently dropped out may still hold the address.
-        handover = start.handover and self._out.now.us >= self.holds.lost_hosts.until_us
+        handover = start.handover and not self.holds.lost_hosts.may_lost_host_hold_addresses(self._replica.cib.root)
         try:
             router = self._managers.present_node_id_by_name(action.router_node)
             is_restart = keeper_policy.is_stop_part_of_ip_restart(action, self._coordinator.plan)
@@ -419,9 +418,8 @@ class CoordinatorRole:
         """
         if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.unannounced_members:
             return 0
-        if self._out.now.us < self.holds.lost_hosts.until_us or self._managers.address_gate.may_hold_starts(
-            self._replica.cib.root
-        ):
+        root = self._replica.cib.root
+        if self.holds.lost_hosts.may_lost_host_hold_addresses(root) or self._managers.address_gate.may_hold_starts(root):
             return 0
         start = self._coordinator.find_start_waiting_only_for(stop)
         if start is None or start.node == stop.node or not start.uses_builtin_ipaddr2:

@@ -83,6 +83,11 @@ class StartDelayAfterHostLoss:
         present = self._managers.present_node_ids
         return all(node in present or self._is_known_to_be_down(root, node) for node, _ in cib_queries.configured_nodes(root))
 
+    def may_lost_host_hold_addresses(self, root: Element) -> bool:
+        """Return True if a missing host may still have a failover IP, because it is stopping or needs no quorum."""
+        keeps_addresses = self._managers.settings.keeps_resources_without_quorum and not self.is_no_host_lost(root)
+        return keeps_addresses or self._out.now.us < self.until_us
+
     def _missing_names(self, root: Element) -> str:
         names = dict(cib_queries.configured_nodes(root))
         return ", ".join(names[node] for node in self._missing_nodes(root) if not self._is_known_to_be_down(root, node))
