@@ -17,6 +17,7 @@ from tests.sim.runs.run_plan import read
 
 PAIR = "nodes=2 two_node=yes addresses=1 clients=1"
 CONTAINERS_ON_RENTED_SERVERS = "nodes=2 witness=yes setup=container addresses=1 clients=0 resources=vip+db parts=routing-provider"
+ROUTED_PAIR = "nodes=2 two_node=yes setup=container addresses=1 clients=0 resources=vip+app parts=routing-provider"
 SLOW_MOVE = f"{PAIR} resources=vip+app; at 0s slow app start 8000; at 14s standby 2 1 on; safety 26s"
 DAYS = {
     "slow start after a move": SLOW_MOVE,
@@ -50,6 +51,7 @@ DAYS = {
         ; at 10s power 1 until 16s start 1; at 10200ms provider down until 20s provider works; safety 26s""",
     "lost carrier beside an address on lo": f"""{CONTAINERS_ON_RENTED_SERVERS}
         ; at 10s carrier 1 off until 14600ms carrier 1 on; safety 17s""",
+    "unplugged holder of a routed address": f"{ROUTED_PAIR}; at 10s carrier 1 off until 20s carrier 1 on; safety 23s",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -268,6 +268,7 @@ class PlacementReconstructor:
     def __init__(self, entries: Sequence[Entry]) -> None:
         self._losses: dict[tuple[str, str], list[int]] = {}  # The times at which one node lost contact with another.
         self._ends: dict[tuple[str, str], list[Entry]] = {}  # The entries in which a node released a resource.
+        self._dark_ends: dict[tuple[str, str], list[Entry]] = {}  # The entries in which an address has outlasted a dark link.
         self._quorum_losses = QuorumLosses(entries)
         self._stops: dict[str, list[int]] = {}  # The times at which a node's manager ended.
         self._starts: dict[str, list[int]] = {}  # The times at which a node's manager started.
@@ -281,6 +282,8 @@ class PlacementReconstructor:
             elif entry.kind == "view":
                 for lost in entry.node_names("left"):
                     self._losses.setdefault((entry.node, lost), []).append(entry.at_us)
+            elif entry.kind == "served" and entry.facts.get("cause") == DARK and _has_measured_outage(entry.facts):
+                self._dark_ends.setdefault((entry.node, entry.facts["resource"]), []).append(entry)
             elif shows_resource_stopped(entry):
                 self._ends.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry)
         self._merged_us = -SIMULTANEOUS_EVENTS_GAP_US_MAX
@@ -493,6 +496,9 @@ class PlacementReconstructor:
         at_us = takeover.started_us
         if self._first_end_near(source, takeover, at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX) is not None:
             return False
+        dark_ends = self._dark_ends.get((source, takeover.facts["resource"]), ())
+        if any(0 <= end.at_us - at_us <= end.facts["unserved_ms"] * US_PER_MS for end in dark_ends):
+            return False  # A routed address stays up without a carrier, but serves nobody.
         if _is_any_time_near(self._losses.get((source, takeover.node), ()), at_us):
             return True
         # A takeover can come long after the split, such as after a wait for a route. The source must have run all that time.
