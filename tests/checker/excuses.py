@@ -489,17 +489,30 @@ def route_on_a_dead_host(facts: Facts, claim: Claim) -> Times:
     return _unfenced(facts, claim, between((alone & facts.doubled(claim.role)).begins, alone.ends)) - known_off
 
 
-@excuses(Harm.CONTESTED_ROUTE)
-def unheard_boot(facts: Facts, claim: Claim) -> Times:
-    """Return the node's first move of the route after a peer, which went down beside it, has booted without hearing it."""
+def _taken_back_once(facts: Facts, claim: Claim, absences: Callable[[str], Times]) -> Times:
+    """Return the node's first move of the route after a peer, which went away beside it, has returned without hearing it."""
     (node,), found = claim.nodes, []
     moves = facts.times(Seen.ROUTE, node=node, subject=claim.role.resource)
     for peer in (each for each in facts.workers if each != node):
         met = facts.engines.together(node, peer)
-        unmet = between(facts.reboots(peer).touching(met.extended(INSTANT_S)).ends, met.begins)
+        unmet = between(absences(peer).touching(met.extended(INSTANT_S)).ends, met.begins)
         for begin_s, end_s in unmet:
             found += (instants(moves.begins) & facts.doubled(claim.role) & Times([(begin_s, end_s)])).begins[:1]
-    return instants(found) if facts.configuration.serves_after_lone_boot else NEVER
+    return instants(found)
+
+
+@excuses(Harm.CONTESTED_ROUTE)
+def unheard_boot(facts: Facts, claim: Claim) -> Times:
+    return _taken_back_once(facts, claim, facts.reboots) if facts.configuration.serves_after_lone_boot else NEVER
+
+
+@excuses(Harm.CONTESTED_ROUTE)
+def resumed_holder(facts: Facts, claim: Claim) -> Times:
+    def pauses(peer: str) -> Times:
+        paused = facts.times(Fault.FROZEN, node=peer) | facts.times(Fault.HUNG, node=peer, subject="keeper")
+        return paused.touching(facts.active(claim.role, peer)).touching(facts.outlasting(paused))
+
+    return _taken_back_once(facts, claim, pauses)
 
 
 @excuses(*LATE, *WRONG_ROUTE)
