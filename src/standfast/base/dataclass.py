@@ -1,8 +1,8 @@
-"""A `dataclass` decorator that defines classes three times as fast as the standard one.
+"""A `dataclass` decorator that defines classes faster than the standard one, and in half the memory.
 
 Every command defines dozens of dataclasses at startup. Up to Python 3.12, the standard library compiles each method of each
-class separately, six for a frozen class. That took a quarter of the run time of `crm_simulate`. This decorator compiles only
-`__init__` immediately, and the comparison and hash methods on first use. A frozen class sets its slots through their
+class separately, six for a frozen class. That took a quarter of the run time of `crm_simulate`. A manager defines 800 classes,
+and never uses most of them. So this decorator compiles each method on first use. A frozen class sets its slots through their
 descriptors, which is three times as fast as `object.__setattr__`.
 
 The result is a standard dataclass for `fields`, `replace`, `asdict`, `match`, msgspec and the type checker. Classes without
@@ -30,10 +30,29 @@ else:
         return lambda cls: _build_class(cls, frozen=frozen, eq=eq, order=order)
 
 
-Field = dataclasses.Field[Any]
 Method = Callable[..., Any]
 _NO_ARGUMENT = object()
-_ORDERING_OPERATORS = {"__lt__": "<", "__le__": "<=", "__gt__": ">", "__ge__": ">="}
+_COMPARISON_OPERATORS = {"__eq__": "==", "__lt__": "<", "__le__": "<=", "__gt__": ">", "__ge__": ">="}
+
+
+class _LazyMethod:
+    """A descriptor that compiles a method of a class when it is first looked up, and puts the method in its own place."""
+
+    __slots__ = ("_cls", "_name")
+
+    def __init__(self, cls: type, name: str) -> None:
+        self._cls = cls
+        self._name = name
+
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
+        if self._name == "__init__":
+            method = _compile_init(self._cls)
+        elif self._name == "__hash__":
+            method = _compile_hash(self._cls)
+        else:
+            method = _compile_comparison(self._cls, self._name)
+        setattr(self._cls, self._name, method)
+        return method.__get__(instance, owner)
 
 
 def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
@@ -41,16 +60,13 @@ def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
     # For a class without a docstring, `dataclasses.dataclass` would build one with `inspect.signature`, which is slow.
     cls.__doc__ = cls.__doc__ or cls.__name__
     cls = dataclasses.dataclass(init=False, repr=False, eq=False, slots=True)(cls)
-    fields = dataclasses.fields(cls)
-    compared = "".join(f"{{0}}.{field.name}, " for field in fields if field.compare)
-    methods: dict[str, Method | None] = {"__init__": _compile_init(cls, fields, frozen=frozen), "__repr__": _make_repr(fields)}
+    if "__weakref__" in vars(cls):
+        del cls.__weakref__  # type: ignore[attr-defined]  # Before Python 3.11.4, it keeps the replaced class alive (gh-102069).
+    methods: dict[str, object] = {"__init__": _LazyMethod(cls, "__init__"), "__repr__": _repr}
     if eq:
-        methods |= {
-            "__eq__": _make_lazy_comparison_method(cls, "__eq__", "==", compared),
-            "__hash__": _make_lazy_hash_method(cls, compared) if frozen else None,
-        }
+        methods |= {"__eq__": _LazyMethod(cls, "__eq__"), "__hash__": _LazyMethod(cls, "__hash__") if frozen else None}
     if order:
-        methods |= {name: _make_lazy_comparison_method(cls, name, sign, compared) for name, sign in _ORDERING_OPERATORS.items()}
+        methods |= {name: _LazyMethod(cls, name) for name in _COMPARISON_OPERATORS if name != "__eq__"}
     if frozen:
         methods |= _FROZEN
     for name, method in methods.items():
@@ -59,8 +75,10 @@ def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
     return cls
 
 
-def _compile_init(cls: type, fields: tuple[Field, ...], *, frozen: bool) -> Method:
+def _compile_init(cls: type) -> Method:
     """Compile `__init__` with the globals of the class's module, so that its annotations can be resolved."""
+    fields = dataclasses.fields(cls)
+    is_frozen = vars(cls).get("__setattr__") is _refuse_frozen_assignment
     names: dict[str, Any] = {"_nobody": _NO_ARGUMENT}
     arguments, lines = ["self"], []
     for field in fields:
@@ -80,8 +98,9 @@ def _compile_init(cls: type, fields: tuple[Field, ...], *, frozen: bool) -> Meth
             continue
         if field.init:
             arguments.append(argument)
-        names[f"_set_{name}"] = getattr(cls, name).__set__
-        lines.append(f"_set_{name}(self, {value})" if frozen else f"self.{name} = {value}")
+        if is_frozen:
+            names[f"_set_{name}"] = getattr(cls, name).__set__
+        lines.append(f"_set_{name}(self, {value})" if is_frozen else f"self.{name} = {value}")
 
     if hasattr(cls, "__post_init__"):
         lines.append("self.__post_init__()")
@@ -101,39 +120,29 @@ def _compile_method(cls: type, name: str, arguments: list[str], lines: list[str]
     return method
 
 
-def _make_lazy_comparison_method(cls: type, name: str, operator: str, fields_template: str) -> Method:
-    """Return a comparison method that compiles itself on first use. It compares objects of the same class field by field."""
-
-    def first(self: object, other: object) -> Any:
-        lines = [
-            "if other.__class__ is self.__class__:",
-            f" return ({fields_template.format('self')}) {operator} ({fields_template.format('other')})",
-            "return NotImplemented",
-        ]
-        method = _compile_method(cls, name, ["self", "other"], lines, {})
-        setattr(cls, name, method)
-        return method(self, other)
-
-    return first
+def _compile_comparison(cls: type, name: str) -> Method:
+    """Compile a method such as `__eq__`, which compares objects of the same class field by field."""
+    lines = [
+        "if other.__class__ is self.__class__:",
+        f" return {_compared_fields_text(cls, 'self')} {_COMPARISON_OPERATORS[name]} {_compared_fields_text(cls, 'other')}",
+        "return NotImplemented",
+    ]
+    return _compile_method(cls, name, ["self", "other"], lines, {})
 
 
-def _make_lazy_hash_method(cls: type, fields_template: str) -> Method:
-    def first(self: object) -> int:
-        method = _compile_method(cls, "__hash__", ["self"], [f"return hash(({fields_template.format('self')}))"], {})
-        type.__setattr__(cls, "__hash__", method)
-        return int(method(self))
-
-    return first
+def _compile_hash(cls: type) -> Method:
+    return _compile_method(cls, "__hash__", ["self"], [f"return hash({_compared_fields_text(cls, 'self')})"], {})
 
 
-def _make_repr(fields: tuple[Field, ...]) -> Method:
-    names = [field.name for field in fields if field.repr]
+def _compared_fields_text(cls: type, variable: str) -> str:
+    """Return the source of a tuple with the compared fields of the object in `variable`."""
+    return "(" + "".join(f"{variable}.{field.name}, " for field in dataclasses.fields(cls) if field.compare) + ")"
 
-    @recursive_repr()
-    def method(self: object) -> str:
-        return f"{type(self).__qualname__}({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
 
-    return method
+@recursive_repr()
+def _repr(self: Any) -> str:
+    shown = (f"{field.name}={getattr(self, field.name)!r}" for field in dataclasses.fields(self) if field.repr)
+    return f"{type(self).__qualname__}({', '.join(shown)})"
 
 
 def _refuse_frozen_assignment(self: object, name: str, *_: object) -> None:
