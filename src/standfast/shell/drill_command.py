@@ -35,6 +35,7 @@ from standfast.client.readiness_requests import ReadinessRequester
 from standfast.compat.status_text_resources import all_primitives
 from standfast.compat.xml_text import build_attribute_update_xml, permanent_attribute_location
 from standfast.crm_language.configuration import Configuration, outermost_container
+from standfast.diagnosis import drill_schedule as schedule
 from standfast.diagnosis import failover_drill as drills
 from standfast.diagnosis.evidence import REACHED_ATTRIBUTE_PREFIX, TakeoverEvidence, doubt_text
 from standfast.diagnosis.failover_drill import (
@@ -159,7 +160,7 @@ def _reasons_to_refuse_drill(session: CommandContext, snapshot: ClusterSnapshot)
     found = [each.as_one_line() for each in wrong if each.code != DRILL_FAILED_CODE]
     found += [report.as_one_line() for report in reports if report.severity is Severity.ERROR]
     found += [f"{node.name} has only just come back" for node in snapshot.situation.nodes if node.calm_from_s]
-    if any(end_s > snapshot.question.now_s for end_s in drills.drill_constraint_expiries(snapshot.question.root).values()):
+    if any(end_s > snapshot.question.now_s for end_s in schedule.drill_constraint_expiries(snapshot.question.root).values()):
         found.append("another drill is in progress")
     if not snapshot.is_at_rest:
         found.append("the cluster is still starting or stopping something")
@@ -201,7 +202,7 @@ def _show_plan(session: CommandContext, services: Sequence[str], *, is_json: boo
     seen, _ = _poll_cluster(session, 1.0)
     obstacles = _reasons_to_refuse_drill(session, seen)
     trips, left_out = ([], {}) if obstacles else drills.plan_service_round_trips(seen.question, seen.situation, services)
-    weekly = drills.weekly_drill_schedule(seen.question.root)
+    weekly = schedule.weekly_drill_schedule(seen.question.root)
     if is_json:
         plain = [trip._asdict() for trip in trips]
         session.write_json({"obstacles": obstacles, "trips": plain, "left_out": left_out, "weekly": weekly or None})
@@ -589,26 +590,29 @@ def _show_report(session: CommandContext, report: DrillReport, *, is_json: bool)
 def _schedule_weekly_drill(session: CommandContext, time_text: str, services: Sequence[str], probes: Sequence[str]) -> bool:
     weekly = {}
     if time_text != "never":
-        weekly = {drills.AT: time_text, drills.NEXT: drills.next_weekly_occurrence(time_text, int(session.now_s()))}
-        weekly |= {drills.SERVICES: ",".join(services), drills.PROBES: ",".join(probes)}
+        weekly = {
+            schedule.AT: time_text,
+            schedule.NEXT: schedule.next_weekly_occurrence(time_text, int(session.now_s())),
+        }
+        weekly |= {schedule.SERVICES: ",".join(services), schedule.PROBES: ",".join(probes)}
     is_done = session.change(lambda configuration: _store_weekly_schedule(configuration, weekly))
     session.output.write(_describe_weekly_schedule(weekly) if weekly else "There is no weekly drill.")
     return is_done
 
 
 def _describe_weekly_schedule(weekly: Mapping[str, str]) -> str:
-    then = weekly.get(drills.NEXT, "").replace("T", " ")
-    return f"A drill of {weekly.get(drills.SERVICES) or 'all services'} runs every {weekly[drills.AT]}, next on {then}."
+    then = weekly.get(schedule.NEXT, "").replace("T", " ")
+    return f"A drill of {weekly.get(schedule.SERVICES) or 'all services'} runs every {weekly[schedule.AT]}, next on {then}."
 
 
 def _store_weekly_schedule(configuration: Configuration, weekly: Mapping[str, str]) -> None:
     section = configuration.section("crm_config")
-    section[:] = [each for each in section if each.get("id") != drills.WEEKLY_DRILL_PROPERTY_SET_ID]
+    section[:] = [each for each in section if each.get("id") != schedule.WEEKLY_DRILL_PROPERTY_SET_ID]
     if weekly:
-        pairs = etree.SubElement(section, "cluster_property_set", id=drills.WEEKLY_DRILL_PROPERTY_SET_ID)
+        pairs = etree.SubElement(section, "cluster_property_set", id=schedule.WEEKLY_DRILL_PROPERTY_SET_ID)
         for name, value in weekly.items():
             if value:
-                etree.SubElement(pairs, "nvpair", id=f"{drills.WEEKLY_DRILL_PROPERTY_SET_ID}-{name}", name=name, value=value)
+                etree.SubElement(pairs, "nvpair", id=f"{schedule.WEEKLY_DRILL_PROPERTY_SET_ID}-{name}", name=name, value=value)
 
 
 def _clean_up_crashed_drill(
@@ -635,33 +639,38 @@ def _run_weekly_drill_if_due(session: CommandContext) -> bool:
     """
     root, now_s = session.cluster.cib(), int(session.now_s())
     report = _new_drill_report(session, session.cluster.status())
-    if run_out := tuple(name for name, end_s in drills.drill_constraint_expiries(root).items() if end_s <= now_s):
+    if run_out := tuple(name for name, end_s in schedule.drill_constraint_expiries(root).items() if end_s <= now_s):
         _clean_up_crashed_drill(session, root, run_out, report)
         return True
 
-    weekly = drills.weekly_drill_schedule(root)
-    due_s = drills.next_weekly_drill_time_s(weekly)
+    weekly = schedule.weekly_drill_schedule(root)
+    due_s = schedule.next_weekly_drill_time_s(weekly)
     if not weekly or (due_s is not None and due_s > now_s):
         return True
-    path = f"/cib/configuration/crm_config/cluster_property_set[@id='{drills.WEEKLY_DRILL_PROPERTY_SET_ID}']"
-    pairs = etree.Element("cluster_property_set", id=drills.WEEKLY_DRILL_PROPERTY_SET_ID)
+    path = f"/cib/configuration/crm_config/cluster_property_set[@id='{schedule.WEEKLY_DRILL_PROPERTY_SET_ID}']"
+    pairs = etree.Element("cluster_property_set", id=schedule.WEEKLY_DRILL_PROPERTY_SET_ID)
     name = next(
-        iter(root.xpath(f"{path}/nvpair[@name='{drills.NEXT}']/@id")), f"{drills.WEEKLY_DRILL_PROPERTY_SET_ID}-{drills.NEXT}"
+        iter(root.xpath(f"{path}/nvpair[@name='{schedule.NEXT}']/@id")),
+        f"{schedule.WEEKLY_DRILL_PROPERTY_SET_ID}-{schedule.NEXT}",
     )
     etree.SubElement(
-        pairs, "nvpair", id=str(name), name=drills.NEXT, value=drills.next_weekly_occurrence(weekly[drills.AT], now_s)
+        pairs,
+        "nvpair",
+        id=str(name),
+        name=schedule.NEXT,
+        value=schedule.next_weekly_occurrence(weekly[schedule.AT], now_s),
     )
     session.cluster.apply([{"kind": "modify", "scope": "crm_config", "xml": etree.tostring(pairs).decode()}], _cib_version(root))
     if due_s is None:
         return True
-    if now_s - due_s > drills.WEEKLY_DRILL_START_DELAY_S_MAX:
+    if now_s - due_s > schedule.WEEKLY_DRILL_START_DELAY_S_MAX:
         _complete_and_record_report(
             session, report, DrillFinished(REFUSED, f"it was due {format_duration(1000 * (now_s - due_s))} ago", {})
         )
         return True
     try:
-        services = _top_level_resource_ids(session, list(filter(None, weekly.get(drills.SERVICES, "").split(","))))
-        _run_drill(session, services, _parse_probe_targets(weekly.get(drills.PROBES, "")), asks=False)
+        services = _top_level_resource_ids(session, list(filter(None, weekly.get(schedule.SERVICES, "").split(","))))
+        _run_drill(session, services, _parse_probe_targets(weekly.get(schedule.PROBES, "")), asks=False)
     except Refused as refused:
         _complete_and_record_report(session, report, DrillFinished(REFUSED, refused.reports[0].as_one_line(), {}))
     return True

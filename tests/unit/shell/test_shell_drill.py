@@ -14,6 +14,7 @@ from lxml import etree
 from standfast.api.status_json import cluster_state_to_json
 from standfast.base.report import Refused
 from standfast.crm_language.move_constraints import MoveOrBanRequest
+from standfast.diagnosis import drill_schedule
 from standfast.diagnosis import failover_drill as drills
 from standfast.diagnosis.evidence import TakeoverEvidence
 from standfast.diagnosis.explain import suggested_changes
@@ -145,7 +146,7 @@ class World:
     def end(self) -> DrillFinished:
         while (done := self.look()) is None:
             assert self.now_s < 600
-        assert not [name for name in drills.drill_constraint_expiries(self.root) if "-abc-" in name]
+        assert not [name for name in drill_schedule.drill_constraint_expiries(self.root) if "-abc-" in name]
         self.settle()
         return done
 
@@ -331,9 +332,12 @@ def test_location_constraint_left_by_a_crashed_drill_expires_and_is_then_cleaned
     assert world.drill.step(world.now_s + 31, ManagerRequestFailed("no manager")) == (
         DrillFinished("ended", "no manager", {"ip": TWO}),
     )
-    (end_s,) = drills.drill_constraint_expiries(world.root).values()
+    (end_s,) = drill_schedule.drill_constraint_expiries(world.root).values()
     assert end_s - NOW_S < 300
-    assert (drills.is_drill_or_cleanup_due(world.root, end_s - 1), drills.is_drill_or_cleanup_due(world.root, end_s)) == (
+    assert (
+        drill_schedule.is_drill_or_cleanup_due(world.root, end_s - 1),
+        drill_schedule.is_drill_or_cleanup_due(world.root, end_s),
+    ) == (
         False,
         True,
     )
@@ -352,41 +356,43 @@ def test_location_constraint_left_by_a_crashed_drill_expires_and_is_then_cleaned
 )
 def test_weekly_drill_time_resolves_to_the_next_matching_local_time(now: str, then: str) -> None:
     assert (
-        drills.next_weekly_occurrence("Sun 04:00", int(datetime.fromisoformat(now).timestamp()), ZoneInfo("Europe/Berlin"))
+        drill_schedule.next_weekly_occurrence(
+            "Sun 04:00", int(datetime.fromisoformat(now).timestamp()), ZoneInfo("Europe/Berlin")
+        )
         == then
     )
     assert (
-        drills.next_weekly_drill_time_s({"drill-at": "sunday 4:00", "drill-next": then})
+        drill_schedule.next_weekly_drill_time_s({"drill-at": "sunday 4:00", "drill-next": then})
         == datetime.fromisoformat(then).timestamp()
     )
-    assert drills.next_weekly_drill_time_s({"drill-at": "Mon 04:00", "drill-next": then}) is None
+    assert drill_schedule.next_weekly_drill_time_s({"drill-at": "Mon 04:00", "drill-next": then}) is None
 
 
 @pytest.mark.parametrize("at", ["", "Sun", "04:00", "Sun 24:00", "Sunny 04:00", "S 04:00"])
 def test_invalid_weekly_drill_time_is_refused(at: str) -> None:
     with pytest.raises(Refused):
-        drills.next_weekly_occurrence(at, NOW_S)
+        drill_schedule.next_weekly_occurrence(at, NOW_S)
 
 
 def test_weekly_drill_that_is_hours_overdue_is_skipped_until_next_week() -> None:
     shell = Shell()
     shell.manager.verb_history_add = lambda _request: {}  # type: ignore[attr-defined]
     assert shell.run("drill", "--at", "Sun 04:00")[1].startswith("A drill of all services runs every Sun 04:00, next on ")
-    due_s = drills.next_weekly_drill_time_s(drills.weekly_drill_schedule(shell.manager.tree()))
+    due_s = drill_schedule.next_weekly_drill_time_s(drill_schedule.weekly_drill_schedule(shell.manager.tree()))
     assert due_s is not None
     assert (
-        drills.is_drill_or_cleanup_due(shell.manager.tree(), due_s - 1),
-        drills.is_drill_or_cleanup_due(shell.manager.tree(), due_s),
+        drill_schedule.is_drill_or_cleanup_due(shell.manager.tree(), due_s - 1),
+        drill_schedule.is_drill_or_cleanup_due(shell.manager.tree(), due_s),
     ) == (False, True)
 
     shell.session.now_s = lambda: due_s + 7200
     assert [shell.run("drill", "--due")[0] for _ in range(2)] == [True, True]
     (entry,) = (request["facts"] for request in shell.manager.requests if request["verb"] == "history.add")
     assert (entry["result"], entry["reason"]) == ("refused", "it was due 2 h 0 min ago")
-    assert not drills.is_drill_or_cleanup_due(shell.manager.tree(), due_s + 6 * 86_400)
+    assert not drill_schedule.is_drill_or_cleanup_due(shell.manager.tree(), due_s + 6 * 86_400)
 
     assert shell.run("drill", "--at", "never")[1] == "There is no weekly drill.\n"
-    assert drills.weekly_drill_schedule(shell.manager.tree()) == {}
+    assert drill_schedule.weekly_drill_schedule(shell.manager.tree()) == {}
 
 
 @pytest.mark.parametrize(

@@ -37,7 +37,7 @@ from standfast.controller import node_effects as fx
 from standfast.controller.node import node_commands
 from standfast.controller.observers.observer_effects import ManagerStarted
 from standfast.controller.requests.pending_answers import Requester
-from standfast.diagnosis.failover_drill import is_drill_or_cleanup_due
+from standfast.diagnosis.drill_schedule import is_drill_or_cleanup_due
 from standfast.engine.engine_contract import Alive, ClientEvent, EngineReportLogged, LeaveCluster, MembershipConfirmed
 from standfast.engine.engine_effects import MembershipSummaryTracker
 from standfast.engine.engine_protocols import ConfirmedMembership
