@@ -31,6 +31,8 @@ from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 
 READINESS_COMMAND = (sys.executable, "-m", "standfast.runtime.readiness.run_tests")
 LOGIN_COMMAND = (sys.executable, "-m", "standfast.runtime.readiness.request_logins")
+TESTS_WAIT_FOR_VERDICT_S_MAX = 10.0
+"""How long routine readiness tests wait for a running verdict. Both follow each change, and together they need 50 MiB."""
 
 
 def read_clocks() -> Now:
@@ -75,6 +77,8 @@ class ObserverRunner:
             )
         }
         self._timer: asyncio.TimerHandle | None = None
+        self._waiting_tests: tuple[bytes, asyncio.TimerHandle] | None = None
+        """The input of the readiness tests that wait for the verdict, and the timer that ends their wait."""
         self._is_stopped = False
 
     def feed(self, *events: fx.ObserverEvent) -> None:
@@ -134,15 +138,28 @@ class ObserverRunner:
             case fx.RunReadinessTests():
                 settings = _readiness_settings(self._node.settings, self._run_dir, self._state_dir)
                 settings = msgspec.structs.replace(settings, **msgspec.structs.asdict(effect))
-                self._jobs[fx.Job.READINESS].start(msgspec.json.encode(settings))
+                timer = asyncio.get_running_loop().call_later(TESTS_WAIT_FOR_VERDICT_S_MAX, self._start_waiting_tests)
+                self._waiting_tests = msgspec.json.encode(settings), timer
+                if effect.requests or not self._jobs[fx.Job.VERDICT].is_running:
+                    self._start_waiting_tests()
             case fx.RequestFenceLogins():
                 self._jobs[fx.Job.FENCE_LOGINS].start(str(self._run_dir).encode())
             case fx.CancelJob(job):
+                self._start_waiting_tests()  # Even a cancelled run must report its end.
                 self._jobs[job].cancel()
             case fx.RaiseJobPriority(job):
+                self._start_waiting_tests()
                 self._jobs[job].raise_priority()
 
+    def _start_waiting_tests(self) -> None:
+        if self._waiting_tests is not None:
+            (stdin, timer), self._waiting_tests = self._waiting_tests, None
+            timer.cancel()
+            self._jobs[fx.Job.READINESS].start(stdin)
+
     def _on_job_ended(self, job: fx.Job, result: JobResult) -> None:
+        if job is fx.Job.VERDICT:
+            self._start_waiting_tests()
         ended = fx.JobEnded(job, result.line, result.exit_code, result.used_s, result.is_cancelled)
         asyncio.get_running_loop().call_soon(self.feed, ended)
 
