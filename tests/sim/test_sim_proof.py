@@ -25,7 +25,7 @@ from standfast.sim.cluster.cluster_world import WALL_CLOCK_START_S
 from standfast.sim.rehearsal_faults import Fault, FaultSimulation
 from standfast.sim.rehearsal_world import simulate_partitions
 from standfast.sim.rehearsed_cluster import build_rehearsed_cluster
-from standfast.startup.main import quorum_settings
+from standfast.startup.quorum_section import quorum_settings
 from standfast.tools.rehearse import _parse_crm_text
 from tests.sim.readiness_rig import NAMES, UNFENCED, cluster, with_reports
 

@@ -17,7 +17,7 @@ from standfast.sim.cluster.simulated_kernel import ADDRESS
 from standfast.sim.rehearsal_world import simulate_partitions
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
-from standfast.startup.main import quorum_settings
+from standfast.startup.quorum_section import quorum_settings
 from tests.checker.trace import Seen
 from tests.sim.runs.written_day import trace_without_findings
 from tests.unit.config.witness_conf import conf_with_witness

@@ -24,7 +24,12 @@ SOURCE = Path(__file__).parents[2] / "src" / "standfast"
 IO_ROOMS = ("runtime", "client", "host", "cli", "tools", "shell", "lab")
 IO_FILES = (
     "version.py",
+    "startup/engine.py",
+    "startup/keeper.py",
     "startup/main.py",
+    "startup/manager.py",
+    "startup/manager_helpers.py",
+    "startup/node_files.py",
     "startup/remote.py",
     "web/live_view.py",
     "web/crm_commands.py",

@@ -199,7 +199,7 @@ FOLLOWERS = {
 
 
 def test_config_keys_documented_as_ignored_are_not_read_by_the_daemons() -> None:
-    readers = [SOURCE / "startup/main.py", *(SOURCE / "engine").rglob("*.py"), *(SOURCE / "runtime").rglob("*.py")]
+    readers = [path for package in ("startup", "engine", "runtime") for path in (SOURCE / package).rglob("*.py")]
     text = "".join(path.read_text() for path in readers)
     assert {
         path for path in FOLLOWERS if SECTIONS[path.rpartition(".")[0]][path.rpartition(".")[2]].use is not KeySupportLevel.IDLE

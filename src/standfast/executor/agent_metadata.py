@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
-
-from lxml import etree
+from typing import TYPE_CHECKING
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
+
+if TYPE_CHECKING:
+    from lxml import etree
 
 XML_BYTES_MAX = 1024 * 1024
 """The maximum size of an agent's meta-data. The largest in Debian's resource-agents is under 64 KiB."""
@@ -135,6 +137,8 @@ class AgentMetadata:
 
 def parse(xml: bytes) -> AgentMetadata:
     """Parse the output of an agent's meta-data action. Raise Malformed, and no other exception, if it is invalid."""
+    from lxml import etree  # Imported late, because the agents' helper process needs this module without XML.
+
     if len(xml) > XML_BYTES_MAX:
         raise Malformed("meta-data", f"{len(xml)} bytes, more than {XML_BYTES_MAX}")
     parser = etree.XMLParser(resolve_entities=False, no_network=True, load_dtd=False, huge_tree=False, remove_comments=True)

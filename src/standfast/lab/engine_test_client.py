@@ -35,7 +35,8 @@ from standfast.engine.engine_contract import (
 from standfast.engine.engine_protocols import encode_event
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
 from standfast.runtime.node_start import load_startup_config
-from standfast.startup.main import connect_to_cluster_layer, parse_daemon_arguments
+from standfast.startup.main import parse_daemon_arguments
+from standfast.startup.manager import connect_to_cluster_layer
 
 _FILL_MESSAGE_HEADER = struct.Struct("!4sQQ")
 _FILL_MESSAGE_MARKER = b"fill"

@@ -31,11 +31,11 @@ from standfast.config.nodelist import (
 )
 from standfast.host.host_interfaces import has_route, host_interfaces, is_local_address, local_link_problems
 from standfast.runtime import local_host
-from standfast.runtime.engine.own_address_conflicts import find_conflicting_engine
 from standfast.runtime.journal_file import make_folder
 from standfast.runtime.local_host import notify_systemd_ready
 from standfast.runtime.logs import SubsystemLogger
 
+HOST_STATE_DIR = Path("/var/lib/standfast")
 ADDRESS_RETRY_INTERVAL_S = 0.5
 _TRANSIENT_ERROR_CODES = (HOST_LACKS_ADDRESS_REPORT_CODE, f"config.{UNRESOLVED_HOST_NAME_REPORT_CODE}")
 T = TypeVar("T")
@@ -134,6 +134,12 @@ def broken_link_warnings(startup: StartupConfig) -> tuple[Report, ...]:
     return () if works else local_link_problems(startup.config)
 
 
+def lock_memory_and_raise_priority(process: str, startup: StartupConfig) -> tuple[Report, ...]:
+    """Give this process the priority that corosync.conf asks for. Return a report for each step that was denied."""
+    system = startup.config.system
+    return local_host.lock_memory_and_raise_priority(process, real_time=system.sched_rr, may_leave_cgroup=system.may_leave_cgroup)
+
+
 def _has_usable_address(node: NodeConfig) -> bool:
     """Return True if this host has at least one of the node's addresses, and none of them is an unresolved host name.
 
@@ -159,6 +165,9 @@ def _require_no_address_conflict(node: NodeConfig) -> None:
 
     Both hosts would otherwise act as the same node. The error has the code HOST_LACKS_ADDRESS_REPORT_CODE.
     """
+    # Imported late, because a daemon that finds its engine running need not load the packet sockets this early.
+    from standfast.runtime.engine.own_address_conflicts import find_conflicting_engine
+
     for _, own in node.addresses:
         if mac := find_conflicting_engine(own):
             raise Refused(address_in_use_error(own, mac), exit_code=EXIT_CONFIG)

@@ -24,7 +24,7 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from standfast.base.dataclass import dataclass
@@ -52,6 +52,8 @@ MANAGER_STOP_TIMEOUT_S = 1800.0
 A manager that is killed earlier leaves services running, which other nodes then start a second time.
 """
 OLD_DAEMON_EXIT_TIMEOUT_S = 5.0
+_OBJECTS_PER_COLLECTION_WHILE_IMPORTING = 2000
+_NEVER = 1 << 30
 _PR_SET_PDEATHSIG, _PR_SET_NAME = 1, 15
 RESTART_MARKER_FILE = "manager-restarts"
 """The file in the run directory that tells the engine that the manager is being restarted and has not crashed.
@@ -94,8 +96,21 @@ def set_process_name(name: str) -> None:
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_NAME, f"sf-{name}".encode(), 0, 0, 0)
 
 
-def prepare_memory_for_fork() -> None:
-    """Prepare for a fork, so that as many memory pages as possible stay shared with the child."""
+@contextlib.contextmanager
+def importing_before_fork() -> Iterator[None]:
+    """Import modules in this block, so that they take little memory and share as much of it as possible with later children."""
+    # Collect only young garbage, such as the class that each dataclass with slots replaces. The next import reuses its memory.
+    # Searching the older objects too would take a fifth of the imports' time.
+    thresholds = gc.get_threshold()
+    gc.set_threshold(_OBJECTS_PER_COLLECTION_WHILE_IMPORTING, _NEVER, _NEVER)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*thresholds)
+    _prepare_memory_for_fork()
+
+
+def _prepare_memory_for_fork() -> None:
     # Keep the garbage collector away from existing objects, because it writes to them and so un-shares their memory pages.
     gc.freeze()
     # Clear Python's type cache before the fork, so that more memory stays shared with the child.
@@ -201,10 +216,8 @@ class Supervisor:
 
     def _start_child(self, child: Child) -> None:
         if not child.started_s:
-            gc.disable()  # Imports leave almost no garbage, and searching for it would take a fifth of their time.
-            child.prepare()
-            prepare_memory_for_fork()
-            gc.enable()
+            with importing_before_fork():
+                child.prepare()
         sys.stdout.flush()
         sys.stderr.flush()
         supervisor = os.getpid()

@@ -94,14 +94,22 @@ def main(argv: Sequence[str] | None = None) -> int:
 def import_daemon_main(daemon: str) -> Callable[[str, list[str]], int]:
     """Import the daemons' main function, without the optional modules that libraries would load in vain for `daemon`.
 
-    msgspec needs typing_extensions only before Python 3.11, and asyncio needs ssl only for TLS, which the keeper never uses.
-    Each would take over half a MiB.
+    msgspec needs typing_extensions only before Python 3.11. The keeper needs no OpenSSL: it never uses TLS, and Python's own
+    SHA-256 is fast enough for it. Each of these would take about half a MiB.
     """
-    unneeded = {"typing_extensions", "ssl"} if daemon == "keeper" else {"typing_extensions"}
+    unneeded = {"typing_extensions"}
+    if daemon == "keeper":
+        unneeded.add("ssl")
+        if "_md5" in sys.builtin_module_names:  # Some distributions build Python without its own hash functions.
+            unneeded.add("_hashlib")
     hidden = unneeded - sys.modules.keys()
     sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # An entry of None makes the import fail.
     try:
         import msgspec  # noqa: F401
+
+        if daemon == "keeper":
+            import asyncio  # noqa: F401
+            import hashlib  # noqa: F401
 
         from standfast.startup import main as startup
     finally:

@@ -14,7 +14,7 @@ from standfast.lab.lab_network import Host, wait_until
 
 LOADED_ENGINE = """
 import pathlib, sys, time
-import standfast.startup.main, standfast.runtime.engine.engine_process
+import standfast.startup.main, standfast.startup.engine
 from standfast.tools.standfast import main
 (loaded := pathlib.Path("/run/engine-loaded")).touch()
 while loaded.exists():

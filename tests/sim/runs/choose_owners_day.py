@@ -12,7 +12,7 @@ from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.engine.embedded.engine_settings import timeouts_from_config
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
-from standfast.startup.main import quorum_settings
+from standfast.startup.quorum_section import quorum_settings
 from tests.sim.runs.choose_day import FROZEN, SILENT, UNPLUGGED, Day
 from tests.sim.runs.run_plan import RunPlan
 from tests.sim.world.checked_cluster import ClusterSettings

@@ -10,7 +10,7 @@ from standfast.config.cluster_config import ClusterConfig
 from standfast.config.corosync_conf_edit import setting_values_by_name
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.engine.quorum_settings import resolve_quorum_rules
-from standfast.startup.main import quorum_settings
+from standfast.startup.quorum_section import quorum_settings
 
 NODE = "  node {\n    ring0_addr: 172.16.0.%d\n    nodeid: %d\n  }\n"
 

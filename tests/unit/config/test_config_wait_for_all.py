@@ -7,7 +7,7 @@ import pytest
 from standfast.base.ids import NodeId
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.engine.quorum_settings import resolve_quorum_rules
-from standfast.startup.main import quorum_settings
+from standfast.startup.quorum_section import quorum_settings
 
 CONF = """\
 totem {

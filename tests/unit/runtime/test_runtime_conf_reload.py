@@ -32,7 +32,7 @@ from standfast.runtime.engine.corosync_conf_reload import (
     store_newer_config,
 )
 from standfast.runtime.engine.state_files import StateFiles
-from standfast.startup.main import engine_nodes_from_config
+from standfast.startup.engine import engine_nodes_from_config
 
 OLD = """totem {
   version: 2

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import json
 import subprocess
 import sys
@@ -10,48 +11,114 @@ from pathlib import Path
 
 import pytest
 
-UNUSED = ("http.client", "email", "urllib.request", "tempfile", "lzma", "xml.sax", "sqlite3", "rich", "prompt_toolkit", "yaml")
+from standfast.startup.engine import QUORUM_DEVICE_MODULES
+
+UNUSED = ("http.client", "email", "urllib.request", "tempfile", "lzma", "xml.sax", "rich", "prompt_toolkit", "yaml")
 UNUSED += ("argparse", "shutil", "typing_extensions")
 """Modules that no daemon may import. Each of them is large, or pulls in many more."""
 
-NODE_PACKAGES = {"agents", "api", "base", "cli", "client", "compat", "config", "engine", "host", "runtime", "startup", "tools"}
-NODE_PACKAGES |= {"version"}
-MANAGER_PACKAGES = {"cib", "clouds", "controller", "crm_language", "diagnosis", "executor", "fencing", "history", "openstack"}
-MANAGER_PACKAGES |= {"processes", "remote", "scheduler", "sharing"}
+PACKAGES_OF_ALL = {"api", "base", "cli", "client", "compat", "config", "host", "runtime", "startup", "tools", "version"}
+PACKAGES_OF_MANAGER = {"agents", "cib", "clouds", "controller", "diagnosis", "engine", "executor", "fencing", "history"}
+PACKAGES_OF_MANAGER |= {"openstack", "processes", "remote", "scheduler", "sharing"}
+
+LAST_IMPORTS = {
+    "engine": "startup.engine",
+    "keeper": "startup.keeper",
+    "manager": "startup.manager",
+    "agents": "startup.manager_helpers",
+    "planner": "startup.manager_helpers, standfast.runtime.manager.scheduler_process",
+}
+"""What each process has imported when it begins to work, or when it is forked from the manager."""
 
 pytestmark = pytest.mark.slow
 
 
 @cache
-def loaded_modules(daemon: str) -> dict[str, str]:
-    """Return the file of each module that the daemon imports."""
+def loaded_modules(process: str, also: str = "sys") -> dict[str, str]:
+    """Return the file of each module that the process imports, even if its start has to probe for an address conflict."""
     script = f"""import json, sys
 from standfast.tools.standfast import import_daemon_main
-import_daemon_main("{daemon}")
+import_daemon_main("{process}")
 from standfast.startup import main
-main.parse_daemon_arguments("{daemon}", [])
-main._import_{daemon}()
+main.parse_daemon_arguments("{process}", [])
+import standfast.runtime.engine.own_address_conflicts, standfast.{LAST_IMPORTS[process]}, {also}
 print(json.dumps({{name: getattr(module, "__file__", "") for name, module in sys.modules.items()}}))"""
     return json.loads(subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True).stdout)
 
 
-@pytest.mark.parametrize(
-    ("daemon", "unused"),
-    [("engine", UNUSED), ("keeper", (*UNUSED, "cryptography", "lxml", "ssl")), ("manager", (*UNUSED, "cryptography"))],
-)
-def test_daemons_do_not_import_modules_they_do_not_need(daemon: str, unused: tuple[str, ...]) -> None:
-    assert [name for name in unused if name in loaded_modules(daemon)] == []
+def own_modules(process: str, also: str = "sys") -> dict[str, str]:
+    return {name: file for name, file in loaded_modules(process, also).items() if name.startswith("standfast.")}
 
 
 @pytest.mark.parametrize(
-    ("daemon", "packages", "recorded_kib"),
-    [("engine", {"joining"}, 1295), ("keeper", {"processes"}, 966), ("manager", MANAGER_PACKAGES, 4050)],
+    ("process", "unused"),
+    [
+        ("engine", ("lxml", "sqlite3")),
+        ("keeper", ("cryptography", "lxml", "sqlite3", "ssl")),
+        ("manager", ("cryptography",)),
+        ("agents", ("cryptography", "asyncio", "lxml", "sqlite3", "ssl")),
+        ("planner", ("cryptography", "asyncio", "sqlite3", "ssl")),
+    ],
 )
-def test_source_that_a_daemon_loads_grows_by_at_most_a_tenth(daemon: str, packages: set[str], recorded_kib: int) -> None:
-    """Every node keeps this code in memory. Before you raise a figure, see whether the daemon needs the new imports."""
-    own = {name: file for name, file in loaded_modules(daemon).items() if name.startswith("standfast.")}
-    assert {name.split(".")[1] for name in own} <= NODE_PACKAGES | packages
+def test_daemons_do_not_import_modules_they_do_not_need(process: str, unused: tuple[str, ...]) -> None:
+    assert [name for name in (*UNUSED, *unused) if name in loaded_modules(process)] == []
+
+
+@pytest.mark.parametrize(
+    ("process", "packages", "recorded_kib", "recorded_library_modules"),
+    [
+        ("engine", {"agents", "engine", "joining"}, 1326, 37),
+        ("keeper", {"agents", "engine", "processes"}, 920, 12),
+        ("manager", PACKAGES_OF_MANAGER, 3745, 22),
+        ("agents", {"agents", "executor"}, 528, 12),
+        ("planner", PACKAGES_OF_MANAGER, 1591, 15),
+    ],
+)
+def test_imports_of_a_process_grow_by_at_most_a_tenth(
+    process: str, packages: set[str], recorded_kib: int, recorded_library_modules: int
+) -> None:
+    """Every node keeps this code in memory. Before you raise a figure, see whether the process needs the new imports.
+
+    The standard library is not counted, because its modules differ between Python's versions.
+    """
+    own = own_modules(process)
+    libraries = [name for name, file in loaded_modules(process).items() if "-packages/" in (file or "") and name not in own]
+    libraries = [name for name in libraries if not name.startswith("_")]  # pip and setuptools add such hooks to a virtualenv.
+    assert {name.split(".")[1] for name in own} <= PACKAGES_OF_ALL | packages
     assert sum(Path(file).stat().st_size for file in own.values()) / 1024 <= 1.1 * recorded_kib
+    assert len(libraries) <= 1.1 * recorded_library_modules
+
+
+def test_engine_pins_exactly_the_modules_that_quorum_devices_add() -> None:
+    with_devices = own_modules("engine", "standfast.runtime.engine.qnetd_connection, standfast.runtime.cloud_worker_connection")
+    pinned = {f"standfast.{package}.{module}" for package, modules in QUORUM_DEVICE_MODULES.items() for module in modules}
+    assert with_devices.keys() - own_modules("engine").keys() == {name.removesuffix(".__init__") for name in pinned}
+
+
+def imports_inside_functions(file: str) -> set[tuple[str, str]]:
+    """Return each function's name with each of our modules that the function imports."""
+    tree = ast.parse(Path(file).read_text())
+    functions = (node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef))
+    imports = ((function.name, node) for function in functions for node in ast.walk(function) if isinstance(node, ast.ImportFrom))
+    return {(name, node.module) for name, node in imports if (node.module or "").startswith("standfast.")}
+
+
+HARMLESS_LATE_IMPORTERS = {
+    "_openstack_device_factory": "its modules are pinned",
+    "_qnetd_device_factory": "its modules are pinned",
+    "connect_to_cluster_layer": "it runs once at the start, and a supervisor has imported its modules",
+    "collect_from_sets": "neither the engine nor the keeper evaluates rules",
+    "interval_ms": "neither the engine nor the keeper reads the intervals of operations",
+}
+"""The functions that import a module which their daemon has not loaded, each with the reason why it gets no newer code."""
+
+
+@pytest.mark.parametrize("daemon", ["engine", "keeper", "manager"])
+def test_running_daemon_imports_no_code_that_an_upgrade_could_have_replaced(daemon: str) -> None:
+    loaded = own_modules(daemon)
+    files = (file for name, file in loaded.items() if name not in ("standfast.startup.main", "standfast.tools.standfast"))
+    late = {function for file in files for function, module in imports_inside_functions(file) if module not in loaded}
+    assert late <= HARMLESS_LATE_IMPORTERS.keys()
 
 
 def test_verdict_simulates_a_cluster_without_the_daemons_runtime() -> None:

@@ -16,7 +16,7 @@ import pytest
 from standfast.engine.engine_contract import AttachManager
 from standfast.engine.engine_protocols import FrameBuffer, decode_request
 from standfast.lab.lab_network import wait_until
-from standfast.runtime.manager.engine_connection import connect_to_engine_before_imports
+from standfast.runtime.manager.engine_socket import connect_to_engine_before_imports
 from standfast.runtime.supervisor import Child, Supervisor, has_restart_marker
 
 PROGRAM = """

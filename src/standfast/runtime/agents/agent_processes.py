@@ -10,7 +10,6 @@ its pid, which is also the process group's id, cannot be reused.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import os
@@ -33,6 +32,7 @@ from standfast.host import system_calls
 from standfast.host.sbd_host import read_settings
 from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing, parameters_with_secrets
 from standfast.runtime.agents.former_primary import with_pgsql_lock_check
+from standfast.runtime.agents.poll_loop import CallbackLoop
 
 CONCURRENT_AGENTS_MAX = 256
 """The maximum number of agents that run at once. Starting one more fails immediately.
@@ -107,13 +107,13 @@ class _AgentProcess:
 
 
 class AgentProcesses:
-    """Starts and terminates resource and fence agent processes, on one asyncio event loop.
+    """Starts and terminates resource and fence agent processes, on one event loop.
 
     Invariant: every RunAgent request leads to exactly one call of the `on_exit` callback. That call never comes from inside
     `run` or `end`.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, on_exit: Callable[[AgentExited], None]) -> None:
+    def __init__(self, loop: CallbackLoop, on_exit: Callable[[AgentExited], None]) -> None:
         self._loop = loop
         self._exited = on_exit
         self._children: dict[RunId, _AgentProcess] = {}
@@ -198,7 +198,7 @@ class AgentProcesses:
         return child
 
     def _report_start_failure(self, run: RunId, text: str, fault: NoExitCodeReason) -> None:
-        self._loop.call_soon(self._exited, AgentExited(run, None, b"", b"", text, fault))
+        self._loop.call_later(0, self._exited, AgentExited(run, None, b"", b"", text, fault))
 
     # ---- output -----------------------------------------------------------------------------------------------------
 

@@ -12,29 +12,35 @@ operation survives a reboot.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import signal
 import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from standfast.base.decoding import DECODE_ERRORS
+from standfast.base.message_frames import FrameBuffer
 from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId
 from standfast.executor.executor_effects import InheritedOperation
 from standfast.host import system_calls
 from standfast.host.process_priority import raise_process_priority
 from standfast.runtime.agents.agent_processes import AgentProcesses, is_session_alive, reset_process_priority, signal_session
+from standfast.runtime.agents.poll_loop import PollLoop
 from standfast.runtime.supervisor import set_process_name
+
+if TYPE_CHECKING:
+    import asyncio
 
 FOLDER = "left-operations"
 ORPHAN_RECORD_BYTES_MAX = 4096
 
 
 FRAME_BYTES_MAX = 4 * 1024 * 1024
+_READ_BYTES = 64 * 1024
 _RUN, _END = b"R", b"E"
 _ENCODE_MSGPACK = msgspec.msgpack.Encoder().encode
 _DECODE_RUN_AGENT = msgspec.msgpack.Decoder(RunAgent).decode
@@ -56,6 +62,8 @@ class AgentRunner:
 
     async def receive_agent_exits(self, on_exit: Callable[[AgentExited], None]) -> None:
         """Call `on_exit` for each agent that finishes. Return when the helper process has gone."""
+        import asyncio  # Imported late, because the helper process is forked without it.
+
         reader, self._writer = await asyncio.open_unix_connection(sock=self._connection, limit=FRAME_BYTES_MAX)
         try:
             self._writer.write(b"".join(self._unsent_frames))
@@ -111,10 +119,7 @@ def fork_agent_runner(orphans_folder: Path) -> AgentRunner:
             for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
                 # Install a handler that does nothing instead of SIG_IGN, because the agents would inherit SIG_IGN.
                 signal.signal(number, _ignore_signal)
-            # Start the event loop only when the first request arrives.
-            # Until then, this forked helper process keeps sharing its memory pages with the manager.
-            if theirs.recv(1, socket.MSG_PEEK):
-                asyncio.run(_run_helper_process(theirs, orphans_folder))
+            _HelperProcess(theirs, orphans_folder).run()
             code = 0
         finally:
             os._exit(code)
@@ -122,31 +127,68 @@ def fork_agent_runner(orphans_folder: Path) -> AgentRunner:
     return AgentRunner(ours)
 
 
-async def _run_helper_process(connection: socket.socket, orphans_folder: Path) -> None:
-    reader, writer = await asyncio.open_unix_connection(sock=connection, limit=FRAME_BYTES_MAX)
-    ended = asyncio.Event()
-    left = OrphanedOperationFiles(orphans_folder)
+class _HelperProcess:
+    """The main loop of the helper process. It never blocks on the manager, so that it keeps reading the agents' output.
 
-    def exited(event: AgentExited) -> None:
-        if not writer.is_closing():
-            writer.write(_encode_frame(_ENCODE_MSGPACK(event)))
-        left.remove_file_of_run(event.run)
-        ended.set()
+    At most one reply waits for each agent that the manager has asked for.
+    """
 
-    agents = AgentProcesses(asyncio.get_running_loop(), exited)
-    try:
-        while True:
-            body = await _read_frame(reader)
-            if body[:1] == _RUN:
-                agents.run(_DECODE_RUN_AGENT(body[1:]))
-            else:
-                agents.end(_DECODE_KILL_AGENT(body[1:]))
-    except (asyncio.IncompleteReadError, ConnectionError):
-        writer.close()
-    left.write(agents.running)
-    while agents.running:
-        ended.clear()
-        await ended.wait()
+    def __init__(self, connection: socket.socket, orphans_folder: Path) -> None:
+        connection.settimeout(0)
+        self._connection = connection
+        self._reply_line = connection.dup()  # The loop watches a descriptor in only one direction.
+        self._loop = PollLoop()
+        self._agents = AgentProcesses(self._loop, self._on_agent_exit)
+        self._orphans = OrphanedOperationFiles(orphans_folder)
+        self._frames = FrameBuffer(FRAME_BYTES_MAX)
+        self._received = b""
+        self._unsent = bytearray()
+        self._has_manager = True
+
+    def run(self) -> None:
+        """Serve the manager until it has gone, and then wait for the last agent."""
+        self._loop.add_reader(self._connection.fileno(), self._receive)
+        while self._has_manager:
+            self._loop.run_once()
+            # The loop would swallow an exception, and leave a request unanswered. Here it ends the helper and the manager.
+            received, self._received = self._received, b""
+            for body in self._frames.feed(received):
+                self._perform(body)
+        self._loop.remove_reader(self._connection.fileno())
+        self._orphans.write(self._agents.running)
+        while self._agents.running:
+            self._loop.run_once()
+
+    def _receive(self) -> None:
+        try:
+            self._received = self._connection.recv(_READ_BYTES)
+        except BlockingIOError:
+            return
+        except ConnectionError:
+            self._received = b""
+        self._has_manager = bool(self._received)
+
+    def _perform(self, body: bytes) -> None:
+        if body[:1] == _RUN:
+            self._agents.run(_DECODE_RUN_AGENT(body[1:]))
+        else:
+            self._agents.end(_DECODE_KILL_AGENT(body[1:]))
+
+    def _on_agent_exit(self, event: AgentExited) -> None:
+        self._unsent += _encode_frame(_ENCODE_MSGPACK(event))
+        self._send_replies()
+        self._orphans.remove_file_of_run(event.run)
+
+    def _send_replies(self) -> None:
+        try:
+            del self._unsent[: self._reply_line.send(self._unsent, socket.MSG_NOSIGNAL)]
+        except BlockingIOError:
+            pass
+        except ConnectionError:
+            self._unsent.clear()
+        self._loop.remove_writer(self._reply_line.fileno())
+        if self._unsent:
+            self._loop.add_writer(self._reply_line.fileno(), self._send_replies)
 
 
 def _ignore_signal(_number: int, _frame: object) -> None:

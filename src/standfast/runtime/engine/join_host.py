@@ -15,9 +15,6 @@ from collections.abc import Callable, Iterable
 from ipaddress import ip_interface
 from pathlib import Path
 
-# Only a join needs XML. But loading the library then would hold the interpreter's lock, and delay the heartbeats.
-from lxml import etree
-
 from standfast.base import failover_addresses as failover
 from standfast.base.api_message import ApiMessage
 from standfast.base.report import LogReport, Refused, Report, error, notice
@@ -41,6 +38,7 @@ from standfast.joining.join_messages import JoinPackage
 from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, NEW_TOKEN_REMEDY, Address, Invitations
 from standfast.runtime.api_server import Caller, failure, success
 from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, CorosyncConfFile, ReloadOutcome
+from standfast.runtime.engine.list_failover_addresses import failover_addresses_in_xml
 from standfast.runtime.engine.state_files import StateFiles
 from standfast.runtime.journal_file import read_file
 
@@ -207,8 +205,7 @@ class JoinServerIo:
                 return  # An engine may run without a manager. The keeper never takes a host's own address in any case.
             what = "the member cannot check the new host's addresses, because its manager does not answer"
             raise Refused(error("join.no-manager", what, refused.reports[0].what, "crm status there; then join again")) from None
-        resources = etree.fromstring(xml.encode(), etree.XMLParser(resolve_entities=False, huge_tree=True))
-        configured, request = tuple(failover.failover_addresses(resources)), admission.request
+        configured, request = failover_addresses_in_xml(xml), admission.request
         own = (admission.address, *request.addresses, *request.all_addresses)
         failover.refuse_host_with_failover_address(configured, request.name, own)
         if admission.is_witness:

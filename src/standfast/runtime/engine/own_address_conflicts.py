@@ -9,14 +9,13 @@ This covers IPv4 only. For IPv6 the kernel detects duplicates (RFC 4862); see co
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import select
 import socket
 import time
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, Interface
 from standfast.base.byte_reader import Malformed
@@ -25,6 +24,9 @@ from standfast.runtime.keeper import netlink_messages
 from standfast.runtime.keeper.arp_ndp import ETH_ARP, arp_probe, parse_address_claim
 from standfast.runtime.keeper.packet_sockets import ArpNdpSockets, open_packet_socket
 from standfast.runtime.keeper.socket_filters import arp_filter, attach_filter, netlink_address_change_filter
+
+if TYPE_CHECKING:
+    import asyncio
 
 ARP_PROBE_REPLY_TIMEOUT_S = 0.1
 """How long to wait for replies to the ARP probes. An engine replies within milliseconds, even on a busy host."""

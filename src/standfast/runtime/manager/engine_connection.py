@@ -26,28 +26,12 @@ from standfast.engine.engine_contract import AttachManager, ClientRequest, Conge
 from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.host import system_calls
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
+from standfast.runtime.manager.engine_socket import ENGINE_SOCKET_NAME
 
-ENGINE_SOCKET_NAME = "ring.sock"
 ENGINE_RECONNECT_DELAY_S = 0.05
 
 ENGINE_EXIT_TIMEOUT_S = 5.0
 """How long a stopping manager waits for the engine's unit to end. An engine that does not hang leaves within 0.5 s."""
-
-
-def connect_to_engine_before_imports(run_dir: Path) -> socket.socket | None:
-    """Connect to the engine while a restarted manager still imports its modules. Return the socket, or None without an engine.
-
-    An engine of an older release assumes that a manager without a connection has crashed. With this early connection, the
-    engine treats the manager as merely busy. Keep the socket open until the regular EngineConnection has connected.
-    """
-    line = socket.socket(socket.AF_UNIX)
-    try:
-        line.connect(str(run_dir / ENGINE_SOCKET_NAME))
-        line.sendall(engine_protocols.encode_request(AttachManager()))
-    except OSError:
-        line.close()
-        return None
-    return line
 
 
 class EngineConnection:

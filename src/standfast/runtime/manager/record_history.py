@@ -31,6 +31,7 @@ from standfast.history.history_entries import (
     entry_to_row,
 )
 from standfast.runtime.dedicated_thread import DedicatedThread
+from standfast.runtime.manager.history_store import HistoryStore, is_corruption_error
 
 FLUSH_DELAY_S = 0.5
 """How long entries are collected for one write, which also keeps the write out of the takeover that they describe."""
@@ -131,8 +132,6 @@ class HistoryRecorder:
 
     def _reopen_if_corrupt(self, fault: BaseException) -> bool:
         """If `fault` shows that the history database is corrupt, replace the database with an empty one and return True."""
-        from standfast.runtime.manager.history_store import is_corruption_error
-
         if is_corruption_error(fault) and self._store is not None and not self._is_stopping:
             self._thread.call(self._store.close)
             self._store = None
@@ -156,8 +155,6 @@ class HistoryRecorder:
     # ---- in the threads ------------------------------------------------------------------------------------------
 
     def _open_store(self) -> tuple[Any, dict[str, int], int]:
-        from standfast.runtime.manager.history_store import HistoryStore
-
         store = HistoryStore(self._state_dir)
         return store, store.last_entry_number_by_node(), store.mark_own_entries_possibly_lost(self._local)
 

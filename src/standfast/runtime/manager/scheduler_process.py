@@ -10,7 +10,6 @@ supervisor restarts both. Failover IPs stay up meanwhile.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import gc
 import os
@@ -23,6 +22,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 from lxml import etree
@@ -37,6 +37,9 @@ from standfast.runtime.supervisor import die_with_parent, set_process_name
 from standfast.scheduler.incremental_planner import IncrementalPlanner, PrecomputedPlan
 from standfast.scheduler.plan import cluster_status_from_cib, schedule
 from standfast.scheduler.plan_result import Action
+
+if TYPE_CHECKING:
+    import asyncio
 
 PRECOMPUTE_TIMEOUT_S = 60.0
 PLAN_BYTES_MAX = 64 * 1024 * 1024
@@ -254,6 +257,8 @@ class SchedulerConnection:
 
     async def serve(self, on_answer: Callable[[PlanMade], None]) -> None:
         """Pass each answer of the scheduler process to `on_answer`, until that process closes the connection."""
+        import asyncio  # Imported late, because the scheduler process is forked without it.
+
         reader, self._writer = await asyncio.open_unix_connection(sock=self.line, limit=FRAME_BYTES_MAX)
         try:
             while True:

@@ -91,7 +91,7 @@ def _run_node() -> int:
 
 def _become_node(child: int, pipe: int) -> int:
     """Run `standfast node` once the child says that the files are written. Until then, load what every node needs."""
-    import standfast.runtime.engine.engine_process
+    import standfast.startup.engine
     import standfast.startup.main  # noqa: F401
     from standfast.tools.standfast import main as run_command
 
