@@ -8,7 +8,6 @@ from standfast.base.effects import TimerFired
 from standfast.base.ids import NodeId
 from standfast.engine.corosync.corosync_effects import (
     CPG_REJOIN_DELAY_MS,
-    CorosyncDisconnected,
     CorosyncEngineTimeouts,
     CorosyncInput,
     CpgChangeReason,
@@ -102,7 +101,6 @@ class CorosyncHost(EngineHost):
                     process = self.process
                     self.is_joined = False
                     self.world.group_changed(self.ring, ((process, CpgChangeReason.LEAVE),))
-                    self.group.step(self.world.now_us, CorosyncDisconnected())
                     self.inbox.clear()
                     self.casts.clear()
                     self.rejoin_us = self.world.now_us + REJOIN_US

@@ -20,7 +20,6 @@ from standfast.engine.etcd.etcd_effects import (
     RenewLease,
     ReopenSession,
     RevokeLease,
-    SessionClosed,
     SessionOpened,
 )
 from standfast.engine.etcd.etcd_engine import EtcdEngine
@@ -43,7 +42,7 @@ class EtcdHost(EngineHost):
         self.lease_us = 0
         self.watch: deque[KeyChange] = deque()
         self.asks: deque[Any] = deque()
-        self.answers: deque[EtcdInput] = deque()
+        self.answers: deque[EtcdInput | ReopenSession] = deque()
         self.is_cut = self.has_session = False
 
     def start(self) -> None:
@@ -63,6 +62,11 @@ class EtcdHost(EngineHost):
         self.answers.clear()
         entries = tuple(KeyChange(k, v, r) for k, (v, r) in sorted(self.world.keys.items()))
         self.step(SessionOpened(self.world.now_us, TTL_S, self.world.revision, entries))
+
+    def reopen(self) -> None:
+        """End the session. As in the manager, the next one has a new engine and a new boot id."""
+        self.has_session, self.timer_us = False, None
+        self.start()
 
     def kill(self) -> None:
         self.end_life()
@@ -87,8 +91,7 @@ class EtcdHost(EngineHost):
                     self.kill()
                     return
                 case ReopenSession():
-                    self.has_session, self.timer_us = False, None
-                    self.start()
+                    self.reopen()
                     return
                 case _:
                     self.perform_common(effect)
@@ -135,7 +138,7 @@ class EtcdWorld(EngineWorld[EtcdHost]):
                     host.lease_us = self.now_us + TTL_S * 1_000_000
                     host.answers.append(LeaseRenewed(sent_us, self._revision_of(view_key)))
                 else:
-                    host.answers.append(SessionClosed())
+                    host.answers.append(ReopenSession("etcd no longer knows the lease"))
             case ProposeView(value, view_revision, nodes):
                 same = all(self._revision_of(etcd_effects.node_key(PREFIX, node)) == revision for node, revision in nodes)
                 if same and self._revision_of(view_key) == view_revision:
@@ -170,15 +173,10 @@ class EtcdWorld(EngineWorld[EtcdHost]):
         elif kind == "watch":
             count = self.chance.randrange(1, len(host.watch) + 1)
             host.step(KeysChanged(tuple(host.watch.popleft() for _ in range(count))))
+        elif isinstance(answer := host.answers.popleft(), ReopenSession):
+            host.reopen()
         else:
-            event = host.answers.popleft()
-            host.step(event)
-            if isinstance(event, SessionClosed):
-                self.lose(host)
-
-    def lose(self, host: EtcdHost) -> None:
-        host.begin_new_life()
-        host.has_session, host.timer_us = False, None
+            host.step(answer)
 
     def _running_hosts(self) -> list[EtcdHost]:
         return [host for host in self.hosts.values() if host.store is not None and not host.is_frozen]

@@ -87,11 +87,6 @@ class QuorumReported:
 
 
 @dataclass(frozen=True, slots=True)
-class CorosyncDisconnected:
-    """Event: the connection to Corosync was lost, so all group state is invalid."""
-
-
-@dataclass(frozen=True, slots=True)
 class RingStatsReported:
     """Event: the local Corosync's answer to the `QueryRingStats` sent at `asked_us`.
 
@@ -102,7 +97,7 @@ class RingStatsReported:
     counts: tuple[int, int] | None
 
 
-CorosyncInput = CpgMembersChanged | RingChanged | MessageReceived | QuorumReported | RingStatsReported | CorosyncDisconnected
+CorosyncInput = CpgMembersChanged | RingChanged | MessageReceived | QuorumReported | RingStatsReported
 
 
 @dataclass(frozen=True, slots=True)

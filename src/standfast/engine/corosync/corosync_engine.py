@@ -40,7 +40,6 @@ from standfast.engine.corosync.corosync_effects import (
     FRAME_PAYLOAD_BYTES_MAX,
     NO_VIEW,
     Ack,
-    CorosyncDisconnected,
     CorosyncEffect,
     CorosyncEngineTimeouts,
     CorosyncInput,
@@ -189,8 +188,6 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                 self._on_quorum_report(now_us, event)
             case RingStatsReported():
                 self._on_ring_stats(now_us, event)
-            case CorosyncDisconnected():
-                self._reset_group_state()
 
     def check(self) -> None:
         super().check()

@@ -83,12 +83,7 @@ class WriteRefused:
     remedy: str
 
 
-@dataclass(frozen=True, slots=True)
-class SessionClosed:
-    """Event: this node's etcd session has ended. Its lease was lost, etcd compacted unread history, or etcd closed it."""
-
-
-EtcdInput = SessionOpened | KeysChanged | LeaseRenewed | MessageBatchWriteAnswered | WriteRefused | SessionClosed
+EtcdInput = SessionOpened | KeysChanged | LeaseRenewed | MessageBatchWriteAnswered | WriteRefused
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,7 +62,6 @@ from standfast.engine.etcd.etcd_effects import (
     ReopenSession,
     RestoreNodeKey,
     RevokeLease,
-    SessionClosed,
     SessionOpened,
     ViewRecord,
     WriteRefused,
@@ -226,8 +225,6 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
                 self._outbox.on_batch_write_answered(taken=taken)
             case WriteRefused(why, remedy):
                 self._refusal = (why, remedy)
-            case SessionClosed():
-                self._reset_session_state()
 
     def _deadlines(self) -> list[int]:
         if not self._is_open:
