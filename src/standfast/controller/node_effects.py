@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from standfast.agents.check.health_checks import CheckResult, ProbeTcpService, SetNodeAttribute
+from standfast.agents.check.health_checks import CheckResult, CheckTcpService, SetNodeAttribute
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S, NodeId
@@ -333,7 +333,7 @@ class ExitManager(Struct, frozen=True):
 
 ProcessEffect = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
 SchedulerRequest = Document | Follow | PreparePlans | AskPlan
-OutboundRequest = CloudCall | RecordClaim | ProbeTcpService | ConnectionEffect | ForwardToolRequestToManager | SharingRequest
+OutboundRequest = CloudCall | RecordClaim | CheckTcpService | ConnectionEffect | ForwardToolRequestToManager | SharingRequest
 NodeEffect = (
     ToEngine
     | ToKeeper

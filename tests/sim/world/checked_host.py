@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from lxml import etree
 
-from standfast.agents.check.health_checks import CheckResult, ProbeTcpService
+from standfast.agents.check.health_checks import CheckResult, CheckTcpService
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.effects import SetTimer
 from standfast.base.operations import AgentExited, RunAgent, RunOwner
@@ -311,7 +311,7 @@ class CheckedHost(SimulatedHost):
                 self.world.neutron.perform(self, effect)
             case CallProvider():
                 self.world.provider.perform(self, effect)
-            case ProbeTcpService(run):
+            case CheckTcpService(run):
                 is_good = self.passes_check()
                 self.deliver_soon(CheckResult(run, is_good, "" if is_good else "no answer"), COMMAND_US)
                 return

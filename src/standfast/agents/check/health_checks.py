@@ -150,7 +150,7 @@ class CheckResult:
 
 
 @dataclass(frozen=True, slots=True)
-class ProbeTcpService:
+class CheckTcpService:
     """Check the service by connecting to it, with a timeout of `timeout_ms`."""
 
     run: int
@@ -167,7 +167,7 @@ class SetNodeAttribute:
 
 
 CheckInput = RunNativeOperation | CancelNativeOperation | CheckResult | AgentExited
-CheckEffect = RunAgent | ProbeTcpService | NativeOperationDone | SetNodeAttribute
+CheckEffect = RunAgent | CheckTcpService | NativeOperationDone | SetNodeAttribute
 
 
 @dataclass(slots=True)
@@ -238,7 +238,7 @@ class HealthChecks:
             self._checks[request.resource].parameters = asked
         self._runs[run_id] = request.resource, request.action
         if isinstance(asked.target, TcpCheckTarget):
-            return (ProbeTcpService(run_id, asked.target, asked.timeout_ms),)
+            return (CheckTcpService(run_id, asked.target, asked.timeout_ms),)
         call = shell_call(asked.target, asked.user)
         # Run the command under timeout(1), so that a hung command is killed even if the cluster manager has exited.
         argv = ("/usr/bin/timeout", "--kill-after=1", f"{asked.timeout_ms / 1000:g}", *call.argv)

@@ -1,4 +1,4 @@
-"""Performs health checks (ProbeTcpService): opens a TCP connection and, if a path is configured, sends an HTTP GET request.
+"""Performs health checks (CheckTcpService): opens a TCP connection and, if a path is configured, sends an HTTP GET request.
 
 TLS certificates are not verified on loopback addresses, because the peer there can only be this host.
 """
@@ -13,20 +13,20 @@ import re
 import ssl
 from collections.abc import Callable
 
-from standfast.agents.check.health_checks import CheckResult, ProbeTcpService, TcpCheckTarget
+from standfast.agents.check.health_checks import CheckResult, CheckTcpService, TcpCheckTarget
 
 REPLY_BYTES_MAX = 4096
 HEALTHY_HTTP_STATUSES = range(200, 400)
 
 
 class ServiceHealthChecker:
-    """Runs health checks, and reports exactly one result for each ProbeTcpService within its timeout."""
+    """Runs health checks, and reports exactly one result for each CheckTcpService within its timeout."""
 
     def __init__(self, answered: Callable[[CheckResult], None]) -> None:
         self._answered = answered
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def start_check(self, request: ProbeTcpService) -> None:
+    def start_check(self, request: CheckTcpService) -> None:
         task = asyncio.get_running_loop().create_task(self._run_check(request))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -35,7 +35,7 @@ class ServiceHealthChecker:
         for task in self._tasks:
             task.cancel()
 
-    async def _run_check(self, request: ProbeTcpService) -> None:
+    async def _run_check(self, request: CheckTcpService) -> None:
         status = 0
         try:
             async with asyncio.timeout(request.timeout_ms / 1000):

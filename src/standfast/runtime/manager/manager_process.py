@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from standfast.agents.check.health_checks import ProbeTcpService, SetNodeAttribute
+from standfast.agents.check.health_checks import CheckTcpService, SetNodeAttribute
 from standfast.agents.ip.ip_effects import LateLeaseRenewalCount
 from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.effects import SetTimer, TimerFired, TimerName
@@ -287,7 +287,7 @@ class ManagerProcessRunner:
             self._journal.run_after_writes_synced(effect, partial(self._cluster_layer.say, effect.request))
 
     def _send_outbound_request(self, request: fx.OutboundRequest | fx.AnswerFromHost) -> None:
-        if isinstance(request, ProbeTcpService):
+        if isinstance(request, CheckTcpService):
             self._services.start_check(request)
         elif isinstance(request, fx.AnswerFromHost):
             self._loop.call_soon(self._answer_from_host, request)  # If a query fails, the manager must still go on.

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Generic, Protocol, TypeVar
 
-from standfast.agents.check.health_checks import CheckResult, ProbeTcpService
+from standfast.agents.check.health_checks import CheckResult, CheckTcpService
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.api_message import ApiMessage
 from standfast.base.dataclass import dataclass
@@ -507,7 +507,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
 
     def _perform_outbound_request(self, request: fx.NodeEffect) -> None:
         match request:
-            case ProbeTcpService(run):  # Service health checks always succeed in the simulation.
+            case CheckTcpService(run):  # Service health checks always succeed in the simulation.
                 self.handle_or_queue_event(CheckResult(run, is_good=True))
             case RecordClaim(ip, is_finished):
                 self.finished_claims = self.finished_claims | {ip} if is_finished else self.finished_claims - {ip}

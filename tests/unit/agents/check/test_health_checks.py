@@ -11,8 +11,8 @@ import pytest
 from standfast.agents.check.health_checks import (
     CheckEffect,
     CheckResult,
+    CheckTcpService,
     HealthChecks,
-    ProbeTcpService,
     SetNodeAttribute,
     TcpCheckTarget,
     parse,
@@ -151,7 +151,7 @@ def ask(handler: Callable[[asyncio.StreamReader, asyncio.StreamWriter], object],
         server = await asyncio.start_server(handler, "127.0.0.1", 0)  # type: ignore[arg-type]
         port = server.sockets[0].getsockname()[1]
         answers: asyncio.Queue[CheckResult] = asyncio.Queue()
-        ServiceHealthChecker(answers.put_nowait).start_check(ProbeTcpService(5, TcpCheckTarget("127.0.0.1", port, path), 500))
+        ServiceHealthChecker(answers.put_nowait).start_check(CheckTcpService(5, TcpCheckTarget("127.0.0.1", port, path), 500))
         answer = await answers.get()
         server.close()
         return answer
@@ -185,7 +185,7 @@ def test_hanging_or_unreachable_service_fails_the_check_in_time() -> None:
 
     async def nobody() -> CheckResult:
         answers: asyncio.Queue[CheckResult] = asyncio.Queue()
-        ServiceHealthChecker(answers.put_nowait).start_check(ProbeTcpService(5, TcpCheckTarget("127.0.0.1", 1, "/"), 500))
+        ServiceHealthChecker(answers.put_nowait).start_check(CheckTcpService(5, TcpCheckTarget("127.0.0.1", 1, "/"), 500))
         return await answers.get()
 
     assert asyncio.run(nobody()) == CheckResult(5, False, "Connection refused")
