@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address
 from typing import TYPE_CHECKING, NamedTuple
 
-from standfast.base.primitive_settings import agent_of, parameters_of
+from standfast.base.primitive_settings import ParameterReader, agent_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error, warning
 
@@ -31,9 +31,10 @@ class FailoverAddress(NamedTuple):
 
 def failover_addresses(root: Element) -> Iterator[FailoverAddress]:
     """Yield the valid addresses of the IP resources below `root`."""
+    reader = ParameterReader()
     for primitive in root.iter("primitive"):
         if name := _ADDRESS_PARAMETER_BY_AGENT.get(agent_of(primitive)[2]):
-            parameters = parameters_of(primitive)
+            parameters = reader.parameters_of(primitive)
             prefix = parameters.get("cidr_netmask", "")
             with contextlib.suppress(ValueError):
                 ip = ip_address(parameters.get(name, "").partition("/")[0].strip())

@@ -35,10 +35,25 @@ def parameters_of(primitive: Element) -> dict[str, str]:
 
     The result is for no particular node. A value that depends on a rule is used only if the parameter has no unconditional value.
     """
-    found = possible_values(_attribute_sets(primitive, "instance_attributes"))
-    for parent in primitive.iterancestors(*PARENT_RESOURCE_TAGS):
-        found = possible_values(parent.iterchildren("instance_attributes")) | found
-    return found
+    return ParameterReader().parameters_of(primitive)
+
+
+class ParameterReader:
+    """Does the work of `parameters_of` for many primitives of a document that does not change meanwhile.
+
+    Finding a group's own parameters means looking at all its members. Doing that again for each member takes quadratic time.
+    """
+
+    def __init__(self) -> None:
+        self._parameters_by_parent: dict[Element, dict[str, str]] = {}
+
+    def parameters_of(self, primitive: Element) -> dict[str, str]:
+        found = possible_values(_attribute_sets(primitive, "instance_attributes"))
+        for parent in primitive.iterancestors(*PARENT_RESOURCE_TAGS):
+            if parent not in self._parameters_by_parent:
+                self._parameters_by_parent[parent] = possible_values(parent.iterchildren("instance_attributes"))
+            found = self._parameters_by_parent[parent] | found
+        return found
 
 
 def meta_attributes_of(primitive: Element, now: WallTime | None = None) -> dict[str, str]:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.agent_names import FAILOVER_IP, NATIVE_AGENTS
-from standfast.base.primitive_settings import agent_of, parameters_digest, parameters_of, uses_builtin_ipaddr2
+from standfast.base.primitive_settings import ParameterReader, agent_of, parameters_digest, uses_builtin_ipaddr2
 from standfast.base.report import Report, error
 from standfast.base.routed_by import API_TOKEN_PARAMETER
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
@@ -58,8 +58,9 @@ def secret_uses(root: Element) -> SecretUses:
     if root.find(f"configuration/resources//{_PLACEHOLDERS}") is None:
         return {}
     uses = {}
+    reader = ParameterReader()
     for primitive in root.iterfind("configuration/resources//primitive"):
-        parameters = parameters_of(primitive)
+        parameters = reader.parameters_of(primitive)
         pair_ids = {name: "" for name, value in parameters.items() if value == SECRET_FILE_PLACEHOLDER}
         for pair in primitive.iterfind(f".//instance_attributes/{_PLACEHOLDERS}"):
             pair_ids[pair.get("name", "")] = pair.get("id", "")

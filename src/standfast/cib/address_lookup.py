@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.operations import OpStatus
-from standfast.base.primitive_settings import agent_of, parameters_of
+from standfast.base.primitive_settings import ParameterReader, agent_of
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -27,9 +27,10 @@ class ConfiguredAddress(NamedTuple):
 
 def configured_addresses(root: Element) -> Iterator[ConfiguredAddress]:
     """Yield all IPaddr2, IPaddr and IPv6addr resources in configuration order, including those in groups and clones."""
+    reader = ParameterReader()
     for primitive in root.iterfind("configuration/resources//primitive"):
         if agent_of(primitive)[2] in ADDRESS_AGENTS:
-            parameters = parameters_of(primitive)
+            parameters = reader.parameters_of(primitive)
             written = (parameters.get("ip") or parameters.get("ipv6addr") or "").strip()
             nic = parameters.get("nic", "").strip().partition(":")[0]
             yield ConfiguredAddress(primitive.get("id", ""), canonical_ip(written), nic, written)

@@ -23,7 +23,7 @@ from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE, parse_dark_links
 from standfast.base.durations import parse_ms
 from standfast.base.exit_reasons import ReasonCode, of_history_entry
 from standfast.base.operations import OpStatus, Rc
-from standfast.base.primitive_settings import agent_of, meta_attributes_of, parameters_of
+from standfast.base.primitive_settings import ParameterReader, agent_of, meta_attributes_of, parameters_of
 from standfast.clouds.routed_addresses import RoutedAddress, RouteReport, routed_addresses
 
 if TYPE_CHECKING:
@@ -134,6 +134,7 @@ class _ServiceReader:
         routes = {each.resource: each for each in routed_addresses(self._root)}
         needs_by_top: dict[str, tuple[tuple[Part, ...], tuple[Check, ...]]] = {}
         found = {}
+        reader = ParameterReader()
         for name, agent in self._agents.items():
             primitive = self._elements[name]
             if agent[2] not in ADDRESS_AGENTS or _is_replicated(primitive):
@@ -141,7 +142,7 @@ class _ServiceReader:
             top = next(primitive.iterancestors("group"), primitive).get("id", "")
             if top not in needs_by_top:
                 needs_by_top[top] = self._needs_of(top)
-            parameters = parameters_of(primitive)
+            parameters = reader.parameters_of(primitive)
             address = parameters.get("ip") or parameters.get("ipv6addr") or ""
             found[name] = Service(name, address, *needs_by_top[top], routes.get(name))
         return found

@@ -25,7 +25,7 @@ from standfast.base.cluster_events import (
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode, pause_s_in
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.primitive_settings import agent_of, parameters_of, uses_builtin_ipaddr2
+from standfast.base.primitive_settings import ParameterReader, agent_of, parameters_of, uses_builtin_ipaddr2
 from standfast.base.report import Report, Severity
 from standfast.base.routed_by import ROUTED_BY_PARAMETER
 from standfast.history.history_entries import (
@@ -133,7 +133,9 @@ class ResourceFactsIndex:
         records = self._records_by_node.items()
         active_on = tuple(node for node, by_id in records if resource in by_id and _is_lrm_resource_running(by_id[resource]))
         primitive = self._primitives.get(resource)
-        address = _failover_ip_of(primitive) if primitive is not None and agent_of(primitive)[2] in ADDRESS_AGENTS else ""
+        address = ""
+        if primitive is not None and agent_of(primitive)[2] in ADDRESS_AGENTS:
+            address = _failover_ip_in(parameters_of(primitive))
         is_routed = (
             primitive is not None and uses_builtin_ipaddr2(primitive) and bool(parameters_of(primitive).get(ROUTED_BY_PARAMETER))
         )
@@ -153,13 +155,12 @@ def _whole_number(element: etree._Element, name: str) -> int:
 def failover_ips_by_resource(root: etree._Element) -> dict[str, str]:
     """Return the address of each failover IP, by resource id."""
     found = root.iterfind("configuration/resources//primitive")
-    return {
-        primitive.get("id", ""): _failover_ip_of(primitive) for primitive in found if agent_of(primitive)[2] in ADDRESS_AGENTS
-    }
+    reader = ParameterReader()
+    addresses = (primitive for primitive in found if agent_of(primitive)[2] in ADDRESS_AGENTS)
+    return {primitive.get("id", ""): _failover_ip_in(reader.parameters_of(primitive)) for primitive in addresses}
 
 
-def _failover_ip_of(primitive: etree._Element) -> str:
-    parameters = parameters_of(primitive)
+def _failover_ip_in(parameters: dict[str, str]) -> str:
     return parameters.get("ip") or parameters.get("ipv6addr") or ""
 
 

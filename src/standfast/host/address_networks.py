@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import is_false
-from standfast.base.primitive_settings import agent_of, parameters_of
+from standfast.base.primitive_settings import ParameterReader, agent_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, notice, warning
 from standfast.base.routed_by import ROUTED_BY_PARAMETER
@@ -81,7 +81,8 @@ def network_reports(configuration: Element, ports: Collection[int]) -> tuple[Rep
         # A multipath default route names no single device (None), so assume that it uses every interface.
         link["is_off_default"] = bool(defaults) and not defaults & {link["ifname"], None}
     primitives = (each for each in configuration.iterfind(".//primitive") if agent_of(each)[2] == "IPaddr2")
-    addresses = {each.get("id", ""): parameters_of(each) for each in primitives}
+    reader = ParameterReader()
+    addresses = {each.get("id", ""): reader.parameters_of(each) for each in primitives}
     firewall = closed_port_warnings(firewalld_rules(), ports)
     routed = {name for name, parameters in addresses.items() if parameters.get(ROUTED_BY_PARAMETER)}
     routed.update(addresses_moved_by_agents(configuration))
