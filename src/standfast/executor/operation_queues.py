@@ -185,7 +185,7 @@ class QueueWakeupSchedule:
             self.ready[resource] = queue
         else:
             self.ready.pop(resource, None)
-        nearest = min(_wakeup_times(now_us, queue), default=None) if queue is not None else None
+        nearest = None if queue is None else _next_wakeup_us(now_us, queue)
         if nearest is None:
             self._next_us.pop(resource, None)
         elif self._next_us.get(resource) != nearest:
@@ -214,21 +214,20 @@ class QueueWakeupSchedule:
         """Assert the invariant, in time linear in the number of open operations."""
         for resource, queue in queues.items():
             assert queue.is_ready(now_us) == (resource in self.ready), f"{resource} is ready, or is not"
-            nearest = min(_wakeup_times(now_us, queue), default=None)
-            assert self._next_us.get(resource) == nearest, f"{resource} is looked at in time"
+            assert self._next_us.get(resource) == _next_wakeup_us(now_us, queue), f"{resource} is looked at in time"
         assert set(self.ready) | set(self._next_us) <= set(queues), "a resource with nothing in hand"
 
 
-def _wakeup_times(now_us: int, queue: OperationQueue) -> Iterator[int]:
-    """Yield the deadlines and due times at which the queue needs a timer."""
+def _next_wakeup_us(now_us: int, queue: OperationQueue) -> int | None:
+    """Return the first deadline or due time at which the queue needs a timer, or None if it needs none."""
     run = queue.active
     if run is None:
         # A job that is already due needs no timer: it waits only for another resource's operation to end and make room.
-        yield from (job.due_us for job in queue.waiting if job.due_us > now_us)
-        return
-    yield run.deadline_us
+        times_us = [job.due_us for job in queue.waiting if job.due_us > now_us]
+        return min(times_us) if times_us else None
     if run.job is None and run.state is not RunState.LEFT:
-        yield from (blocked_job_deadline_us(run, job) for job in queue.waiting)
+        return min([run.deadline_us, *(blocked_job_deadline_us(run, job) for job in queue.waiting)])
+    return run.deadline_us
 
 
 PRE_DEMOTE_NOTIFY_META = {("notify_type", "pre"), ("notify_operation", "demote")}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Address, ip_network
+from ipaddress import ip_network
 from itertools import chain
 
 from standfast.agents.ip.ip_effects import (
@@ -21,7 +21,7 @@ from standfast.agents.ip.ip_effects import (
     PutAddress,
 )
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, Parameters
-from standfast.agents.ip.subnets import subnet_of
+from standfast.agents.ip.subnets import ipv4_text, subnet_of
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
 from standfast.base.exit_reasons import (
@@ -340,9 +340,9 @@ def _broadcast_address(parameters: Parameters, prefix: int, network_prefix: int)
         return None
     host_mask = (1 << (32 - (prefix if parameters.broadcast else min(prefix, network_prefix)))) - 1
     if parameters.broadcast == "-":
-        return str(IPv4Address(int(parameters.ip) & ~host_mask))
+        return ipv4_text(int(parameters.ip) & ~host_mask)
     if parameters.broadcast == "+" or (not parameters.broadcast and prefix < 31):
-        return str(IPv4Address(int(parameters.ip) | host_mask))
+        return ipv4_text(int(parameters.ip) | host_mask)
     return parameters.broadcast or None
 
 

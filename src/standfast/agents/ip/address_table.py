@@ -9,7 +9,7 @@ from itertools import count
 from standfast.agents.ip.address_lease import NEVER_US, Lease, Renewals
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.failover_ip import FailoverIp
-from standfast.agents.ip.phases.phase_types import AwaitingKernel, Serving
+from standfast.agents.ip.phases.phase_types import AwaitingKernel, Phase, Serving
 
 
 class TimerHeap:
@@ -71,6 +71,7 @@ class AddressTable:
         self.awaiting_kernel: dict[FailoverIp, None] = {}
         self.timers = TimerHeap()
         self._expiries = TimerHeap()
+        self._phases: dict[FailoverIp, Phase] = {}
         self._places: dict[FailoverIp, AddressPlacement] = {}
         self._runs: dict[FailoverIp, int] = {}
         self._leases_end_us = NEVER_US
@@ -78,16 +79,8 @@ class AddressTable:
 
     def update(self, machine: FailoverIp) -> None:
         """Bring the indexes up to date with `machine`, or forget the machine if it holds no state."""
-        ip, phase = machine.ip, machine.phase
-        self._index_place(machine, machine.placement if ip else None)
-        if isinstance(phase, Serving):
-            self.expected_ips.add(ip)
-        else:
-            self.expected_ips.discard(ip)
-        if isinstance(phase, AwaitingKernel):
-            self.awaiting_kernel[machine] = None
-        else:
-            self.awaiting_kernel.pop(machine, None)
+        if machine.phase is not self._phases.get(machine):
+            self._index_phase(machine)
         if machine.is_simply_held:
             self.simply_held.add(machine)
         else:
@@ -103,10 +96,6 @@ class AddressTable:
             if lease is not self.leases.get(machine):
                 self.leases[machine] = lease
                 self._leases_end_us = lease.valid_until_us(self._leases_end_us)
-        if machine.is_idle:
-            self.by_resource.pop(machine.resource, None)
-        else:
-            self.by_resource[machine.resource] = machine
 
     def remove(self, resource: str) -> None:
         machine = self.by_resource.pop(resource, None)
@@ -118,6 +107,7 @@ class AddressTable:
             self.leases.pop(machine, None)
             self.awaiting_kernel.pop(machine, None)
             self.simply_held.discard(machine)
+            del self._phases[machine]
 
     def next_us(self, member_until_us: int) -> int:
         """Return when the next timer is due or the next lease may end, or NEVER_US."""
@@ -138,6 +128,7 @@ class AddressTable:
 
     def check(self) -> None:
         machines = self.by_resource.values()
+        assert self._phases == {machine: machine.phase for machine in machines}
         assert sorted(self.by_ip) == sorted(machine.ip for machine in machines if machine.ip)
         assert self.expected_ips == {machine.ip for machine in machines if isinstance(machine.phase, Serving)}
         assert self.awaiting_kernel.keys() == {machine for machine in machines if isinstance(machine.phase, AwaitingKernel)}
@@ -150,6 +141,25 @@ class AddressTable:
         for machine in machines:
             assert self.timers.due_us(machine) == machine.timer_us, machine.resource
             assert self._expiries.due_us(machine) == machine.expiry_us, machine.resource
+
+    def _index_phase(self, machine: FailoverIp) -> None:
+        """Update the indexes that cannot change within one phase."""
+        ip, phase = machine.ip, machine.phase
+        self._index_place(machine, machine.placement if ip else None)
+        if isinstance(phase, Serving):
+            self.expected_ips.add(ip)
+        else:
+            self.expected_ips.discard(ip)
+        if isinstance(phase, AwaitingKernel):
+            self.awaiting_kernel[machine] = None
+        else:
+            self.awaiting_kernel.pop(machine, None)
+        if machine.is_idle:
+            self.by_resource.pop(machine.resource, None)
+            self._phases.pop(machine, None)
+        else:
+            self.by_resource[machine.resource] = machine
+            self._phases[machine] = phase
 
     def _index_place(self, machine: FailoverIp, place: AddressPlacement | None) -> None:
         old = self._places.get(machine)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from ipaddress import ip_address
+from ipaddress import IPv4Address, ip_address
 
 Subnet = tuple[int, int, int]
 """The bits in an address (32 or 128), the prefix length, and the value of the prefix."""
@@ -12,6 +12,11 @@ Subnet = tuple[int, int, int]
 @lru_cache(maxsize=16_384)
 def ip_as_int(ip: str) -> int:
     return int(ip_address(ip))
+
+
+@lru_cache(maxsize=256)
+def ipv4_text(number: int) -> str:
+    return str(IPv4Address(number))
 
 
 def subnet_of(ip: str, prefix: int) -> Subnet:

@@ -33,7 +33,7 @@ RENEWAL_SEQUENCE = 0xFFFF_FFFF
 
 _INFINITE_LIFETIME = 0xFFFF_FFFF
 INET, INET6 = 2, 10
-TABLE_MAIN, _UNICAST, _SCOPE_LINK, _SCOPE_HOST = 254, 1, 253, 254
+TABLE_MAIN, UNICAST, _SCOPE_LINK, _SCOPE_HOST = 254, 1, 253, 254
 # These RTPROT_* values say who created a route: the kernel, a boot script, an administrator, DHCP or an IPv6 router.
 # Routes with other values belong to routing daemons, which restore their own routes.
 BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP, _BY_ROUTER = 2, 3, 4, 16, 9
@@ -197,7 +197,7 @@ def parse_connected_route(message: bytes) -> ConnectedRoute | None:
     A routing table can be huge. For speed, most routes are rejected by their header, before any attribute is parsed.
     """
     family, length, _, _, table, protocol, scope, kind, _ = _unpack_family_header(_RTMSG, message)
-    if table != TABLE_MAIN or kind != _UNICAST or not length or (family == INET and scope != _SCOPE_LINK):
+    if table != TABLE_MAIN or kind != UNICAST or not length or (family == INET and scope != _SCOPE_LINK):
         return None
     if family not in (INET, INET6):
         return None
@@ -225,7 +225,7 @@ def parse_route_with_source_ip(message: bytes) -> tuple[RouteKey, RouteWithSourc
     - in a dump, for the default route and for routes from the kernel or DHCP.
     """
     family, length, _, tos, table, protocol, scope, kind, flags = _unpack_family_header(_RTMSG, message)
-    if family != INET or kind != _UNICAST or protocol not in (BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP):
+    if family != INET or kind != UNICAST or protocol not in (BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP):
         return None
     told = parse_attributes(message, 16 + _RTMSG.size)
     network = f"{_parse_ip_attribute(told.get(_RTA_DST, bytes(4)), INET)}/{length}"
@@ -340,7 +340,7 @@ def build_dump_request(message_type: int, family: int, sequence: int, route_prot
         )
     if message_type == GETADDR:
         return _build_request(message_type, _DUMP, sequence, _IFADDRMSG.pack(family, 0, 0, 0, 0))
-    return _build_request(message_type, _DUMP, sequence, _RTMSG.pack(family, 0, 0, 0, TABLE_MAIN, route_protocol, 0, _UNICAST, 0))
+    return _build_request(message_type, _DUMP, sequence, _RTMSG.pack(family, 0, 0, 0, TABLE_MAIN, route_protocol, 0, UNICAST, 0))
 
 
 def build_neighbour_dump_request(interface_index: int, sequence: int) -> bytes:

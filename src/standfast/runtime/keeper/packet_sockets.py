@@ -129,6 +129,7 @@ class _WatchedInterface:
     examination: asyncio.TimerHandle | None = None
     narrowing: asyncio.TimerHandle | None = None
     frames_since_pause: int = 0
+    is_filter_complete: bool = False  # False if the last attempt to listen for all `ips` has failed.
 
 
 class ArpNdpSockets:
@@ -160,8 +161,9 @@ class ArpNdpSockets:
         """Start or stop receiving ARP and neighbour discovery frames about `ips` on `interface`."""
         if on:
             watched = self._get_or_create_watched_interface(interface)
-            watched.ips.update(ips)
-            self._update_filters(watched)
+            if not (watched.is_filter_complete and watched.ips.issuperset(ips)):
+                watched.ips.update(ips)
+                self._update_filters(watched)
         elif interface in self._watched:
             watched = self._watched[interface]
             watched.ips.difference_update(ips)
@@ -245,6 +247,7 @@ class ArpNdpSockets:
                 attach_filter(sock, _filter_for(watched, ether_type))
 
     def _update_filters(self, watched: _WatchedInterface) -> None:
+        watched.is_filter_complete = False
         for ether_type, sock in watched.sockets.items():
             attach_filter(sock, _filter_for(watched, ether_type))
         ipv6 = [ip for ip in watched.ips if ":" in ip]
@@ -252,6 +255,7 @@ class ArpNdpSockets:
             self._get_or_open_socket(watched, ETH_ARP)
         if ipv6:
             join_solicited_node_groups(self._get_or_open_socket(watched, ETH_IPV6), watched.index, ipv6)
+        watched.is_filter_complete = True
 
     def _get_or_open_socket(self, watched: _WatchedInterface, ether_type: int) -> socket.socket:
         if ether_type not in watched.sockets:

@@ -37,7 +37,7 @@ _ARP_REQUEST, _ECHO_REPLY, _SOLICITATION, _ADVERTISEMENT = 1, 0, 135, 136
 
 # The offsets of fields in a netlink message. Linux puts IFA_ADDRESS first (inet_fill_ifaddr).
 _NL_TYPE, _NL_FLAGS, _NL_SEQUENCE, _NL_PORT, _IFA_ADDRESS = 4, 6, 8, 12, 28
-_RTM_PROTOCOL, _RTM_ATTRIBUTES = 21, 28
+_RTM_PROTOCOL, _RTM_TYPE, _RTM_ATTRIBUTES = 21, 23, 28
 
 
 def attach_filter(sock: socket.socket, program: Program) -> None:
@@ -115,7 +115,8 @@ def netlink_notification_filter(own_port: int) -> Program:
     """Return a program for a netlink socket that drops the two kinds of notification that come in masses.
 
     One kind is the renewals that were requested from `own_port`. Only IPv4 names the request in its notifications. The other
-    is the routes that netlink_messages.py would ignore: a routing daemon's, and those with a gateway but no source address.
+    is the routes that netlink_messages.py would ignore: a routing daemon's, those with a gateway but no source address, and
+    the local route that comes and goes with each address.
     """
     return (
         (_LD_H, 0, 0, _NL_TYPE),
@@ -128,6 +129,7 @@ def netlink_notification_filter(own_port: int) -> Program:
         _REJECT,
         _ACCEPT,
         *_require(_LD_B, _RTM_PROTOCOL, *rtnl.HOST_ROUTE_PROTOCOLS),
+        *_require(_LD_B, _RTM_TYPE, rtnl.UNICAST),
         (_LD_H, 0, 0, _NL_FLAGS),
         (_JSET, 0, 1, socket.htons(rtnl.REPLACE_FLAG)),  # The route may have replaced one that the keeper tracks.
         _ACCEPT,

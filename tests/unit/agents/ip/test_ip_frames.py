@@ -160,6 +160,7 @@ def test_kernel_drops_notifications_of_own_renewals_and_of_routes_that_the_keepe
     wanted = [route_message(), route_message(static, gateway, source), route_message(static, gateway, flags=0x100)]
     wanted.append(netlink_messages.build_add_address_request(PUT, 7, 1))
     unwanted = [route_message(bgp), route_message(bgp, gateway, source), route_message(static, gateway), renewal]
+    unwanted.append(route_message()[:23] + b"\x02" + route_message()[24:])  # Its type is RTN_LOCAL.
     assert passed(netlink_notification_filter(0), wanted + unwanted) == wanted
     assert run_filter(netlink_notification_filter(77), renewal), "another program sent it"
 
