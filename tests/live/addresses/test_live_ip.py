@@ -571,7 +571,7 @@ def test_start_finds_a_network_that_was_added_just_before_it(lab: dict[str, Node
 def test_network_change_is_noticed_although_its_notification_was_lost_in_a_flood(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     a.signal(signal.SIGSTOP)
-    flood = "addr add 10.0.0.1/32 dev lo\naddr del 10.0.0.1/32 dev lo\n" * 5000
+    flood = "addr add 10.0.0.1/32 dev lo\naddr del 10.0.0.1/32 dev lo\n" * 10_000
     subprocess.run(["ip", "-n", a.namespace, "-batch", "-"], input=flood, text=True, check=True)
     dropped_before = dropped_netlink_messages(a)
     a.ip("addr", "add", "10.77.0.10/24", "dev", "eth0")
