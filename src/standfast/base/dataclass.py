@@ -17,7 +17,7 @@ from collections.abc import Callable
 from reprlib import recursive_repr
 from typing import TYPE_CHECKING, Any
 
-__all__ = ["dataclass"]
+__all__ = ["compile_all_constructors", "dataclass"]
 
 if TYPE_CHECKING:
     from dataclasses import dataclass
@@ -53,6 +53,14 @@ class _LazyMethod:
             method = _compile_comparison(self._cls, self._name)
         setattr(self._cls, self._name, method)
         return method.__get__(instance, owner)
+
+
+def compile_all_constructors() -> None:
+    """Compile `__init__` of the dataclasses in all our loaded modules now, so that a forked daemon need not wait for that."""
+    modules = [module for name, module in sys.modules.items() if name.startswith("standfast.")]
+    for cls in [value for module in modules for value in vars(module).values() if isinstance(value, type)]:
+        if isinstance(method := vars(cls).get("__init__"), _LazyMethod):
+            method.__get__(None, cls)
 
 
 def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
