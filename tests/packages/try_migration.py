@@ -71,10 +71,39 @@ esac
 SERVICES = "systemctl show nginx -p MainPID -p InvocationID; pgrep -xf 'sleep 36000'; stat -c '%n %y' /run/Stateful-*.state"
 """A command whose output changes if a service is restarted, or if the database is demoted or promoted."""
 
-DAEMON_SIZES = """for pid in $(pgrep '^sf-|^pacemaker|^corosync'); do
-    echo $(cat /proc/$pid/comm; grep ^Pss: /proc/$pid/smaps_rollup); done"""
+DAEMON_SIZES = """for pid in $( (pgrep '^sf-|^pacemaker|^corosync'; pgrep -f '^/usr/lib/standfast/bin/python') | sort -nu); do
+    { read -r name </proc/$pid/comm && echo "$name $(grep ^Pss: /proc/$pid/smaps_rollup)"; } 2>/dev/null || true; done"""
+"""Prints the name and the memory of each daemon and background job. The line of a process that ends meanwhile is incomplete."""
+STANDFAST_DAEMONS = {"sf-engine-start", "sf-engine", "sf-keeper-start", "sf-keeper", "sf-manager", "sf-agents", "sf-planner"}
+VERDICT_JOB, READINESS_JOB = "sf-proof", "sf-readiness"
+JOBS_DONE_S = 240
 
 HOST_STATE = "dpkg -l; ps -eo pid,comm | grep -E 'pacemaker|corosync'; cibadmin -Q -o configuration; cat /etc/corosync/*.conf"
+
+
+def _process_sizes(host: SystemdHost) -> list[tuple[str, float]]:
+    """Return the name and the PSS in MiB of each daemon and background job."""
+    lines = map(str.split, host.must(DAEMON_SIZES).splitlines())
+    return [(words[0], int(words[2]) / 1024) for words in lines if len(words) == 4]
+
+
+def _sizes_without_jobs(host: SystemdHost) -> list[tuple[str, float]]:
+    rows: list[tuple[str, float]] = []
+
+    def is_idle() -> bool:
+        rows[:] = _process_sizes(host)
+        return all(name in STANDFAST_DAEMONS or name.startswith(("pacemaker", "corosync")) for name, _ in rows)
+
+    wait_until("no background job runs", is_idle, JOBS_DONE_S, 1)
+    return rows
+
+
+def _total_mib(rows: list[tuple[str, float]]) -> float:
+    return sum(mib for _, mib in rows)
+
+
+def _describe_sizes(rows: list[tuple[str, float]]) -> str:
+    return f"{_total_mib(rows):.0f} MiB ({', '.join(f'{name} {mib:.1f}' for name, mib in rows)})"
 
 
 class Migration:
@@ -102,11 +131,28 @@ class Migration:
         """the memory (PSS) of each node's daemons, after a quiet half minute"""
         time.sleep(30)
         for host in self.hosts:
-            rows = [(words[0], int(words[2]) / 1024) for words in map(str.split, host.must(DAEMON_SIZES).splitlines()) if words]
+            rows = _sizes_without_jobs(host)
             if not rows:
                 return f"{host.name} runs no daemon"
-            listed = ", ".join(f"{name} {mib:.1f}" for name, mib in rows)
-            say(f"     {host.name}: {sum(mib for _, mib in rows):.0f} MiB ({listed})")
+            say(f"     {host.name}: {_describe_sizes(rows)}")
+        return ""
+
+    def measure_peak(self) -> str:
+        """a node's memory at its peak, during the first verdict and the first readiness tests of a restarted manager"""
+        host = self.hosts[0]
+        host.must("systemctl restart standfast")
+        peaks: dict[str, list[tuple[str, float]]] = {VERDICT_JOB: [], READINESS_JOB: []}
+
+        def have_both_jobs_ended() -> bool:
+            rows = _process_sizes(host)
+            running = peaks.keys() & {name for name, _ in rows}
+            for job in running:
+                peaks[job] = max(peaks[job], rows, key=_total_mib)
+            return all(peaks.values()) and not running
+
+        wait_until("both jobs have run", have_both_jobs_ended, JOBS_DONE_S, 0.05)
+        for job, rows in peaks.items():
+            say(f"     {host.name} with {job}: {_describe_sizes(rows)}")
         return ""
 
     def start_pacemaker(self) -> str:
@@ -292,7 +338,8 @@ def try_memory(release: str) -> int:
     """Migrate an encrypted cluster, and print each stack's memory. Other hosts would share pages, so run it alone."""
     with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "pacemaker")) as lab:
         steps = Migration(lab, release)
-        return play((steps.encrypt, steps.start_pacemaker, steps.measure_memory, steps.move, steps.measure_memory))
+        with_standfast = (steps.move, steps.measure_memory, steps.measure_peak)
+        return play((steps.encrypt, steps.start_pacemaker, steps.measure_memory, *with_standfast))
 
 
 def try_interrupted_migration(release: str) -> int:
