@@ -208,7 +208,7 @@ class Membership:
         self._changed_us = 0
 
         self._target: tuple[Incarnation, ...] = (me,)
-        self._best_clique = self._target
+        self._best_clique: tuple[Incarnation, ...] = (me,)
         self._repeat_us: int | None = None
         self._consider_us: int | None = None
         self._install: InstallView | None = None
