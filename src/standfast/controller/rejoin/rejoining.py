@@ -187,7 +187,12 @@ class Rejoining:
     # ---- What happened on this node meanwhile ----
 
     def on_carrier_lost(self) -> None:
-        """Record that this host has lost its peers, and that none of its links has a carrier."""
+        """Record that this host has lost its peers, and that none of its links has a carrier.
+
+        Earlier results prove nothing now. A routed address stays up without a carrier, and never reports a fault.
+        """
+        if not self._had_no_carrier:
+            self._working_addresses.clear()
         self._had_no_carrier = True
 
     def on_network_surveyed(self, *, is_empty: bool) -> None:
