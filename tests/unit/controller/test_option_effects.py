@@ -562,7 +562,7 @@ def shots_at_a_remote_node_without_quorum(setting: str) -> object:
 TESTED_ELSEWHERE = {
     "enable-acl": "test_haclient_members_are_unrestricted_when_acls_are_disabled",
     "have-watchdog": "test_have_watchdog_property_reflects_only_the_watchdog_of_the_coordinator",
-    "dc-version": "test_imported_dc_version_property_is_corrected_once_and_not_rewritten_endlessly",
+    "dc-version": "test_imported_dc_version_property_is_corrected_at_once_and_not_rewritten_endlessly",
     "pe-input-series-max": "test_scheduler_input_archive_reuses_file_numbers_at_its_limit",
     "lone-boot": "test_nothing_starts_without_the_property_or_after_another_loss_of_quorum",
     "demote-on-dark-link": "test_attribute_keeps_a_primary_and_not_the_name_of_its_agent",
