@@ -1,6 +1,6 @@
 """The few functions of an event loop that the agents' helper needs.
 
-The helper is forked before the manager imports asyncio. With asyncio, it would keep 3 MiB more (docs/adr/0006).
+The helper is forked before the manager imports asyncio. Otherwise both would keep a copy of much of it (docs/adr/0006).
 """
 
 from __future__ import annotations
