@@ -67,6 +67,7 @@ class SilentPeer:
         monkeypatch.setattr(prepared_takeover, "resource_parameters", lambda _start: ())
         empty = Cib.empty()
         empty.root.find("configuration/crm_config").append(etree.fromstring(properties("cib-bootstrap-options", options)))
+        self.answers = SimpleNamespace(has_unapplied_changes=False)
         self.cib = SimpleNamespace(root=empty.root, version=empty.version)
         self._effects: list[object] = []
         self.takeover = prepared_takeover.PreparedTakeover(
@@ -74,7 +75,7 @@ class SilentPeer:
                 local=A, view=SimpleNamespace(members=(A, B)), unannounced_members=(), address_gate=OpenStackGate("a", "1")
             ),
             SimpleNamespace(cib=self.cib, is_synced=True),
-            SimpleNamespace(add=self._effects.append, now=Now(0, 0)),
+            SimpleNamespace(add=self._effects.append, now=Now(0, 0), answers=self.answers),
         )
         self.takeover.on_plans_precomputed((b"the peer is lost",))
         self.takeover.on_takeover_expected(1)
@@ -91,6 +92,14 @@ def test_prepared_takeover_is_withdrawn_when_the_cib_changes(monkeypatch: pytest
     assert standby.prepared_counts() == [1]
 
     standby.cib.version = standby.cib.version.next_after_config_change()
+    assert standby.prepared_counts() == [1, 0]
+
+
+def test_prepared_takeover_is_withdrawn_while_a_change_waits_for_the_silent_peer(monkeypatch: pytest.MonkeyPatch) -> None:
+    standby = SilentPeer(monkeypatch, {})
+
+    standby.answers.has_unapplied_changes = True
+
     assert standby.prepared_counts() == [1, 0]
 
 

@@ -85,12 +85,17 @@ class PreparedTakeover:
         self._out.add(PrepareTakeover(suspicion_number, addresses))
 
     def cancel_takeover_if_outdated(self) -> None:
-        """Cancel the prepared takeover of failover IPs if the membership or the CIB has changed since it was planned."""
-        if self._loss is None or self._is_scenario_current(self._loss):
+        """Cancel the prepared takeover of failover IPs if the membership or the CIB has changed since it was planned.
+
+        A client's change that waits for the silent peer cancels it too, because the plan after the loss will include that change.
+        """
+        if self._loss is not None and not self._is_scenario_current(self._loss):
+            self._loss = None
+        if self._asked_suspicion is None or (self._loss is not None and not self._out.answers.has_unapplied_changes):
             return
         if self._prepared_suspicion is not None:
             self._out.add(PrepareTakeover(self._prepared_suspicion, ()))
-        self._loss = self._asked_suspicion = self._prepared_suspicion = None
+        self._asked_suspicion = self._prepared_suspicion = None
 
     def check(self) -> None:
         if self._loss is None:

@@ -231,6 +231,11 @@ class PendingAnswers:
         return is_due
 
     @property
+    def has_unapplied_changes(self) -> bool:
+        """Return True if a client's change of the CIB is on its way to the members, and has not been applied here yet."""
+        return any(change.stable_at is None for change in self._changes.values())
+
+    @property
     def is_awaiting_save_confirmations(self) -> bool:
         """Return True if any reply is waiting for members to confirm that they have saved a change."""
         return any(change.since_us is not None for change in self._changes.values())
