@@ -507,11 +507,13 @@ class ClusterRun:
         judge = UndisturbedHolder(self.world, self.commands, self.plan.core)
         if chance.happens(RETURN_SEEDS):
             judge.choose_host_returns()
+            self._switch_on_fenced_hosts()
         if chance.happens(STRANGER_SEEDS) and self.plan.settings.has("vip"):
             judge.stranger_leaves()
             self._until(CALM_US, self._not_served)
         if chance.happens(STOOD_SEEDS):
             judge.choose_holder_returns()
+            self._switch_on_fenced_hosts()
         if chance.happens(UPGRADE_SEEDS):
             self._until_agents_rest()
             judge.choose_host_is_upgraded()
@@ -520,6 +522,15 @@ class ClusterRun:
         if SeededRandom(self.world.seed, "cut").happens(CUT_SEEDS):
             self._until_agents_rest()
             judge.choose_cut_heals()
+
+    def _switch_on_fenced_hosts(self) -> None:
+        """Do what the owner must do with stonith-action=off, so that the next check begins with the whole core."""
+        off = [node for node in self.plan.core if not self.world.hosts[node].is_up]
+        if off and "stonith-action" in self.world.settings.tuning:
+            for node in off:
+                self._repair(node)
+            self._until(CALM_US, self._not_present)
+            self._until_cluster_rests()
 
     def _what_runs(self) -> str:
         counts, fenced = self.world.invariants.counts, sum(self.world.switch.fenced.values())
