@@ -324,13 +324,14 @@ def test_local_stall_does_not_count_as_peer_silence() -> None:
 
 
 def heard_until_counted(d: FailureDetector, since_us: int, boot: int = 7) -> int:
-    """Deliver a packet every 100 ms until the detector accepts the peer as reachable, and return that time."""
+    """Answer a poll every 25 ms until the detector accepts the peer as reachable, and return that time."""
     now_us = since_us
     d.on_packet(now_us, P, boot)
     while not d.hears:
-        now_us += 100 * MS
+        now_us += 25 * MS
         d.run_timers(now_us)
         d.on_packet(now_us, P, boot)
+        answer(d, now_us, now_us)
     return now_us
 
 
@@ -342,9 +343,17 @@ def stays(d: FailureDetector, since_us: int, for_ms: int) -> int:
     return since_us + (for_ms - 100) * MS
 
 
-@pytest.mark.parametrize("absence_ms", [100, 2_000])
-def test_flapping_peer_rejoins_with_its_first_packet(absence_ms: int) -> None:
+def test_peer_of_a_pair_rejoins_after_a_brief_loss_only_when_its_link_has_passed_the_test() -> None:
     d = detector()
+    now_us = alive_until(d, 20_000)
+    now_us += (lost_after(d, now_us) + 100) * MS
+    assert heard_until_counted(d, now_us) == now_us + (ANSWERS_NEEDED + 1) * 25 * MS
+
+
+@pytest.mark.parametrize(("peers", "absence_ms"), [([P, NodeId(3)], 100), ([P], 2_000)])
+def test_flapping_peer_rejoins_with_its_first_packet(peers: list[NodeId], absence_ms: int) -> None:
+    d = FailureDetector(NodeId(1), peers, EngineTimeouts(), {}, [].append)
+    d.start(0)
     now_us = alive_until(d, 20_000)
     for _ in range(9):
         now_us += (lost_after(d, now_us) + absence_ms) * MS

@@ -37,6 +37,9 @@ other member may not know. A witness does not know whether the nodes have chosen
 one that they can choose.
 
 A peer that was declared down is reachable again with its first packet, unless it was lost over a lossy link (lossy_link.py).
+In a pair, the link is also tested after a brief loss. Both nodes may have an address by then, and the keepers first settle that
+for the successor. A merge would choose the older copy, whose next outages the raised timeout hides. A larger cluster does not
+wait, because it may need the returning vote.
 A flapping link moves no service back and forth, because services return late (controller/rejoin/rejoining.py).
 
 A blip of this node's own link does not count against a peer that falls silent during it. Otherwise this node would declare that
@@ -151,6 +154,8 @@ class FailureDetector:
             self._log_blip(now_us, p)
             if all(now_us - each.heard_us >= BLIP_US_MIN for each in self.peers.values()):
                 self._own_blip_end_us = now_us
+        if len(self.peers) == 1 and p.is_loss_brief(now_us):
+            p.link.begin_test()
         p.on_event(now_us, PeerEvent.HEARD)
         if p.state is not old_state or old_boot != boot:
             self._update_reachable_peers()
@@ -568,6 +573,10 @@ class Peer:
         """Return True if the peer's host has answered a ping since the peer's last packet."""
         return self.ping_answered_us > self.heard_us
 
+    def is_loss_brief(self, now_us: int) -> bool:
+        """Return True if the peer is down after a silence so short that, if it ends now, the timeout will tolerate the next."""
+        return self.state is PeerState.ABSENT and self.lost_us is not None and now_us - self.heard_us <= self.times.learned_us_max
+
     def is_unheard(self, now_us: int) -> bool:
         """Return True if the peer is silent for too long even for one that considers this node down, and sends less often."""
         return now_us - self.heard_us >= DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR * self.timeout_us
@@ -637,7 +646,7 @@ class Peer:
             self.returned_us = now_us
         silent_us = now_us - self.heard_us
         was_heard = self.lost_us is not None
-        if was_heard and silent_us <= self.times.learned_us_max:
+        if self.is_loss_brief(now_us):
             self._record_packet(now_us)
         if was_heard and self.expired_timeout_us:
             self.ended_silence = _SilenceMeasurement(silent_us, self.expired_timeout_us, now_us)
