@@ -20,7 +20,7 @@ CALM_S = 30
 
 _ABSENCE = ("node.offline", "node.unfenced", "node.rejoining", "quorum.", "links.", "service.down", "route.elsewhere")
 CODES_BY_FAULT = {
-    Fault.POWER_OFF: _ABSENCE,
+    Fault.POWER_OFF: (*_ABSENCE, "address.dark-link"),
     Fault.FROZEN: _ABSENCE,
     Fault.HUNG: (*_ABSENCE, "node.silent-manager"),
     Fault.DEAD: _ABSENCE,

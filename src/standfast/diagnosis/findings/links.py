@@ -16,6 +16,7 @@ from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX
 
 def dark_links(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each dark link. It is an outage if an address runs there. A suspension has a finding of its own."""
+    offline = [node.name for node in facts.situation.nodes if not node.online]
     for node in facts.situation.nodes:
         for link in parse_dark_links(dict(node.attributes).get(DARK_LINKS_ATTRIBUTE, "") if node.online else ""):
             wanted = set(link.resources)
@@ -24,6 +25,8 @@ def dark_links(facts: Facts) -> Iterator[Finding]:
             if not addresses or (here and node.name in nodes_with_suspended_ip(here[0], facts.situation)):
                 continue
             cause, advice = link.state, _advice(link, node.name)
+            if offline and link.fault is LinkFault.NO_CARRIER:  # A direct cable goes dark with the host at its other end.
+                cause += f" while {english_list(offline)} {'is' if len(offline) == 1 else 'are'} offline"
             if here:
                 state = f"no client reaches {_names(here)} on {node.name}"
                 detail = "no other node would do better, so everything stays, and serves as soon as the link is back"
