@@ -72,7 +72,7 @@ def pair() -> tuple[PartitionsAfterFault, ...]:
 
 @pytest.mark.slow
 def test_failure_prediction_reports_the_simulated_outage_of_a_failover_ip(pair: tuple[PartitionsAfterFault, ...]) -> None:
-    assert proved(cluster(IP + UNFENCED), pair).sentence() == "Any one node can fail: worst outage 0.43 s, or 5.4 s if it freezes"
+    assert proved(cluster(IP + UNFENCED), pair).sentence() == "Any one node can fail: worst outage 0.41 s, or 5.3 s if it freezes"
     patient = splits(conf(quorum="two_node: 1"), cluster(UNFENCED), bound_ms=900)
     assert proved(cluster(IP + UNFENCED), patient).sentence().startswith("Any one node can fail: worst outage 0.9")
 
@@ -164,7 +164,7 @@ def test_failure_prediction_adds_fencing_time_to_the_outage_and_warns_if_no_devi
     text = IP + 'primitive power stonith:fence_apc params pcmk_host_list="alpha beta" op monitor interval=60s\n'
     text += "location here ip 100: alpha\n"
     said = proved(cluster(text), pair).lines()[0]
-    assert said == "alpha can fail: outage at least 3.4 s, or 5.4 s if it freezes (not measured yet: fencing of alpha)"
+    assert said == "alpha can fail: outage at least 3.4 s, or 5.3 s if it freezes (not measured yet: fencing of alpha)"
     done = {"target": "alpha", "phase": "success", "action": "reboot", "delegate": "beta", "began_s": 100, "completed_s": 107}
     assert proved(cluster(text), pair, done).sentence() == "Any one node can fail: worst outage 10.4 s"
     for broken in (text + "location far power -inf: beta\n", text.replace("alpha beta", "beta")):

@@ -25,12 +25,13 @@ def test_node_that_starts_during_a_blip_starts_no_second_copy(cluster: str, end:
     assert len(starts_s(trace, "vm")) == 1
 
 
-@pytest.mark.parametrize(("nodes", "wait_s"), [(2, 20), (3, 0)])
-def test_only_services_without_a_majority_wait_for_a_node_that_stays_off(nodes: int, wait_s: int) -> None:
+@pytest.mark.parametrize(("nodes", "wait_s", "address_wait_s"), [(2, 20, 5.375), (3, 0, 0)])
+def test_only_nodes_without_a_majority_wait_for_a_node_that_stays_off(nodes: int, wait_s: int, address_wait_s: float) -> None:
+    """A service waits for dc-deadtime. An address by itself waits for one timeout, in which its holder may only be pausing."""
     others = "; ".join(f"at 3s power {node} until 4s start {node}" for node in range(2, nodes + 1))
     trace = trace_without_findings(f"nodes={nodes} policy=ignore resources=vip+vm; at 3s power 1; {others}; safety 26s")
     assert 4 + wait_s < starts_s(trace, "vm")[-1] < 5 + wait_s
-    assert 4 < trace.entries(Seen.ADDRESS)[-1].begin_s < 6
+    assert 4 + address_wait_s < trace.entries(Seen.ADDRESS)[-1].begin_s < 6 + address_wait_s
 
 
 def test_engine_that_crashes_while_a_bystander_is_silent_stops_nothing() -> None:
