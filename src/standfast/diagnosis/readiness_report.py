@@ -242,7 +242,7 @@ class ReadinessRequest(Struct, frozen=True, omit_defaults=True):
 
 
 def decode_request(text: str) -> ReadinessRequest:
-    """Return the request in a node attribute. Anybody can set that attribute, and any other text asks only for reading."""
+    """Return the request in a node attribute. Text that is no valid request asks only for the tests that change nothing."""
     try:
         return msgspec.json.decode(text, type=ReadinessRequest)
     except DECODE_ERRORS:

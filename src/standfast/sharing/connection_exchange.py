@@ -184,7 +184,7 @@ class TcpConnectionListExchange:
         room = CONNECTIONS_SENT_TO_PEERS_MAX
         for ip, own in self._own.items():
             scanned = connections_by_ip.get(ip, frozenset())
-            if scanned or own.scanned:  # Of a thousand addresses, most may have no connection.
+            if scanned or own.scanned:  # Skip an address that neither has nor had a connection.
                 own.lasting = frozenset(islice(scanned & own.scanned, room))
                 own.scanned = scanned
                 room -= len(own.lasting)

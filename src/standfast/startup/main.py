@@ -203,7 +203,7 @@ def _import_keeper_and_manager(startup: StartupConfig) -> None:
 
 
 def _import_engine(startup: StartupConfig) -> None:
-    """Import or pin all that an engine may need. An engine that imported it later could get the code of a newer package."""
+    """Import the engine's modules, or open their files for a later import, before an upgrade can replace them."""
     from standfast.startup.engine import load_quorum_device_modules
 
     load_quorum_device_modules(startup)

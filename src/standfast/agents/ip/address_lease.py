@@ -137,7 +137,7 @@ class Lease:
 
     @property
     def start_us(self) -> int:
-        """Return when a whole lifetime with the same end would have begun."""
+        """Return the time of the last renewal, moved back by the seconds that were cut from its lifetime."""
         return self.renewed_us - self.cut_s * US_PER_S
 
     @property

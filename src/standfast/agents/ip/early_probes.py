@@ -35,7 +35,7 @@ down. The other addresses are probed afterwards. With the default timeout, a who
 """
 
 EARLY_PROBE_SPACING_US = 16
-"""Each address adds this much to the shortest interval of early probes, so that the manager has time to prepare the takeover."""
+"""Early probes repeat no faster than this times the number of addresses. That leaves CPU time to prepare the takeover."""
 
 ADDED_PER_STEP_MAX = 256
 """The most addresses that are added in one step. The probes for the others continue meanwhile."""

@@ -135,7 +135,8 @@ class CoordinatorRole:
         additions: tuple[Operation, ...] = ()
         if outcome.has_configuration_changes:
             additions = self.election.additions_for_known_agents()
-            # No plan waits for the options. Their correction changes nothing if a rule hides their property set.
+            # The next plan does not wait for these options. If a rule hides their property set, correcting them changes
+            # nothing, and the wait would never end.
             options = status_records.update_builtin_cluster_options(self._replica.cib.root, self._managers, self._cluster_name)
             if additions or options:
                 self._out.propose((*additions, *options))

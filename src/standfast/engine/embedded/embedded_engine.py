@@ -335,8 +335,7 @@ class Engine:
         and early probes at that rate would keep every node with a higher MAC from starting the address.
         """
         members = self._client_view.members if self._client_view else ()
-        silent = [node for node, p in self._detector.peers.items() if p.state is not PeerState.ALIVE and node in members]
-        return bool(silent)
+        return any(p.state is not PeerState.ALIVE and node in members for node, p in self._detector.peers.items())
 
     def _next_deadline_us(self) -> int:
         next_us = self._detector.next_deadline_us
@@ -664,7 +663,7 @@ class Engine:
         nodes = tuple(life.node for life in members)
         for life in self._detector.hears:
             if life in self._membership.members and life not in members:
-                self._send_heartbeat(now_us, life.node, wants_answer=False)  # That member waits for this promise to leave.
+                self._send_heartbeat(now_us, life.node, wants_answer=False)  # It leaves the view only after this promise.
         restarted = {life.node for life in set(self._membership.members) - set(members)}.intersection(nodes)
         handover = self._quorum.on_view_promised(view.seq, nodes, restarted)
         stopping_us = max(0, self._lost.missing_nodes_stop_deadline_us(self._detector.peers, nodes) - now_us)

@@ -150,7 +150,7 @@ class _HelperProcess:
         self._loop.add_reader(self._connection.fileno(), self._receive)
         while self._has_manager:
             self._loop.run_once()
-            # The loop would swallow an exception, and leave a request unanswered. Here it ends the helper and the manager.
+            # Requests run outside the loop's callbacks, so that an exception ends the helper instead of losing a request.
             received, self._received = self._received, b""
             for body in self._frames.feed(received):
                 self._perform(body)

@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 
 class CallbackLoop(Protocol):
-    """The part of asyncio's event loop that PollLoop has too."""
+    """The methods that both asyncio's event loop and PollLoop offer, so that a caller can use either."""
 
     def add_reader(self, fd: int, callback: Callable[..., Any], /, *args: Any) -> None: ...
 

@@ -31,7 +31,7 @@ def failover_addresses_in_xml(resources_xml: str) -> tuple[FailoverAddress, ...]
 
 
 def main() -> None:
-    """Read the XML from stdin, and print the addresses as JSON. An engine of an older release may be the reader."""
+    """Read the XML from stdin, and print the addresses as JSON. Keep that format: after an upgrade, the old engine reads it."""
     from lxml import etree
 
     resources = etree.fromstring(sys.stdin.buffer.read(), etree.XMLParser(resolve_entities=False, huge_tree=True))

@@ -1,4 +1,4 @@
-"""The engine's socket, for a manager that has not loaded asyncio yet."""
+"""Connects a starting manager to the engine's socket, before the manager has imported asyncio."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def _is_wanted_primitive(rsc: Resource) -> bool:
 
 
 def _is_exclusive(rsc: Resource) -> bool:
-    """Return False for a clone instance, unless it is promoted."""
+    """Return True if only one node serves `rsc`: it is no clone instance, or a promoted one."""
     return rsc.outermost_parent().variant != Variant.CLONE or rsc.role == Role.PROMOTED
 
 
