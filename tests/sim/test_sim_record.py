@@ -58,6 +58,15 @@ DAYS = {
     "unplugged holder of a routed address": f"{ROUTED_PAIR}; at 10s carrier 1 off until 20s carrier 1 on; safety 23s",
     "suspended start after a lone boot": f"""{PAIR} resources=vip+app fencing=yes delay=base setup=init
         ; at 13s port 1 blocks until 29s port 1 forwards; at 26s stop 1 until 45s start 1; at 41s stop 2; safety 70s""",
+    "reboot within the timeout": "nodes=3 resources=vip+db clients=1 addresses=1; at 6s power 1 until 11s start 1; safety 14s",
+    "reboot while the peer's engine restarts": f"""{PAIR} resources=vip+db setup=container
+        ; at 10s power 1 until 12254ms start 1; at 11322ms restart-engine 2 150; safety 15s""",
+    "second loss before the route arrives": f"""{ROUTED_PAIR}; at 9600ms provider down until 27s provider works
+        ; at 10s power 1 until 17s start 1; at 20s power 1; safety 33s""",
+    "routed start that resumes just before the merge": """nodes=2 two_node=yes clients=0 parts=routing-provider
+        ; at 10s carrier 1 off until 18045ms carrier 1 on; at 10s carrier 2 off until 19596ms carrier 2 on
+        ; at 25s cut 1 2; safety 30s""",
+    "restart of a manager in a routed split": f"{ROUTED_PAIR}; at 10s cut 1 2; at 14300ms restart-manager 1 1400; safety 20s",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -37,6 +37,7 @@ from standfast.history.history_entries import (
     removed_object_ids,
     shows_resource_stopped,
 )
+from standfast.history.node_times import START_AFTER_BOOT_US_MAX
 from standfast.history.quorum_losses import QuorumLosses
 from standfast.history.service_outages import with_service_outages
 
@@ -269,6 +270,8 @@ class PlacementReconstructor:
         self._losses: dict[tuple[str, str], list[int]] = {}  # The times at which one node lost contact with another.
         self._ends: dict[tuple[str, str], list[Entry]] = {}  # The entries in which a node released a resource.
         self._dark_ends: dict[tuple[str, str], list[Entry]] = {}  # The entries in which an address has outlasted a dark link.
+        self._lost_routes: dict[tuple[str, str], list[int]] = {}  # The times at which a serving holder lost its route.
+        self._views: dict[str, list[Entry]] = {}
         self._quorum_losses = QuorumLosses(entries)
         self._stops: dict[str, list[int]] = {}  # The times at which a node's manager ended.
         self._starts: dict[str, list[int]] = {}  # The times at which a node's manager started.
@@ -279,7 +282,10 @@ class PlacementReconstructor:
                 self._starts.setdefault(entry.node, []).append(entry.at_us)
             elif entry.kind == "ended":
                 self._stops.setdefault(entry.node, []).append(entry.at_us)
+            elif entry.kind == "unserved" and entry.facts.get("cause") == UNROUTED and not entry.facts.get("from_start"):
+                self._lost_routes.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry.at_us)
             elif entry.kind == "view":
+                self._views.setdefault(entry.node, []).append(entry)
                 for lost in entry.node_names("left"):
                     self._losses.setdefault((entry.node, lost), []).append(entry.at_us)
             elif entry.kind == "served" and entry.facts.get("cause") == DARK and _has_measured_outage(entry.facts):
@@ -289,7 +295,7 @@ class PlacementReconstructor:
         self._merged_us = -SIMULTANEOUS_EVENTS_GAP_US_MAX
         self._removed: dict[str, None] = {}  # Resources that were deleted from the configuration and have not started since.
         self._lost: dict[str, ReplayedResourceState] = {}  # Resources that have been down since their node was lost.
-        self._members: dict[str, tuple[str, ...]] = {}  # The members of each node's last view.
+        self._rejoinings: dict[str, Entry] = {}  # For each node, the last view that it joined without having been lost.
         self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
         self._partings: dict[str, Entry] = {}  # Like `_loss_views`, but an entry outlasts the restart of its node.
         self.resources: dict[str, ReplayedResourceState] = {}
@@ -392,7 +398,7 @@ class PlacementReconstructor:
         if facts.get("address") and facts.get("cause") == "started":
             # No member had the address. Its last holder may have lost power without a witness.
             for node in tuple(state.on):
-                if node in self._members.get(entry.node, ()) or not self._has_outlived(node, entry.at_us):
+                if node in self._members_at(entry.node, entry.at_us) or not self._has_outlived(node, entry.at_us):
                     del state.on[node]
         others = [node for node in state.on if node not in (entry.node, source) and facts.get("address")]
         if other := lost or next(iter(others), ""):
@@ -442,8 +448,8 @@ class PlacementReconstructor:
         if state.loss is not None and len(state.on) == 1:
             (holder,) = state.on
             return _outage_since_node_loss(start, state.loss, holder)
-        if state.ended is None and len(state.on) == 1 and start.facts.get("address") and not state.is_double:
-            return self._outage_since_parting(start, state)
+        if state.ended is None and len(state.on) == 1 and not state.is_double:
+            return self._outage_since_parting(start, state) or self._outage_since_quick_reboot(start, state)
         if state.ended is None or state.on:
             return {}
         if state.cause == LOST:
@@ -458,15 +464,28 @@ class PlacementReconstructor:
     def _outage_since_parting(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
         """Return the range of an outage whose holder ran on behind a split and has died there, or nothing in other cases."""
         ((holder, since_us),) = state.on.items()
-        parting = self._partings.get(holder)
+        parting = self._partings.get(holder) if start.facts.get("address") else None
         if parting is None or not max(since_us, start.at_us - UNSEEN_DEATH_RANGE_US_MAX) < parting.at_us:
             return {}
-        is_back = holder in self._members.get(start.node, ()) and self._has_restarted(holder, parting.at_us, start.at_us)
+        is_member = holder in self._members_at(start.node, start.at_us)
+        is_back = is_member and self._has_restarted(holder, parting.at_us, start.at_us)
         if not is_back and self._has_outlived(holder, start.at_us):
             return {}
         latest_us = max(at_us for at_us in self._starts[holder] if at_us < start.at_us) if is_back else start.at_us
         outage = _outage_since_node_loss(start, parting, holder)
         return outage | {"uncertain_ms": round(outage["unserved_ms"] - (start.at_us - latest_us) / US_PER_MS, 1)}
+
+    def _outage_since_quick_reboot(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
+        """Return the range of an outage whose holder was back before any peer had missed it, or nothing in other cases."""
+        ((holder, since_us),) = state.on.items()
+        view = self._rejoinings.get(holder)
+        if view is None or view.at_us < max(since_us, start.at_us - START_AFTER_BOOT_US_MAX):
+            return {}
+        # A node's engine joins shortly before its manager starts. A later start of the manager belongs to another reboot.
+        earliest_us, latest_us = view.at_us - _silence_before_loss(view, holder)[0] * US_PER_MS, view.at_us + AFTER_US
+        if not self._has_restarted(holder, earliest_us, latest_us) or self._has_restarted(holder, latest_us, start.at_us):
+            return {}
+        return _outage_since_node_loss(start, view, holder)
 
     def _outage_since_unheard_holder(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
         """Return the range of an outage whose holder has started the resource out of contact, and has recorded no end yet."""
@@ -504,8 +523,17 @@ class PlacementReconstructor:
         # A takeover can come long after the split, such as after a wait for a route. The source must have run all that time.
         if source not in state.on or not self._has_outlived(source, takeover.at_us):
             return False
-        has_restarted = self._has_restarted(source, state.on[source], at_us)
-        return takeover.node not in self._members.get(source, (takeover.node,)) and not has_restarted
+        if self._has_restarted(source, state.on[source], takeover.at_us):
+            # An address can outlast its manager. The new manager has then seen the route leave.
+            return _is_any_time_near(self._lost_routes.get((source, takeover.facts["resource"]), ()), takeover.at_us)
+        members = self._members_at(source, at_us)
+        return bool(members) and takeover.node not in members
+
+    def _members_at(self, node: str, at_us: int) -> tuple[str, ...]:
+        """Return the members of the view that `node` had at this time, or none if it had recorded no view yet."""
+        views = self._views.get(node, [])
+        count = bisect_right(views, at_us, key=lambda view: view.at_us)
+        return views[count - 1].node_names("members") if count else ()
 
     def _first_end_near(self, source: str, takeover: Entry, since_us: int) -> Entry | None:
         """Return the first release of the resource on `source` from `since_us` until shortly after the start of `takeover`."""
@@ -534,7 +562,7 @@ class PlacementReconstructor:
 
     def _on_membership_change(self, view: Entry) -> None:
         left, members = view.node_names("left"), view.node_names("members")
-        self._members[view.node] = members
+        self._rejoinings |= {node: view for node in members if _silence_before_loss(view, node)[0]}
         for node in left:
             self._partings[node] = self._loss_views.setdefault(node, view)
         for node in members:

@@ -32,7 +32,8 @@ can have too. An `unserved` entry is made that long after the last sign of healt
 
 A derived `taken` entry has `is_lower_bound` if its outage began while no node ran, at an unknown time before `unserved_ms`.
 
-A view has `silent_ms_max` for a node that was lost while the engine was down, and whose last heartbeat is therefore unknown.
+A view has `silent_ms_max` for a node whose last heartbeat is unknown. That node was lost while the engine was down, or it has
+joined again without having been lost, as after a quick reboot.
 
 `on` names the remote node on which the event happened. Such an entry is recorded by the member that holds its connection.
 
@@ -103,7 +104,7 @@ OUTAGE_MEASUREMENT_TEXT_BY_CAUSE = {
     CHECKED: "from the order to stop on {node} to the service here; the checked service may have failed earlier",
 }
 
-UNSEEN_LOSS_BASIS = "from when {node} was last known to run; the engine that had heard its last heartbeat has restarted"
+UNSEEN_LOSS_BASIS = "from when {node} was last known to run; the time of its last heartbeat was lost in a restart"
 
 SIMULTANEOUS_EVENTS_GAP_US_MAX = 5 * US_PER_S
 """Events on different members count as simultaneous if they are at most this far apart.

@@ -6,7 +6,7 @@ Each node records its own actions. Events that all members see, such as fencing,
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import field, replace
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
@@ -181,7 +181,8 @@ class PendingHistoryEntry:
     """A history entry that is about to be stored.
 
     `known` holds the fields that are already known. `about` names the lost nodes that the entry concerns. The method `facts`
-    returns the complete fields, including how long each lost node had been silent.
+    returns the complete fields, including how long each lost node had been silent. `loss_times` are readings that the entry has
+    kept while it was held back. They count before later ones, which may be of another loss.
     """
 
     kind: str
@@ -189,6 +190,7 @@ class PendingHistoryEntry:
     about: tuple[str, ...] = ()
     takeover: TakeoverTimeline | None = None
     seen_us: int = 0
+    loss_times: Mapping[str, NodeLossTimestamps] = field(default_factory=dict)
 
     def facts(self, loss_times: Mapping[str, NodeLossTimestamps]) -> dict[str, Any]:
         """Return all fields to store for this history entry.
@@ -196,7 +198,7 @@ class PendingHistoryEntry:
         For an entry about lost nodes, `loss_times` supplies how long each node had been silent.
         """
         if self.takeover is not None:
-            return {**self.known, **self.takeover.facts(loss_times)}
+            return {**self.known, **self.takeover.facts({**loss_times, **self.loss_times})}
         facts = dict(self.known)
         for node in self.about:
             times = loss_times.get(node, NodeLossTimestamps())
@@ -342,6 +344,12 @@ class HistoryObserver:
     def on_agent_failed(self, resource: str, operation: str, output: str) -> None:
         """Remember a failed agent's output, so that it can be added to the entry for the failure."""
         store_in_bounded_cache(self._outputs, (resource, operation), truncate_for_entry(output.strip()))
+
+    def keep_loss_times(self, loss_times: Mapping[str, NodeLossTimestamps]) -> None:
+        """Give the takeovers that wait for their routes the times of their lost nodes, before a new view outdates those."""
+        for resource, entry in self._awaiting_route.items():
+            own = {node: loss_times[node] for node in entry.about if node in loss_times}
+            self._awaiting_route[resource] = replace(entry, loss_times={**own, **entry.loss_times})
 
     def on_manager_ending(self, now_us: int) -> tuple[PendingHistoryEntry, ...]:
         """Return the takeovers that still wait for their routes, because the next manager will not know of them."""

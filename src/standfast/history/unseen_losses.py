@@ -1,17 +1,18 @@
-"""Finds the nodes that were lost while this node's engine was down. The next engine has never heard of them."""
+"""Finds the losses that no engine has timed: the node was back within the timeout, or the local engine was down meanwhile."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
 from standfast.base.cluster_events import ViewChanged
+from standfast.base.ids import US_PER_MS
 from standfast.history.history_entries import NodeLossTimestamps
 
 
 class UnseenLosses:
-    """Compares the first view of a new engine with the last view of the old one.
+    """Compares each view with the one before it, which may be that of an earlier engine.
 
     Invariant: a node is in `_heard_since_us` only while it is not a member.
     """
@@ -26,6 +27,15 @@ class UnseenLosses:
         """Note the end of an engine that has tolerated a silence of `timeout_us`."""
         if self._members_heard_since_us is None:
             self._members_heard_since_us = max(1, now_us - timeout_us)
+
+    def longest_silences_ms(self, now_us: int, joined: Iterable[str], timeout_us: int) -> dict[str, int]:
+        """Return how long each of the `joined` nodes can have been silent, if it is a member of the last view too.
+
+        Either that node or the local engine has restarted between the two views. Call this before `on_view`.
+        """
+        since_us = self._members_heard_since_us
+        silent_us = timeout_us if since_us is None else now_us - since_us
+        return {node: silent_us // US_PER_MS for node in joined if node in self._members}
 
     def on_view(self, view: ViewChanged, names_by_id: Mapping[str, str]) -> ViewChanged:
         """Return an engine's `view`, with the members that only the old engine had added to `left`."""

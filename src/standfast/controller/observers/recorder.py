@@ -151,22 +151,29 @@ class Recorder:
                 if kind == "drill" and facts.get("result") != "passed":  # The drill may have run unattended.
                     why = printable_line(str(facts.get("reason")), AGENT_OUTPUT_CHARS_MAX)
                     yield LogReport(warning("drill.not-passed", "a drill did not pass", why, "crm drill --last"))
+            case ViewChanged():
+                yield from self._record(now, self._view_draft(now.us, event))
             case _:
                 yield from self._follow_services(now, event)
-                for draft in self._drafts_for(now.us, self._with_unseen_losses(now.us, event)):
+                for draft in self._drafts_for(now.us, event):
                     yield from self._record(now, draft)
 
     # ---- from events to drafts ----
 
-    def _with_unseen_losses(self, now_us: int, event: fx.ObserverEvent) -> fx.ObserverEvent:
-        if isinstance(event, LogReport) and event.report.code == "controller.engine-lost":
-            self._unseen_losses.on_engine_lost(now_us, link_patience_us(self._controller) or FAST_TIMEOUT_US)
-        if not isinstance(event, ViewChanged):
-            return event
-        quorum = self._controller.managers.quorum
-        if quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags:  # Without an engine, nothing is known of the peers.
-            return event
-        return self._unseen_losses.on_view(event, self._controller.node_names_by_id())
+    @property
+    def _timeout_us(self) -> int:
+        return link_patience_us(self._controller) or FAST_TIMEOUT_US
+
+    def _view_draft(self, now_us: int, view: ViewChanged) -> PendingHistoryEntry:
+        quorum, names = self._controller.managers.quorum, self._controller.node_names_by_id()
+        silences_ms = {}
+        if quorum is None or NO_CLUSTER_LAYER_FLAG not in quorum.flags:  # Without an engine, nothing is known of the peers.
+            peers = {names.get(node, node) for node in view.joined} - {self._observer.local}
+            silences_ms = self._unseen_losses.longest_silences_ms(now_us, sorted(peers), self._timeout_us)
+            view = self._unseen_losses.on_view(view, names)
+        self._observer.keep_loss_times(self._loss_times)
+        (draft,) = self._drafts_for(now_us, view)
+        return replace(draft, known={**draft.known, "silent_ms_max": silences_ms}) if silences_ms else draft
 
     def _follow_services(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
         match event:
@@ -188,6 +195,8 @@ class Recorder:
             case LogReport(report) if report.code == "ip.resumed":
                 return self._observer.on_address_resumed(now_us, report.where, self._facts_index().facts_of(report.where))
             case LogReport(report):
+                if report.code == "controller.engine-lost":
+                    self._unseen_losses.on_engine_lost(now_us, self._timeout_us)
                 return self._observer.on_report(now_us, self._with_names_and_masked_secrets(report))
             case fx.ChangeRequested():
                 self._on_change_requested(event)
