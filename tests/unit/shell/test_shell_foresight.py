@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import bz2
+import copy
 import json
 from pathlib import Path
 
@@ -11,7 +12,8 @@ from lxml import etree
 
 from standfast.base.report import warning
 from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
-from standfast.scheduler.plan import schedule
+from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG
+from standfast.scheduler.plan import cluster_status_from_cib, schedule
 from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.shell import past_decisions
 from standfast.shell.past_decisions import SavedSchedulerInputs
@@ -301,6 +303,38 @@ def test_clearstate_lists_the_resources_that_would_start_and_asks_for_confirmati
         assert (good, out) == (True, ""), "scripts of earlier releases go on working"
         assert ("ha-vip starts on node2" in err, "crm -F node clearstate node1" in err) == (shell is script,) * 2
         assert (shell.questions, confirmed(shell)) == ([], ["node1"])
+
+
+def test_ready_asks_before_it_starts_what_an_offline_node_has_left_running() -> None:
+    attribute = '<instance_attributes id="n1"><nvpair id="n1-m" name="maintenance" value="true"/></instance_attributes>'
+    running = etree.tostring(settled(etree.fromstring(CIB))).decode()
+    online = running.replace('<node id="1" uname="node1"/>', f'<node id="1" uname="node1">{attribute}</node>')
+    root = etree.fromstring(online.encode())
+    state = root.find("status/node_state[@uname='node1']")
+    state.attrib.update({"in_ccm": "false", "crmd": "offline", "expected": "down", IN_MAINTENANCE_FLAG: "1"})
+    offline = etree.tostring(root)
+
+    class Manager(FakeManager):
+        def situation(self):
+            return cluster_status_from_cib(copy.deepcopy(self.cib.root), NOW_S)
+
+    def has_changed(shell: Shell) -> bool:
+        return any(request["verb"] == "cib.apply" for request in shell.manager.requests)
+
+    shell = Shell(Manager(offline), answers=("n",))
+    good, out, err = shell.run("node", "ready", "node1")
+    assert (good, has_changed(shell)) == (False, False)
+    assert "node1 is offline, and may still run ha-vip, web" in out
+    assert "crm cluster start" in err
+
+    agreed = Shell(Manager(offline), answers=("y",))
+    forced = Shell(Manager(offline), answers=("n",), is_forced=True)
+    script = Shell(Manager(offline))
+    usual = Shell(Manager(online.encode()), answers=("n",))
+    for shell in (agreed, forced, script, usual):
+        good, _, err = shell.run("node", "ready", "node1")
+        assert (good, has_changed(shell)) == (True, True)
+        assert (bool(shell.questions), "run twice" in err) == (shell is agreed, shell is script)
 
 
 @pytest.mark.not_repeated("restricted", "access rules may hide the device")

@@ -9,6 +9,7 @@ from typing import Any
 from lxml import etree
 
 from standfast.base.quoting import quoted
+from standfast.base.report import warning
 from standfast.client.local_files import selected_cib_file
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.format_objects import FormatContext, format_nvpair
@@ -83,14 +84,38 @@ class NodeLevel(Level):
 
     @command("maintenance [NODE]", "stop managing the resources on a node", completes=("node",))
     def do_maintenance(self, call: CommandCall) -> bool:
-        return self._set_maintenance(call, "true")
+        return self._set_maintenance(self._target_nodes(call.words), "true")
 
     @command("ready [NODE]", "end the maintenance of a node", completes=("node",))
     def do_ready(self, call: CommandCall) -> bool:
-        return self._set_maintenance(call, "off")
-
-    def _set_maintenance(self, call: CommandCall, value: str) -> bool:
         names = self._target_nodes(call.words)
+        return all(map(self._confirm_takeover_from, names)) and self._set_maintenance(names, "off")
+
+    def _confirm_takeover_from(self, name: str) -> bool:
+        """Ask before the end of its maintenance starts elsewhere what an offline node has left running. Return True to proceed.
+
+        Without a terminal, warn and proceed, because scripts for crmsh and earlier releases expect no question.
+        """
+        if self.is_forced or selected_cib_file():
+            return True
+        nodes = self.cluster.status()["situation"]["nodes"]
+        if not any(node["name"] == name and node["maintenance"] and not node["online"] for node in nodes):
+            return True
+        left = [str(each["id"]) for each in self.cluster.resources() if not each.get("children") and name in each["nodes"]]
+        if not left:
+            return True
+        what = f"{name} is offline, and may still run {', '.join(left)}"
+        why = f"after its maintenance, they start elsewhere, and run twice unless {name} is off or fenced"
+        if not self.output.is_interactive:
+            self.output.say(warning("shell.not-asked", what, why, f"in scripts, write crm -F node ready {quoted(name)}"))
+            return True
+        self.output.write(f"{what}: {why}.")
+        if self.output.ask(f"End the maintenance of {name}"):
+            return True
+        self.output.info(f"nothing was changed; first run this on {name}: crm cluster start")
+        return False
+
+    def _set_maintenance(self, names: list[str], value: str) -> bool:
         return self.session.run_and_wait(lambda: NodeAttributes(self.cluster, "nodes").put(names, "maintenance", value))
 
     @command("delete NODE", "remove a node that is gone for good", completes=("node",), destructive=True, takes=exactly_one())
