@@ -177,6 +177,13 @@ def _is_one_way_blip(facts: Facts, fault: Entry) -> bool:
     return not facts.outlasting(silence) and not silence & facts.times(Fault.CUT, node=fault.subject, subject=fault.node)
 
 
+def _may_fence(facts: Facts, members: tuple[str, ...]) -> Times:
+    """Return when these nodes may have had quorum. A tie-breaker gives it to half of the votes, rounded down (votequorum(5))."""
+    if facts.configuration.has_minority_quorum and len(members) == len(facts.nodes) // 2:
+        return facts.together(*members)
+    return facts.may_have_quorum(*members)
+
+
 def causes_to_fence(facts: Facts, node: str) -> Times:
     """Return when fencing the node was justified. Its silence counts only while the others have quorum without it.
 
@@ -190,7 +197,7 @@ def causes_to_fence(facts: Facts, node: str) -> Times:
         return is_harmless and node not in (fault.node, fault.subject)
 
     engines = facts.without(is_ridden_out)
-    missed = union(engines.may_have_quorum(*members) - engines.together(node, *members) for members in others)
+    missed = union(_may_fence(engines, members) - engines.together(node, *members) for members in others)
     power_cuts = facts.times(Fault.POWER_OFF, node=node)
     failed_stops = union(facts.failures(role.resource, node, "stop") for role in facts.configuration.roles)
     causes = facts.outlasting(missed) | facts.outlasting(facts.unwell(node)) | power_cuts

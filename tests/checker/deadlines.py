@@ -82,9 +82,17 @@ def _after_faults_and_commands(facts: Facts, roles: frozenset[Role]) -> Times:
         reaction_s = _reaction_s(facts, roles, fault)
         moments_s.setdefault(reaction_s, []).append(fault.begin_s)
         # If a link's return ends a silence too, the cut's own entry brings the time to rejoin.
-        moments_s.setdefault(0 if fault.kind in LINKS else REPAIR_S + reaction_s, []).append(fault.end_s)
+        repair_s = _link_return_s(facts, roles, fault) if fault.kind in LINKS else REPAIR_S + reaction_s
+        moments_s.setdefault(repair_s, []).append(fault.end_s)
     found = [_until_due(facts, instants(moments), seconds) for seconds, moments in moments_s.items()]
     return union(found) | _until_due(facts, facts.times(Fault.CRASH).extended(MONITOR_S), 0)
+
+
+def _link_return_s(facts: Facts, roles: frozenset[Role], fault: Entry) -> float:
+    """Return how long a standby whose link is back waits for the holder's, because a switch lights its ports in turn."""
+    holders = (node for node in facts.nodes if node != fault.node)
+    dark = union(facts.active(role, node) & facts.dark(role, node) for role in roles for node in holders)
+    return facts.configuration.timeout_s if fault.end_s in dark else 0
 
 
 def _until_due(facts: Facts, news: Times, published_s: float) -> Times:

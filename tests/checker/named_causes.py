@@ -99,4 +99,12 @@ def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
     if recent & facts.unwell(diagnosis.node):
         return []
     # A node that is cut off cannot know on which side the fault is, so it may name its peers.
-    return [each for each in lasting if _concerns(each, diagnosis.node) and each.subject != "keeper"]
+    own = [each for each in lasting if _concerns(each, diagnosis.node) and each.subject != "keeper"]
+    return own and own + [each for each in _unnoticed_cures(facts, now_s) if abs(each.begin_s - began_s) <= SAME_MOMENT_S]
+
+
+def _unnoticed_cures(facts: Facts, now_s: float) -> list[Entry]:
+    """Return the sicknesses that have ended since the last run of the slowest health check can have begun."""
+    configuration = facts.configuration
+    interval_s = max((configuration.monitor_intervals_s.get(name, 0) for name in configuration.checks), default=0)
+    return [each for each in facts.trace.entries(Fault.SICK) if now_s - interval_s < each.end_s <= now_s]

@@ -84,7 +84,8 @@ def fencing_comes_first(facts: Facts) -> Iterator[Claim]:
 @remembered
 def _unfenced_absences(facts: Facts, node: str) -> Times:
     """Return each time in which no other engine heard the node, up to the node's first fencing."""
-    absences = facts.engines.alone(node)
+    # Under heavy loss a node may be heard or not, and its peers may well get the report of its stop.
+    absences = facts.engines.without(lambda fault: fault.kind is Fault.PACKET_LOSS).alone(node)
     if facts.configuration.has_watchdogs:
         return absences.first(facts.configuration.fencing_delay_s)
     fencings = [each for each in facts.trace.entries(Seen.FENCING, node=node) if each.exit_code in (None, SUCCESS)]

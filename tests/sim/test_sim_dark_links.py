@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.checker.trace import Seen, Trace
-from tests.sim.runs.written_day import play_day
+from tests.sim.runs.written_day import play_day, trace_without_findings
 
 pytestmark = pytest.mark.slow
 
@@ -26,6 +26,13 @@ def test_reboot_of_the_clients_switch_changes_nothing(last: int) -> None:
     ports = "; ".join(f"at 8s carrier {node} off until {20 if node == last else 18}s carrier {node} on" for node in (1, 2, 3))
     trace = trace_of(f"nodes=3 fencing=yes parts=second-switch resources=vip+app+db; {ports}; safety 30s")
     assert changes(trace, 8) == []
+
+
+def test_standby_whose_link_returns_first_takes_over_after_one_timeout() -> None:
+    ports = "at 6s carrier 1 off; at 6s carrier 2 off until 16s carrier 2 on"
+    trace = trace_without_findings(f"{PAIR} resources=vip+db clients=1 parts=direct-cable; {ports}; safety 24s")
+    (takeover,) = trace.entries(Seen.ADDRESS, node="n2")
+    assert 21 < takeover.begin_s < 22
 
 
 def test_database_follows_its_address_away_from_a_pulled_cable() -> None:

@@ -320,6 +320,18 @@ def test_only_a_second_fault_brings_the_generous_bound() -> None:
     assert outages_of_vm(Entry(Fault.PACKET_LOSS, 52, 53)) == [76]
 
 
+@pytest.mark.parametrize("has_tie_breaker", [False, True])
+def test_one_node_of_three_may_fence_only_with_a_tie_breaker(has_tie_breaker: bool) -> None:
+    found = harms(*silence("n2", 40, 70), *silence("n3", 50, 70), FENCING, has_minority_quorum=has_tie_breaker)
+    assert (Harm.NEEDLESS_FENCING in found) != has_tie_breaker
+
+
+def test_takeover_is_unfenced_only_if_its_node_was_surely_unheard() -> None:
+    move = command(49.5, "ban vm n1"), call(57, "n1", "vm", "stop"), call(58, "n2", "vm", "start")
+    assert Harm.UNFENCED_TAKEOVER not in harms(Entry(Fault.PACKET_LOSS, 50, 60), *move)
+    assert Harm.UNFENCED_TAKEOVER in harms(Entry(Fault.PACKET_LOSS, 50, 60), *silence("n1", 50, 60), *move)
+
+
 def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None:
     text = coverage_text([judge(trace_with(*split_brain_until(75), has_fencing=False, ignores_quorum=True), 100).coverage])
     assert "18.0 s in    1 cases  split brain" in text

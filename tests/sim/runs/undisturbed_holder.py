@@ -13,6 +13,7 @@ Owns: these checks. Does not own: the fault commands (fault_commands.py), decidi
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
@@ -140,6 +141,8 @@ class UndisturbedHolder:
             takes_over = takes_over or stood != winner
         if settings.cloud == "exclusive":  # A new coordinator first reads the cloud, at one call per second.
             away_ms = max(away_ms, *STOOD_MS)
+        if world.people.has_added_services:  # They have made the cluster patient.
+            settings = replace(settings, resources=f"{settings.resources}+{SERVICE}")
         away_ms += 2 * settings.long_timeout_ms  # A paused host is declared down after that time, and is then waited for.
         begin, end = away
         self._commands.do(begin.format(stood))

@@ -56,6 +56,7 @@ class SimulatedPeople:
     resources: str
     configured: Callable[[], None]
     acknowledged: Callable[[Mark, str], None]
+    has_added_services: bool = False
     marks: dict[str, Mark] = field(default_factory=dict)
     contested: dict[str, Mark] = field(default_factory=dict)
     scored: dict[NodeId, object] = field(default_factory=dict)
@@ -120,6 +121,7 @@ class SimulatedPeople:
 
     def add_resources(self, node: NodeId, count: int) -> None:
         """Add `count` Dummy services in one change, like `crm configure load update`."""
+        self.has_added_services = True
         xml = '<primitive id="d{0}" class="ocf" provider="heartbeat" type="Dummy"/>'
         operations = [{"kind": "create", "scope": "resources", "xml": xml.format(n)} for n in range(1, count + 1)]
         self.apply(node, operations, lambda answer: self.heard(f"{count} resources", answer))
