@@ -236,7 +236,7 @@ def test_commands_suggested_by_doctor_recover_a_node_with_damaged_files(lab):
     for host in (one, two):
         if host is two:
             two.type("crm cluster join", stdin=one.type("crm cluster invite").split()[-1])
-            wait_until("the history has arrived", lambda: "priority=77" in shell(two, "crm history"), 30, 0.5)
+            wait_until("the history has arrived", lambda: "added ha-vip" in shell(two, "crm history"), 30, 0.5)
         host.type("crm cluster stop; truncate -s 100 /var/lib/standfast/journal")
         if host is two:
             host.type("truncate -s 3 /var/lib/standfast/engine/view-seq")
@@ -248,4 +248,4 @@ def test_commands_suggested_by_doctor_recover_a_node_with_damaged_files(lab):
         host.type("crm cluster wait-for-startup; crm_resource --wait")
         assert "priority=77" in shell(host, "crm configure show ha-vip")
         assert shell(host, "crm doctor").startswith("OK")
-    wait_until("the history has come back", lambda: "priority=77" in shell(two, "crm history"), 30, 0.5)
+    wait_until("the history has come back", lambda: "added ha-vip" in shell(two, "crm history"), 30, 0.5)

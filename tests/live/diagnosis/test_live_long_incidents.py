@@ -232,13 +232,14 @@ def test_hung_manager_is_diagnosed_and_fixed_by_the_printed_remedy(lab: Lab, typ
         one.type("crm wait")
         two.type("pkill -STOP -x sf-manager")
 
+    # Until the takeover, the doctor rightly names a second problem: the service is down.
+    taken = rf"{name} +node lost +served all along +test-node-2"
+    wait_until("the takeover is recorded", lambda: re.search(taken, one.type("crm history failovers")), WITHIN_S, 1.0)
     cause = "the manager of test-node-2 has stopped or hangs"
     found = {one.name: diagnosis(one, cause), two.name: diagnosis(two, "the manager of this node hangs")}
     assert_on_page(one, cause)
     assert cause in one.type("crm status")
     assert [len(each["problems"]) for each in found.values()] == [1, 1], found
-    taken = rf"{name} +node lost +served all along +test-node-2"
-    wait_until("the takeover is recorded", lambda: re.search(taken, one.type("crm history failovers")), WITHIN_S, 1.0)
 
     follow(lab, lab.hosts[typed_on], found[typed_on])
     one.type("crm wait")

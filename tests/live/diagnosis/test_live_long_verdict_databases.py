@@ -94,6 +94,7 @@ def test_losing_a_galera_server_with_half_the_quorum_weight_stops_the_others_as_
         holds_for("nothing is written", GALERA_WATCHED_S, lambda: not cluster.writer.has_written(since_s))
 
 
+@pytest.mark.timed  # Beside other databases on two cores, the agent's monitor takes longer than its timeout.
 def test_rabbitmq_queue_whose_mirrors_are_not_synchronised_loses_messages() -> None:
     """https://github.com/rabbitmq/rabbitmq-server/issues/1373"""
     with healthy("rabbitmq") as cluster:
