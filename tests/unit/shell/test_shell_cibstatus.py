@@ -24,7 +24,7 @@ def shell() -> Shell:
     assert history is not None
     operation = {"operation": "start", "operation_key": "ha-vip_start_0", "id": "ha-vip_last_0", "interval": "0", "call-id": "5",
                  "rc-code": "0", "op-status": "0", "transition-magic": "0:0;5:1:0:x", "transition-key": "5:1:0:x"}  # fmt: skip
-    etree.SubElement(history, "lrm_rsc_op", operation)
+    etree.SubElement(history, "lrm_rsc_op", operation, on_node="test-node-1")
     made.manager.requests.clear()
     return made
 
@@ -43,7 +43,7 @@ def test_simulated_monitor_failure_restarts_the_address_on_the_same_node(shell: 
     good, out, err = shell.file("op monitor ha-vip not_running\nshow changed\nrun actions nograph", "cibstatus")
     assert good, err
     assert "monitor of ha-vip on test-node-1 ended with 7" in out
-    assert "ha-vip     ( test-node-1 )" in out
+    assert "Recover    ha-vip     ( test-node-1 )" in out
 
 
 def test_injected_start_timeout_is_recorded_with_timeout_status(shell: Shell) -> None:
