@@ -23,6 +23,7 @@ class Cluster:
         self.world = world = CheckedCluster(seed, settings, conditions)
         self.do = FaultCommands(world).do
         self.waits_ms: list[int] = []
+        self.has_answered_ping: list[bool] = []
         for node in world.hosts:
             world.boot(node)
         world.at(US_PER_S, world.people.configure)
@@ -52,6 +53,8 @@ class Cluster:
         coordinator = self.world.machines[min(self.world.hosts.keys() - {host})]
         until_us = coordinator.host.to_simulation_time_us(coordinator.node.controller._role.holds.lost_hosts.until_us)
         self.waits_ms.append((until_us - begun_us) // US_PER_MS)
+        engines = (each.engine for node, each in self.world.hosts.items() if node != host and each.engine is not None)
+        self.has_answered_ping.append(any(engine._detector.peers[host].has_answered_ping for engine in engines))
         self.do(f"rejoin {host}")
         return stopped_us // US_PER_MS, started_us // US_PER_MS
 

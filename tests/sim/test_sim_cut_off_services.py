@@ -15,6 +15,8 @@ from tests.sim.runs.exhaustive_search import CLUSTERS, READY_MS
 from tests.sim.service_rig import LOSSY, QUIET, Cluster
 from tests.sim.world.engine_invariants import InvariantViolated
 
+FROZEN_WAIT_LONGER_MS = 750
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "conditions"), repeats([(1, QUIET), (9, LOSSY), (2, QUIET), (3, LOSSY)], quick=1))
@@ -22,8 +24,12 @@ def test_service_starts_elsewhere_only_after_the_isolated_host_has_stopped_it(se
     cluster = Cluster(seed, conditions)
     times_ms = cluster.cut_off_often()
     assert min(started - stopped for stopped, started in times_ms) > 100, times_ms
-    assert 1_300 < min(cluster.waits_ms) <= max(cluster.waits_ms) < 1_700, cluster.waits_ms
-    assert max(started for _, started in times_ms) < 2_000, times_ms
+    assert sum(cluster.has_answered_ping) <= (conditions is LOSSY)
+    for (_, started_ms), wait_ms, has_answered in zip(times_ms, cluster.waits_ms, cluster.has_answered_ping, strict=True):
+        # After lost heartbeats, a host can answer a ping just before the cut. It is then waited for like a frozen one.
+        longer_ms = FROZEN_WAIT_LONGER_MS * has_answered
+        assert 1_300 < wait_ms - longer_ms < 1_700, cluster.waits_ms
+        assert started_ms - longer_ms < 2_000, times_ms
 
 
 @pytest.mark.slow
