@@ -29,6 +29,7 @@ def start_web(host: Host) -> None:
 SETTLED_S = 5.0
 """How long a pair must be stable before the next fault. keepalived fails back 2 to 4 s after the check succeeds again."""
 ROUNDS = 20
+PHASE_STRIDE = 7
 CHECK_INTERVAL_S = 2
 GOAL_S = 1.3
 """The highest acceptable median outage with default settings.
@@ -52,7 +53,8 @@ def test_outage_after_a_service_dies_is_shorter_than_with_keepalived() -> None:
         try:
             for number in range(ROUNDS):
                 # The deaths are spread evenly over the check's interval. At random, their median alone would vary by 0.2 s.
-                phase_s = CHECK_INTERVAL_S * number / ROUNDS
+                # Each run of the check delays the next by a few milliseconds, so small steps would keep pace with its phase.
+                phase_s = CHECK_INTERVAL_S * (PHASE_STRIDE * number % ROUNDS) / ROUNDS
                 for name, pair in stacks.items():
                     wait_until(f"{name} serves, and nothing moves", partial(clients[name].served_by, SETTLED_S), 60, 0.1)
                     holds_for("the chosen phase of the check has not come", (phase_s - time.monotonic()) % CHECK_INTERVAL_S)
