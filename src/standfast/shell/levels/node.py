@@ -105,7 +105,7 @@ class NodeLevel(Level):
         if not left:
             return True
         what = f"{name} is offline, and may still run {', '.join(left)}"
-        why = f"after its maintenance, they start elsewhere, and run twice unless {name} is off or fenced"
+        why = f"without maintenance, its resources start elsewhere, and run twice unless {name} is off or fenced"
         if not self.output.is_interactive:
             self.output.say(warning("shell.not-asked", what, why, f"in scripts, write crm -F node ready {quoted(name)}"))
             return True
