@@ -481,7 +481,7 @@ class PlacementReconstructor:
         view = self._rejoinings.get(holder)
         if view is None or view.at_us < max(since_us, start.at_us - START_AFTER_BOOT_US_MAX):
             return {}
-        # A node's engine joins shortly before its manager starts. A later start of the manager belongs to another reboot.
+        # The holder has rebooted only if its manager started around this view. If it started again later, the view is outdated.
         earliest_us, latest_us = view.at_us - _silence_before_loss(view, holder)[0] * US_PER_MS, view.at_us + AFTER_US
         if not self._has_restarted(holder, earliest_us, latest_us) or self._has_restarted(holder, latest_us, start.at_us):
             return {}
@@ -524,7 +524,7 @@ class PlacementReconstructor:
         if source not in state.on or not self._has_outlived(source, takeover.at_us):
             return False
         if self._has_restarted(source, state.on[source], takeover.at_us):
-            # An address can outlast its manager. The new manager has then seen the route leave.
+            # The address may have stayed up while the manager restarted. If so, the new manager has recorded losing the route.
             return _is_any_time_near(self._lost_routes.get((source, takeover.facts["resource"]), ()), takeover.at_us)
         members = self._members_at(source, at_us)
         return bool(members) and takeover.node not in members

@@ -1,4 +1,7 @@
-"""Finds the losses that no engine has timed: the node was back within the timeout, or the local engine was down meanwhile."""
+"""Estimates how long a node was silent if the engine cannot say.
+
+That is so if the node has rebooted within the timeout, or if it was lost while the local engine was down.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ class UnseenLosses:
             self._members_heard_since_us = max(1, now_us - timeout_us)
 
     def longest_silences_ms(self, now_us: int, joined: Iterable[str], timeout_us: int) -> dict[str, int]:
-        """Return how long each of the `joined` nodes can have been silent, if it is a member of the last view too.
+        """Return the longest possible silence of each node that joins a view although it was a member of the previous one.
 
         Either that node or the local engine has restarted between the two views. Call this before `on_view`.
         """

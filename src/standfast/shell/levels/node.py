@@ -92,7 +92,7 @@ class NodeLevel(Level):
         return all(map(self._confirm_takeover_from, names)) and self._set_maintenance(names, "off")
 
     def _confirm_takeover_from(self, name: str) -> bool:
-        """Ask before the end of its maintenance starts elsewhere what an offline node has left running. Return True to proceed.
+        """Return True if the maintenance of node `name` may end. Ask first if it is offline and has left resources running.
 
         Without a terminal, warn and proceed, because scripts for crmsh and earlier releases expect no question.
         """
