@@ -150,3 +150,12 @@ def test_wrong_first_cause_is_found(problems: tuple, fault: str) -> None:
     found = wrong_cause(facts_with(Entry(Fault.POWER_OFF, 20, 50, "n1")), Diagnosis(30, "n2", problems))
     assert fault in found
     assert bool(found) == bool(fault)
+
+
+@pytest.mark.parametrize(("at_s", "is_wrong"), [(69, False), (71, True)])
+def test_doctor_may_name_a_cured_check_only_until_it_runs_again(at_s: float, is_wrong: bool) -> None:
+    """From seed 27080446. Both hosts fall sick at 50 s, and n2 is cured at 60 s."""
+    configuration = Configuration(("n1", "n2"), 0, 1.5, checks={"check"}, monitor_intervals_s={"check": 10})
+    facts = Facts(Trace(configuration, [Entry(Fault.SICK, 50, 90, "n1"), Entry(Fault.SICK, 50, 60, "n2")]))
+    diagnosis = Diagnosis(at_s, "n1", (("service.unserved", "the check fails on n2"),))
+    assert bool(wrong_cause(facts, diagnosis)) == is_wrong

@@ -74,6 +74,19 @@ def test_exclusive_address_leaves_a_paused_coordinator_whatever_the_token(token_
 
 
 @pytest.mark.slow
+def test_address_leaves_a_paused_holder_after_added_services_have_made_the_cluster_patient() -> None:
+    """From seed 27080155."""
+    world = Cluster(1, QUIET, ClusterSettings(nodes=4, resources="vip", clients=1)).world
+    world.people.add_resources(NodeId(1), 2)
+    world.run(6 * US_PER_S)
+    (holder,) = world.invariants.counts.holders
+
+    UndisturbedHolder(world, FaultCommands(world), tuple(world.hosts)).holder_returns(STOOD_STILL[0], STOOD_MS[0])
+
+    assert holder not in world.invariants.counts.holders
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["freeze", "ignore"])
 def test_host_without_quorum_takes_over_only_with_no_quorum_policy_ignore(policy: str) -> None:
     settled(2, policy=policy).holder_returns(STOOD_STILL[1], STOOD_MS[0])
