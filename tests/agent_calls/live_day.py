@@ -7,7 +7,7 @@ import shlex
 import signal
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from itertools import pairwise
@@ -15,7 +15,7 @@ from math import inf
 from pathlib import Path
 from xml.etree import ElementTree
 
-from standfast.lab.lab_network import VIP, HolderWatch, Host, Lab, Probe, wait_until
+from standfast.lab.lab_network import VIP, Answered, HolderWatch, Host, Lab, Probe, wait_until
 from tests.agent_calls.histories import Order, pairs
 from tests.agent_calls.live_player import NOTES, ONLINE_S, STACKS, install_agent
 from tests.agent_calls.live_world import LiveWorld
@@ -40,6 +40,8 @@ MARK = "mark-1"
 LAG_S = 3
 REBOOT_S = 5
 CLIENT_INTERVAL_S = 0.05
+LATE_ANSWER_S = 1
+"""An answer that takes this long counts as lost."""
 QUIET_S, AFTERMATH_S_MAX = 12, 75
 """A day ends once everything runs and nothing has happened for the first time, or else after the second."""
 
@@ -317,12 +319,25 @@ class LiveDay:
             for entry in trace.entries(Seen.CALL, Seen.ADDRESS, node=cut.node):
                 if entry.begin_s < cut.end_s and entry.end_s > cut.begin_s:
                     entry.end_s, entry.exit_code = cut.begin_s, None
-        trace = Trace(trace.configuration, [entry for entry in trace.entries(*Fault, *Seen) if entry.begin_s <= entry.end_s])
+        entries = [entry for entry in trace.entries(*Fault, *Seen) if entry.begin_s <= entry.end_s]
+        entries += client_entries(self._client.answers(self._zero_s), self._zero_s, self.now_s)
+        return Trace(trace.configuration, entries)
 
-        timely = [each for each in self._client.answers(self._zero_s) if each.at_s - each.asked_s < 1]
+
+def client_entries(answers: Iterable[Answered], zero_s: float, now_s: float) -> list[Entry]:
+    """Return when each host has answered the client, and when none has. The entries and `now_s` count from `zero_s`."""
+    timely = (each for each in answers if each.at_s - each.asked_s < LATE_ANSWER_S)
+    answered = sorted((each.number, each.asked_s - zero_s, each.host) for each in timely)
+    entries: list[Entry] = []
+    for (last, last_s, last_host), (following, next_s, next_host) in pairwise([(-inf, 0, ""), *answered, (inf, inf, "")]):
         # Only the requests' numbers tell a lost answer from a client that asked late on a busy machine.
-        answered = sorted((each.number, each.asked_s - self._zero_s) for each in timely)
-        for (last, last_s), (following, next_s) in pairwise([(-inf, 0), *answered, (inf, inf)]):
-            if following > last + 1 and min(next_s, self.now_s - 1) - last_s > 1.5 * CLIENT_INTERVAL_S:
-                trace.begin(Seen.UNANSWERED, last_s + CLIENT_INTERVAL_S, subject="vip").end_s = next_s
-        return trace
+        has_gap = following > last + 1 and min(next_s, now_s - LATE_ANSWER_S) - last_s > 1.5 * CLIENT_INTERVAL_S
+        if next_host == last_host and not has_gap:
+            continue
+        if last_host:
+            entries[-1].end_s = last_s + CLIENT_INTERVAL_S if has_gap else next_s
+        if has_gap:
+            entries.append(Entry(Seen.UNANSWERED, last_s + CLIENT_INTERVAL_S, next_s, subject="vip"))
+        if next_host:
+            entries.append(Entry(Seen.REACHED, next_s, node=next_host, subject="vip"))
+    return entries
