@@ -90,7 +90,7 @@ def _after_faults_and_commands(facts: Facts, roles: frozenset[Role]) -> Times:
 
 def _link_return_s(facts: Facts, roles: frozenset[Role], fault: Entry) -> float:
     """Return how long a standby whose link is back waits for the holder's, because a switch lights its ports in turn."""
-    holders = (node for node in facts.nodes if node != fault.node)
+    holders = [node for node in facts.nodes if node != fault.node]
     dark = union(facts.active(role, node) & facts.dark(role, node) for role in roles for node in holders)
     return facts.configuration.timeout_s if fault.end_s in dark else 0
 

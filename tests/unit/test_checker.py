@@ -11,7 +11,9 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.checker.configuration import Configuration, Role
+from tests.checker.deadlines import _link_return_s
 from tests.checker.excuses import EXCUSES
+from tests.checker.facts import Facts
 from tests.checker.rules import Harm
 from tests.checker.times import Times
 from tests.checker.trace import Entry, Fault, Seen, Trace
@@ -318,6 +320,13 @@ def test_service_is_due_after_the_published_time_of_its_set_up(settings: dict, d
 
 def test_only_a_second_fault_brings_the_generous_bound() -> None:
     assert outages_of_vm(Entry(Fault.PACKET_LOSS, 52, 53)) == [76]
+
+
+@pytest.mark.parametrize("resources", [("vip", "app"), ("app", "vip")])
+def test_wait_for_the_holders_link_does_not_depend_on_the_order_of_the_roles(resources: tuple[str, ...]) -> None:
+    standbys_link = Entry(Fault.NO_CARRIER, 50, 60, "n2")
+    facts = Facts(trace_with(Entry(Fault.NO_CARRIER, 50, 90, "n1"), standbys_link))
+    assert _link_return_s(facts, tuple(map(Role, resources)), standbys_link) == facts.configuration.timeout_s
 
 
 @pytest.mark.parametrize("has_tie_breaker", [False, True])
