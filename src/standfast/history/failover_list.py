@@ -481,7 +481,7 @@ class PlacementReconstructor:
         view = self._rejoinings.get(holder)
         if view is None or view.at_us < max(since_us, start.at_us - START_AFTER_BOOT_US_MAX):
             return {}
-        # The holder has rebooted only if its manager started around this view. If it started again later, the view is outdated.
+        # This view shows a reboot only if the holder's manager started at about that time, and has not restarted since.
         earliest_us, latest_us = view.at_us - _silence_before_loss(view, holder)[0] * US_PER_MS, view.at_us + AFTER_US
         if not self._has_restarted(holder, earliest_us, latest_us) or self._has_restarted(holder, latest_us, start.at_us):
             return {}

@@ -223,7 +223,7 @@ class HistoryObserver:
         self._ended_leases: dict[str, OutageOnset] = {}
         self._asked: dict[str, int] = {}
         self._suspended_starts: dict[str, str] = {}
-        """The node of each failover IP that was suspended at its start. A monitor, not another start, shows when it is up."""
+        """Maps each failover IP that was suspended at its start to its node. Only a monitor will report that it has come up."""
         self._succeeded_us: dict[tuple[str, str], int] = {}
         """When an operation of a resource was last reported as a success on a node. A monitor reports only its changes."""
         self._sources: dict[str, str] = {}
@@ -346,9 +346,9 @@ class HistoryObserver:
         store_in_bounded_cache(self._outputs, (resource, operation), truncate_for_entry(output.strip()))
 
     def keep_loss_times(self, loss_times: Mapping[str, NodeLossTimestamps]) -> None:
-        """Store in each takeover that still waits for its route when its old holder was last heard.
+        """Copy the times of the old holder's loss into each takeover that still waits for its route.
 
-        Call this before each new view. If that node is lost a second time, the engine reports only the times of the second loss.
+        Call this before each new view. If the old holder is lost again, the engine reports only the times of the later loss.
         """
         for resource, entry in self._awaiting_route.items():
             own = {node: loss_times[node] for node in entry.about if node in loss_times}
