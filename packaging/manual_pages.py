@@ -1,8 +1,8 @@
 """Write manual pages into a folder: `PYTHONPATH=docs python packaging/manual_pages.py FOLDER COMMAND...`.
 
-All pages are generated from the code, so they cannot describe a feature that does not exist. A command's page (section 8)
-comes from its `--help` text. The page of crm also uses crm's command tables. corosync.conf(5) comes from the table of keys,
-and standfast-messages(7) from the reports in the source.
+Except for one line per command, all pages are generated from the code, so they cannot describe a feature that does not exist.
+A command's page (section 8) comes from its `--help` text. The page of crm also uses crm's command tables. corosync.conf(5)
+comes from the table of keys, and standfast-messages(7) from the reports in the source.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from standfast import __version__
 from standfast.config.known_keys import SECTIONS, KeyDefinition, KeySupportLevel
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import LEVELS, Session
-from standfast.tools.complete import capture_help_text, import_command_module
+from standfast.tools.complete import capture_help_text
 
 FILES = (
     ("/etc/corosync/corosync.conf", "the configuration, the same on every node"),
@@ -32,17 +32,51 @@ ABOUT_THE_FILE = """\
 makes a running cluster follow it. Each key stands on a line of its own. A # begins a comment at the beginning of a line only.
 Sections in logging also take its keys."""
 SUMMARIES = {
+    "attrd_updater": "show and change node attributes that last until the node leaves the cluster",
+    "cibadmin": "read and change the cluster's configuration as XML",
+    "cibsecret": "keep sensitive parameters of resources out of the cluster's configuration",
+    "corosync": "check a corosync.conf, or run the cluster's engine in the foreground",
+    "corosync-blackbox": "print the links, counters and recent log of the cluster's engine",
+    "corosync-cfgtool": "show the cluster's links, reload corosync.conf, or expel a node",
+    "corosync-cmapctl": "print the configuration and run-time keys of the cluster's engine",
+    "corosync-cpgtool": "list the cluster's process groups and their members",
+    "corosync-keygen": "generate the cluster's key",
+    "corosync-qdevice-tool": "show the connection to the quorum server, and its vote",
+    "corosync-quorumtool": "show the cluster's quorum, votes and members",
     "crm": "the shell of the cluster: configuration, resources, nodes",
+    "crm_attribute": "show and change cluster options and node attributes",
+    "crm_diff": "compare two cluster configurations, or apply a patch to one",
+    "crm_error": "explain an exit code of a cluster command",
+    "crm_failcount": "show or clear the fail count of a resource",
+    "crm_master": "show and change the promotion score of a resource",
+    "crm_mon": "show the status of the cluster, once or continuously",
+    "crm_node": "show the names, ids and membership of the cluster's nodes",
+    "crm_report": "collect the cluster's logs and configuration into one archive",
+    "crm_resource": "show, move, change and clean up the cluster's resources",
+    "crm_rule": "check whether a rule of the cluster is in effect",
+    "crm_shadow": "work on a draft of the cluster's configuration",
+    "crm_simulate": "show what the cluster would do",
+    "crm_standby": "show and change whether a node is in standby",
+    "crm_ticket": "show, grant and revoke the tickets of a multi-site cluster",
+    "crm_verify": "check a cluster's configuration",
+    "crmadmin": "show the cluster's coordinator and nodes",
+    "iso8601": "parse and print ISO 8601 dates, durations and periods",
+    "pacemakerd": "show the state of the cluster's manager, or run it in the foreground",
     "standfast": "keeps a failover IP, and the services behind it, on whichever host is alive",
+    "standfast-alert-mail": "send the cluster's alerts as e-mail",
+    "standfast-alert-notify": "call keepalived's notify scripts when a resource starts or stops",
+    "standfast-alert-patroni": "let Patroni elect a new leader as soon as the old one's host is lost",
+    "standfast-alert-webhook": "post the cluster's alerts to a URL as JSON",
+    "standfast-exporter": "serve the cluster's metrics to Prometheus",
+    "standfast-web": "serve the cluster's web page",
+    "stonith_admin": "show fence devices and the fencing history, and fence nodes by hand",
 }
+"""What whatis(1) and apropos(1) show for each command."""
 
 
 def page(name: str) -> str:
     """Return the manual page of a command."""
-    summary = SUMMARIES.get(name) or (import_command_module(name).__doc__ or "").partition("\n")[0].partition(": ")[2].partition(
-        ". "
-    )[0].strip(' ".')
-    head = heading(name, 8, summary)
+    head = heading(name, 8, SUMMARIES[name])
     sections = literal("SYNOPSIS AND OPTIONS", capture_help_text(name))
     if name == "crm":
         sections += "".join(level_section(level) for level in LEVELS)

@@ -311,6 +311,14 @@ def words_of_manual(page: str) -> set[str]:
     return set(re.split(r"[\s,]+", shown.stdout))
 
 
+def test_manual_page_of_every_installed_command_says_what_it_is_for() -> None:
+    scripts = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
+    # packaging/place_files installs no page for these helpers of other programs.
+    commands = [name for name in scripts if not name.startswith(("pacemaker-", "fence_")) and name != "sbd"]
+    page = script("packaging/manual_pages.py").page
+    assert [name for name in commands if not re.search(r"^\.SH NAME\n\S+ \\- \w", page(name), re.M)] == []
+
+
 @pytest.mark.skipif(shutil.which("groff") is None, reason="groff is not installed")
 def test_configuration_manual_page_lists_every_corosync_conf_key() -> None:
     words = words_of_manual(script("packaging/manual_pages.py").configuration_page())
