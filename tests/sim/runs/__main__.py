@@ -33,6 +33,7 @@ from itertools import islice
 from pathlib import Path
 
 from standfast.base.ids import US_PER_S
+from standfast.base.report import Refused
 from tests.checker.verdict import coverage_text
 from tests.sim.runs import engine_run, exhaustive_search
 from tests.sim.runs.choose_configuration import choose_varied_plan
@@ -227,6 +228,23 @@ def one(options: argparse.Namespace, plan: RunPlan) -> int:
     return 1 if outcome.failure else 0
 
 
+def play_file(options: argparse.Namespace) -> int:
+    """Play the plan in the file that `--play` names, and return the exit code. It is 2 if the file holds no valid plan."""
+    try:
+        lines = Path(options.play).read_text().splitlines()
+        plan = read("\n".join(line for line in lines if line != "> play"))
+    except (OSError, Refused) as bad:
+        say(str(bad))
+        return 2
+    if not plan.core:
+        say(f"{options.play} has no `core` line. Name the nodes that are healed at the end, as in `> core 1 2`.")
+        return 2
+    if strangers := [node for node in plan.core if not 1 <= node <= plan.settings.host_count]:
+        say(f"The `core` line of {options.play} names node {strangers[0]}, which the cluster does not have.")
+        return 2
+    return one(options, plan)
+
+
 def keep(counts: Counts, path: Path) -> None:
     """Write the counts to `path` atomically."""
     draft = path.with_name(path.name + ".new")
@@ -323,8 +341,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if options.pauses:
         return pauses(options)
     if options.play:
-        text = "\n".join(line for line in Path(options.play).read_text().splitlines() if line != "> play")
-        return one(options, read(text))
+        return play_file(options)
     if options.log or options.trace or options.shrink or options.timeline:
         return one(options, plan_of(options.seed, is_basic=options.basic))
     try:
