@@ -27,6 +27,8 @@ FENCE_AGENT = b"""#!/bin/sh
 case "$* $(cat)" in *metadata*) echo '<resource-agent name="fence_idle"><parameters/><actions/></resource-agent>' ;; esac
 """
 PLAYBOOK_S_MAX = 900
+COMMITS_WITHOUT_OWNERS = ("a97a5284", "83955df5")
+"""The releases 0.6.0 and 0.7.0 do not record who declared an object, so the role only adds and redefines there."""
 _RECAP = re.compile(r"^(\S+) +: ok=\d+ +changed=(\d+) +unreachable=(\d+) +failed=(\d+)", re.MULTILINE)
 
 
@@ -172,7 +174,7 @@ class Playbook:
 
 
 class OlderReleasePlaybook(Playbook):
-    """The steps of today's role on hosts with an earlier release, which records no owners."""
+    """The steps of today's role on hosts with an earlier release. Its own steps are for a release that records no owners."""
 
     def __init__(self, lab: SystemdLab, release: str, commit: str) -> None:
         super().__init__(lab, release)
@@ -205,7 +207,8 @@ class OlderReleasePlaybook(Playbook):
 def try_older_release(commit: str, release: str) -> int:
     with SystemdLab(list(engine_clusters.NAMES), system(release, "tools")) as lab:
         book = OlderReleasePlaybook(lab, release, commit)
-        return play((book.prepare, book.create, book.again, book.other_text, book.faulty_text))
+        changes = (book.other_text, book.faulty_text) if commit in COMMITS_WITHOUT_OWNERS else (book.deletion, book.fencing)
+        return play((book.prepare, book.create, book.again, *changes))
 
 
 def try_ansible(release: str) -> int:
