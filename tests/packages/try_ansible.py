@@ -27,8 +27,8 @@ FENCE_AGENT = b"""#!/bin/sh
 case "$* $(cat)" in *metadata*) echo '<resource-agent name="fence_idle"><parameters/><actions/></resource-agent>' ;; esac
 """
 PLAYBOOK_S_MAX = 900
-COMMITS_WITHOUT_OWNERS = ("a97a5284", "83955df5")
-"""The releases 0.6.0 and 0.7.0 do not record who declared an object, so the role only adds and redefines there."""
+COMMITS_WITHOUT_OWNERS = ("83955df5",)
+"""Release 0.7.0 does not record who declared an object, so the role only adds and redefines there."""
 _RECAP = re.compile(r"^(\S+) +: ok=\d+ +changed=(\d+) +unreachable=(\d+) +failed=(\d+)", re.MULTILINE)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import NodeId
+from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.checker.rules import nothing_without_cause, one_copy
 from tests.sim.service_rig import QUIET, Cluster
@@ -105,12 +106,12 @@ def test_engine_that_restarts_beside_a_paused_keeper_inherits_the_quorum() -> No
 
 @pytest.mark.parametrize("is_written", [False, True])
 def test_protocol_level_may_fall_only_if_its_write_was_lost(*, is_written: bool) -> None:
-    cluster = cluster_of(nodes=2, two_node=True, old_level=5)
+    cluster = cluster_of(nodes=2, two_node=True, old_level=LOWEST_PROTOCOL_LEVEL)
     cluster.play("upgrade 1", 2000, "disk 1 none" if is_written else "disk 1 eio", "upgrade 2", 2000, "power 1", "power 2")
     cluster.play("disk 1 none")
-    cluster.world.hosts[NodeId(1)].disk["level"] = b"5\n"
+    cluster.world.hosts[NodeId(1)].disk["level"] = b"%d\n" % LOWEST_PROTOCOL_LEVEL
     if is_written:
-        with pytest.raises(InvariantViolated, match="S14: level 5 after 6"):
+        with pytest.raises(InvariantViolated, match=f"S14: level {LOWEST_PROTOCOL_LEVEL} after {LOWEST_PROTOCOL_LEVEL + 1}"):
             cluster.play("start 1", 1000)
     else:
         cluster.play("start 1", 1000)

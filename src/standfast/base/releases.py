@@ -16,21 +16,18 @@ Messages that are newer than the cluster's level are not sent. Other code compar
 
 from __future__ import annotations
 
-LOWEST_PROTOCOL_LEVEL = 5
-"""The lowest protocol level that this release supports, that of release 0.6.0. Peers with an older release are refused."""
+LOWEST_PROTOCOL_LEVEL = 6
+"""The lowest protocol level that this release supports, that of release 0.7.0. Peers with an older release are refused."""
 
-NEWEST_PROTOCOL_LEVEL = 6
+NEWEST_PROTOCOL_LEVEL = 7
 """The highest protocol level that this release supports."""
 
 # Every behaviour that depends on the level. An entry goes, with the code for older nodes, once no supported node can be below it.
-CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. 0.6.0 and 0.7.0 send level 3 while a manager is away.
-WITNESS_PROTOCOL_LEVEL = 6  # A node may be a witness, which chooses its side by ranks.
+CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. Release 0.7.0 sends level 3 while a manager is away.
 REACH_PROTOCOL_LEVEL = 6  # Every coordinator moves an address off a dark link.
 LONG_LEASE_PROTOCOL_LEVEL = 6  # A takeover waits for the default lease of an address, and not only for its reserve.
-CAPPED_LEASE_PROTOCOL_LEVEL = 6  # A patient node caps the lifetime of a routed address by its membership lease.
-COROSYNC_TIMEOUT_PROTOCOL_LEVEL = 6  # Patience lasts as long as that of Corosync.
 
-UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0"}
+UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""
 
 

@@ -104,13 +104,3 @@ def test_host_with_an_earlier_release_is_refused_before_it_is_listed(lab: Lab) -
     for invite in ("crm cluster invite", "crm cluster invite --witness"):
         assert "release is too old" in third.type("crm cluster join", stdin=one.type(invite).split()[-1], check=False)
     assert one.read(CONF_PATH) == before
-
-
-def test_witness_cannot_be_invited_while_a_node_has_an_earlier_release() -> None:
-    if not lab_network.is_possible():
-        pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
-    with Lab(["node-1", "node-2"]) as lab:
-        old, new = lab.hosts.values()
-        old.path = earlier_release.install(earlier_release.SIXTH, lab.folder / "old")
-        new.type("crm cluster join", stdin=old.type("crm cluster init --yes").split()[-1])
-        assert "the release of node-1 knows no witness" in new.type("crm cluster invite --witness", check=False)

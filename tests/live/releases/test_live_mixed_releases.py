@@ -1,4 +1,4 @@
-"""Operate a pair that is half upgraded from release 0.6.0: change corosync.conf, add a host, and downgrade."""
+"""Operate a pair that is half upgraded from release 0.7.0: change corosync.conf, add a host, and downgrade."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Pair:
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
-    release = earlier_release.install(earlier_release.SIXTH, tmp_path_factory.mktemp("release"))
+    release = earlier_release.install(earlier_release.SEVENTH, tmp_path_factory.mktemp("release"))
     with Lab(["one", "two", "three"]) as lab:
         yield Pair(lab, release)
 
@@ -95,7 +95,7 @@ def test_node_downgraded_to_the_first_release_leaves_the_services_to_its_newer_p
 
 
 @pytest.mark.parametrize(
-    ("commit", "release"), long_repeats([(earlier_release.FIFTH, "0.5.0"), (earlier_release.FIRST, "0.1.0")], kept=1)
+    ("commit", "release"), long_repeats([(earlier_release.SIXTH, "0.6.0"), (earlier_release.FIRST, "0.1.0")], kept=1)
 )
 def test_upgraded_host_waits_while_its_peer_runs_an_unsupported_release(commit: str, release: str, tmp_path: Path) -> None:
     """The peer on the old release keeps running all resources, and does not see the upgraded host."""

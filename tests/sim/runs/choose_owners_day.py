@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from standfast.base.ids import NodeId
-from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.engine.embedded.engine_settings import timeouts_from_config
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
@@ -25,8 +24,8 @@ CLUSTERS = (*[PAIR] * 5, *[WITNESSED] * 3, TRIO, replace(PAIR, fencing=True, del
 SCRIPTED = ("vip", "vip+check", "vip+clone", "vip+clone+check", *["vip+app"] * 5, "vip+app+check", "vip+db", "vip+db")
 IMPORTED = ("vip", "vip+check", "vip+check+notify", "vip+notify+nopreempt", "vip+check+notify+nopreempt")
 NETWORKS = (*[""] * 4, "routing-provider", "routing-provider+single-address-card", "bgp")
-RELEASE_LEVELS = (5, 6)
-"""The protocol levels of the last two releases, 0.6.0 and 0.7.0."""
+RELEASE_LEVELS = (6, 6)
+"""The protocol levels of the last two releases, 0.7.0 and 0.8.0."""
 LONE_WAIT_MS = (28_000, 36_000)
 """Long enough for a host that has booted alone to stop waiting for its peer (dc-deadtime), and to act."""
 REROUTE_MS = 200
@@ -58,8 +57,6 @@ def _choose_cluster(chance: SeededRandom) -> ClusterSettings:
         cluster = WITNESSED if cluster.host_count == 2 else cluster  # docs/routed-networks.md asks for three votes.
     first_level = chance.choice(("", "works", "fails", "fails")) if cluster.fencing else ""
     old_level = chance.choice(RELEASE_LEVELS) if chance.happens(200) else 0
-    if cluster.witness or setup != "init":  # Release 0.6.0 had no witness, container or notify agent.
-        old_level = old_level and NEWEST_PROTOCOL_LEVEL
     return replace(
         cluster,
         setup=setup,

@@ -74,8 +74,7 @@ class Patience:
         """Make the transitions that are due, and return True if anything has changed.
 
         `acknowledged_us` is when this node sent the latest heartbeat that all other members have acknowledged, or None if there
-        are no other members. `is_possible` is False if patience would not lengthen the timeout, or if a peer runs an older
-        release.
+        are no other members. `is_possible` is False if patience would not lengthen the timeout.
         """
         before = self._phase, self.may_any_node_be_patient, self._former_until_us
         flagged_peers = [peer for peer in peers if peer.may_be_patient]

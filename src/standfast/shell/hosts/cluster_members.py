@@ -29,7 +29,7 @@ from msgspec.structs import replace
 
 from standfast.base.failover_addresses import LONGER_PREFIX_CODE, SHORTER_PREFIX_CODE
 from standfast.base.quoting import quoted
-from standfast.base.releases import NEWEST_PROTOCOL_LEVEL, WITNESS_PROTOCOL_LEVEL
+from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.client.daemon_connection import Connection, engine_sees_another_member, engine_status
 from standfast.client.local_files import CONFIG_FILE, STATE_DIR, is_disk_full
@@ -568,8 +568,6 @@ def _check_cluster_for_witness(session: CommandContext, count: int) -> None:
             raise Refused(
                 error("join.node-offline", f"{name} is offline", "every node must learn of a witness", "start it first")
             )
-        if peer["level"] < WITNESS_PROTOCOL_LEVEL:
-            raise Refused(error("join.old-release", f"the release of {name} knows no witness", "", "crm cluster upgrade"))
     if (policy := dict(status["situation"]["options"]).get("no-quorum-policy")) in ("ignore", "freeze"):
         what = f"with no-quorum-policy={policy}, a node that loses the vote keeps its services"
         session.output.warn(what, "once the witness has joined: crm configure property no-quorum-policy=stop")

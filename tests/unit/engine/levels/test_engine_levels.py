@@ -21,7 +21,7 @@ SETTLED_US = 3 * US_PER_S
 NEXT = LOWEST_PROTOCOL_LEVEL + 1
 """The protocol level of a later release. The tests use it to raise the cluster's level."""
 
-UNSUPPORTED = pytest.mark.parametrize("levels", [FIRST_RELEASE_PROTOCOL_LEVELS, ProtocolLevels(4, 4)], ids=["0.1.0", "0.5.0"])
+UNSUPPORTED = pytest.mark.parametrize("levels", [FIRST_RELEASE_PROTOCOL_LEVELS, ProtocolLevels(5, 5)], ids=["0.1.0", "0.6.0"])
 
 
 class Cluster(CheckedEngines):
