@@ -1,4 +1,4 @@
-"""The cases in which a broken rule is a known limit. Each is the row of docs/limits.md that has the function's name.
+"""The cases in which a broken rule is a known limit. Each is the row of limits.md that has the function's name.
 
 An excuse returns the times that it covers for one claim. It depends only on the trace, and ends a stated time after its fault.
 """

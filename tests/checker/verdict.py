@@ -82,7 +82,7 @@ def coverage_text(coverages: Iterable[Mapping[str, float]]) -> str:
         played_s = total[f"{harm.name} played"]
         share = f"{total[f'{harm.name} in force'] / played_s:.0%}" if played_s else "-"
         lines.append(f"  {share:>5}  R{harm.rule} {harm.name.lower().replace('_', ' ')}")
-    lines.append("excused by the rows of docs/limits.md:")
+    lines.append("excused by the rows of tests/checker/limits.md:")
     for name in sorted({name for names in EXCUSES.values() for name in names}):
         lines.append(f"  {total[f'{name} seconds']:8.1f} s in {total[f'{name} cases']:4} cases  {name}")
     return "\n".join(lines)

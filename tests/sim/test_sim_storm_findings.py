@@ -46,7 +46,7 @@ def test_engine_that_crashes_while_a_bystander_is_silent_stops_nothing() -> None
         "wait_for_all=yes",
         pytest.param(
             "wait_for_all=yes quorum_option=last_man_standing",
-            marks=pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash during a loss"),
+            marks=pytest.mark.xfail(strict=True, raises=AssertionError, reason="known limit: crash during a loss"),
         ),
     ],
 )
@@ -65,7 +65,7 @@ def test_stop_on_the_target_of_an_abandoned_migration_repeats_no_earlier_stop() 
     trace_without_findings(MIGRATION_MEETS_A_JOIN)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: better node during a migration")
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="known limit: better node during a migration")
 def test_migration_ends_without_a_restart_although_an_idle_node_joins() -> None:
     assert len(starts_s(trace_without_findings(MIGRATION_MEETS_A_JOIN), "vm")) == 1
 
@@ -79,7 +79,7 @@ def test_reinstalled_host_may_set_aside_the_changes_that_it_took_before_it_met_t
     run.world.invariants.all_is_there(run.plan.core, run.world.people)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: crash before a promotion")
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="known limit: crash before a promotion")
 def test_replica_that_crashes_during_a_slow_demotion_is_not_promoted() -> None:
     run = play_day("""nodes=2 two_node=yes resources=vip+db
         at 3s cast db; at 3s slow db demote 13000; at 4s standby B A on; at 5s crash-service B db; safety 19s""")
@@ -89,7 +89,7 @@ def test_replica_that_crashes_during_a_slow_demotion_is_not_promoted() -> None:
     assert [call.action for call in calls if call.action != "monitor"][:1] != ["promote"]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="docs/limits.md: deaf holder")
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="known limit: deaf holder")
 def test_majority_does_not_share_the_address_with_a_deaf_holder_for_long() -> None:
     trace_without_findings("nodes=3 policy=freeze; at 3s cast vip; at 4s cut B -> A; at 4s cut C -> A; safety 25s")
 

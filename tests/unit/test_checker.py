@@ -536,9 +536,20 @@ def test_no_fault_excuses_anything_once_it_is_long_over(has_fencing: bool) -> No
     assert {round(after[name] - before[name]) for name in after if name.endswith("in force")} == {100}
 
 
-def test_each_excuse_is_a_row_of_the_manual() -> None:
-    rows = re.findall(r"^\| ([^|]+) \|", (ROOT / "docs/limits.md").read_text(), re.M)
-    assert {name for names in EXCUSES.values() for name in names} <= set(rows)
+def names_in(page: str) -> set[str]:
+    """Return the names in the first column of the page's tables."""
+    return {name for cell in re.findall(r"^\| ([^|]+) \|", page, re.M) for name in cell.split(", ")} - {"name"}
+
+
+def test_excuses_are_exactly_the_rows_of_their_specification() -> None:
+    section = (ROOT / "tests/checker/limits.md").read_text().split("\n## Excuses\n")[1].split("\n## ")[0]
+    assert {name for names in EXCUSES.values() for name in names} == names_in(section)
+
+
+def test_each_excuse_that_can_cost_a_service_or_data_is_in_the_manual() -> None:
+    costly = Harm.TWO_COPIES, Harm.TWO_HOLDERS, Harm.OUTAGE, Harm.NEEDLESS_STOP, Harm.NEEDLESS_FENCING, Harm.LOST_CHANGE
+    names = {name for harm in (*costly, Harm.OLD_DATA) for name in EXCUSES[harm]}
+    assert names <= names_in((ROOT / "docs/limits.md").read_text())
 
 
 def test_checker_imports_nothing_from_the_product_or_the_rigs() -> None:
