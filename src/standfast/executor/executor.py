@@ -48,6 +48,7 @@ from standfast.executor import agent_environment, agent_timeouts, exit_status
 from standfast.executor.agent_metadata import printable_line
 from standfast.executor.agent_timeouts import EXECUTOR_STALL_THRESHOLD_MS, next_kill_time_us, unkillable_process_report
 from standfast.executor.executor_effects import (
+    AbortOperation,
     CancelRecurring,
     DelayedStartsDropped,
     ExecutorEffect,
@@ -205,7 +206,7 @@ class Executor:
     def _resource_of_event(self, event: ExecutorInput) -> str:
         """Return the resource whose operation queue the event may change, or "" if the event concerns no single resource."""
         match event:
-            case OperationRequest() | InheritedOperation() | CancelRecurring() | NativeResourceStateChanged():
+            case OperationRequest() | InheritedOperation() | CancelRecurring() | AbortOperation() | NativeResourceStateChanged():
                 return event.resource
             case AgentExited() | NativeOperationDone():
                 run = self._runs.get(event.run.number if isinstance(event, AgentExited) else event.run)
@@ -226,6 +227,8 @@ class Executor:
                 self._adopt_inherited_operation(event)
             case CancelRecurring():
                 self._on_cancel_recurring(event)
+            case AbortOperation():
+                self._on_abort(event)
             case AgentExited():
                 self._limit.update_load(self._now_us, event.load)
                 self._on_agent_exited(event)
@@ -302,6 +305,22 @@ class Executor:
         else:
             found = replace(found, request=replace(found.request, transition_key=event.transition_key))
         self._report_result(found, Outcome(OpStatus.CANCELLED, Rc.OK), self._wall_s)
+
+    def _on_abort(self, event: AbortOperation) -> None:
+        queue = self._queues.get(event.resource)
+        run = None if queue is None else queue.active
+        if run is None or run.job is None or run.kind is not ExecutionMethod.AGENT:
+            return
+        self._abort_running_operation(run, force=True)
+        job = run.job
+        if not job.request.interval_ms:
+            self._report_run_outcome(run, Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, event.reason))
+            return
+        run.job = None
+        run.answered_us = self._now_us
+        job.due_us = self._now_us + job.request.interval_ms * US_PER_MS
+        job.order = self._next_queue_sequence_number()
+        run.queue.waiting.append(job)
 
     def _on_agent_exited(self, event: AgentExited) -> None:
         run = self._runs.get(event.run.number)

@@ -81,6 +81,17 @@ class CancelRecurring:
 
 
 @dataclass(frozen=True, slots=True)
+class AbortOperation:
+    """Kill the agent that runs for `resource`, because it waits for something that will not come.
+
+    A recurring operation reports nothing, and runs again after its interval. Any other operation fails with `reason`.
+    """
+
+    resource: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
 class SetActionLimits:
     """Set the cluster options `node-action-limit` (0 for no limit) and `load-threshold` (in percent)."""
 
@@ -104,6 +115,7 @@ ExecutorInput = (
     InheritedOperation
     | OperationRequest
     | CancelRecurring
+    | AbortOperation
     | AgentExited
     | NativeOperationDone
     | NativeResourceStateChanged
