@@ -12,7 +12,8 @@ change that could move an address is reported only after its damping (link_state
 | does not have it | at once | after the damping, once the link has settled |
 
 An interface that is missing or set down counts only if the address has met that fault here. On a standby it may be normal,
-because another resource makes the interface before the address starts.
+because another resource makes the interface before the address starts, or because the start sets it up. The meta attribute
+`host-interface` rules both out, so that such an interface always counts.
 """
 
 from __future__ import annotations
@@ -71,6 +72,7 @@ class ClientReach:
         self._places: dict[str, AddressPlacement | None] = {}
         """A cache of where each address would go."""
         self._groups: tuple[tuple[str, ...], ...] = ()
+        self._on_host_interfaces: tuple[str, ...] = ()
         self._faults: dict[str, _InterfaceFault] = {}
         self._unusable: dict[str, str] = {}
         """The interface of each address that could not be served here at the last review."""
@@ -94,6 +96,8 @@ class ClientReach:
         if self._parameters.get(resource) != parameters:
             self._parameters[resource] = parameters
             self._places.pop(resource, None)
+            if resource in self._on_host_interfaces and self._absent_interface(resource):
+                self.next_review_us = now_us  # The answer to a first probe must not invite a move to this node.
         self.request_review(now_us)
 
     def forget(self, resource: str) -> None:
@@ -102,6 +106,10 @@ class ClientReach:
 
     def on_groups_changed(self, groups: tuple[tuple[str, ...], ...]) -> None:
         self._groups = groups
+
+    def on_host_interfaces_changed(self, now_us: int, resources: tuple[str, ...]) -> None:
+        if resources != self._on_host_interfaces:
+            self._on_host_interfaces, self.next_review_us = resources, now_us
 
     def on_network_changed(self, now_us: int, network: NetworkState) -> None:
         before, self._network = self._network, network
@@ -171,7 +179,19 @@ class ClientReach:
         for resource in self._parameters if self._is_any_link_dark else ():
             if (place := self._dark_place(resource)) is not None:
                 unusable[resource] = place.interface
+        for resource in self._on_host_interfaces:
+            if interface := self._absent_interface(resource):
+                unusable.setdefault(resource, interface)
         return unusable
+
+    def _absent_interface(self, resource: str) -> str:
+        """Return the name of the address's interface if that is missing or set down, and otherwise ""."""
+        if resource not in self._parameters:
+            return ""
+        place = self._place(resource)
+        name = place.interface if place is not None else (self._parameters[resource].nic or "")
+        link = places.find_interface(name, self._network)
+        return "" if link is not None and link.is_up else name
 
     def _fault_of(self, unusable_interface: str) -> LinkFault:
         link = places.find_interface(unusable_interface, self._network)
