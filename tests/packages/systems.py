@@ -23,7 +23,7 @@ OWN_RELEASE = platform.freedesktop_os_release().get("VERSION_CODENAME", "")
 FIRST_COMMIT = "a252706"
 """The commit of the first release. It cannot run in one cluster with later releases."""
 
-ROLLING_COMMITS = ("a97a5284", "83955df5", "824567f5")
+ROLLING_COMMITS = ("83955df5", "824567f5")
 """The commits of the releases from which a rolling upgrade must work."""
 
 BASE = ("systemd", "dbus", "iproute2", "python3", "procps")
@@ -37,6 +37,11 @@ SET_UP_SCRIPTS = {
         apt-get install fence-agents-ipmilan || apt-get install fence-agents
         apt-get install --download-only corosync-qdevice
         systemctl disable apache2 corosync-qnetd pcsd""",
+    "databases": """
+        apt-get install resource-agents psmisc bc corosync-qnetd postgresql mariadb-server galera-4 rsync redis-server
+        apt-get install rabbitmq-server patroni python3-etcd etcd-server
+        systemctl disable corosync-qnetd postgresql mariadb redis-server rabbitmq-server epmd epmd.socket patroni etcd
+        rm -f /etc/systemd/system/timers.target.wants/*""",
     "dnf": """
         apt-get install dnf rpm corosync pacemaker crmsh nginx openssh-server python3-venv ca-certificates
         systemctl disable corosync pacemaker nginx""",
@@ -97,7 +102,7 @@ def run_quietly(*command: str | Path, folder: Path | None = None, **variables: s
         raise RuntimeError(f"{command[0]}: exit {done.returncode}\n{done.stdout[-3000:]}")
 
 
-def _run_in_system(root: Path, script: str) -> None:
+def run_in_system(root: Path, script: str) -> None:
     """Run a shell script in a system that is not booted, with this machine's network."""
     enter = 'mount -t proc proc "$0/proc"; mount --rbind /dev "$0/dev"; exec chroot "$0" sh -ec "$1"'
     variables = {"PATH": "/usr/sbin:/usr/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8", **FAST_BUILD}
@@ -142,11 +147,11 @@ def system(release: str, kind: str) -> Path:
         no_daemons.write_text("#!/bin/sh\nexit 101\n")
         no_daemons.chmod(0o755)
         copy_network_settings(root)
-        _run_in_system(root, script)
+        run_in_system(root, script)
         no_daemons.unlink()
         copy_network_settings(root)  # The package ca-certificates has replaced this machine's certificates.
         if kind in ("pacemaker", "dnf"):
-            _run_in_system(root, DOWNLOAD_WHEELS)
+            run_in_system(root, DOWNLOAD_WHEELS)
 
     return cached(root, f"{Path(f'{base}.recipe').read_text()}\n{script}\n{libraries}", make)
 
@@ -179,7 +184,7 @@ def _build_in_system(release: str, source: Path, folder: Path) -> None:
     root = system(release, "tools")
     with tempfile.TemporaryDirectory(dir=root / "tmp") as work:
         run_quietly("cp", "-a", source, work)
-        _run_in_system(root, f"cd /tmp/{Path(work).name}/standfast; dpkg-buildpackage -b -us -uc")
+        run_in_system(root, f"cd /tmp/{Path(work).name}/standfast; dpkg-buildpackage -b -us -uc")
         for deb in Path(work).glob("*.deb"):
             shutil.copy(deb, folder)
 

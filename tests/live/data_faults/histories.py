@@ -1,0 +1,273 @@
+"""A history of faults: its steps, its written form, and how a seed draws one. This module does no I/O.
+
+The first line of a written history names the database and the set-up. Each further line is a step:
+
+    postgresql witness
+    whole  +1.0 power-cut replica
+    served +3.0 power-cut primary
+    now    +2.0 boot replica
+    served +4.0 boot primary
+
+A step waits for its fact, then for its delay in seconds, and then acts. The roles are assigned whenever the cluster is whole.
+So `replica` is the host that was the replica at the last `whole`, even if it has been promoted since.
+"""
+
+from __future__ import annotations
+
+import enum
+import random
+import re
+from dataclasses import dataclass
+
+PAIRS = ("postgresql", "postgresql-async", "mariadb", "redis")
+TRIOS = ("galera", "rabbitmq")
+"""The databases that have a server on each of three nodes."""
+DATABASES = (*PAIRS, *TRIOS)
+
+FEWEST_EVENTS, MOST_EVENTS = 3, 6
+LONG_SILENCE_MS = 9000
+"""A cluster timeout that an owner may choose. It exceeds the timeouts that the guide sets in the servers."""
+
+
+class SetUp(enum.StrEnum):
+    """What decides between two database hosts that have lost each other."""
+
+    WITNESS = "witness"
+    QNETD = "qnetd"
+    THREE_NODES = "three-nodes"
+    FENCING = "fencing"
+
+
+class Fact(enum.StrEnum):
+    """What a step waits for."""
+
+    NOW = "now"
+    SERVED = "served"
+    """The commands of earlier steps have ended, and a later write is acknowledged. A cluster may rightly refuse to serve, so
+    the history continues after a time limit."""
+    WHOLE = "whole"
+    """Writes are acknowledged and reach every server. The owner follows the manual to get there."""
+
+
+class Role(enum.StrEnum):
+    PRIMARY = "primary"
+    REPLICA = "replica"
+    THIRD = "third"
+    """The witness, the qnetd server or the third node."""
+
+
+class Action(enum.StrEnum):
+    POWER_CUT = "power-cut"
+    SHUT_DOWN = "shut-down"
+    BOOT = "boot"
+    SPLIT = "split"
+    """Moves the host, and one of the two clients, to the other side of the network."""
+    HEAL = "heal"
+    PART = "part"
+    """Cuts only the path between the primary and the replica. The clients and the third host still reach both."""
+    MEND = "mend"
+    PAUSE = "pause"
+    RESUME = "resume"
+    KILL = "kill"
+    """Kills the database server."""
+    STANDBY = "standby"
+    ONLINE = "online"
+    MOVE = "move"
+    """Pins the primary role to the host."""
+    CLEAR = "clear"
+    SWITCHOVER = "switchover"
+    DRILL = "drill"
+
+
+ENDINGS = {
+    Action.POWER_CUT: Action.BOOT,
+    Action.SHUT_DOWN: Action.BOOT,
+    Action.SPLIT: Action.HEAL,
+    Action.PART: Action.MEND,
+    Action.PAUSE: Action.RESUME,
+    Action.STANDBY: Action.ONLINE,
+    Action.MOVE: Action.CLEAR,
+}
+"""The action that ends each lasting event."""
+
+FAILURES = frozenset({Action.POWER_CUT, Action.SPLIT, Action.PART, Action.PAUSE, Action.RESUME, Action.KILL})
+"""The actions around which an asynchronous database may lose writes. A paused primary can acknowledge some when it resumes."""
+
+_WEIGHTS = {
+    Action.POWER_CUT: 7,
+    Action.SPLIT: 5,
+    Action.SHUT_DOWN: 2,
+    Action.PART: 1,
+    Action.PAUSE: 2,
+    Action.KILL: 2,
+    Action.STANDBY: 2,
+    Action.MOVE: 1,
+    Action.SWITCHOVER: 2,
+    Action.DRILL: 2,
+}
+_OF_THE_PAIR = {
+    Action.PART: Role.PRIMARY,
+    Action.MOVE: Role.REPLICA,
+    Action.SWITCHOVER: Role.REPLICA,
+    Action.DRILL: Role.PRIMARY,
+}
+"""The actions that concern both database hosts, each with the only role that its step names."""
+_TAKES_HOST_AWAY = frozenset({Action.POWER_CUT, Action.SHUT_DOWN, Action.SPLIT, Action.PAUSE})
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    fact: Fact
+    delay_s: float
+    action: Action
+    role: Role
+
+    def __str__(self) -> str:
+        return f"{self.fact:6} +{self.delay_s:.1f} {self.action} {self.role}"
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """The steps that are played on a fresh cluster.
+
+    The first step waits for a whole cluster. Every lasting event has ended before the next such step, and before the end.
+    """
+
+    database: str
+    set_up: SetUp
+    steps: tuple[Step, ...]
+    silence_ms: int = 0
+    """The cluster's timeout, or 0 for the default."""
+
+    def __str__(self) -> str:
+        silence = f" silence_ms={self.silence_ms}" if self.silence_ms else ""
+        return "".join(f"{line}\n" for line in (f"{self.database} {self.set_up}{silence}", *self.steps))
+
+    def check(self) -> None:
+        """Raise ValueError if the history cannot be played."""
+        if self.database not in DATABASES:
+            raise ValueError(f"the database must be one of {', '.join(DATABASES)}")
+        if self.set_up not in set_ups_of(self.database):
+            raise ValueError(f"{self.database} needs the set-up {SetUp.THREE_NODES}")
+        if not self.steps or self.steps[0].fact != Fact.WHOLE:
+            raise ValueError(f"the first step must wait for `{Fact.WHOLE}`")
+        owed: list[tuple[Action, Role]] = []
+        for step in self.steps:
+            if step.role not in _roles_of(self.set_up):
+                raise ValueError(f"{step}: this set-up has no such host")
+            if owed and step.fact == Fact.WHOLE:
+                raise ValueError(f"{step}: the cluster cannot be whole before `{' '.join(owed[0])}`")
+            if step.action in ENDINGS:
+                owed.append((ENDINGS[step.action], step.role))
+            elif (step.action, step.role) in owed:
+                owed.remove((step.action, step.role))
+            elif step.action in ENDINGS.values():
+                raise ValueError(f"{step}: there is no event that this step ends")
+        if owed:
+            raise ValueError(f"the history ends without `{' '.join(owed[0])}`")
+
+
+def set_ups_of(database: str) -> tuple[SetUp, ...]:
+    return (SetUp.THREE_NODES,) if database in TRIOS else tuple(SetUp)
+
+
+def _roles_of(set_up: SetUp) -> tuple[Role, ...]:
+    return (Role.PRIMARY, Role.REPLICA) if set_up == SetUp.FENCING else tuple(Role)
+
+
+def parse(text: str) -> History:
+    """Return the written history. Raise ValueError if it is malformed or cannot be played. A `#` begins a comment."""
+    head, *lines = [line for raw in text.splitlines() if (line := raw.partition("#")[0].strip())] or [""]
+    if not (named := re.fullmatch(r"(\S+) +(\S+)(?: +silence_ms=(\d+))?", head)):
+        raise ValueError(f"{head!r} is not of the form DATABASE SET-UP [silence_ms=N]")
+    steps = []
+    for line in lines:
+        if not (step := re.fullmatch(r"(\S+) +\+(\d+(?:\.\d+)?) +(\S+) +(\S+)", line)):
+            raise ValueError(f"{line!r} is not of the form FACT +SECONDS ACTION ROLE")
+        steps.append(Step(Fact(step[1]), float(step[2]), Action(step[3]), Role(step[4])))
+    history = History(named[1], SetUp(named[2]), tuple(steps), int(named[3] or 0))
+    history.check()
+    return history
+
+
+def draw(seed: int, database: str, set_up: SetUp | None = None) -> History:
+    """Return the history of a seed. Without `set_up`, consecutive seeds take the database's set-ups in turn."""
+    set_ups = set_ups_of(database)
+    set_up = set_up or set_ups[seed % len(set_ups)]
+    chance = random.Random(f"{seed} {database} {set_up}")
+    drawing = _Drawing(chance, database, set_up)
+    for _ in range(chance.randint(FEWEST_EVENTS, MOST_EVENTS)):
+        drawing.add_event()
+    drawing.end_events(keep=0)
+    history = History(database, set_up, tuple(drawing.steps), LONG_SILENCE_MS if chance.random() < 0.2 else 0)
+    history.check()
+    return history
+
+
+class _Drawing:
+    """Draws steps one after another. It tracks the lasting events, because data is lost where two of them overlap."""
+
+    def __init__(self, chance: random.Random, database: str, set_up: SetUp) -> None:
+        self.steps: list[Step] = []
+        self._chance = chance
+        self._is_trio = database in TRIOS
+        self._roles = _roles_of(set_up)
+        self._lasting: list[Step] = []
+
+    def add_event(self) -> None:
+        """Add an event. About half of the events begin while an earlier one lasts."""
+        if len(self._lasting) > 1:
+            self.end_events(keep=self._chance.choice((0, 0, 1, 2)))
+        elif self._chance.random() < 0.45:
+            self.end_events(keep=0)
+        if not self._candidates():
+            self.end_events(keep=0)
+        candidates = self._candidates()
+        ((action, role),) = self._chance.choices(list(candidates), list(candidates.values()))
+        if self._lasting or (self.steps and self._chance.random() < 0.2):
+            step = Step(*self._moment(), action, role)
+        else:
+            step = Step(Fact.WHOLE, self._seconds(0.5, 4.5), action, role)
+        self.steps.append(step)
+        if action in ENDINGS:
+            self._lasting.append(step)
+
+    def end_events(self, keep: int) -> None:
+        """End all but `keep` of the lasting events. Usually the oldest ends first, because its host has missed the most."""
+        while len(self._lasting) > keep:
+            # A command needs a host to type it on, so hosts return before a standby or a pin is lifted.
+            choices = [step for step in self._lasting if step.action in _TAKES_HOST_AWAY] or self._lasting
+            event = choices[0] if self._chance.random() < 0.6 else self._chance.choice(choices)
+            self.steps.append(Step(*self._moment(), ENDINGS[event.action], event.role))
+            self._lasting.remove(event)
+
+    def _candidates(self) -> dict[tuple[Action, Role], int]:
+        """Return the events that can begin now, with their weights."""
+        away = self._away()
+        candidates = {}
+        for action, weight in _WEIGHTS.items():
+            if any(step.action == action for step in self._lasting) and action not in _TAKES_HOST_AWAY:
+                continue
+            if action in _OF_THE_PAIR:
+                needs_one_primary = action in (Action.MOVE, Action.SWITCHOVER)
+                if not away - {Role.THIRD} and not (needs_one_primary and self._is_trio):
+                    candidates[action, _OF_THE_PAIR[action]] = 7 * weight
+                continue
+            for role, share in ((Role.PRIMARY, 3), (Role.REPLICA, 3), (Role.THIRD, 1)):
+                has_target = role != Role.THIRD or self._is_trio or action in _TAKES_HOST_AWAY
+                if role in self._roles and role not in away and has_target:
+                    candidates[action, role] = share * weight
+        return candidates
+
+    def _away(self) -> set[Role]:
+        return {step.role for step in self._lasting if step.action in _TAKES_HOST_AWAY}
+
+    def _moment(self) -> tuple[Fact, float]:
+        """Draw a moment: after the cluster has reacted, at once, around its timeout, or well after that."""
+        is_stopped = len(self._away()) >= 2
+        if not is_stopped and self._chance.random() < 0.65:
+            return Fact.SERVED, self._seconds(1, 5)
+        return Fact.NOW, self._seconds(*self._chance.choice(((0, 2), (4, 8), (8, 14))))
+
+    def _seconds(self, least_s: float, most_s: float) -> float:
+        return round(self._chance.uniform(least_s, most_s), 1)

@@ -1,0 +1,204 @@
+"""Plays one history on a fresh site, and collects the evidence for its verdict."""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.live.data_faults.cluster import LAG_S, Cluster, names_of
+from tests.live.data_faults.guide import Guide
+from tests.live.data_faults.histories import FAILURES, Action, Fact, History, Role, Step
+from tests.live.data_faults.machines import Machine, Site
+from tests.live.data_faults.owner import Owner
+from tests.live.data_faults.product import Product
+from tests.live.data_faults.verdict import Evidence, Result, Verdict, disagreement, judge
+from tests.live.data_faults.waits import Waits
+
+SERVED_S = 50.0
+"""How long a step waits for service. It exceeds a lone node's boot, its wait for the other node, and a promotion."""
+SHUTDOWN_S = 150.0
+"""How long the owner waits for a host to shut down before cutting its power."""
+CATCH_UP_S = 30.0
+"""How long the replicas may take to apply the last writes at the end."""
+STARVED_SLOWDOWN = 8.0
+"""A machine is starved if computing takes this many times as long as it would with a processor to itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class Played:
+    verdict: Verdict
+    took_s: float
+    rebuilds: int = 0
+    """How often the owner had to copy the data to a replica."""
+
+
+class Log:
+    """A file of events, each with the time of day and the seconds since the log began."""
+
+    def __init__(self, path: Path) -> None:
+        self.begun_s = time.monotonic()
+        self._path = path
+        path.write_text("")
+
+    def __call__(self, text: str) -> None:
+        indented = text.replace("\n", "\n" + " " * 18)
+        with self._path.open("a") as file:
+            file.write(f"{time.strftime('%T')} {time.monotonic() - self.begun_s:6.1f} s {indented}\n")
+
+
+def play(history: History, product: Product, folder: Path, waits: Waits) -> Played:
+    """Play a history. Write it and its log into `folder`, and add the hosts' logs unless it passes."""
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "played.history").write_text(str(history))
+    log = Log(folder / "played.log")
+    guide = Guide(product.guide, history.database)
+    admitted_s = guide.admitted_s()
+    rebuilds = 0
+    with contextlib.ExitStack() as ends:
+        site = None
+        try:
+            site = ends.enter_context(Site(names_of(history.set_up), product.layers, log))
+            cluster = ends.enter_context(contextlib.closing(Cluster(site, guide, history.database, history.set_up, waits)))
+            cluster.create(history.silence_ms)
+        except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
+            verdict = Verdict(Result.STARVED if is_starved() else Result.NOT_PLAYED, f"set-up: {' '.join(str(error).split())}")
+        else:
+            player = _Player(cluster, log)
+            verdict = judge(player.play(history), admitted_s)
+            rebuilds = player.owner.rebuilds
+        log(f"{verdict.result}: {verdict.reason}")
+        if site is not None and not verdict.has_passed:
+            site.save_logs(folder)
+    return Played(verdict, time.monotonic() - log.begun_s, rebuilds)
+
+
+def is_starved() -> bool:
+    """Return True if this thread gets too small a share of a processor. It computes for a fifth of a second to find out."""
+    begun_s, computed_s = time.monotonic(), time.thread_time()
+    while time.thread_time() - computed_s < 0.2:
+        pass
+    return (time.monotonic() - begun_s) / 0.2 > STARVED_SLOWDOWN
+
+
+class _Player:
+    def __init__(self, cluster: Cluster, log: Log) -> None:
+        self.owner = Owner(cluster, log)
+        self._cluster, self._site, self._waits, self._log = cluster, cluster.site, cluster.waits, log
+        self._hosts: dict[Role, Machine] = {}
+        self._commands: list[threading.Thread] = []
+        self._shutting_down: set[Machine] = set()
+        self._failures_s: list[float] = []
+
+    def play(self, history: History) -> Evidence:
+        self._cluster.console().type("crm doctor")
+        stuck = ""
+        for step in history.steps:
+            if step.fact == Fact.WHOLE and (stuck := self._make_whole()):
+                break
+            if step.fact == Fact.SERVED:
+                self._wait_for_service()
+            self._waits.sleep(step.delay_s)
+            self._act(step)
+        return self._collect_evidence(stuck or self._make_whole())
+
+    def _have_commands_ended(self) -> bool:
+        return not any(command.is_alive() for command in self._commands) and not any(host.is_on for host in self._shutting_down)
+
+    def _wait_for_service(self) -> None:
+        self._waits.happens_within(SERVED_S, self._have_commands_ended)
+        since_s = time.monotonic()
+        is_served = self._waits.happens_within(SERVED_S, lambda: self._cluster.has_served(since_s))
+        self._log("a write is acknowledged" if is_served else f"no write was acknowledged for {SERVED_S:.0f} s")
+
+    def _make_whole(self) -> str:
+        """Let the owner make the cluster whole, and assign the roles anew. Return the problem that remains, or ""."""
+        self._waits.happens_within(float("inf"), self._have_commands_ended)  # Each command has a timeout of its own.
+        if problem := self.owner.make_whole():
+            self._cluster.console().type("crm_mon -1rfA; crm doctor")
+            return problem
+        primary = self._cluster.primary() or self._cluster.servers[0]
+        others = [host for host in self._site.machines if host is not primary]
+        self._hosts = dict(zip(Role, (primary, *others), strict=False))
+        acknowledged = {write.value for write in self._cluster.writes()}
+        gone = acknowledged - (self._cluster.served() or acknowledged)
+        self._log(f"the primary is {primary.name}, and {len(gone)} of {len(acknowledged)} acknowledged values are gone")
+        return ""
+
+    def _act(self, step: Step) -> None:
+        site, host, clone = self._site, self._hosts[step.role], f"{self._cluster.guide.resource}-clone"
+        self._log(f"=== {step.action} {step.role} ({host.name})")
+        if step.action in FAILURES:
+            self._failures_s.append(time.monotonic())
+        match step.action:
+            case Action.POWER_CUT:
+                site.cut_power(host)
+            case Action.SHUT_DOWN:
+                self._shut_down(host)
+            case Action.BOOT:
+                self._boot(host)
+            case Action.SPLIT | Action.HEAL:
+                site.set_side(host, is_far=step.action == Action.SPLIT)
+            case Action.PART:
+                site.set_parted({self._hosts[Role.PRIMARY], self._hosts[Role.REPLICA]})
+            case Action.MEND:
+                site.set_parted(set())
+            case Action.PAUSE | Action.RESUME:
+                site.set_paused(host, is_paused=step.action == Action.PAUSE)
+            case Action.KILL:
+                self._log(f"killed {host.kill(self._cluster.server.process)} processes")
+            case Action.STANDBY:
+                self._type(host, f"crm --wait node standby {host.name}")
+            case Action.ONLINE:
+                self._lift(host, f"crm node online {host.name}")
+            case Action.MOVE:
+                self._type(host, f"crm --wait resource move {clone} {host.name}")
+            case Action.CLEAR:
+                self._lift(host, f"crm resource clear {clone}")
+            case Action.SWITCHOVER:
+                self._type(host, self._cluster.guide.switchover(host.name))
+            case Action.DRILL:
+                self._type(host, "crm -F drill")
+
+    def _type(self, host: Machine, commands: str) -> None:
+        """Type commands in the background, so that the next fault can hit them. The cluster may rightly refuse them."""
+        self._commands.append(threading.Thread(target=self._cluster.console(host).type, args=(commands,)))
+        self._commands[-1].start()
+
+    def _lift(self, host: Machine, command: str) -> None:
+        self._type(host, command)
+        self.owner.owed.append(command)
+
+    def _shut_down(self, host: Machine) -> None:
+        self._shutting_down.add(host)
+        # A host that has only just booted does not take commands yet, and a fenced one is off for a while.
+        power_off = "systemctl --no-block poweroff"
+        self._waits.happens_within(SHUTDOWN_S, lambda: not host.is_on or not host.type(power_off).exit_code, 1)
+
+    def _boot(self, host: Machine) -> None:
+        if host in self._shutting_down and not self._waits.happens_within(SHUTDOWN_S, lambda: not host.is_on):
+            self._log(f"{host.name} does not shut down, so its power is cut")
+            self._failures_s.append(time.monotonic())
+            self._site.cut_power(host)
+        self._shutting_down.discard(host)
+        self._site.boot(host)
+
+    def _collect_evidence(self, stuck: str) -> Evidence:
+        cluster, begun_s = self._cluster, self._log.begun_s
+        for client in cluster.clients:
+            client.stop_writing()
+        acknowledged_s = {write.value: write.acknowledged_s - begun_s for write in cluster.writes()}
+        if not stuck and not self.owner.false_oks:
+            self._waits.happens_within(CATCH_UP_S, lambda: not disagreement(cluster.stored(), max(acknowledged_s)), LAG_S)
+        return Evidence(
+            acknowledged_s,
+            cluster.served(),
+            cluster.stored(),
+            failures_s=[at_s - begun_s for at_s in self._failures_s + self._site.fenced_s],
+            false_oks=self.owner.false_oks,
+            stuck=stuck,
+            was_starved=is_starved(),
+        )
