@@ -125,8 +125,8 @@ Do this somewhere:
 
 def test_set_up_has_the_blocks_of_the_section_each_on_its_hosts() -> None:
     assert Guide(PAGE, "postgresql-async").set_up(HOSTS, has_other_nodes=True) == [
-        Typed(BOTH[:1], "echo 'server-id = 1' >> /etc/db.conf"),
-        Typed(BOTH[1:], "echo 'server-id = 2' >> /etc/db.conf"),
+        Typed(BOTH[:1], "echo 'server-id = 1' >> /etc/db.conf", is_file=True),
+        Typed(BOTH[1:], "echo 'server-id = 2' >> /etc/db.conf", is_file=True),
         Typed(BOTH, "restart"),
         Typed(BOTH[1:], "cd /data\ncopy"),
         Typed(BOTH[:1], 'crm script run postgresql mode=async nodes="test-node-1 test-node-2" id=postgresql'),
@@ -153,7 +153,7 @@ def test_manual_has_a_set_up_for_each_database_and_admits_no_loss_with_synchrono
     guide = Guide((ROOT / "docs/databases.md").read_text(), database)
 
     assert "172.16.0.110" in str(guide.set_up(HOSTS, has_other_nodes=False))
-    assert guide.admitted_s() <= (15 if database in ("postgresql-async", "redis") else 0)
+    assert guide.admitted_s() <= (15 if database in histories.ASYNCHRONOUS else 0)
 
 
 # ---- the verdict -------------------------------------------------------------------------------------------------------
@@ -177,8 +177,12 @@ def without(*values: int) -> dict[str, object]:
         (without(50), 0, Result.LOST, "1 of 100 values are gone, acknowledged from 50.0 to 50.0 s"),
         (without(48, 53), 5, Result.ADMITTED, "2 of 100"),
         (without(48, 56), 5, Result.LOST, "1 of 100 values are gone, acknowledged from 56.0"),
+        (without(*range(48, 53)), 5, Result.ADMITTED, "5 of 100"),
+        (without(*range(47, 54)), 5, Result.LOST, "7 of 100"),
+        (without(*range(41, 50)) | {"failures_s": [41.0, 50.0]}, 5, Result.LOST, "9 of 100"),
         (without(50) | {"failures_s": []}, 5, Result.LOST, "1 of 100"),
         (without(7) | {"stuck": "b is off", "false_oks": ["x"], "was_starved": True}, 0, Result.LOST, "1 of 100"),
+        ({"missed": {7}}, 0, Result.LOST, "1 of 100"),
         ({"served": ALL - {7}}, 0, Result.LOST, "1 of 100"),
         ({"stored": {"a": ALL, "b": ALL - {7}}}, 0, Result.STUCK, "b lacks 1 values"),
         ({"stored": {"a": ALL, "b": ALL - {50}}}, 5, Result.STUCK, "b lacks 1 values"),

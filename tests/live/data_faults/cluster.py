@@ -73,12 +73,19 @@ class Cluster:
         addresses = {host.name: host.address for host in self.servers}
         for step in self.guide.set_up(addresses, has_other_nodes=self.nodes != self.servers):
             on_each([host for host in self.servers if host.name in step.hosts], methodcaller("must", step.commands))
-        self.waits.until("a host has the address", START_S, self.primary)
+        self.start_clients([ADDRESS])
+
+    def start_clients(self, addresses: list[str]) -> None:
+        """Create the clients' table once there is a primary, and wait until their writes reach every server."""
+        self.waits.until("there is a primary", START_S, self.primary)
         if self.server.after_set_up:
             self.waits.until("the primary creates the table", START_S, self._create_table)
         values = itertools.count(1)
         for client in self.clients:
-            client.start_writing([ADDRESS], values)
+            client.start_writing(addresses, values)
+        self.wait_until_whole()
+
+    def wait_until_whole(self) -> None:
         since_s = time.monotonic()
         self.waits.until("the writes reach every server", START_S, lambda: not self.problem(since_s))
 
@@ -86,6 +93,10 @@ class Cluster:
         """Return the host that has the address, or None unless exactly one has it."""
         holders = [host for host in self.servers if host.holds_address()]
         return holders[0] if len(holders) == 1 else None
+
+    def address(self) -> str:
+        """Return the address at which clients reach the primary."""
+        return ADDRESS
 
     def console(self, preferred: Machine | None = None) -> Machine:
         """Return a node to type a command on. It runs, unless no node does."""
@@ -100,7 +111,7 @@ class Cluster:
         return any(write.sent_s > since_s for client in self.clients for write in client.writes[-50:])
 
     def served(self) -> set[int] | None:
-        return self.clients[0].values(ADDRESS)
+        return self.clients[0].values(self.address())
 
     def stored(self) -> dict[str, set[int] | None]:
         return {host.name: self.clients[0].values(host.address) for host in self.servers}
@@ -111,7 +122,7 @@ class Cluster:
         settled = [write.value for write in self.writes() if write.sent_s > since_s and write.acknowledged_s < now_s - LAG_S]
         if not settled or not self.has_served(now_s - 2 * LAG_S) or not self.primary():
             return "no write is acknowledged"
-        if not self.clients[0].has_current_replicas(ADDRESS):
+        if not self.clients[0].has_current_replicas(self.address()):
             return "the primary reports no current replica"
         return disagreement(self.stored(), up_to=max(settled))
 

@@ -15,7 +15,7 @@ import itertools
 import re
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 LAST_WRITES_S = 10.0
 """What "the last writes" means in the table of release 0.8.0, which gave no bound."""
@@ -46,6 +46,8 @@ class Typed:
 
     hosts: tuple[str, ...]
     commands: str
+    is_file: bool = False
+    """True if the commands only append a block to a file, which a person does in an editor."""
 
 
 class Guide:
@@ -87,12 +89,13 @@ class Guide:
             elif paragraph.endswith("one host:"):
                 steps.append(Typed(hosts[:1], lines))
             elif files := re.findall(r"`(/\S+)`", paragraph):
-                steps += [Typed((host,), _append(files[-1], lines, hosts.index(host) + 1, addresses[host])) for host in hosts]
+                for number, (host, address) in enumerate(addresses.items(), 1):
+                    steps.append(Typed((host,), _append(files[-1], lines, number, address), is_file=True))
             else:
                 raise Unreadable(f"the guide does not say where this goes: {lines}")
         if not any(_CONFIGURES.search(step.commands) for step in steps):
             raise Unreadable(f"the set-up of {self._heading} configures no resource")
-        return [Typed(step.hosts, self._with_options(step.commands, hosts, has_other_nodes)) for step in steps]
+        return [replace(step, commands=self._with_options(step.commands, hosts, has_other_nodes)) for step in steps]
 
     def rebuild(self, broken: str, primary: str) -> str:
         """Return the commands that copy the primary's data to a broken replica, or "" if the page has none."""

@@ -23,6 +23,7 @@ PAIRS = ("postgresql", "postgresql-async", "mariadb", "redis")
 TRIOS = ("galera", "rabbitmq")
 """The databases that have a server on each of three nodes."""
 DATABASES = (*PAIRS, *TRIOS)
+ASYNCHRONOUS = ("postgresql-async", "redis")
 
 FEWEST_EVENTS, MOST_EVENTS = 3, 6
 LONG_SILENCE_MS = 9000
@@ -43,7 +44,7 @@ class Fact(enum.StrEnum):
 
     NOW = "now"
     SERVED = "served"
-    """The commands of earlier steps have ended, and a later write is acknowledged. A cluster may rightly refuse to serve, so
+    """The cluster has had the time to react to the earlier steps, and acknowledges a write. It may rightly refuse to serve, so
     the history continues after a time limit."""
     WHOLE = "whole"
     """Writes are acknowledged and reach every server. The owner follows the manual to get there."""
@@ -211,6 +212,7 @@ class _Drawing:
         self.steps: list[Step] = []
         self._chance = chance
         self._is_trio = database in TRIOS
+        self._is_asynchronous = database in ASYNCHRONOUS
         self._roles = _roles_of(set_up)
         self._lasting: list[Step] = []
 
@@ -266,7 +268,9 @@ class _Drawing:
         """Draw a moment: after the cluster has reacted, at once, around its timeout, or well after that."""
         is_stopped = len(self._away()) >= 2
         if not is_stopped and self._chance.random() < 0.65:
-            return Fact.SERVED, self._seconds(1, 5)
+            # A stale replica shows only if it has missed more than an asynchronous database may lose anyway.
+            is_long = self._is_asynchronous and Role.REPLICA in {step.role for step in self._lasting}
+            return Fact.SERVED, self._seconds(15, 19) if is_long else self._seconds(1, 5)
         return Fact.NOW, self._seconds(*self._chance.choice(((0, 2), (4, 8), (8, 14))))
 
     def _seconds(self, least_s: float, most_s: float) -> float:

@@ -57,11 +57,15 @@ class Owner:
         return ""
 
     def _cluster_problem(self) -> str:
-        """Return "" if every host runs, every node is online, and the cluster has nothing left to do."""
+        """Return "" if every host runs, every node is online and may be promoted, and the cluster is idle."""
         if off := [host.name for host in self._cluster.site.machines if not host.is_on]:
             return f"{off[0]} is off"
-        if sum(node.get("online") == "true" for node in self._status().iterfind("nodes/node")) < len(self._cluster.nodes):
+        status = self._status()
+        if sum(node.get("online") == "true" for node in status.iterfind("nodes/node")) < len(self._cluster.nodes):
             return "a node is offline"
+        scores = status.iterfind(f"node_attributes/node/attribute[@name='master-{self._cluster.guide.resource}']")
+        if any(score.get("value", "").startswith("-") for score in scores):
+            return "the agent would not promote the replica"
         return "" if self._is_idle() else "the cluster is busy"
 
     def _is_idle(self) -> bool:

@@ -20,6 +20,8 @@ from tests.live.data_faults.waits import Waits
 
 SERVED_S = 50.0
 """How long a step waits for service. It exceeds a lone node's boot, its wait for the other node, and a promotion."""
+DEFAULT_SILENCE_S = 5.4
+"""How long a cluster with a database rides out a silent host. A write within that time does not show that it has reacted."""
 SHUTDOWN_S = 150.0
 """How long the owner waits for a host to shut down before cutting its power."""
 CATCH_UP_S = 30.0
@@ -92,9 +94,11 @@ class _Player:
         self._commands: list[threading.Thread] = []
         self._shutting_down: set[Machine] = set()
         self._failures_s: list[float] = []
+        self._missed: set[int] = set()
+        self._silence_s = DEFAULT_SILENCE_S
 
     def play(self, history: History) -> Evidence:
-        self._cluster.console().type("crm doctor")
+        self._silence_s = max(DEFAULT_SILENCE_S, history.silence_ms / 1000)
         stuck = ""
         for step in history.steps:
             if step.fact == Fact.WHOLE and (stuck := self._make_whole()):
@@ -110,7 +114,7 @@ class _Player:
 
     def _wait_for_service(self) -> None:
         self._waits.happens_within(SERVED_S, self._have_commands_ended)
-        since_s = time.monotonic()
+        since_s = max([time.monotonic(), *(at_s + self._silence_s for at_s in self._failures_s)])
         is_served = self._waits.happens_within(SERVED_S, lambda: self._cluster.has_served(since_s))
         self._log("a write is acknowledged" if is_served else f"no write was acknowledged for {SERVED_S:.0f} s")
 
@@ -123,8 +127,11 @@ class _Player:
         primary = self._cluster.primary() or self._cluster.servers[0]
         others = [host for host in self._site.machines if host is not primary]
         self._hosts = dict(zip(Role, (primary, *others), strict=False))
-        acknowledged = {write.value for write in self._cluster.writes()}
-        gone = acknowledged - (self._cluster.served() or acknowledged)
+        settled_s = time.monotonic() - LAG_S
+        acknowledged = {write.value for write in self._cluster.writes() if write.acknowledged_s < settled_s}
+        served = self._cluster.served()
+        gone = set() if served is None else acknowledged - served
+        self._missed |= gone
         self._log(f"the primary is {primary.name}, and {len(gone)} of {len(acknowledged)} acknowledged values are gone")
         return ""
 
@@ -197,6 +204,7 @@ class _Player:
             acknowledged_s,
             cluster.served(),
             cluster.stored(),
+            missed=self._missed,
             failures_s=[at_s - begun_s for at_s in self._failures_s + self._site.fenced_s],
             false_oks=self.owner.false_oks,
             stuck=stuck,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import itertools
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 
@@ -48,6 +49,8 @@ class Evidence:
     """The values that a client finds behind the address at the end, or None if no server answers there."""
     stored: Mapping[str, Set[int] | None]
     """The values on each host's server at the end, or None if that server does not answer."""
+    missed: Set[int] = frozenset()
+    """The acknowledged values that a primary lacked in between. They are lost to its clients, even if they return later."""
     failures_s: Sequence[float] = ()
     false_oks: Sequence[str] = ()
     """What was wrong each time that doctor said OK."""
@@ -71,11 +74,17 @@ def disagreement(stored: Mapping[str, Set[int] | None], up_to: int) -> str:
 
 
 def judge(evidence: Evidence, admitted_s: float) -> Verdict:
-    """Return the verdict. The guide admits the loss of values that were acknowledged within `admitted_s` of a failure."""
+    """Return the verdict. The guide admits that a failure loses `admitted_s` seconds of acknowledged writes."""
     acknowledged_s = evidence.acknowledged_s
-    lost = [] if evidence.served is None else [value for value in acknowledged_s if value not in evidence.served]
+    lost = set(evidence.missed)
+    if evidence.served is not None:
+        lost |= acknowledged_s.keys() - evidence.served
     lost_s = sorted(acknowledged_s[value] for value in lost)
-    unexcused_s = [at_s for at_s in lost_s if not any(abs(at_s - failure_s) < admitted_s for failure_s in evidence.failures_s)]
+    unexcused_s: list[float] = []
+    for is_lost, values in itertools.groupby(sorted(acknowledged_s, key=acknowledged_s.__getitem__), key=lost.__contains__):
+        run_s = [acknowledged_s[value] for value in values]
+        if is_lost and not _is_admitted(run_s, evidence.failures_s, admitted_s):
+            unexcused_s += run_s
     if unexcused_s:
         return Verdict(Result.LOST, _describe_loss(unexcused_s, len(acknowledged_s)))
     if evidence.false_oks:
@@ -85,6 +94,11 @@ def judge(evidence: Evidence, admitted_s: float) -> Verdict:
     if lost_s:
         return Verdict(Result.ADMITTED, _describe_loss(lost_s, len(acknowledged_s)))
     return Verdict(Result.OK, f"all {len(acknowledged_s)} acknowledged values are on {len(evidence.stored)} servers")
+
+
+def _is_admitted(run_s: Sequence[float], failures_s: Sequence[float], admitted_s: float) -> bool:
+    """Return True if a run of consecutive lost writes, given by their times, is short enough and close to one failure."""
+    return any(max(run_s[-1], failure_s) - min(run_s[0], failure_s) < admitted_s for failure_s in failures_s)
 
 
 def _problem_at_the_end(evidence: Evidence) -> str:
