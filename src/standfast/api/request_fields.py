@@ -103,9 +103,9 @@ COMMON_FIELDS = {"verb": NAME, "user": NAME, "as_user": FLAG_FIELD, "client": NA
 FIELDS: dict[str, dict[str, FieldKind]] = {
     "alert.test": {"alert": NAME},
     "attribute.update": {"node": NAME, "name": NAME, "value": VALUE_FIELD, "delay_ms": COUNT_FIELD, "private": FLAG_FIELD},
-    "cib.apply": {"operations": CIB_OPERATIONS_FIELD, "force": FLAG_FIELD, "base_version": NAME},
+    "cib.apply": {"operations": CIB_OPERATIONS_FIELD, "force": FLAG_FIELD, "base_version": NAME, "resource": NAME},
     "cib.preview": {"operations": CIB_OPERATIONS_FIELD},
-    "cib.query": {"scope": NAME, "xpath": NAME},
+    "cib.query": {"scope": NAME, "xpath": NAME, "resource": NAME},
     "events": {},
     "fence": {"node": NAME, "action": NAME, "delay_s": COUNT_FIELD, "timeout_s": COUNT_FIELD},
     "fence.confirm": {"node": NAME},

@@ -9,7 +9,7 @@ import os
 import sys
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_NO_SUCH_OBJECT, lazy_import_refused_exception, refusal
-from standfast.cli.tool_runner import print_error_reports
+from standfast.cli.tool_runner import AGENT_RESOURCE_ID_ENV_VAR, print_error_reports
 from standfast.client.daemon_connection import Connection, remarks
 from standfast.client.daemon_connection import refusal as daemons_refusal
 from standfast.client.local_files import CIB_USER_VARIABLE, request_fields_for_cib_user, selected_cib_file
@@ -66,6 +66,8 @@ class ManagerClient:
             from standfast.client.cib_file import CibFile
 
             return CibFile(self.file).call(verb, **arguments)
+        if verb in ("cib.apply", "cib.query") and (resource := os.environ.get(AGENT_RESOURCE_ID_ENV_VAR)):
+            arguments["resource"] = resource
         with Connection("manager", timeout_s=self._timeout_s) as connection:
             return connection.reply_to(verb, **arguments)
 

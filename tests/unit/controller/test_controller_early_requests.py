@@ -8,7 +8,7 @@ import pytest
 
 from standfast.base.ids import US_PER_S
 from standfast.controller.node_effects import ClientDisconnected
-from standfast.controller.requests.tool_requests import CIB_SYNC_TIMEOUT_US, DEFERRED_REQUESTS_MAX
+from standfast.controller.requests.tool_requests import DEFERRAL_US_MAX, DEFERRED_REQUESTS_MAX
 from tests.support.cluster import SimulatedCluster, served
 from tests.support.configuration import DUMMY
 
@@ -54,7 +54,7 @@ def test_deferred_requests_are_limited_in_number_and_time_out(monkeypatch: pytes
     for _ in range(DEFERRED_REQUESTS_MAX + 1):
         rig.ask("n1", "cib.apply", wait=False, operations=CREATE)
         numbers.append(rig.requests)
-    rig.run(CIB_SYNC_TIMEOUT_US / US_PER_S - 1)
+    rig.run(DEFERRAL_US_MAX / US_PER_S - 1)
     assert [len(answers(rig, number)) for number in numbers] == [0] * DEFERRED_REQUESTS_MAX + [1]
     rig.run(2)
     assert {answers(rig, number)[0]["reports"][0]["code"] for number in numbers} == {"controller.no-view"}

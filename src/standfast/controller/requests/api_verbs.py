@@ -40,6 +40,9 @@ DURATION_ARGUMENT_S_MAX = 24 * 3600.0
 
 
 def _handle_cib_query(request: ApiRequest) -> None:
+    # A query of the whole CIB never waits. If that one failed, `pgsql` would take its replica for deleted, and continue alone.
+    if request.text_argument("xpath").startswith("/cib/configuration"):
+        request.require_confirmed_configuration()
     text = query(request.cib, request.text_argument("scope"), request.text_argument("xpath"))
     request.answer(xml=text, version=str(request.cib.version), is_partial=request.is_restricted)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
+from enum import Enum, auto
 from typing import Any
 
 import msgspec
@@ -52,6 +53,22 @@ class Requester:
         return self.connection, {"id": self.id, "ok": False, "exit_code": refusal.exit_code, "reports": reports}
 
 
+NO_REQUESTER = Requester(connection=-1, id=None)
+"""Stands for the client of a change that the manager makes itself. No connection has this id, so the reply is dropped."""
+
+
+class RequestMustWait(Refused):
+    """Raised when a request cannot be served yet. Its client gets this refusal only if that lasts too long."""
+
+
+class ChangeProgress(Enum):
+    """How far a client's change of the CIB has got on this node."""
+
+    SENT = auto()
+    APPLIED = auto()
+    ANSWERED = auto()
+
+
 @dataclass(slots=True)
 class _ChangeAwaitingReply:
     """A CIB change whose client is waiting for the reply.
@@ -61,6 +78,7 @@ class _ChangeAwaitingReply:
       the change is applied.
     - `version`: the CIB version that the members must save to disk, or None if the configuration did not change.
     - `since_us`: when the wait for the members to save that version began.
+    - `agent`: the resource whose agent has made the change, if AgentChanges watches over it.
     """
 
     asker: Requester
@@ -70,6 +88,7 @@ class _ChangeAwaitingReply:
     since_us: int | None = None
     is_asked: bool = False
     first_number: int = 0
+    agent: str = ""
 
     def due_us(self) -> int | None:
         """Return when this change next needs attention, or None if the wait for the members to save it has not begun.
@@ -90,7 +109,7 @@ class PendingAnswers:
     A request waits for a CIB change, the scheduler, an idle cluster, a fencing result or further events.
 
     Invariants: each request waits for exactly one of these, and there are at most WAITING_REQUESTS_MAX requests (`check`).
-    Requests of disconnected clients are removed.
+    Requests of disconnected clients are removed, except for an agent's change, whose outcome matters to its next operation.
     """
 
     _changes: dict[int, _ChangeAwaitingReply] = field(default_factory=dict)
@@ -99,14 +118,28 @@ class PendingAnswers:
     _fences: dict[int, Requester] = field(default_factory=dict)
     _subscribers: dict[ClientId, Requester] = field(default_factory=dict)
     _token: int = 0
+    may_confirm_agent_changes: bool = False
+    """False while another partition could take over without knowing the changes of this node's agents (agent_changes.py)."""
 
-    def register_change_waiter(self, message_number: int, requester: Requester, answer: dict[str, Any]) -> None:
+    def register_change_waiter(self, message_number: int, requester: Requester, answer: dict[str, Any], agent: str = "") -> None:
         """Register a client that gets `answer` once its CIB change, broadcast as `message_number`, is saved.
 
         Raise Refused if too many requests are waiting.
         """
         self._allocate_request_id()
-        self._changes[message_number] = _ChangeAwaitingReply(requester, dict(answer), first_number=message_number)
+        self._changes[message_number] = _ChangeAwaitingReply(requester, dict(answer), first_number=message_number, agent=agent)
+
+    def progress_of_agent_change(self, resource: str) -> ChangeProgress:
+        change = next((each for each in self._changes.values() if each.agent == resource), None)
+        if change is None:
+            return ChangeProgress.ANSWERED
+        return ChangeProgress.SENT if change.stable_at is None else ChangeProgress.APPLIED
+
+    def refuse_agent_change(self, resource: str, refusal: Refused) -> list[ClientReply]:
+        return self._fail_changes(refusal, lambda change: change.agent == resource)
+
+    def _is_withheld(self, change: _ChangeAwaitingReply) -> bool:
+        return bool(change.agent) and not self.may_confirm_agent_changes
 
     def is_change_awaited(self, message_number: int) -> bool:
         return message_number in self._changes
@@ -175,7 +208,7 @@ class PendingAnswers:
         """
         out = []
         oldest_waiting: Version | None = None
-        for number, change in [(n, c) for n, c in self._changes.items() if c.since_us is not None]:
+        for number, change in [(n, c) for n, c in self._changes.items() if c.since_us is not None and not self._is_withheld(c)]:
             assert change.since_us is not None
             is_late = now_us >= change.since_us + SAVE_CONFIRMATION_TIMEOUT_US
             if change.version is None:
@@ -280,7 +313,8 @@ class PendingAnswers:
 
     def next_timeout_us(self) -> int | None:
         """Return the earliest deadline of the clients that wait for an idle cluster or for a CIB change to be saved, or None."""
-        dues = [due_us for change in self._changes.values() if (due_us := change.due_us()) is not None]
+        changes = (change for change in self._changes.values() if not self._is_withheld(change))
+        dues = [due_us for change in changes if (due_us := change.due_us()) is not None]
         return min((*(at_us for _, at_us in self._settled.values()), *dues), default=None)
 
     def take_idle_timeout_replies(self, now_us: int) -> list[ClientReply]:
@@ -316,7 +350,9 @@ class PendingAnswers:
         return [subscriber.success_reply(event=fields, end=False) for subscriber in self._subscribers.values()]
 
     def on_disconnect(self, connection: ClientId) -> None:
-        self._changes = {number: each for number, each in self._changes.items() if each.asker.connection != connection}
+        self._changes = {
+            number: each for number, each in self._changes.items() if each.agent or each.asker.connection != connection
+        }
         self._plans = {token: each for token, each in self._plans.items() if each[0].connection != connection}
         self._settled = {token: each for token, each in self._settled.items() if each[0].connection != connection}
         self._fences = {token: each for token, each in self._fences.items() if each.connection != connection}

@@ -206,6 +206,8 @@ def _run_crm_attribute(request: ApiRequest, call: _ToolCommandLine) -> None:
         _set_or_delete_attribute(request, call, attribute, call.option("update"))
         return
 
+    if section != "status":
+        request.require_confirmed_configuration()
     values = _attribute_values(request, attribute)
     if not values and "default" in call.options:
         values = [call.option("default")]

@@ -48,15 +48,16 @@ from standfast.controller.node_effects import (
 )
 from standfast.controller.observers.observer_effects import ChangeRequested, CommandAccepted
 from standfast.controller.outgoing_messages import OutgoingMessages
+from standfast.controller.requests.agent_changes import AgentChanges
 from standfast.controller.requests.change_preview import ChangePreview
-from standfast.controller.requests.pending_answers import Requester, rejected_change_report
+from standfast.controller.requests.pending_answers import Requester, RequestMustWait, rejected_change_report
 from standfast.controller.status_records import NodeKey
 from standfast.diagnosis.served_services import configured_services, current_lapses
 from standfast.engine.engine_contract import CongestionChanged
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 
-CIB_SYNC_TIMEOUT_US = 10 * US_PER_S
-"""How long a request may wait for the members to agree on a CIB. This is shorter than the tools' own timeout."""
+DEFERRAL_US_MAX = 10 * US_PER_S
+"""How long a request may be deferred. This is shorter than the tools' own timeout."""
 
 DEFERRED_REQUESTS_MAX = 64
 RECORDED_COMMAND_TEXT_BY_VERB = {
@@ -67,17 +68,15 @@ RECORDED_COMMAND_TEXT_BY_VERB = {
     "resource.cleanup": "forget failures and history",
 }
 _VERBS_THAT_READ_NO_CIB = ("cib.apply", "network.look", "node.figures")
-
-
-class _CibNotYetAgreed(Refused):
-    """Raised when a request needs the CIB while the members are still choosing a common one after a membership change."""
+_VERBS_THAT_NAME_THE_CALLING_AGENT = ("cib.apply", "cib.query", "tool.call")
 
 
 class ToolRequestDispatcher:
     """Dispatches each API request to the handler for its verb.
 
-    After a membership change, requests that need the CIB wait until the members have synchronized it. Invariant: at most
-    DEFERRED_REQUESTS_MAX requests wait, and they are served in order of arrival.
+    After a membership change, requests that need the CIB wait until the members have synchronized it. An agent's request may
+    also wait for the cluster (agent_changes.py). Invariant: at most DEFERRED_REQUESTS_MAX requests wait, and they are retried in
+    order of arrival.
     """
 
     def __init__(
@@ -89,31 +88,42 @@ class ToolRequestDispatcher:
         self.out = out
         self.congestion: CongestionChanged | None = None
         self.proof: dict[str, Any] | None = None
+        self.agent_changes = AgentChanges(node.managers, replica, out, role.pending)
         self._verbs = verbs
         self._deferred: list[tuple[int, ClientRequested]] = []
 
-    def on_request(self, event: ClientRequested, *, may_wait: bool = True) -> None:
-        """Dispatch one API request. Defer it if the CIB is still being agreed on, and reply with an error if it is refused."""
+    def on_request(self, event: ClientRequested) -> None:
+        """Dispatch one API request. Defer it if it must wait, and reply with an error if it is refused."""
+        count = len(self._deferred)
+        self._serve(event, self.out.now.us + DEFERRAL_US_MAX)
+        if len(self._deferred) > count:
+            self._set_deferred_request_timer()
+
+    def _serve(self, event: ClientRequested, until_us: int) -> None:
+        may_wait = self.out.now.us < until_us and len(self._deferred) < DEFERRED_REQUESTS_MAX
         asker = Requester(event.connection, event.request.get("id"))
         try:
-            request = ApiRequest(self, asker, event)
+            request = ApiRequest(self, asker, event, may_wait=may_wait)
             self._verbs[event.request["verb"]](request)
             if text := RECORDED_COMMAND_TEXT_BY_VERB.get(event.request["verb"]):
                 target = str(event.request.get("node") or event.request.get("resource") or "")
                 self.out.add(CommandAccepted(request.user, request.text_argument("client"), text, target))
         except Refused as refusal:
-            if may_wait and isinstance(refusal, _CibNotYetAgreed) and len(self._deferred) < DEFERRED_REQUESTS_MAX:
-                self._deferred.append((self.out.now.us + CIB_SYNC_TIMEOUT_US, event))
-                self._set_deferred_request_timer()
+            if may_wait and isinstance(refusal, RequestMustWait):
+                self._deferred.append((until_us, event))
             else:
                 self.out.answer([asker.failure_reply(refusal)])
 
     def retry_deferred_requests(self) -> None:
         """Retry the deferred requests once the CIB is in sync, and refuse those that have waited too long."""
-        over = [event for until_us, event in self._deferred if self.replica.is_synced or until_us <= self.out.now.us]
-        del self._deferred[: len(over)]
-        for event in over:
-            self.on_request(event, may_wait=False)
+        self.agent_changes.review(is_congested=self.congestion is not None)
+        waiting, self._deferred = self._deferred, []
+        for until_us, event in waiting:
+            if self.replica.is_synced or until_us <= self.out.now.us:
+                self._serve(event, until_us)
+            else:
+                self._deferred.append((until_us, event))
+        if len(self._deferred) < len(waiting):
             self._set_deferred_request_timer()
 
     def on_failure_prediction(self, event: FailureProofUpdated) -> None:
@@ -135,7 +145,7 @@ class ApiRequest:
     `cib` contains only the parts of the CIB that the caller may read.
     """
 
-    def __init__(self, tools: ToolRequestDispatcher, requester: Requester, event: ClientRequested) -> None:
+    def __init__(self, tools: ToolRequestDispatcher, requester: Requester, event: ClientRequested, *, may_wait: bool) -> None:
         refusal = permissions.permission_error_for_verb(
             str(event.request.get("verb")), event.uid, event.gid, tools.node.identity.admin_gid
         )
@@ -152,6 +162,7 @@ class ApiRequest:
         self.fencing = tools.role.fencing
         self.out = tools.out
         self._tools = tools
+        self._may_wait = may_wait
         self._caller = Caller(event.user, event.groups)
         if event.uid == 0 and self.fields.get("user") and self.flag_argument("as_user"):
             self._caller = Caller(self.text_argument("user"))  # Root may act as another user, to test that user's ACLs.
@@ -185,8 +196,18 @@ class ApiRequest:
             what = "this node is not in the cluster at the moment"
             why = "its engine is not running, or it is still joining"
             remedy = "crm status shows when it has joined; corosync-cfgtool -s shows who is reachable"
-            kind = Refused if self.managers.view is None else _CibNotYetAgreed
+            kind = Refused if self.managers.view is None else RequestMustWait
             raise kind(error("controller.no-view", what, why, remedy), exit_code=EXIT_DISCONNECTED)
+
+    @property
+    def _calling_agent(self) -> str:
+        """Return the resource whose agent has sent this request, or "" if a person or another program has."""
+        is_named = self.fields["verb"] in _VERBS_THAT_NAME_THE_CALLING_AGENT and not self.is_restricted
+        return self.text_argument("resource") if is_named else ""
+
+    def require_confirmed_configuration(self) -> None:
+        """Defer this request if it comes from an agent whose last change of the configuration is still unconfirmed."""
+        self._tools.agent_changes.admit_query(self._calling_agent)
 
     def answer(self, **fields: Any) -> None:
         self.out.answer([self.asker.success_reply(**fields)])
@@ -224,8 +245,11 @@ class ApiRequest:
             raise Refused(error("api.congested", "too many requests are in flight", "", "try again in a moment"))
 
         own = tuple((node, resource) for node, resource in forgotten if not isinstance(node, str))
+        change = Change(operations, self.out.cib_change_origin(user, client))
+        agent = self._calling_agent
+        is_watched = bool(agent) and self._tools.agent_changes.admit_change(agent, change, may_wait=self._may_wait)
         number = self.out.send(
-            Change(operations, self.out.cib_change_origin(user, client)),
+            change,
             order=ForgetResourceHistory(own) if own else None,
             base=base,
             expected=not needs_plan,
@@ -235,7 +259,7 @@ class ApiRequest:
                 self.out.propose(order=RelayRemoteNodeCommand(remote, ForgetResourceHistory(((NodeId(0), resource),))))
         if self.fields["verb"] not in RECORDED_COMMAND_TEXT_BY_VERB:
             self.out.add(ChangeRequested(number, self.user, client, requested))
-        self.out.answers.register_change_waiter(number, self.asker, answer)
+        self.out.answers.register_change_waiter(number, self.asker, answer, agent if is_watched else "")
 
     def _config_version_for_acl_check(self, base_version: str) -> str:
         """Return the current configuration version, against which a change's ACLs are checked.

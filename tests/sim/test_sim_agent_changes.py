@@ -1,0 +1,114 @@
+"""An agent never believes a change of the configuration that the side which takes over does not know."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.ids import NodeId
+from tests.sim.service_rig import QUIET, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
+from tests.sim.world.simulated_people import SERVICE
+
+pytestmark = pytest.mark.slow
+
+SETUPS = {
+    "witness": ClusterSettings(nodes=2, witness=True, resources="vip+svc", clients=1),
+    "qnetd": ClusterSettings(nodes=2, qnetd=True, resources="vip+svc", clients=1),
+    "three nodes": ClusterSettings(nodes=3, resources="vip+svc", clients=1),
+    "fenced pair": ClusterSettings(nodes=2, two_node=True, fencing=True, delay="base", resources="vip+svc", clients=1),
+}
+ATTRIBUTE = ["crm_attribute", "-l", "forever", "-N", "n2", "-n", "data-status"]
+REFUSED = 75
+
+
+def call(cluster: Cluster, node: int, *words: str, resource: str = SERVICE) -> list[dict]:
+    """Call crm_attribute on the node, and return the list that gets the answer."""
+    answers: list[dict] = []
+    cluster.world.machines[NodeId(node)].ask(answers.append, "tool.call", {"words": [*ATTRIBUTE, *words], "resource": resource})
+    return answers
+
+
+def stored(cluster: Cluster, node: int) -> str:
+    root = cluster.world.machines[NodeId(node)].node.controller.cib.root
+    return root.xpath("string(configuration/nodes//nvpair[@name='data-status']/@value)")
+
+
+def cluster_with_a_replica(setup: str) -> Cluster:
+    cluster = Cluster(1, QUIET, SETUPS[setup], ready_ms=6000)
+    answers = call(cluster, 1, "-v", "SYNC")
+    cluster.play(500)
+    assert [answer["ok"] for answer in answers] == [True]
+    return cluster
+
+
+def believes_its_change(cluster: Cluster, node: int, duration_ms: int) -> bool:
+    """Act as the agent `pgsql` does: read, write if the value differs, and begin again each second, whatever is unanswered."""
+    reads, writes = [], []
+    for _ in range(duration_ms // 1000):
+        reads.append(call(cluster, node, "-G", "-q"))
+        writes.append(call(cluster, node, "-v", "DISCONNECT"))
+        cluster.play(1000)
+    has_read_it = any(answer.get("out") == "DISCONNECT\n" for answers in reads for answer in answers)
+    return has_read_it or any(answer["ok"] for answers in writes for answer in answers)
+
+
+def cut_off(cluster: Cluster, node: int) -> None:
+    cluster.play(f"isolate {node}")
+    if cluster.world.settings.qnetd:
+        cluster.play(f"qnetd cut {node}")
+
+
+@pytest.mark.parametrize("setup", ["witness", "qnetd", "three nodes"])
+@pytest.mark.parametrize(("node", "after_ms"), [(1, 100), (2, 5000), (1, 7000)])
+def test_cut_off_agent_neither_succeeds_nor_reads_back_its_change(setup: str, node: int, after_ms: int) -> None:
+    cluster = cluster_with_a_replica(setup)
+    cut_off(cluster, node)
+    cluster.play(after_ms)
+    assert not believes_its_change(cluster, node, 15_000 - after_ms)
+    assert stored(cluster, node) == "SYNC"
+
+    cluster.play(f"rejoin {node}", *([f"qnetd mend {node}"] if setup == "qnetd" else []), 4000)
+    assert [stored(cluster, 1), stored(cluster, 2)] == ["SYNC", "SYNC"]
+
+
+@pytest.mark.parametrize("setup", ["witness", "qnetd"])
+def test_agents_of_a_split_pair_do_not_both_succeed_while_the_third_vote_hears_both(setup: str) -> None:
+    cluster = cluster_with_a_replica(setup)
+    cluster.play("cut 1 2")
+    answers = {1: [], 2: []}
+    for _ in range(80):
+        for node, calls in answers.items():
+            calls.append(call(cluster, node, "-v", "DISCONNECT"))
+        cluster.play(250)
+    assert sum(any(answer["ok"] for each in calls for answer in each) for calls in answers.values()) == 1
+
+
+@pytest.mark.parametrize("after_ms", [100, 6000])
+def test_agent_of_a_pair_with_fencing_waits_until_the_peer_is_fenced(after_ms: int) -> None:
+    cluster = cluster_with_a_replica("fenced pair")
+    cluster.play("fence-device down", "cut 1 2", after_ms)
+    assert not believes_its_change(cluster, 1, 25_000)
+    cluster.play("fence-device works", "power 2")
+    assert believes_its_change(cluster, 1, 70_000)
+
+
+@pytest.mark.parametrize("setup", SETUPS)
+def test_change_that_was_made_while_the_peer_died_is_confirmed_without_a_second_call(setup: str) -> None:
+    cluster = cluster_with_a_replica(setup)
+    cluster.play("power 2", 1000)
+    answers = call(cluster, 1, "-v", "DISCONNECT")
+    cluster.play(15_000)
+    assert ([answer["ok"] for answer in answers], stored(cluster, 1)) == ([True], "DISCONNECT")
+
+
+def test_node_without_quorum_still_takes_transient_attributes_and_an_administrators_changes() -> None:
+    cluster = cluster_with_a_replica("witness")
+    cluster.play("isolate 1", 10_000)
+    transient: list[dict] = []
+    words = ["crm_attribute", "-p", "-v", "-INFINITY"]
+    cluster.world.machines[NodeId(1)].ask(transient.append, "tool.call", {"words": words, "resource": SERVICE})
+    unchanged, changed = call(cluster, 1, "-v", "SYNC"), call(cluster, 1, "-v", "DISCONNECT")
+    typed = call(cluster, 1, "-v", "TYPED", resource="")
+    cluster.play(500)
+    assert [answer["exit_code"] for (answer,) in (transient, unchanged, changed, typed)] == [0, 0, REFUSED, 0]
+    assert stored(cluster, 1) == "TYPED"
