@@ -167,6 +167,7 @@ class Resource:
     # The following fields are the resource's boolean settings and flags.
     managed: bool = True
     blocked: bool = False
+    unrunnable: str = ""  # Why no operation of this definition can be run (unpack/unrunnable_resources.py).
     failed: bool = False
     stop_if_failed: bool = False
     removed: bool = False

@@ -66,6 +66,13 @@ def _removed_resource_cause(_context: ExplainContext, rsc: Resource) -> list[Cau
     return [Cause("why.removed", f"{rsc.id} is no longer configured; only its history is left", remedy="crm resource refresh")]
 
 
+def _unrunnable_cause(_context: ExplainContext, rsc: Resource) -> list[Cause]:
+    if not rsc.unrunnable:
+        return []
+    what = f"Standfast cannot run {rsc.id}: {rsc.unrunnable}"
+    return [Cause("why.unrunnable", what, remedy=f"correct it: crm configure edit {rsc.xml_id}")]
+
+
 def _unmanaged_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     """Return the maintenance or is-managed settings that keep the cluster from managing the resource."""
     if rsc.managed and not _has_unmanaged_parent(rsc):
@@ -179,7 +186,7 @@ def _blocked_recovery_cause(context: ExplainContext, rsc: Resource) -> list[Caus
 
     name = rsc.history_id or rsc.id
     failures = [f for f in context.cluster.failures if name in (f.rsc.history_id, f.rsc.id)]
-    if rsc.blocked:
+    if rsc.blocked and not rsc.unrunnable:
         last = max((f for f in failures), key=lambda f: (f.entry.last_change_s, f.entry.call), default=None)
         said = f"{failure_text(last.entry, context.clock)} on {last.node.name}" if last is not None else ""
         what = join_causes_and_effect([said], f"{rsc.id} is blocked until somebody looks after it")
@@ -302,6 +309,7 @@ def _operation_noun(task: str) -> str:
 
 _CAUSE_FINDERS: tuple[Callable[[ExplainContext, Resource], list[Cause]], ...] = (
     _removed_resource_cause,
+    _unrunnable_cause,
     _unmanaged_cause,
     _missing_fencing_cause,
     _stop_all_resources_cause,
@@ -432,7 +440,7 @@ def _explain_primitive(scheduler_input: SchedulerInput, context: ExplainContext,
         _omit_irrelevant_node_text(place, is_placed=bool(target or active), is_decided=bool(causes)) for place in places
     )
     if _is_active_and_blocked(active, causes):
-        if rsc.blocked:  # While the resource is blocked, obstacles to starting it elsewhere are irrelevant.
+        if rsc.blocked and not rsc.unrunnable:  # While it is blocked, obstacles to starting it elsewhere are irrelevant.
             causes = [cause for cause in causes if cause.code == BLOCKED_CAUSE_CODE]
         shown = tuple(replace(place, clause="", causes=()) for place in places)
     explanation = Explanation(rsc.id, _describe_state_and_change(rsc, change), active, target, tuple(causes), shown, ())
