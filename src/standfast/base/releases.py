@@ -26,6 +26,7 @@ NEWEST_PROTOCOL_LEVEL = 7
 CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. Release 0.7.0 sends level 3 while a manager is away.
 REACH_PROTOCOL_LEVEL = 6  # Every coordinator moves an address off a dark link.
 LONG_LEASE_PROTOCOL_LEVEL = 6  # A takeover waits for the default lease of an address, and not only for its reserve.
+ASKED_CHECKS_LEVEL = 7  # A node says in `#stage-CHECK` how a check fares with a service that runs once.
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""
