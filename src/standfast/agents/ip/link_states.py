@@ -26,7 +26,7 @@ FAST_TIMEOUT_US = 375 * US_PER_MS
 class LinkState(Enum):
     """Whether an interface carries traffic. The module's docstring has the transitions."""
 
-    NEW = auto()  # The interface was made while this keeper ran, and has had no carrier yet.
+    NEW = auto()  # The interface was made while this keeper ran, or was down at its start, and has had no carrier yet.
     DARK = auto()
     SETTLING = auto()
     LIT = auto()
@@ -110,7 +110,9 @@ class LinkStates:
             if _is_lit(new):
                 self._on_carrier_found(now_us, name, is_known=old is not None)
             elif old is None:
-                self._links[name] = _Link(LinkState.NEW if before.interfaces else LinkState.DARK, now_us, changed_us=now_us)
+                # Nobody is known on a card that only a start sets up, so no answer could end its settling.
+                is_new = bool(before.interfaces) or (new is not None and not new.is_up)
+                self._links[name] = _Link(LinkState.NEW if is_new else LinkState.DARK, now_us, changed_us=now_us)
             elif _is_lit(old) or new is None:
                 link = self._links[name] = _Link(LinkState.DARK, now_us, changed_us=now_us)
                 if new is not None and new.is_up and self._is_worth_waiting(name, before, peers):
