@@ -22,11 +22,13 @@ A peer whose vote is still valid extends it if the server votes for it again. So
 the server's vote for the whole wait. Its vote counts only once the server has answered, on the same connection, a request that
 was sent after the wait. If the connection is lost before that, the wait starts again.
 
-Until the server decides, an `is_first` node keeps its resources for UNDECIDED_VOTE_GRACE_US after each answered request. So
-the winner waits at least that long after it is informed. (The server needs at least 1.5 s to notice a dead node, and the
-shared view's lease has expired by then.)
+Until the server decides, an `is_first` node keeps its resources for UNDECIDED_VOTE_GRACE_US after each answer has arrived. So
+the winner waits at least that long after it is informed. The server informs it only after the loser has acknowledged or closed
+its connection, and the loser reads no answer after either. Or the server has dropped the loser for its silence, which takes at
+least CLIENT_SILENCE_US_MIN after the answered request was sent. The grace therefore never lasts beyond that time.
 
-Not covered: two servers that do not know of each other, and clock rates that differ by more than 1 %.
+Not covered: two servers that do not know of each other, and clock rates that differ by more than 1 %. If a firewall resets
+the server's end of a connection during the decision, the loser may keep its addresses too long by the delay of one answer.
 """
 
 from __future__ import annotations
@@ -39,6 +41,7 @@ from standfast.base.report import LogReport, notice, warning
 from standfast.engine.engine_contract import QuorumDeviceStatus
 from standfast.engine.quorum.qnetd_messages import LOWEST_NODE_TIE_BREAKER, HeuristicsResult, ServerMessage, Vote
 from standfast.engine.quorum.qnetd_session import (
+    CLIENT_SILENCE_US_MIN,
     ClientIdentity,
     HandshakeStage,
     Membership,
@@ -415,7 +418,8 @@ class QnetdClient:
                 QuorumDeviceAnswer(until_us, self._from_us, f"{self._server} votes for this node", is_first=self._is_first)
             )
         elif self._is_vote_undecided and self._is_first and not self._until_us and self._session.answered_us is not None:
-            until_us = self._session.answered_us + UNDECIDED_VOTE_GRACE_US
+            # Counted from the request, the grace would be over before the answer of a distant server has arrived.
+            until_us = min(self._now_us + UNDECIDED_VOTE_GRACE_US, self._session.answered_us + CLIENT_SILENCE_US_MIN)
             self._out.append(QuorumDeviceAnswer(until_us, until_us, f"{self._server} has not decided yet", is_first=True))
 
     def _lose_vote(self, reason: str) -> None:

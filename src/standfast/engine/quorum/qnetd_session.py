@@ -32,6 +32,8 @@ SILENT_INTERVALS = 1.5
 
 Only then does it vote for the surviving node, so a long interval delays a failover.
 """
+CLIENT_SILENCE_US_MIN = int(HEARTBEAT_INTERVAL_MS * US_PER_MS * SILENT_INTERVALS)
+"""The shortest silence after which qnetd drops this client."""
 KEPT_CONNECTION_SILENCE_US_MAX = 6_500 * US_PER_MS
 """The longest silence that a connection is kept for. After that, TCP resends so rarely that a new connection is faster."""
 HANDSHAKE_TIMEOUT_US = 3 * US_PER_S
