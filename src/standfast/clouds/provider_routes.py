@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from standfast.agents.check.health_checks import SetNodeAttribute
-from standfast.agents.ip.ip_effects import KeeperRequest
+from standfast.agents.ip.ip_effects import KeeperRequest, RunIpOperation
 from standfast.base.effects import SetTimer, Timer, TimerFired
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport
 from standfast.cib.address_lookup import nodes_running_resource
@@ -41,6 +42,10 @@ class ProviderRoutes:
         self._local_name = local_name
         self._reconciler = RouteReconciler(finished_claims)
         self._served = ServedAddressTracker(lambda parameters: parameters.routed_by is not None)
+        self._paused: set[str] = set()
+        """The resources whose address was up here until a pause suspended it, and has not come back or been stopped since."""
+        self._stopped_without_engine: set[str] = set()
+        """The resources that were stopped here because the engine was away, until this node knows what its peers have done."""
         self._configuration: tuple[Cib, int] | None = None
         self._addresses: tuple[RoutedAddress, ...] = ()
         self._is_acknowledged = True
@@ -50,17 +55,30 @@ class ProviderRoutes:
     def check(self) -> None:
         self._reconciler.check()
 
-    def step(self, now_us: int, event: Input) -> tuple[Effect, ...]:
+    def step(self, now_us: int, event: Input, *, is_engine_away: bool = False) -> tuple[Effect, ...]:
+        """Handle one event. `is_engine_away` is True while the manager stops its resources because it has no engine."""
         match event:
             case ProviderReplied() | TimerFired():
                 return tuple(self._reconcile(now_us, event))
             case NativeOperationDone():
                 onset = Onset.FOUND if self._served.is_monitor(event.run) else Onset.STARTED
-                return self._on_addresses_changed(now_us, self._served.on_ip_result_or_state_change(event), onset)
+                return self._on_keeper_answer(now_us, event, onset)
             case NativeResourceStateChanged():
-                return self._on_addresses_changed(now_us, self._served.on_ip_result_or_state_change(event), Onset.RESUMED)
+                return self._on_keeper_answer(now_us, event, Onset.RECONNECTED)
             case _:
+                if isinstance(event, RunIpOperation) and event.action in ("start", "stop"):
+                    self._on_start_or_stop(event, is_engine_away=is_engine_away)
                 return self._on_addresses_changed(now_us, self._served.on_ip_operation_request(event))
+
+    def _on_start_or_stop(self, operation: RunIpOperation, *, is_engine_away: bool) -> None:
+        """End the pause of a resource. For the peers, a stop and a start around an outage of the engine are a pause too."""
+        resource = operation.resource
+        self._paused.discard(resource)
+        if is_engine_away:
+            self._stopped_without_engine.add(resource)
+        elif operation.action == "start" and resource in self._stopped_without_engine:
+            self._stopped_without_engine.remove(resource)
+            self._paused.add(resource)
 
     def set_acknowledged(self, *, is_on_time: bool) -> None:
         """Record whether a quorum acknowledges this node's heartbeats. If not, another node may have taken over already."""
@@ -80,6 +98,8 @@ class ProviderRoutes:
         self._last_inputs = inputs
 
         is_sure = cluster.is_cib_synced and self._is_acknowledged and (cluster.has_sole_quorum or cluster.is_no_host_lost)
+        if is_sure:
+            self._stopped_without_engine.clear()
         event = ClusterChanged(tuple(self._facts(cluster)), cluster.view_number, is_sure, has_booted_alone(cib.root))
         if event == self._last_event:
             return ()
@@ -103,6 +123,19 @@ class ProviderRoutes:
                 is_unwanted=address.routed_by.is_released_when_stopped and not holders,
                 rival_servers=frozenset(report.server for node, report in peers.items() if node in rivals and report.server),
             )
+
+    def _on_keeper_answer(
+        self, now_us: int, answer: NativeOperationDone | NativeResourceStateChanged, onset: Onset
+    ) -> tuple[Effect, ...]:
+        """Follow an address that has come up or gone down. It counts as paused if it was suspended while its network worked."""
+        changes = self._served.on_ip_result_or_state_change(answer)
+        for address, is_up in changes:
+            if is_up and address.resource in self._paused:
+                self._paused.remove(address.resource)
+                onset = Onset.RESUMED
+            elif not is_up and ReasonCode.CUT_OFF not in answer.reason_codes:
+                self._paused.add(address.resource)
+        return self._on_addresses_changed(now_us, changes, onset)
 
     def _on_addresses_changed(
         self, now_us: int, changes: AddressStateChanges, onset: Onset = Onset.STARTED

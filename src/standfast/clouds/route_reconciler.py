@@ -9,10 +9,10 @@ both nodes hold the address, and neither can tell a live peer from a dead one:
 
 Only one side corrects, so the route does not go back and forth. If both have claimed, a small budget ends the contest.
 A restarted manager claims only if its predecessor had not finished the claim, and does not correct during that split.
-Nor does a host correct that has booted alone or resumed after a pause: it claims once, and a live peer then takes the route back.
+Nor does a host correct that has booted alone or got its link back: it claims once, and a live peer then takes the route back.
 
 A node that leaves the route alone has *ceded* it. It keeps asking whether the other server is off, and takes the route if so.
-It makes no new claim when its address resumes after a pause, because the pause says nothing about the peer.
+A holder that resumes after a pause makes no new claim. If the route has moved meanwhile, a successor has taken it.
 
 Some providers route only one address to a server. An address that would push another one off this node is *displaced*, and is not
 taken until the node's addresses change. Other providers move a block of addresses as one, so two members can take it from
@@ -65,7 +65,7 @@ routes follow once the API is back.
 FAILURES_BEFORE_WARNING = 3
 """Warn after this many failed calls in a row. A provider's lock or rate limit normally clears within fewer attempts."""
 RESUMED_CLAIM_DELAY_US = 3 * US_PER_S
-"""How long a node that is alone after a pause waits before it claims. Its peer may be serving, and normally rejoins by then."""
+"""How long a lone node waits before it claims a suspended address. Its peer may be serving, and normally rejoins by then."""
 CORRECTIONS_IN_A_SPLIT = 2
 """How many times a node that claimed a route during a split may take the route back from another server.
 
@@ -117,6 +117,7 @@ class Onset(Enum):
 
     STARTED = auto()
     RESUMED = auto()  # The keeper has added the address again after a pause.
+    RECONNECTED = auto()  # The keeper has added a suspended address that had waited for its network, or had never been up.
     FOUND = auto()  # The address was already up, as after a restart of the manager.
 
 
@@ -174,6 +175,8 @@ class _Route:
     is_claiming: bool = False
     is_correcting: bool = False
     has_ceded: bool = False
+    was_claimed: bool = False
+    """True if this node had finished its claim when the address last went down here."""
     claims_from_us: int = 0
     corrections_left: int = 0
     recheck_us: int = FIRST_RECHECK_US
@@ -304,6 +307,7 @@ class RouteReconciler:
 
     def _on_holding_changed(self, now_us: int, event: HoldingChanged) -> Iterator[Effect]:
         ip, is_held = event.ip, event.is_held
+        was_suspended = event.onset in (Onset.RESUMED, Onset.RECONNECTED)
         if not is_held or (ip not in self._held_ips and event.onset is not Onset.FOUND):
             yield from self._record_claim(ip, is_finished=False)
         if is_held:
@@ -316,12 +320,13 @@ class RouteReconciler:
             route.is_take_in_doubt = False
             self._forget_displacements()
             if is_held:
-                route.has_ceded &= event.onset is Onset.RESUMED  # A start is how an administrator takes the route back.
-                if route.has_ceded:
+                route.has_ceded &= was_suspended  # A start is how an administrator takes the route back.
+                if route.has_ceded or (route.was_claimed and event.onset is Onset.RESUMED):
                     yield from self._record_claim(ip, is_finished=True)
-                route.claims_from_us = now_us + RESUMED_CLAIM_DELAY_US if event.onset is Onset.RESUMED else 0
+                route.claims_from_us = now_us + RESUMED_CLAIM_DELAY_US if was_suspended else 0
                 self._begin_claim(now_us, route, event.onset)
             else:
+                route.was_claimed = not route.is_claiming
                 route.is_held = route.is_claiming = route.is_correcting = False
                 route.corrections_left = 0
                 route.releases_left, route.releases_from_us = RELEASE_ATTEMPTS_MAX, now_us + RELEASE_DELAY_US

@@ -60,10 +60,10 @@ class Pair:
         self.calls.clear()
         self.codes.clear()
 
-    def hold(self, node: str, *, is_held: bool = True, is_resumed: bool = False) -> None:
+    def hold(self, node: str, *, is_held: bool = True, onset: Onset = Onset.STARTED) -> None:
         self._holders = self._holders | {node} if is_held else self._holders - {node}
         for address in self.routes:
-            self._step(node, HoldingChanged(address.ip, is_held, Onset.RESUMED if is_resumed else Onset.STARTED))
+            self._step(node, HoldingChanged(address.ip, is_held, onset))
         self.tell_nodes()
 
     def split(self, *, is_split: bool = True) -> None:
@@ -257,17 +257,46 @@ def test_late_call_of_a_member_is_corrected_as_soon_as_that_member_reports_it() 
 
 
 @pytest.mark.parametrize(("does_peer_return", "moves"), [(True, ["b"]), (False, ["b", "a"])])
-def test_holder_that_resumes_after_a_pause_claims_only_if_its_peer_stays_away(does_peer_return: bool, moves: list[str]) -> None:
+def test_holder_whose_link_returns_claims_only_if_its_peer_stays_away(does_peer_return: bool, moves: list[str]) -> None:
     pair = Pair()
     pair.split()
     pair.hold("a", is_held=False)
     pair.hold("b")
     pair.run(10)
-    pair.hold("a", is_resumed=True)
+    pair.hold("a", onset=Onset.RECONNECTED)
     pair.run(1)
     pair.split(is_split=False) if does_peer_return else pair.kill("b")
     pair.run(10)
     assert pair.moves == moves
+
+
+def test_holder_that_resumes_after_a_pause_leaves_the_route_with_its_successor_until_that_is_routed_nowhere() -> None:
+    pair = Pair()
+    pair.split()
+    pair.hold("a", is_held=False)
+    pair.hold("b")
+    pair.run(10)
+    pair.hold("a", onset=Onset.RESUMED)
+    pair.run(100)
+    assert pair.moves == ["b"]
+
+    pair.kill("b")
+    pair.routes[VIP] = NOWHERE
+    pair.run(21)
+    assert pair.moves == ["b", "a"]
+
+
+def test_successor_that_is_paused_before_it_has_the_route_still_claims_it() -> None:
+    pair = Pair()
+    pair.kill("a")
+    pair.is_api_down = True
+    pair.hold("b")
+    pair.run(1)
+    pair.hold("b", is_held=False)
+    pair.is_api_down = False
+    pair.hold("b", onset=Onset.RESUMED)
+    pair.run(10)
+    assert pair.moves == ["b"]
 
 
 def test_lone_old_holder_takes_an_address_that_is_routed_nowhere() -> None:
