@@ -69,6 +69,25 @@ def test_hung_manager_of_a_bystander_delays_a_takeover_by_seconds(bystander: int
     assert cluster.world.invariants.counts.holders in ([2], [3])
 
 
+@pytest.mark.parametrize("spinning_ms", [0, 4_000])
+def test_spinning_manager_of_a_bystander_delays_a_takeover_by_less_than_ten_seconds(spinning_ms: int) -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, resources="vip+svc"))
+
+    cluster.play("spin 3", spinning_ms, "power 1", 9_000)
+
+    assert cluster.running() in ([2], [3])
+
+
+def test_manager_that_computes_for_five_seconds_during_a_takeover_is_not_killed() -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+    life = cluster.world.machines[NodeId(3)].life
+
+    cluster.play("spin 3", "power 1", 5_500, "resume 3", 1_000)
+
+    assert cluster.world.machines[NodeId(3)].life == life
+    assert cluster.world.invariants.counts.holders in ([2], [3])
+
+
 def test_hung_manager_that_holds_up_nobody_is_left_alone() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
 

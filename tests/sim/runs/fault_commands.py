@@ -6,6 +6,7 @@
     upgrade N                           the current release replaces that of `old_level`, and the daemons restart
     sick N | cure N                     its health checks fail, and pass again
     pause N [engine|manager|keeper] | resume N | freeze N | thaw N [stood]         SIGSTOP; a virtual machine that is paused
+    spin N                              its manager computes in an endless loop until `resume`
     wedge-keeper N                                                                 it hangs until `resume`, and cannot be killed
     stall N MS                          an overcommitted hypervisor gives it no processor for so long
     busy N PER_MILLE                    its manager and agents get so much of a processor; real-time processes get all
@@ -110,6 +111,7 @@ class FaultCommands:
             "kill-manager": world.kill_manager,
             "kill-keeper": world.kill_keeper,
             "wedge-keeper": world.wedge_keeper,
+            "spin": world.spin_manager,
             "resume": world.resume_processes,
             "freeze": world.freeze,
             "rejoin": self._rejoin,

@@ -8,7 +8,8 @@ Nothing would stop the services of a hung manager while other nodes start them. 
 successor adopts the services as after a crash.
 
 After a view change, the managers agree on the CIB before any of them acts, so one that hangs holds up all nodes. It is then
-killed much sooner, unless it is busy. Its successor keeps the rest of the long timeout, so a wrong guess moves nothing.
+killed much sooner, unless it makes progress (`SpinDetector`). Its successor keeps the rest of the long timeout, so a wrong guess
+moves nothing.
 """
 
 from __future__ import annotations
@@ -39,6 +40,15 @@ CIB_AGREEMENT_US_MAX = US_PER_S
 """A manager that still answers this long after a view change has done its part in agreeing on the CIB."""
 
 BUSY_MANAGER_RECHECK_INTERVAL_US = US_PER_S
+
+SPINNING_CPU_US_MIN = 6 * US_PER_S
+"""A manager spins if it has used this much processor time without a word to the engine.
+
+That is several times the longest step of a healthy manager, and lets a recovery begin within 10 s, as under Pacemaker.
+"""
+
+SPINNING_CPU_PER_ENGINE_START = 10
+"""On a slow processor, the limit is this multiple of the processor time that the engine itself has needed to start."""
 
 CONFIRMATIONS_BEFORE_IDLE = 3
 """How many MembershipConfirmed events the manager gets after any other event, before it counts as idle.
@@ -147,7 +157,7 @@ class ManagerLiveness:
         return self.is_absent and not was_absent
 
     def on_view_with_peers(self, now_us: int) -> None:
-        """Record that the managers of other members now wait for this node's manager to agree on the CIB."""
+        """Record that a view with peers has begun or ended. No node acts until this node's manager has agreed on the CIB."""
         self._awaited_until_us = now_us + CIB_AGREEMENT_US_MAX
         self._next_early_kill_us = now_us
 
@@ -203,6 +213,33 @@ class ManagerLiveness:
         if self.presence in (ManagerPresence.HUNG, ManagerPresence.ABSENT):
             assert self.deadline_us is None
         assert self.presence is not ManagerPresence.AWAY or self.deadline_us is not None
+
+
+class SpinDetector:
+    """Tells a manager that is caught in a loop from one that works, although both want the processor and neither answers.
+
+    A healthy manager returns to its event loop after each step, and then answers. The measure is therefore the processor time
+    since its last message. A manager that is starved, waits for a disk or works off a backlog uses little of that.
+
+    Invariant: a manager counts as spinning at most once in MANAGER_KILL_INTERVAL_US_MIN. If a step is longer than anyone has
+    foreseen, its successor can thus finish it.
+    """
+
+    def __init__(self, engine_start_cpu_us: int = 0) -> None:
+        self._limit_us = max(SPINNING_CPU_US_MIN, SPINNING_CPU_PER_ENGINE_START * engine_start_cpu_us)
+        self._heard_cpu_us = 0
+        self._next_kill_us = 0
+
+    def on_manager_heard(self, cpu_us: int) -> None:
+        """Record how much processor time the manager had used when its latest message arrived."""
+        self._heard_cpu_us = cpu_us
+
+    def take_due_kill(self, now_us: int, cpu_us: int) -> bool:
+        """Return True if the manager, which has used `cpu_us` of processor time by now, spins and is to be killed."""
+        if cpu_us - self._heard_cpu_us < self._limit_us or now_us < self._next_kill_us:
+            return False
+        self._next_kill_us = now_us + MANAGER_KILL_INTERVAL_US_MIN
+        return True
 
 
 class IdleManagerConfirmationThrottle:

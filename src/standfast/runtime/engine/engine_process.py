@@ -32,6 +32,7 @@ from standfast.base.report import LogReport, Refused, Report, error, notice, war
 from standfast.config.cluster_config import ClusterConfig
 from standfast.engine import engine_protocols
 from standfast.engine.embedded.embedded_engine import Engine
+from standfast.engine.embedded.manager_liveness import SpinDetector
 from standfast.engine.embedded.operator_requests import OPERATOR_COMMAND_NAMES
 from standfast.engine.engine_contract import AttachManager, EngineReportLogged, QuorumDeviceStatus
 from standfast.engine.engine_effects import (
@@ -150,6 +151,7 @@ class EngineProcessRunner:
         self._key_change = asyncio.Lock()
         self._tasks = BackgroundTasks()
         self._engine = engine
+        self._spin = SpinDetector(engine_start_cpu_us=time.process_time_ns() // 1000)
         self._binds = binds
         self._files = files
         self._log = tell
@@ -481,7 +483,10 @@ class EngineProcessRunner:
         self._client, self._client_wants_reports = writer, False
         buffer = engine_protocols.FrameBuffer()
         try:
+            pid = peer_pid(writer)
             while data := await reader.read(1 << 18):
+                if self._client is writer:
+                    self._spin.on_manager_heard(processor_time_us(pid))
                 for body in buffer.feed(data):
                     if self._client is writer:
                         request = engine_protocols.decode_request(body)
@@ -511,8 +516,15 @@ class EngineProcessRunner:
             return
         if not effect.spares_busy:
             kill_peer_process(self._client, "sf-manager")
-        elif not is_process_busy(peer_pid(self._client)) and kill_peer_process(self._client, "sf-manager"):
-            why = "it does not answer, and the other nodes are waiting for it"
+            return
+        pid = peer_pid(self._client)
+        if not is_process_busy(pid):
+            why = "it does not answer, and the cluster is waiting for it"
+        elif self._spin.take_due_kill(now_us(), processor_time_us(pid)):
+            why = "it keeps computing without an answer, and the cluster is waiting for it"
+        else:
+            return
+        if kill_peer_process(self._client, "sf-manager"):
             self._log(warning("engine.manager-hangs", "the manager hangs: replacing it", why))
 
     def _send_to_manager(self, frame: bytes) -> None:
@@ -682,6 +694,17 @@ def is_process_busy(pid: int) -> bool:
     except OSError:
         return True
     return b"R" in states.values() or states.get(pid) == b"D"
+
+
+def processor_time_us(pid: int) -> int:
+    """Return the processor time that a process has used, or 0 if it has ended or is in another pid namespace.
+
+    The clock's id is the one that clock_getcpuclockid(3) makes, which Python lacks.
+    """
+    try:
+        return time.clock_gettime_ns(~pid << 3 | 2) // 1000 if pid else 0
+    except OSError:
+        return 0
 
 
 def _has_datagram_or_error(sock: socket.socket) -> bool:

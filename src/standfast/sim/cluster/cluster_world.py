@@ -11,6 +11,7 @@ from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, Severity
 from standfast.controller import node_effects as fx
+from standfast.engine.embedded.manager_liveness import SpinDetector
 from standfast.engine.engine_contract import ClientEvent, DetachManager
 from standfast.engine.engine_effects import EngineEffect, EngineInput, KillManager, Requested
 from standfast.engine.engine_protocols import ConfirmedMembership
@@ -57,6 +58,8 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
         """The networks that no client uses, by the name of the hosts' interface."""
         self._planning = SeededRandom(seed, "planning")
         self._pauses = SeededRandom(seed, "supervisor")
+        self._spinning_since_us: dict[NodeId, int] = {}
+        self._spin_detectors = {node: SpinDetector() for node in self.hosts}
 
     def add_segment(self, *, has_ring: bool) -> NetworkSegment:
         """Give every host another interface, and return the segment that connects them. Call this before the hosts boot.
@@ -98,8 +101,21 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
     def _perform_one(self, host: EngineHost, effect: EngineEffect) -> None:
         if not isinstance(effect, KillManager):
             super()._perform_one(host, effect)
-        elif self.machines[host.id].is_paused or not effect.spares_busy:
+        elif not effect.spares_busy or self._is_manager_found_hanging(host.id):
             self.at(0, lambda: self.kill_manager(host.id))
+
+    def _is_manager_found_hanging(self, node: NodeId) -> bool:
+        """Return True if the engine's runtime would find that the manager is stuck, or has been spinning for too long."""
+        is_paused, since_us = self.machines[node].is_paused, self._spinning_since_us.get(node)
+        if not is_paused or since_us is None:
+            return is_paused
+        return self._spin_detectors[node].take_due_kill(self.now_us, self.now_us - since_us)
+
+    def spin_manager(self, node: NodeId) -> None:
+        """Let a node's manager use a whole processor in an endless loop, until it is killed or `resume_processes` ends that."""
+        if not self.machines[node].is_paused:
+            self.pause_processes(node, "manager")
+            self._spinning_since_us[node] = self.now_us
 
     def deliver_to_keeper(self, host: EngineHost, membership: ConfirmedMembership) -> None:
         self.machines[host.id].keeper.on_membership(membership)
@@ -230,6 +246,7 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
         if process_name in ("all", "engine"):
             self.pause(node)
         if process_name in ("all", "manager"):
+            self._spinning_since_us.pop(node, None)
             self.machines[node].pause()
         if process_name in ("all", "keeper"):
             self.machines[node].keeper.pause()
