@@ -28,12 +28,12 @@ class EngineOutageHandler:
 
     To that end, the manager gets a view that contains only this node and has no quorum.
 
-    The grace period starts when the real view is lost, and only a new view ends it. So an engine that keeps crashing before it
-    has a view cannot restart the period.
+    The grace period starts when the real view is lost, and only a new view ends it. So an engine that keeps crashing before its
+    peers hear it cannot restart the period.
 
     If other members rely on this node to step down, the engine has said in advance when the period ends (StepDownTerms), and
-    that time is binding. Otherwise the period lasts `grace_ms`, or longer if the peers wait longer, and a new engine that is
-    connected gets more time for its view.
+    that time is binding. Only a new engine whose heartbeats a majority acknowledges can postpone it. If no member relies on this
+    node, the period lasts `grace_ms`, or longer if the peers wait longer, and a connected engine gets more time for its view.
 
     An engine that does not renew its terms in time hangs. Its connection is closed, and the grace period is over at once.
 
@@ -95,6 +95,9 @@ class EngineOutageHandler:
             if event.hung_us and self._deadline_us is None:
                 self._was_extended = False
                 return (SetTimer(self._last_chance_us, Timer.ENGINE_GRACE),)
+            if self._deadline_us is not None and event.due_us > self._deadline_us and not self.has_single_node_view:
+                self._deadline_us = event.due_us
+                return (SetTimer(max(now_us, event.due_us), Timer.ENGINE_GRACE),)
         elif isinstance(event, ViewInstalled):
             self._may_run_services = True
             self._last_view_seq = event.view.id.seq

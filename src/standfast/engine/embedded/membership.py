@@ -182,6 +182,8 @@ class Membership:
         self._reserved = highest_used_seq
         self.promised = ViewId(self._reserved, NodeId(0xFFFF_FFFF)) if self._reserved else NO_VIEW
         self.is_suspended = False
+        self.is_silent: Callable[[int, NodeId], bool] = lambda _now_us, _node: False
+        """Says whether a node that is not yet declared down has been silent for long enough to count as a blip."""
         self.configured = tuple(configured)
         self.witnesses: frozenset[NodeId] = frozenset()
 
@@ -304,6 +306,11 @@ class Membership:
     def is_excluded_by(self, member: Incarnation, heartbeat: Heartbeat) -> bool:
         """Return True if `member` has moved from this node's view to a later view that excludes this node."""
         return member in self.members and heartbeat.view > self.promised
+
+    def is_still_member_for(self, heartbeat: Heartbeat) -> bool:
+        """Return True if the sender has an earlier engine of this node in its view, and has promised no view without the node."""
+        is_member = any(life.node == self.me.node for life in self.table.members_of_view(heartbeat.view))
+        return is_member and heartbeat.promised in (heartbeat.view, self.promised)
 
     def gossip_to_node_if_unreachable(self, now_us: int, output: StepOutput, node: NodeId) -> None:
         """Send the reachability table (which node hears which) to `node`, if this node cannot hear `node`.
@@ -430,6 +437,10 @@ class Membership:
         # If the tables differ, our copy of a member's row may be outdated, and still list a node that has died.
         if any(life in self._best_clique or self._digests[life.node] != self.table.digest for life in self._left_out(members)):
             settled_us = max(settled_us, now_us + GOSSIP_INTERVAL_US_MIN)
+        if self._is_restarted_node_left_out(members) and any(self.is_silent(now_us, life.node) for life in members):
+            # The restarted node cannot hear the silent one, whose answer this view would need anyway. If the others promised
+            # that view meanwhile, the restarted node would have to stop its services.
+            settled_us = max(settled_us, now_us + RETRANSMIT_INTERVAL_US)
         wait_us = max(self._rival_us, settled_us)
         is_joining = any(self._peers[life.node][1] != NO_VIEW for life in members if life.node in self._peers)
         if self.view == NO_VIEW and not is_joining and len(members) < len(self.configured):
@@ -439,6 +450,12 @@ class Membership:
             if len(members) == 1 and not self._level.may_form_view_alone(now_us):
                 wait_us = max(wait_us, now_us + US_PER_S)
         return wait_us
+
+    def _is_restarted_node_left_out(self, members: tuple[Incarnation, ...]) -> bool:
+        """Return True if this node hears a new engine of a current member, and `members` lacks that engine."""
+        nodes = {life.node for life in self.members}
+        newcomers = (life for life in self.table.reachable_peers if life not in self.members)
+        return any(life.node in nodes and life not in members for life in newcomers)
 
     def _left_out(self, members: tuple[Incarnation, ...]) -> list[Incarnation]:
         """Return the current members that a view of `members` would leave out, and for which this node may have to wait.

@@ -7,6 +7,9 @@ So a node also watches which of its own heartbeats the members acknowledge. If t
 `EngineTimeouts.step_down_us`, the node forms a view of its own, loses quorum and stops its services. Nothing may postpone that
 step: neither a pending view change, nor the wait for readmission, nor a peer that is still heard. Nor may a crash of the engine,
 so the manager is told the deadline as soon as the acknowledgements are overdue (engine_outage.py).
+
+A restarted engine may have to wait for its first view until a silent third node has timed out. Meanwhile the acknowledgements of
+the peers that still count this node as a member postpone the manager's deadline, just as they would for the former engine.
 """
 
 from __future__ import annotations
@@ -35,6 +38,8 @@ class StepDownTimer:
     def __init__(self, local: NodeId) -> None:
         self._local = local
         self._members: tuple[NodeId, ...] = ()
+        self._has_view = False
+        self._acknowledged_without_view_us: dict[NodeId, int] = {}
         self._acknowledged_us: dict[NodeId, int] = {}
         self._promised_us = 0
         self._on_time_until_us = 0
@@ -49,6 +54,10 @@ class StepDownTimer:
         """
         self._acknowledged_us[node] = max(self._acknowledged_us.get(node, 0), heartbeat_sent_us)
 
+    def on_acknowledgement_without_view(self, node: NodeId, heartbeat_sent_us: int) -> None:
+        """Record an acknowledgement for an engine that has no view yet, from a peer that still counts this node as a member."""
+        self._acknowledged_without_view_us[node] = max(self._acknowledged_without_view_us.get(node, 0), heartbeat_sent_us)
+
     def on_agreed_to_join_view(self, now_us: int) -> None:
         """Record the time at which this node agreed to join a proposed view.
 
@@ -59,6 +68,7 @@ class StepDownTimer:
     def on_view_installed(self, now_us: int, members: Sequence[NodeId]) -> None:
         """Start watching the members of a new view."""
         self._members = tuple(node for node in members if node != self._local)
+        self._has_view = True
         self._acknowledged_us = {node: max(self._acknowledged_us.get(node, 0), self._promised_us) for node in self._members}
         self._on_time_until_us = 0
         self.next_us = now_us if self._members else None
@@ -107,6 +117,8 @@ class StepDownTimer:
 
         Pings extend nothing here, because no engine would be left to send them.
         """
+        if not self._has_view:
+            return StepDownTerms(due_us=self._deadline_before_first_view_us(times, votes, votes_needed))
         if now_us < self._on_time_until_us:
             return StepDownTerms(times.engine_outage_us_max)
         acknowledged_us = {node: self._acknowledged_us[node] for node in self._members if node in votes}
@@ -116,6 +128,17 @@ class StepDownTimer:
         self._on_time_until_us = latest_us + times.overdue_ack_age_us
         due_us = 0 if now_us < self._on_time_until_us else latest_us + times.step_down_us
         return StepDownTerms(times.engine_outage_us_max, due_us)
+
+    def _deadline_before_first_view_us(self, times: EngineTimeouts, votes: Mapping[NodeId, int], votes_needed: int) -> int:
+        """Return until when the peers take nothing over from a node whose engine is new, or 0 if no majority has heard it.
+
+        The result grows in steps, because each new value wakes the manager.
+        """
+        acknowledged_us = {node: self._acknowledged_without_view_us.get(node, 0) for node in votes if node != self._local}
+        latest_us = latest_time_acked_by_quorum(self._local, acknowledged_us, votes, votes_needed)
+        if not latest_us:
+            return 0
+        return latest_us - latest_us % BLIP_US_MIN + times.step_down_us
 
     def hang_deadline_us(self, now_us: int, times: EngineTimeouts) -> int:
         """Return when the manager must stop its services if the engine hangs from now on.
