@@ -67,6 +67,8 @@ DAYS = {
         ; at 10s carrier 1 off until 18045ms carrier 1 on; at 10s carrier 2 off until 19596ms carrier 2 on
         ; at 25s cut 1 2; safety 30s""",
     "restart of a manager in a routed split": f"{ROUTED_PAIR}; at 10s cut 1 2; at 14300ms restart-manager 1 1400; safety 20s",
+    "stop of one of two holders in a split": f"""{PAIR} resources=vip+clone+check setup=init
+        ; at 20s cut 1 2 until 37900ms mend 1 2; at 26300ms standby 2 2 on; safety 40s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -10,7 +10,7 @@ each member's own measurements, and history_text.py formats the results.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
@@ -39,7 +39,7 @@ from standfast.history.history_entries import (
 )
 from standfast.history.node_times import START_AFTER_BOOT_US_MAX
 from standfast.history.quorum_losses import QuorumLosses
-from standfast.history.service_outages import with_service_outages
+from standfast.history.service_outages import RANGE_US_MIN, with_service_outages
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""
@@ -49,6 +49,9 @@ HEARTBEAT_GAP_US_MAX = US_PER_S
 
 UNSEEN_DEATH_RANGE_US_MAX = 3600 * US_PER_S
 """A holder that has run on behind a split for longer was probably serving. Its unseen death gets a lower bound, not a range."""
+
+STRANDED_CLIENTS_US_MAX = 15 * US_PER_S
+"""A holder announces its address this often (agents/ip/announcement_schedule.py), which draws all clients to it."""
 
 METRIC_PERIODS_DAYS = (1, 30)
 FAILOVER_METRIC_RETENTION_US = 600 * US_PER_S
@@ -300,7 +303,8 @@ class PlacementReconstructor:
         self._partings: dict[str, Entry] = {}  # Like `_loss_views`, but an entry outlasts the restart of its node.
         self.resources: dict[str, ReplayedResourceState] = {}
         self.primaries: dict[str, ReplayedResourceState] = {}  # The same for the promoted role of each clone.
-        self.entries, self._lapses = with_service_outages(told for entry in entries for told in self._replay_entry(entry))
+        self._deferred: list[Entry] = []  # Derived entries whose time has not come yet, oldest first.
+        self.entries, self._lapses = with_service_outages(self._replay(entries))
 
     def current_outage(self, resource: str) -> tuple[int, str]:
         """Return since when the resource has not been served and why, or (0, "") if it is served or was stopped on purpose."""
@@ -309,6 +313,12 @@ class PlacementReconstructor:
         if lapse is not None and (is_down or lapse.cause != MOVED):
             return lapse.earliest_us, state.cause if lapse.cause == MOVED else lapse.cause
         return (state.ended.at_us, state.cause) if state.ended is not None and is_down else (0, "")
+
+    def _replay(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        for entry in entries:
+            while self._deferred and self._deferred[0].at_us <= entry.at_us:
+                yield self._deferred.pop(0)
+            yield from self._replay_entry(entry)
 
     def _replay_entry(self, entry: Entry) -> Iterator[Entry]:
         entry = self._with_cause_of_stop(entry)
@@ -324,6 +334,7 @@ class PlacementReconstructor:
 
         yield self._follow_primary(entry, resource) if isinstance(resource, str) else entry
         if served is not None and (entry.kind == "failed" or shows_resource_stopped(entry)):
+            self._defer_outage_of_stranded_clients(entry, served)
             yield from _on_resource_stopped_or_failed(entry, served, is_clean_stop=self._is_stop_for_node_shutdown(entry))
         elif entry.kind == "view":
             self._on_membership_change(entry)
@@ -340,6 +351,39 @@ class PlacementReconstructor:
                 if len(each.on) > 1:
                     # This node has just restarted and the resource also runs elsewhere, so forget the copy on this node.
                     each.on.pop(entry.node, None)
+
+    def _defer_outage_of_stranded_clients(self, end: Entry, state: ReplayedResourceState) -> None:
+        """Note a possible outage if one of two holders gives an address up during a split, unknown to the other.
+
+        Its clients find the other holder only with that node's next announcement, which comes at once when the split ends.
+        """
+        if not (state.is_double and state.address and len(state.on) == 2 and end.node in state.on):
+            return
+        (survivor,) = state.on.keys() - {end.node}
+        if end.kind != "released" or end.node in self._members_at(survivor, end.at_us):
+            return  # A holder that yields has just heard the other one announce.
+        reunions_us = (
+            view.at_us
+            for view in self._views.get(survivor, ())
+            if view.at_us > end.at_us and end.node in view.node_names("members")
+        )
+        announced_us = min([end.at_us + STRANDED_CLIENTS_US_MAX, *reunions_us])
+        if announced_us - end.at_us < RANGE_US_MIN or not self._has_outlived(survivor, announced_us):
+            return
+        longest_ms = round((announced_us - end.at_us) / US_PER_MS, 1)
+        facts = {
+            "resource": end.facts["resource"],
+            "address": state.address,
+            "from": end.node,
+            "cause": PARTED,
+            "unserved_ms": longest_ms,
+            "uncertain_ms": longest_ms,
+            "basis": f"clients of {end.node} may have waited for the next announcement of {survivor}, which served too",
+            "reason": f"{end.node} gave it up during the split",
+            "is_of_stranded_clients": True,
+        }
+        # The end's own number may already stand for the move to the survivor.
+        insort(self._deferred, Entry(survivor, -end.number, announced_us, "served", facts), key=lambda entry: entry.at_us)
 
     def _with_cause_of_stop(self, entry: Entry) -> Entry:
         """Return `entry` with the cause NO_QUORUM if it tells of an orderly stop right after its node had lost quorum."""
@@ -513,7 +557,10 @@ class PlacementReconstructor:
     def _kept_running(self, source: str, takeover: Entry, state: ReplayedResourceState) -> bool:
         """Return True if the supposedly lost node `source` was only partitioned and kept running the resource."""
         at_us = takeover.started_us
-        if self._first_end_near(source, takeover, at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX) is not None:
+        since_us = at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX
+        if source in state.on and self._has_outlived(source, takeover.at_us):
+            since_us = max(since_us, state.on[source])  # An earlier end does not count if the source has started it again.
+        if self._first_end_near(source, takeover, since_us) is not None:
             return False
         dark_ends = self._dark_ends.get((source, takeover.facts["resource"]), ())
         if any(0 <= end.at_us - at_us <= end.facts["unserved_ms"] * US_PER_MS for end in dark_ends):

@@ -79,6 +79,7 @@ class _Service:
     - `release` is when the last server gave the address up. A takeover usually has a better measurement of its own.
     - `takeover` is the last returned takeover, if the service may not have been served since.
     - `is_first_start` is True if the outage began when a node got the address.
+    - `shared_until_us` is when one of several servers last gave the address up.
     """
 
     address: str = ""
@@ -90,6 +91,7 @@ class _Service:
     release: Onset | None = None
     takeover: Entry | None = None
     is_first_start: bool = False
+    shared_until_us: int = 0
 
     def begin_serving(self, node: str, at_us: int) -> None:
         self.servers.add(node)
@@ -141,6 +143,10 @@ class OutageJoiner:
                 dark_us = self._carrier_loss_before(service, entry.node, entry.at_us - int(entry.uncertain_ms * US_PER_MS))
                 entry = replace(entry, facts={**entry.facts, "uncertain_ms": _ms(entry.at_us - dark_us)}) if dark_us else entry
             return _on_lapse(service, entry)
+        if entry.facts.get("is_of_stranded_clients"):
+            # Only a node that served had clients to strand. Any outage since then has an entry of its own.
+            is_undisturbed = service.servers == {entry.node} and service.served_us <= service.shared_until_us
+            return [entry] if is_undisturbed else []
         if entry.kind == "served":
             return self._on_served(service, entry)
         if entry.kind == "taken":
@@ -266,6 +272,8 @@ def _on_release(service: _Service, entry: Entry) -> None:
         service.release = _onset_of_release(entry)
         if lapse := next(iter(service.lapses.values()), None):  # Another node has the address too, but does not serve.
             service.outage, service.is_first_start = lapse.moved_to(entry.at_us), False
+    elif entry.node in service.servers:
+        service.shared_until_us = entry.at_us
     service.servers.discard(entry.node)
 
 

@@ -15,7 +15,12 @@ from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX
 
 
 def dark_links(facts: Facts) -> Iterator[Finding]:
-    """Yield a finding for each dark link. It is an outage if an address runs there. A suspension has a finding of its own."""
+    """Yield a finding for each dark link, beginning with those on which an address runs, because they are outages."""
+    yield from sorted(_dark_links_by_node(facts), key=lambda finding: finding.impact is not Impact.OUTAGE)
+
+
+def _dark_links_by_node(facts: Facts) -> Iterator[Finding]:
+    """Yield a finding for each dark link, unless an address is suspended there. A suspension has a finding of its own."""
     offline = [node.name for node in facts.situation.nodes if not node.online]
     for node in facts.situation.nodes:
         for link in parse_dark_links(dict(node.attributes).get(DARK_LINKS_ATTRIBUTE, "") if node.online else ""):
