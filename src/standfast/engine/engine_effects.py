@@ -329,11 +329,13 @@ class ReleaseThirdVote(Struct, frozen=True):
     """Effect: give up the quorum device's vote, because all configured `nodes` are together again in the membership `view`.
 
     `lease_us` is how long a silent member keeps its resources. The effect is repeated if that changes.
+    With `is_keepalive`, nothing has changed. The peer has just been heard, so a packet to the device would probably arrive.
     """
 
     view: ViewId
     nodes: tuple[NodeId, ...]
     lease_us: int
+    is_keepalive: bool = False
 
 
 class ReadAndValidateConfFile(Struct, frozen=True):

@@ -381,7 +381,11 @@ class TotalOrderBroadcast:
         return StableSequenceNotice(self._log.view, self._log.stable)
 
     def run_timers(self, now_us: int, output: StepOutput) -> None:
-        """Retransmit unacknowledged entries, segments or fetch requests if the retransmission timer has expired."""
+        """Retransmit unacknowledged entries, segments or fetch requests if the retransmission timer has expired.
+
+        Entries and segments go over all links, because the best link may have just failed. It takes half a second to notice
+        that, and the coordinator would meanwhile act on its own node's report of a dark link without seeing its peer's.
+        """
         if self.next_us is None or now_us < self.next_us:
             return
         self.next_us = None
@@ -395,10 +399,10 @@ class TotalOrderBroadcast:
         if self._sequencer is not None:
             for member, held in self._sequencer.acked.items():
                 for seq in range(held + 1, min(held + RESEND_BATCH_ENTRIES_MAX, self._sequencer.last) + 1):
-                    output.send(member, self._log.entries[seq])
+                    output.send_on_all_links(member, self._log.entries[seq])
         else:
             for segment in list(self.outbox.in_flight)[:RESEND_BATCH_ENTRIES_MAX]:
-                output.send(self._log.view.coordinator, self._build_submit_record(segment))
+                output.send_on_all_links(self._log.view.coordinator, self._build_submit_record(segment))
         self._arm_retry_timer(now_us)
 
     def _reset_retry_timer(self) -> None:
