@@ -171,7 +171,8 @@ class AddressKeeper:
             self._is_split_possible = membership.is_split_possible
             # The manager forgets an empty network by itself. A message could overtake the view for which it needs that fact.
             self._link_state = replace(self._link_state, is_network_empty=False)
-            self._pass_event_to_failover_ips(now_us, ip.MajorityChanged(membership.is_split_possible), out)
+            may_serve = membership.is_quorate or self._is_allowed_without_quorum
+            self._pass_event_to_failover_ips(now_us, ip.MajorityChanged(membership.is_split_possible, may_serve), out)
         if membership.hears_deaf_peer != before.hears_deaf_peer:
             self._pass_event_to_failover_ips(now_us, ip.OneWayCutChanged(membership.hears_deaf_peer), out)
         if (membership.may_lose_peer, membership.has_suspects) != (before.may_lose_peer, before.has_suspects):
@@ -231,6 +232,7 @@ class AddressKeeper:
         if settings.groups is not None:
             self._pass_event_to_failover_ips(now_us, ip.ColocatedAddressGroupsChanged(settings.groups), out)
             self._pass_event_to_failover_ips(now_us, ip.RoutedResourcesChanged(settings.routed_by_agents), out)
+            self._pass_event_to_failover_ips(now_us, ip.HostInterfacesChanged(settings.on_host_interfaces), out)
         self._extend_address_lifetimes(now_us, out)
 
     def _on_manager_connected(self, now_us: int, event: ip.ManagerConnected, out: list[KeeperEffect]) -> None:
@@ -257,7 +259,8 @@ class AddressKeeper:
             self._link_answered_us = self._ips.cluster_link_answered_us
             self._link_state = replace(self._link_state, is_network_empty=self._ips.is_network_empty(now_us))
         if self._link_state is not before and self._link_state != before and self._has_manager and self._manager_wants_link_state:
-            out.append(self._link_state)
+            # The manager must know of a dark link before the answer to a probe lets the scheduler choose this node.
+            out.insert(0 if isinstance(event, ip.RunIpOperation) else len(out), self._link_state)
 
     def _on_manager_lost(self, now_us: int, out: list[KeeperEffect]) -> None:
         self._has_manager = self._manager_prepares_takeovers = False

@@ -136,6 +136,11 @@ class Settings:
         return tuple(name for name in self.addresses if not self._primitives[name].managed)
 
     @cached_property
+    def addresses_on_host_interfaces(self) -> tuple[str, ...]:
+        """The ids of the failover IPs whose interface only the host's own network configuration makes and sets up."""
+        return tuple(name for name in self.addresses if is_true(self._primitives[name].meta.get("host-interface", "")))
+
+    @cached_property
     def colocated_addresses(self) -> tuple[tuple[str, ...], ...]:
         """The sets of failover IPs that groups and mandatory colocations tie to one node, directly or indirectly."""
         if len(self.addresses) < 2:

@@ -566,6 +566,7 @@ TESTED_ELSEWHERE = {
     "pe-input-series-max": "test_scheduler_input_archive_reuses_file_numbers_at_its_limit",
     "lone-boot": "test_nothing_starts_without_the_property_or_after_another_loss_of_quorum",
     "demote-on-dark-link": "test_attribute_keeps_a_primary_and_not_the_name_of_its_agent",
+    "host-interface": "test_address_with_host_interface_never_sets_it_up",
 }
 ONLY_INFORMATION = {"cluster-infrastructure", "last-lrm-refresh", "description"}
 LIKE_PE_INPUT_SERIES_MAX = {"pe-error-series-max", "pe-warn-series-max"}

@@ -72,13 +72,14 @@ class StartOperation:
     """A request to start a failover IP.
 
     `early_probes` are the ARP probes that were sent in advance, while the previous holder was unresponsive but not yet
-    declared down (early_probes.py).
+    declared down (early_probes.py). `sets_interface_up` is the decision of down_interfaces.py.
     """
 
     operation: RunIpOperation
     parameters: Parameters
     place: AddressPlacement
     early_probes: ProbeRound | None
+    sets_interface_up: bool = False
 
 
 @dataclass(frozen=True, slots=True)

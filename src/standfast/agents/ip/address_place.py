@@ -82,7 +82,8 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
             raise NetworkMissing(
                 f"no interface for {parameters.ip}: no connected network{f' on {name}' if name else ''} contains it",
                 f"there are {_describe_networks(parameters, network)}",
-                "give the interface an address in that network, or set nic= and cidr_netmask=",
+                "give the interface an address in that network, or set nic= and cidr_netmask="
+                + ("" if parameters.route_protocol is None else ", or correct proto="),
             )
         name, prefix = name or best[0], prefix if prefix is not None else best[1]
 
@@ -171,7 +172,7 @@ def can_probes_reach_peers(placement: AddressPlacement, peers: Sequence[str], ne
     is not on a connected network either.
     """
     link = find_interface(placement.interface, network)
-    if link is None or not is_ethernet(link) or not link.has_arp:
+    if not is_ethernet(link):
         return False
     bits, _, _ = subnet_of(placement.ip, placement.prefix)
     if placement.prefix < bits or network.routes_to(placement.ip):
@@ -185,7 +186,7 @@ def is_uplink_to_provider(interface: str, network: NetworkState) -> bool:
     Hetzner and Google wire their servers so. A host with a routing daemon shares a subnet with its router, or has none there.
     """
     link = find_interface(interface, network)
-    if link is None or not is_ethernet(link) or not link.has_arp:
+    if not is_ethernet(link):
         return False
     addresses = filter(is_unleased_host_address, chain.from_iterable(network.unleased_by_subnet.values()))
     return {each.prefix for each in addresses if each.interface == interface and ":" not in each.ip} == {32}
@@ -202,8 +203,11 @@ def find_interface(name: str, network: NetworkState) -> Interface | None:
 
 
 def is_ethernet(interface: Interface | None) -> bool:
-    """Return True if the interface has a MAC address, and so can send ARP. Loopback and tunnel interfaces have none."""
-    return interface is not None and len(interface.mac) == 6 and any(interface.mac)
+    """Return True if the interface finds its neighbours by ARP and neighbour discovery, as an Ethernet card does.
+
+    Loopback and tunnel interfaces have no MAC for that. A dummy interface, or a card with `arp off`, answers no request.
+    """
+    return interface is not None and interface.has_arp and len(interface.mac) == 6 and any(interface.mac)
 
 
 def placement_of(address: InterfaceAddress) -> AddressPlacement:
@@ -289,7 +293,8 @@ def _best_route(parameters: Parameters, network: NetworkState) -> tuple[str, int
     longest = parameters.prefix if parameters.prefix is not None else parameters.ip.max_prefixlen
     found = []
     for prefix, route in network.routes_to(parameters.ip_text):
-        if 0 < prefix <= longest and parameters.nic in (None, route.interface):
+        is_wanted = parameters.nic in (None, route.interface) and parameters.route_protocol in (None, route.protocol)
+        if 0 < prefix <= longest and is_wanted:
             found.append((-prefix, route.metric, route.interface))
     # An interface that is set down has no routes, but keeps its IPv4 addresses.
     for address in () if found else _addresses_on_down_interfaces(parameters.ip_text, network):

@@ -30,6 +30,7 @@ from standfast.agents.ip.address_lease import NEVER_US, LeaseTerms
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.address_table import AddressTable
 from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
+from standfast.agents.ip.down_interfaces import DownInterfaces
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
 from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, IPV6_ADDED_PER_STEP_MAX, PreTakeoverArpProbes
 from standfast.agents.ip.failover_ip import FailoverIp
@@ -43,6 +44,7 @@ from standfast.agents.ip.ip_effects import (
     EnablePromoteSecondaries,
     FramesMissed,
     HandoverSignalHeard,
+    HostInterfacesChanged,
     Interface,
     InterfaceAddress,
     IpEffect,
@@ -105,7 +107,13 @@ the address again as soon as it is removed.
 _IPADDR2_RC_OF_START: dict[type[Refused], int] = {places.NetworkMissing: Rc.UNKNOWN_ERROR, MalformedAddress: Rc.NOT_INSTALLED}
 """The exit codes that resource-agents' own tests of IPaddr2 (ocft) expect, where the keeper's differ."""
 
-_SettingsEvent = UnmanagedResourcesChanged | ColocatedAddressGroupsChanged | ProtocolLevelChanged | RoutedResourcesChanged
+_SettingsEvent = (
+    UnmanagedResourcesChanged
+    | ColocatedAddressGroupsChanged
+    | ProtocolLevelChanged
+    | RoutedResourcesChanged
+    | HostInterfacesChanged
+)
 _IsolationEvent = (
     PeersChanged | MajorityChanged | SurveyBegun | ReachabilitySurveyDone | ClientOverheard | FramesMissed | OneWayCutChanged
 )
@@ -126,6 +134,7 @@ class FailoverIps:
         self._early_probes = PreTakeoverArpProbes()
         self._handovers = DirectHandovers()
         self._lost_routes = LostRoutes()
+        self._down_interfaces = DownInterfaces(self._isolation)
         self._network = NetworkState()
         self._is_network_known = False
         self._is_carrier_overdue = False
@@ -215,6 +224,7 @@ class FailoverIps:
         assert len(self._configured) <= REMEMBERED_IP_RESOURCES_MAX, len(self._configured)
         self._isolation.check()
         self.reach.check()
+        self._down_interfaces.check()
         self._handovers.check(now_us)
         for machine in self._table.by_resource.values():
             machine.check(now_us, self._member_until_us)
@@ -278,6 +288,9 @@ class FailoverIps:
                 self._level = level
             case RoutedResourcesChanged(resources):
                 self._routed_by_agents = frozenset(resources)
+            case HostInterfacesChanged(resources):
+                self._down_interfaces.addresses_on_host_interfaces = frozenset(resources)
+                self.reach.on_host_interfaces_changed(self._now_us, resources)
 
     def _on_unmanaged_resources_changed(self, event: UnmanagedResourcesChanged) -> None:
         managed_again = self._unmanaged.difference(event.resources)
@@ -419,6 +432,7 @@ class FailoverIps:
         before, self._network = self._network, event.state
         self._is_network_known = True
         self.reach.on_network_changed(self._now_us, event.state)
+        self._down_interfaces.on_network_changed(event.state)
         self._deliver(self._machines_affected_by(event, before), event)
         self._is_carrier_overdue = False
         for link in event.state.interfaces:
@@ -677,6 +691,8 @@ class FailoverIps:
             case "start":
                 self._start(operation, parameters)
             case "stop":
+                place = places.find_address_placement(parameters, self._network)
+                self._down_interfaces.on_stop(operation.resource, place, is_restart=operation.is_restart)
                 if not self._delay_stop_for_handover(operation, parameters.ip_text):
                     self._stop(operation, parameters.ip_text)
             case "expect-handover":
@@ -728,7 +744,8 @@ class FailoverIps:
             if probes is not None:
                 self._early_probes.forget_probes_but_keep_listening(place.ip)
             self._effects += self._early_probes.discard(place.ip)
-            self._deliver_to_resource(operation.resource, StartOperation(operation, parameters, place, probes))
+            sets_up = self._down_interfaces.should_set_up(operation.resource, parameters, place)
+            self._deliver_to_resource(operation.resource, StartOperation(operation, parameters, place, probes, sets_up))
 
     def _stop(self, operation: RunIpOperation, ip: str, released_signal: bytes = b"") -> None:
         """Stop the resource. If its address now belongs to another resource, the address stays up."""
@@ -762,6 +779,8 @@ class FailoverIps:
         place = places.choose_address_placement(parameters, self._network)
         if place.ip in self._table.by_ip:
             self._report_operation_result(operation, Rc.OK, f"{place.ip} is already managed here")
+        elif self._down_interfaces.should_set_up(operation.resource, parameters, place):
+            self._report_operation_result(operation, Rc.OK, f"a start would set {place.interface} up")
         else:
             self._deliver_to_resource(operation.resource, ValidateAllOperation(operation, parameters, place))
 

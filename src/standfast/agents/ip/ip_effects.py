@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import field, replace
 
+from standfast.agents.ip.ipaddr2_parameters import ROUTE_PROTOCOLS
 from standfast.agents.ip.subnets import Subnet, subnet_of
 from standfast.base.dark_links import DarkLinks
 from standfast.base.dataclass import dataclass
@@ -62,11 +63,12 @@ class InterfaceAddress:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A directly connected route. `network` is in CIDR notation."""
+    """A directly connected route. `network` is in CIDR notation, and `protocol` says who has made the route (rtnetlink(7))."""
 
     network: str
     interface: str
     metric: int
+    protocol: int = ROUTE_PROTOCOLS["kernel"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,10 +279,11 @@ class MajorityChanged:
     """This node's partition has lost the majority of the votes (`is_alone` is True), or has regained it.
 
     Without a majority, another partition may be starting addresses too. This node then checks whether it is cut off
-    from the network (isolation_check.py).
+    from the network (isolation_check.py). `may_serve` is False if it is about to stop its addresses for lack of quorum.
     """
 
     is_alone: bool
+    may_serve: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -323,6 +326,13 @@ class UnmanagedResourcesChanged:
 @dataclass(frozen=True, slots=True)
 class RoutedResourcesChanged:
     """From now on, resource agents tell a provider where the failover IPs `resources` are."""
+
+    resources: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class HostInterfacesChanged:
+    """From now on, the failover IPs `resources` have the meta attribute `host-interface`."""
 
     resources: tuple[str, ...]
 
@@ -486,6 +496,14 @@ class DropAddress:
 
 
 @dataclass(frozen=True, slots=True)
+class SetInterfaceUp:
+    """Effect: set an interface up for the failover IP `ip`, like `ip link set up`. A NetworkChanged event follows."""
+
+    interface: str
+    ip: str
+
+
+@dataclass(frozen=True, slots=True)
 class RestoreRoute:
     """Effect: add back a route that the kernel deleted along with its source address, unless an equivalent route exists.
 
@@ -633,6 +651,7 @@ KernelEffect = (
     PutAddress
     | RenewAddresses
     | DropAddress
+    | SetInterfaceUp
     | RestoreRoute
     | ResetTcpConnections
     | SendAddressProbe
@@ -669,6 +688,7 @@ IpInput = (
     | UnmanagedResourcesChanged
     | ColocatedAddressGroupsChanged
     | RoutedResourcesChanged
+    | HostInterfacesChanged
     | ProtocolLevelChanged
     | AddressesRevoked
     | RestartAddressAnnouncements
@@ -692,6 +712,7 @@ class KeeperClusterSettings:
     - `level` is the highest protocol level that all nodes support. It is None if the manager does not know it yet, and 0 if the
       manager is of an earlier release.
     - `routed_by_agents` lists the failover IPs for which a resource agent tells a provider.
+    - `on_host_interfaces` lists the failover IPs with the meta attribute `host-interface`.
 
     `unmanaged` and `groups` are None if the manager has no configuration yet or is of an earlier release. The keeper then
     keeps their previous values.
@@ -702,6 +723,7 @@ class KeeperClusterSettings:
     groups: tuple[tuple[str, ...], ...] | None = None
     level: int | None = 0
     routed_by_agents: tuple[str, ...] = ()
+    on_host_interfaces: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

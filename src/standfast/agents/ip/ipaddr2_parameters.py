@@ -26,6 +26,9 @@ LEASE_S_MAX = 60
 LVS_IPV6_ADDRLABEL_DEFAULT = 99
 CACHED_ADDRESSES_MAX = 4096  # Every monitor operation repeats the parameters, so the parsed form is cached.
 
+ROUTE_PROTOCOLS = {"kernel": 2, "boot": 3, "static": 4, "ra": 9, "zebra": 11, "bird": 12, "dhcp": 16, "keepalived": 18}
+"""The names that ip-route(8) has for the usual makers of connected routes. Any other is given by its number."""
+
 _TRUE_SPELLINGS = ("1", "yes", "true", "on", "ja", "y", "t")
 _FALSE_SPELLINGS = ("0", "no", "false", "off", "n", "f")
 _INTERFACE_NAME_PATTERN = re.compile(r"[^\s/:]{1,127}")  # Linux allows 127 characters in an interface's altname (ALTIFNAMSIZ).
@@ -43,6 +46,7 @@ class Parameters:
     """The validated parameters of a failover IP.
 
     - `prefix`, `nic`: if None, they are taken from the routing table.
+    - `route_protocol`: if set, only routes of this protocol are searched for them.
     - `broadcast`: "", "+", "-" or an address.
     - `check_link`: False if the carrier is ignored. `fails_without_link`: True if the user has asked for IPaddr2's check.
     - `preferred_s`: the address's preferred lifetime. If None, the address is preferred for as long as it is valid.
@@ -54,6 +58,7 @@ class Parameters:
     ip: Address
     nic: str | None = None
     prefix: int | None = None
+    route_protocol: int | None = None
     broadcast: str = ""
     label: str = ""
     arp_interval_ms: int = 200
@@ -161,6 +166,7 @@ def _build_parameters(values: dict[str, object | None]) -> Parameters:
         ip=ip,
         nic=nic or None,
         prefix=prefix,
+        route_protocol=None if values["proto"] is None else _int_or_default(values["proto"], 0),
         broadcast=broadcast,
         label=label if ip.version == 4 else "",  # The kernel keeps interface labels only for IPv4.
         arp_interval_ms=_int_or_default(values["arp_interval"], 200),
@@ -235,6 +241,14 @@ def _parse_broadcast(name: str, text: str) -> str:
         raise _parameter_error(name, f"is `{text}`", "an IPv4 address, + or -") from None
 
 
+def _parse_route_protocol(name: str, text: str) -> int:
+    if text in ROUTE_PROTOCOLS:
+        return ROUTE_PROTOCOLS[text]
+    if re.fullmatch(r"\d{1,3}", text, re.ASCII) and int(text) <= 255:
+        return int(text)
+    raise _parameter_error(name, f"is `{text}`", f"{', '.join(ROUTE_PROTOCOLS)}, or the number that `ip -N route` shows")
+
+
 def _parse_text(_name: str, text: str) -> str:
     return text
 
@@ -293,7 +307,7 @@ _PARSERS: dict[str, Callable[[str, str], object]] = {
     "cidr_netmask": _parse_prefix_length,
     "netmask": _parse_prefix_length,
     "broadcast": _parse_broadcast,
-    "proto": _choice_parser("kernel", remedy="omit it or use kernel: only connected routes are searched"),
+    "proto": _parse_route_protocol,
     "iflabel": _parse_label,
     "lvs_support": _parser_rejecting_true("configure the address on lo in the host itself"),
     "lvs_ipv6_addrlabel": _parse_boolean,

@@ -22,7 +22,8 @@ they are accepted and change nothing.
 </parameter>
 <parameter name="nic" unique="0">
 <longdesc lang="en">The interface that carries the address. When it is left out, the connected route that contains the address decides: the longest
-prefix first, then the lowest metric. Required for IPv6 link-local addresses.</longdesc>
+prefix first, then the lowest metric. Required for IPv6 link-local addresses. A start sets this interface up, unless it only
+recovers the address on the same node.</longdesc>
 <shortdesc lang="en">Network interface</shortdesc>
 <content type="string" default=""/>
 </parameter>
@@ -44,7 +45,7 @@ prefix. IPv4 only.</longdesc>
 <content type="string" default=""/>
 </parameter>
 <parameter name="proto">
-<longdesc lang="en">Which routes are searched for the interface. Only kernel is possible: connected routes.</longdesc>
+<longdesc lang="en">Searches only the connected routes of this protocol for the interface: kernel, boot, static, ra, zebra, bird, dhcp, keepalived or a number.</longdesc>
 <shortdesc lang="en">Protocol of the routes to search</shortdesc>
 <content type="string" default=""/>
 </parameter>

@@ -77,6 +77,7 @@ class KeeperPolicy:
         # Until the CIB is synchronized it may be outdated, so keep the previous unmanaged addresses and groups.
         if self._replica.is_synced:
             policy = replace(policy, groups=late.colocated_addresses, routed_by_agents=late.addresses_moved_by_agents)
+            policy = replace(policy, on_host_interfaces=late.addresses_on_host_interfaces)
             unmanaged = tuple(sorted(self._unmanaged_addresses(early) & self._unmanaged_addresses(late)))
             if self.confirmation.confirm_unmanaged_addresses(unmanaged) or set(unmanaged) <= set(policy.unmanaged or ()):
                 policy = replace(policy, unmanaged=unmanaged)

@@ -49,6 +49,7 @@ from standfast.agents.ip.ip_effects import (
     SendHandoverSignal,
     SetAddressLabel,
     SetArpAndNdpListening,
+    SetInterfaceUp,
     SurveyBegun,
     SurveyReachability,
 )
@@ -209,6 +210,8 @@ class KernelNetworkIo:
                 self._add_or_renew_address(effect)
             case DropAddress():
                 self._delete_address(effect)
+            case SetInterfaceUp():
+                self._set_interface_up(effect)
             case SendHandoverSignal():
                 self._send_handover_signal(effect)
             case ReadNetworkState():
@@ -279,6 +282,12 @@ class KernelNetworkIo:
             if self._send_address_request(effect, request):
                 self._picture.own_deletions.add((link.index, effect.ip, effect.prefix))
         self._leased_ips.discard(effect.ip)
+
+    def _set_interface_up(self, effect: SetInterfaceUp) -> None:
+        link = self._interface_by_name(effect.interface)
+        request = rtnl.build_set_link_up_request(link.index, self._next_sequence_number()) if link else None
+        if code := self._send_and_read_errno(request) if request else errno.ENODEV:
+            raise OSError(code, f"cannot set {effect.interface} up: {os.strerror(code)}")
 
     def _set_ipv6_address_label(self, label: SetAddressLabel) -> None:
         code = self._send_and_read_errno(rtnl.build_address_label_request(label, self._next_sequence_number()))

@@ -95,6 +95,7 @@ class ConnectedRoute:
     network: str
     index: int
     metric: int
+    protocol: int
 
 
 RouteKey = tuple[int, str, int]
@@ -213,7 +214,7 @@ def parse_connected_route(message: bytes) -> ConnectedRoute | None:
     except ValueError as fault:
         raise Malformed("rtm_dst_len", str(fault)) from fault
     metric = _parse_int_attribute(told[_RTA_PRIORITY], "RTA_PRIORITY") if _RTA_PRIORITY in told else 0
-    return ConnectedRoute(str(network), _parse_int_attribute(told[_RTA_OIF], "RTA_OIF"), metric)
+    return ConnectedRoute(str(network), _parse_int_attribute(told[_RTA_OIF], "RTA_OIF"), metric, protocol)
 
 
 def parse_route_with_source_ip(message: bytes) -> tuple[RouteKey, RouteWithSourceAddress] | None:
@@ -374,6 +375,10 @@ def build_renewal_request(effect: PutAddress, interface_index: int) -> bytes:
 
 def build_delete_address_request(effect: DropAddress, interface_index: int, sequence: int) -> bytes:
     return _build_request(DELADDR, _ACK, sequence, *_address_header_and_attributes(effect.ip, effect.prefix, interface_index))
+
+
+def build_set_link_up_request(interface_index: int, sequence: int) -> bytes:
+    return _build_request(NEWLINK, _ACK, sequence, _IFINFOMSG.pack(0, 0, interface_index, _IFF_UP, _IFF_UP))
 
 
 def build_address_label_request(label: SetAddressLabel, sequence: int) -> bytes:

@@ -94,7 +94,7 @@ class KernelNetworkCache:
                 flags = a.flags | {"leased"} if a.ip in leased_ips else a.flags
                 reported = self._reported[key] = InterfaceAddress(name[a.index], a.ip, a.prefix, a.label, a.valid_s, flags)
             addresses.append(reported)
-        routes = tuple(Route(r.network, name[r.index], r.metric) for r in self.routes if r.index in name)
+        routes = tuple(Route(r.network, name[r.index], r.metric, r.protocol) for r in self.routes if r.index in name)
         return NetworkState(tuple(self.links.values()), tuple(addresses), routes)
 
     def take_change_event(self, leased_ips: Container[str]) -> NetworkChanged:

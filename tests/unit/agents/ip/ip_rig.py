@@ -38,6 +38,7 @@ from standfast.agents.ip.ip_effects import (
     SendHandoverSignal,
     SetAddressLabel,
     SetArpAndNdpListening,
+    SetInterfaceUp,
     SurveyReachability,
 )
 from standfast.base import exit_reasons
@@ -257,6 +258,10 @@ class FailoverIpRig:
                 self.labels[ip] = label
             case SetAddressLabel(ip, _, False):
                 self.labels.pop(ip, None)
+            case SetInterfaceUp(interface):
+                self.note(f"set {interface} up")
+                self.link = replace(self.link, is_up=True)
+                self.tell_network()
             case ListenForClients():
                 self.overheard_ips += (effect.ip,)
             case SetArpAndNdpListening() | EnablePromoteSecondaries():

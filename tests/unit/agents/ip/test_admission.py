@@ -54,7 +54,7 @@ def test_start_on_a_node_that_keeps_dropping_frames_fails_before_its_timeout():
     assert (rig.done[start].rc, rig.puts) == (Rc.NOT_INSTALLED, [])
 
 
-@pytest.mark.parametrize(("kind", "expected_ms"), [("loopback", 6_500), ("dummy", 6_580), ("other subnet", 6_580), ("LAN", 80)])
+@pytest.mark.parametrize(("kind", "expected_ms"), [("loopback", 6_500), ("dummy", 6_500), ("other subnet", 6_580), ("LAN", 80)])
 def test_start_waits_for_the_old_lease_if_no_probe_can_reach_the_old_holder(kind, expected_ms):
     rig = FailoverIpRig()
     rig.link = replace(rig.link, mac=bytes(6) if kind == "loopback" else rig.link.mac, has_arp=kind != "dummy")
@@ -71,7 +71,7 @@ def test_fast_cluster_waits_for_the_old_lease_whatever_the_prefix_of_the_uplink(
     rig.link, rig.routes = replace(rig.link, has_arp=has_arp), ()
     rig.run(2 * S)
     rig.operate("start", (*SEED, ("nic", "eth0")))
-    assert ms_until_up(rig, 10_000) == 6_580
+    assert ms_until_up(rig, 10_000) == (6_580 if has_arp else 6_500)
 
 
 def test_routed_address_whose_lease_outlasts_the_start_timeout_is_suspended_until_then():

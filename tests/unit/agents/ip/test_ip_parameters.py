@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import xml.etree.ElementTree as ET
+from dataclasses import replace
 from importlib.resources import files
 from ipaddress import ip_address
 
@@ -55,7 +56,7 @@ def given_with(text: str) -> tuple[tuple[str, str], ...]:
         ("ip=172.16.0.100 arp_bg=true run_arping=true flush_routes=false arp_sender=iputils_arping send_arp_opts=-A",
          Parameters(IP)),
         ("ip=172.16.0.100 lvs_support=false lvs_ipv6_addrlabel=false lvs_ipv6_addrlabel_value=99", Parameters(IP)),
-        ("ip=172.16.0.100 unique_clone_address=false proto=kernel", Parameters(IP)),
+        ("ip=172.16.0.100 unique_clone_address=false", Parameters(IP)),
         # Parameters that the cluster adds, and parameters with empty values, are ignored.
         ("ip=172.16.0.100 CRM_meta_timeout=20000 crm_feature_set=3.19 nic= mac=", Parameters(IP)),
     ],
@@ -176,6 +177,12 @@ STATE = NetworkState(
 )  # fmt: skip
 def test_ip_interface_and_prefix_length_are_chosen_from_the_parameters_and_the_routes(text: str, place: AddressPlacement) -> None:
     assert choose_address_placement(parse(given_with(text)), STATE) == place
+
+
+@pytest.mark.parametrize(("proto", "interface"), [("", "eth1"), ("kernel", "eth0"), ("static", "eth1"), ("2", "eth0")])
+def test_proto_chooses_among_the_routes_to_one_subnet(proto: str, interface: str) -> None:
+    network = replace(STATE, routes=(Route("10.1.2.0/24", "eth0", 100), Route("10.1.2.0/24", "eth1", 50, protocol=4)))
+    assert choose_address_placement(parse(given_with(f"ip=10.1.2.100 proto={proto}")), network).interface == interface
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from standfast.agents.ip.ip_effects import (
     ReachabilitySurveyDone,
     SendAddressProbe,
     SetArpAndNdpListening,
+    SetInterfaceUp,
 )
 from standfast.agents.ip.phases import transitions
 from standfast.agents.ip.phases.phase_types import Adopting, Assigned, Assignment, Leased, Phase, Serving, Unmanaged
@@ -65,11 +66,11 @@ def on_manager_connected(step: Step, phase: Assigned, event: ManagerConnected) -
 
 
 def on_kernel_refusal(step: Step, phase: Assigned, refusal: KernelRequestRefused) -> Phase:
-    """Fail the operation if the kernel refused to add the address or to send a probe.
+    """Fail the operation if the kernel refused to set the interface up, to add the address or to send a probe.
 
     A missing reply to a probe that was never sent does not show that the address is free.
     """
-    if not isinstance(refusal.effect, PutAddress | SendAddressProbe | SetArpAndNdpListening):
+    if not isinstance(refusal.effect, PutAddress | SendAddressProbe | SetArpAndNdpListening | SetInterfaceUp):
         return phase
     rc = Rc.INSUFFICIENT_PRIV if refusal.is_permission else Rc.UNKNOWN_ERROR
     return transitions.give_up(step, phase, ExitReason(refusal.reason), rc)

@@ -107,6 +107,8 @@ class Probing:
     is_handover: bool
     was_configured: bool
     """True if the start found the address on this host, with an unlimited lifetime. No other host should have it then."""
+    carrier_awaited_until_us: int = 0
+    """If the start has set the interface up, how long it waits for the first carrier."""
     predates_merge: bool = False
 
 

@@ -9,7 +9,7 @@ from standfast.agents.ip.address_inputs import LostHostsReturned, StartOperation
 from standfast.agents.ip.admission import Admission, Release, Silence, may_add, routed_lease_end_us
 from standfast.agents.ip.conflict_detection import mac_text
 from standfast.agents.ip.duplicate_holders import HolderPrecedence
-from standfast.agents.ip.ip_effects import NodeJoined, ReachabilitySurveyDone
+from standfast.agents.ip.ip_effects import NodeJoined, ReachabilitySurveyDone, SetInterfaceUp
 from standfast.agents.ip.phases import assigned, holder_search, transitions
 from standfast.agents.ip.phases.phase_types import Assigned, HolderSearch, Phase, Probing, Stopped
 from standfast.agents.ip.phases.step import Step
@@ -18,6 +18,7 @@ from standfast.base.exit_reasons import ExitReason
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.operations import Rc
 from standfast.base.quoting import quoted
+from standfast.base.report import notice
 
 MEMBERSHIP_WAIT_US_MAX = 10 * US_PER_S
 """How long a start operation waits for confirmation that this node is a cluster member.
@@ -35,6 +36,9 @@ from before the gap just after the confirmation that ends it, because the two ar
 
 START_TIMEOUT_MARGIN_US = US_PER_S
 """The part of a start operation's timeout that is reserved for sending the ARP probes and reporting the result."""
+
+FIRST_CARRIER_WAIT_US = 10 * US_PER_S
+"""How long a start waits for the carrier of an interface that it has set up. Copper ports negotiate for several seconds."""
 
 
 def begin(step: Step, before: Phase, start: StartOperation) -> Phase:
@@ -57,6 +61,10 @@ def begin(step: Step, before: Phase, start: StartOperation) -> Phase:
         is_handover=operation.handover and step.context.confirmed_for_us >= HANDOVER_CONFIRMED_US_MIN,
         was_configured=isinstance(before, Stopped) and is_permanent,
     )
+    if start.sets_interface_up:
+        step.emit(SetInterfaceUp(place.interface, place.ip))
+        step.log(notice("ip.interface-up", f"setting {place.interface} up for {place.ip}", where=step.resource))
+        phase.carrier_awaited_until_us = min(step.now_us + FIRST_CARRIER_WAIT_US, phase.deadline_us)
     return advance(step, phase)
 
 
@@ -77,6 +85,11 @@ def _begin_search(step: Step, start: StartOperation) -> HolderSearch:
 def advance(step: Step, phase: Probing, _event: object = None) -> Phase:
     assignment = phase.assignment
     ip, interface = assignment.place.ip, assignment.place.interface
+    if step.now_us < phase.carrier_awaited_until_us:
+        if places.interface_unusable_reason(assignment.place, assignment.parameters, step.network):
+            phase.is_handover = False  # The confirmed stop would be stale after the wait.
+            return _pause(phase, phase.carrier_awaited_until_us)
+        phase.carrier_awaited_until_us = 0
     admission = may_add(step.context, step.resource, assignment.place, assignment.parameters, _proof(step, phase))
     match admission:
         case Admission.INTERFACE_UNUSABLE:
