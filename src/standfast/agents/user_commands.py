@@ -26,6 +26,14 @@ As an argument, the command would appear in the process list. `pgrep -f haproxy`
 """
 _RUN_COMMAND_SCRIPT = f'eval "unset {COMMAND_VARIABLE}; ${COMMAND_VARIABLE}"'
 
+_END_GROUP_SCRIPT = (
+    'trap \'code=$?; trap "" TERM; { sleep 1; kill -KILL 0; } >/dev/null 2>&1 & exit $((code ? 124 : 0))\' TERM; "$@"; exit'
+)
+"""Runs a command under timeout(1), and kills what is left of their process group one second after a timeout.
+
+timeout(1) sends its SIGKILL only while its own child lives. It would leave behind every process that outlives that child.
+"""
+
 
 class ShellCall(NamedTuple):
     """The arguments of a process, and the variables to add to its environment."""
@@ -46,6 +54,22 @@ def shell_call(command: str, user: str) -> ShellCall:
     name, _, group = user.partition(":")
     as_user = (_AS_USER_SCRIPT, "sh", name, group) if user else ()
     return ShellCall(("/bin/sh", "-c", *as_user, _RUN_COMMAND_SCRIPT), ((COMMAND_VARIABLE, command),))
+
+
+def limited_shell_call(command: str, user: str, timeout_ms: int, grace_ms: int = 0) -> ShellCall:
+    """Return a call like `shell_call`, whose processes all get SIGTERM after `timeout_ms`, and later SIGKILL.
+
+    The exit code is then EXIT_TIMEOUT, or -SIGKILL. With `grace_ms`, it is 0 if the command still succeeds within that time.
+    The limit holds even if the cluster manager has exited.
+    """
+    if grace_ms:
+        call = shell_call(f"trap 'exit $?' TERM; {command}", user)  # The shell must wait for the program's own exit code.
+        options = ("--preserve-status", f"--kill-after={grace_ms / 1000:g}")
+    else:
+        call = shell_call(command, user)
+        options = ("--kill-after", "1")
+    limit = ("/usr/bin/timeout", *options, f"{timeout_ms / 1000:g}", "/bin/sh", "-c", _END_GROUP_SCRIPT, "sh")
+    return call._replace(argv=(*limit, *call.argv))
 
 
 def describe_exit(exited: AgentExited) -> str:

@@ -12,10 +12,11 @@ only the checks that this manager process has started.
 from __future__ import annotations
 
 import re
+import signal
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-from standfast.agents.user_commands import describe_exit, parse_user, shell_call
+from standfast.agents.user_commands import describe_exit, limited_shell_call, parse_user
 from standfast.base import exit_reasons
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
@@ -64,6 +65,8 @@ class CheckParameters:
     `elsewhere` lists the HTTP statuses which mean that the service is on another host, not that this host is faulty.
 
     `user` runs a command, and is empty for root. With `begins_failed`, the first verdict already needs `rise` successes.
+
+    `grace_ms` is how long a command may still succeed after the SIGTERM at its timeout.
     """
 
     target: str | TcpCheckTarget
@@ -75,6 +78,7 @@ class CheckParameters:
     elsewhere: frozenset[int] = frozenset()
     user: str = ""
     begins_failed: bool = False
+    grace_ms: int = 0
 
 
 def parse(resource: str, parameters: tuple[tuple[str, str], ...]) -> CheckParameters:
@@ -87,6 +91,9 @@ def parse(resource: str, parameters: tuple[tuple[str, str], ...]) -> CheckParame
     timeout_ms = parse_ms(given.get("timeout") or f"{DEFAULT_CHECK_TIMEOUT_MS}ms")
     if not timeout_ms:
         raise Refused(error("check.timeout", f"{given['timeout']!r} is not a time", "", "timeout=2s"))
+    grace_ms = parse_ms(given.get("grace") or "0")
+    if grace_ms is None:
+        raise Refused(error("check.timeout", f"{given['grace']!r} is not a time", "", "grace=2s"))
 
     attribute = given.get("name") or resource.partition(":")[0]
     if not _ATTRIBUTE_NAME_PATTERN.fullmatch(attribute):
@@ -96,7 +103,7 @@ def parse(resource: str, parameters: tuple[tuple[str, str], ...]) -> CheckParame
     elsewhere = _parse_http_statuses(given.get("elsewhere", ""))
     user = parse_user(given.get("user", ""))
     begins_failed = is_true(given.get("init_fail", ""))
-    return CheckParameters(target, attribute, masked_text(text), fall, rise, timeout_ms, elsewhere, user, begins_failed)
+    return CheckParameters(target, attribute, masked_text(text), fall, rise, timeout_ms, elsewhere, user, begins_failed, grace_ms)
 
 
 def parse_check_target(text: str) -> str | TcpCheckTarget:
@@ -239,10 +246,8 @@ class HealthChecks:
         self._runs[run_id] = request.resource, request.action
         if isinstance(asked.target, TcpCheckTarget):
             return (CheckTcpService(run_id, asked.target, asked.timeout_ms),)
-        call = shell_call(asked.target, asked.user)
-        # Run the command under timeout(1), so that a hung command is killed even if the cluster manager has exited.
-        argv = ("/usr/bin/timeout", "--kill-after=1", f"{asked.timeout_ms / 1000:g}", *call.argv)
-        return (RunAgent(RunId(RunOwner.HEALTH_CHECKS, run_id), argv, (*self._environment, *call.environment)),)
+        call = limited_shell_call(asked.target, asked.user, asked.timeout_ms, asked.grace_ms)
+        return (RunAgent(RunId(RunOwner.HEALTH_CHECKS, run_id), call.argv, (*self._environment, *call.environment)),)
 
     def _on_result(self, check_result: CheckResult) -> tuple[CheckEffect, ...]:
         resource, action = self._runs.pop(check_result.run, ("", ""))
@@ -283,5 +288,5 @@ class HealthChecks:
 
 
 def _check_result_from_command_exit(exited: AgentExited) -> CheckResult:
-    detail = "no answer in time" if exited.rc == EXIT_TIMEOUT else describe_exit(exited)
+    detail = "no answer in time" if exited.rc in (EXIT_TIMEOUT, -signal.SIGKILL) else describe_exit(exited)
     return CheckResult(exited.run.number, exited.rc == 0, detail)

@@ -35,9 +35,14 @@ verified), HOST:PORT (good when it accepts a connection), or else a command of s
 <content type="integer" default="1"/>
 </parameter>
 <parameter name="timeout">
-<longdesc lang="en">No answer within this time is a bad one.</longdesc>
+<longdesc lang="en">No answer within this time is a bad one. A command and all that it has started then get SIGTERM, and later SIGKILL.</longdesc>
 <shortdesc lang="en">How long an answer may take</shortdesc>
 <content type="time" default="1500ms"/>
+</parameter>
+<parameter name="grace">
+<longdesc lang="en">A command that ends with 0 within this time after its SIGTERM still counts as good. keepalived allows 2s.</longdesc>
+<shortdesc lang="en">Time to finish after the timeout</shortdesc>
+<content type="time" default="0"/>
 </parameter>
 <parameter name="user">
 <longdesc lang="en">USER or USER:GROUP that runs a command. It has no supplementary groups.</longdesc>

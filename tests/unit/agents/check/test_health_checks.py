@@ -200,7 +200,7 @@ def test_init_fail_holds_back_only_a_host_without_an_address(holds_address: bool
 
 def test_check_with_a_user_drops_root_before_it_runs_the_command() -> None:
     (asked,) = HealthCheckRig(user="nobody:nogroup").operate("start")
-    assert "setpriv" in asked.argv[5]
+    assert "setpriv" in asked.argv[-5]
     assert asked.argv[-3:-1] == ("nobody", "nogroup")
     assert dict(asked.environment)[COMMAND_VARIABLE] == "killall -0 haproxy"
     assert "haproxy" not in " ".join(asked.argv)
