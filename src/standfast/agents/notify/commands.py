@@ -19,13 +19,26 @@ Notify scripts often start daemons, which inherit the pipe to the manager. The m
 without another reader the daemon would die of SIGPIPE. The first second leaves the script's own output to the manager.
 """
 
+_ADD_FUNCTION = (
+    'add() { if said=$("$@" 2>&1); then echo "$*"; '
+    'elif [ "$said" = "${said%File exists*}" ]; then echo "$said" >&2; code=1; fi; }'
+)
+"""Runs an `ip` command, and prints it if it has added something. The kernel refuses an exact copy of a route or rule."""
+
+ROUTING_WATCH_S = 10
+"""The longest life of the process that waits for a deletion, so that it does not outlive a killed manager for long."""
+
 
 class Command(NamedTuple):
-    """One process to run. `text` names it in messages, with secrets masked."""
+    """One process to run. `text` names it in messages, with secrets masked.
+
+    A command with `is_repair` normally finds nothing to do. It prints one line for each thing that it has restored.
+    """
 
     text: str
     call: ShellCall
     is_script: bool = False
+    is_repair: bool = False
 
 
 def scripts_for_state(parameters: NotifyParameters, state: State, priority: int) -> Iterator[Command]:
@@ -52,14 +65,20 @@ def _script(parameters: NotifyParameters, name: str, *arguments: str) -> Iterato
         yield Command(masked_text(command), call._replace(argv=argv), is_script=True)
 
 
-def add_routing(parameters: NotifyParameters) -> Iterator[Command]:
+def add_routing(parameters: NotifyParameters, *, is_repair: bool) -> Iterator[Command]:
     """Yield the command that adds those routes and rules that are missing, if any are configured."""
-    lines = [_ip("route", "replace", route) for route in parameters.routes]
-    # ip-rule(8) has no `replace`. The kernel refuses a second rule with the same selectors and priority.
-    lines += [f"{{ ! {_ip('rule', 'add', rule)} 2>&1 | grep -v 'File exists' >&2; }}" for rule in parameters.rules]
+    # Like keepalived, put a route before the host's own route to the same network, which is needed again as BACKUP.
+    lines = [_ip("route", "prepend", route) for route in parameters.routes]
+    lines += [_ip("rule", "add", rule) for rule in parameters.rules]
     if lines:
-        script = "".join(f"{line} || code=1; " for line in lines)
-        yield Command("ip route, ip rule", shell_call(f"{script}exit ${{code:-0}}", ""))
+        script = "; ".join((_ADD_FUNCTION, *(f"add {line}" for line in lines), "exit ${code:-0}"))
+        yield Command("ip route, ip rule", shell_call(script, ""), is_repair=is_repair)
+
+
+def wait_for_routing_deletion() -> ShellCall:
+    """Return the call that ends as soon as any route or rule of this host is deleted, or after ROUTING_WATCH_S."""
+    call = shell_call("ip monitor route rule | { grep -q Deleted; kill 0; }", "")
+    return call._replace(argv=("/usr/bin/timeout", str(ROUTING_WATCH_S), *call.argv))
 
 
 def remove_routing(routes: Sequence[str], rules: Sequence[str]) -> Iterator[Command]:
@@ -75,5 +94,7 @@ def removal_lines(routes: Sequence[str], rules: Sequence[str]) -> list[str]:
 
 def _ip(kind: str, verb: str, arguments: str) -> str:
     words = arguments.split()
-    is_ipv6 = words[0] == "-6" or any(word.count(":") >= 2 for word in words)
+    # An IPv4 route may have an IPv6 gateway, which it introduces with `via inet6`.
+    destination = words[: words.index("inet6")] if "inet6" in words else words
+    is_ipv6 = "-6" in words or any(word.count(":") >= 2 for word in destination)
     return shlex.join(("ip", "-6" if is_ipv6 else "-4", kind, verb, *(word for word in words if word != "-6")))

@@ -22,7 +22,10 @@ from standfast.agents.notify.parameters import CLAIM_ATTRIBUTE_SUFFIX, NotifyPar
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 ROUTING_REPAIR_INTERVAL_S = 2
-"""How often the MASTER restores routes and rules that have gone. A link that goes down takes its routes with it."""
+"""How often the MASTER restores routes that have gone unreported, as IPv4 routes do with their link or source address."""
+
+ROUTING_WATCH_INTERVAL_US_MIN = US_PER_S
+"""The least time between two waits for a deleted route or rule, because a routing daemon may delete routes all the time."""
 
 _PUBLISHED_STATE_PATTERN = re.compile(r"(MASTER|BACKUP|FAULT|STOP)/(\d{1,3})/(\d{1,20})", re.ASCII)
 
@@ -76,6 +79,9 @@ class HostState:
         self._backup_scripts_ended_us: int | None = None
         self._has_master = False
         self._repair_due_us = 0
+        self._has_added_routing = False
+        self._watch_run: int | None = None
+        self._next_watch_us = 0
 
     def update(self, now_us: int, seen: Surroundings) -> None:
         """Change the state if necessary, and queue the commands that are due."""
@@ -106,8 +112,21 @@ class HostState:
             routes = tuple(route for route in self.parameters.routes if route not in parameters.routes)
             rules = tuple(rule for rule in self.parameters.rules if rule not in parameters.rules)
             self.queue.add(commands.remove_routing(routes, rules))
-            self._repair_due_us = now_us
+            self._repair_due_us, self._has_added_routing = now_us, False
         self.parameters = parameters
+
+    def begin_routing_watch(self, now_us: int, run: int) -> bool:
+        """Return True if a process with the number `run` must now begin to wait for a deleted route or rule."""
+        has_routing = self.state is State.MASTER and bool(self.parameters.routes or self.parameters.rules)
+        if not has_routing or self._watch_run is not None or now_us < self._next_watch_us:
+            return False
+        self._watch_run, self._next_watch_us = run, now_us + ROUTING_WATCH_INTERVAL_US_MIN
+        return True
+
+    def end_routing_watch(self, now_us: int, run: int) -> None:
+        """Have the routes and rules restored at once, if `run` is the process that has waited for a deletion."""
+        if run == self._watch_run:
+            self._watch_run, self._repair_due_us = None, now_us
 
     def stop(self, now_us: int) -> None:
         self._enter(now_us, State.STOP)
@@ -137,6 +156,7 @@ class HostState:
     def _enter(self, now_us: int, state: State) -> None:
         if state is State.MASTER:
             self._begin_term(now_us)
+            self._has_added_routing = False
             self._add_routing(now_us)
         elif self.state is State.MASTER:
             self._is_stepping_down = True
@@ -159,7 +179,8 @@ class HostState:
 
     def _add_routing(self, now_us: int) -> None:
         self._repair_due_us = now_us + ROUTING_REPAIR_INTERVAL_S * US_PER_S
-        self.queue.add(commands.add_routing(self.parameters))
+        self.queue.add(commands.add_routing(self.parameters, is_repair=self._has_added_routing))
+        self._has_added_routing = True
 
     def _observe_masters(self, now_us: int, priorities: list[int]) -> None:
         self._has_master = bool(priorities)

@@ -79,7 +79,8 @@ FAULT while web-ok fails, and its priority is higher by 20 while db-ok succeeds.
 <content type="string" default=""/>
 </parameter>
 <parameter name="routes" reloadable="1">
-<longdesc lang="en">Routes that only the MASTER has, as arguments of `ip route`, separated by semicolons.</longdesc>
+<longdesc lang="en">Routes that only the MASTER has, as arguments of `ip route prepend`, separated by semicolons. A deleted
+route or rule is restored.</longdesc>
 <shortdesc lang="en">Routes of the MASTER</shortdesc>
 <content type="string" default=""/>
 </parameter>

@@ -16,9 +16,10 @@ from typing import NamedTuple
 
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.local_resources import LocalResources
+from standfast.agents.notify.commands import wait_for_routing_deletion
 from standfast.agents.notify.host_state import HostState, PublishedState, Surroundings
 from standfast.agents.notify.parameters import CLAIM_ATTRIBUTE_SUFFIX, State, parse
-from standfast.agents.user_commands import describe_exit
+from standfast.agents.user_commands import ShellCall, describe_exit
 from standfast.base import exit_reasons
 from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.base.ids import US_PER_MS
@@ -84,7 +85,7 @@ class NotifyAgent:
                 effects += self._on_operation(now_us, run, request)
                 affected = [request.resource] if request.resource in self._hosts else []
             case AgentExited():
-                effects += self._on_exit(event)
+                effects += self._on_exit(now_us, event)
             case LocalResourceChanged(resource):
                 affected = [name for name in affected if self._hosts[name].parameters.resource == resource]
             case SetNodeAttribute(attribute, value):
@@ -138,10 +139,15 @@ class NotifyAgent:
             yield from (SetNodeAttribute(attribute, "") for attribute in published if attribute not in host.attributes(now_us))
         yield NativeOperationDone(run, Rc.OK)
 
-    def _on_exit(self, exited: AgentExited) -> Iterator[NotifyEffect]:
+    def _on_exit(self, now_us: int, exited: AgentExited) -> Iterator[NotifyEffect]:
         failure = "" if exited.rc == 0 else describe_exit(exited)
         for name, host in self._hosts.items():
+            host.end_routing_watch(now_us, exited.run.number)
             command = host.queue.on_exit(exited.run.number, failure)
+            if command is not None and command.is_repair and exited.stdout:
+                restored = "; ".join(exited.stdout.decode(errors="replace").splitlines())
+                what = "a route or rule of the MASTER had gone, and was restored"
+                yield LogReport(warning("notify.restored", what, restored, "ip monitor route rule shows it happen", name))
             if command is not None and command.is_script and failure:
                 yield LogReport(warning("notify.failed", f"`{command.text}` failed", failure, "try it by hand", name))
 
@@ -151,6 +157,8 @@ class NotifyAgent:
         stop = self._stops.get(name)
         host.update(now_us, self._surroundings(host))
         yield from self._start_next_command(now_us, name)
+        if host.begin_routing_watch(now_us, self._next_run):
+            yield self._run(wait_for_routing_deletion())
         while stop is not None and now_us >= stop.deadline_us and not host.queue.is_idle:
             host.queue.end_turn()  # A stop that timed out would block the node, so the remaining commands start together.
             yield from self._start_next_command(now_us, name)
@@ -173,11 +181,14 @@ class NotifyAgent:
         command = self._hosts[name].queue.start_next(now_us, self._next_run)
         if command is None:
             return
-        environment = (*self._environment, *command.call.environment)
-        yield RunAgent(RunId(RunOwner.NOTIFY, self._next_run), command.call.argv, environment)
-        self._next_run += 1
+        yield self._run(command.call)
         if command.is_script:
             yield LogReport(notice("notify.script", f"running `{command.text}`", where=name))
+
+    def _run(self, call: ShellCall) -> RunAgent:
+        run = RunId(RunOwner.NOTIFY, self._next_run)
+        self._next_run += 1
+        return RunAgent(run, call.argv, (*self._environment, *call.environment))
 
     def _timer(self) -> Iterator[SetTimer]:
         wakeups_us = [at_us for host in self._hosts.values() if (at_us := host.queue.wakeup_us) is not None]

@@ -18,6 +18,8 @@ DEFAULT_PRIORITY = 100
 OWNER_PRIORITY = 255
 """The priority of the host that owns the addresses (RFC 5798, section 5.2.4). No weight changes it, or reaches it."""
 ROUTES_AND_RULES_MAX = 100
+TRACK_WEIGHT_MAX = 999
+"""The largest weight in the parameter `track`, which has room for three digits."""
 
 GENERIC_SCRIPT = "notify"
 SPLIT_HEALED_SCRIPT = "notify_master_rx_lower_pri"

@@ -27,6 +27,7 @@ from standfast.base.operations import (
     RunAgent,
     RunNativeOperation,
 )
+from standfast.base.report import LogReport
 
 NOTIFY = Agent(AgentClass.OCF, "standfast", "notify")
 ADDRESS = Agent(AgentClass.OCF, "heartbeat", "IPaddr2")
@@ -42,6 +43,8 @@ class NotifyAgentRig:
         self.agent = NotifyAgent((), self.resources, lambda _name: self.peers)
         self.now_us = 1
         self.running: list[RunAgent] = []
+        self.watches: list[RunAgent] = []
+        self.logged: list[str] = []
         self.attributes: dict[str, str] = {}
         self.answers: list[NativeOperationDone] = []
         self.address("monitor", probe_rc)
@@ -50,7 +53,10 @@ class NotifyAgentRig:
     def step(self, event) -> None:
         for effect in self.agent.step(self.now_us, event):
             if isinstance(effect, RunAgent):
-                self.running.append(effect)
+                is_watch = "ip monitor" in dict(effect.environment)[COMMAND_VARIABLE]
+                (self.watches if is_watch else self.running).append(effect)
+            elif isinstance(effect, LogReport):
+                self.logged.append(effect.report.code)
             elif isinstance(effect, SetNodeAttribute):
                 self.attributes[effect.name] = effect.value
             elif isinstance(effect, NativeOperationDone):
@@ -118,7 +124,7 @@ def test_reload_removes_the_routes_and_the_claim_that_the_new_parameters_lack() 
     rig.reload(notify="", routes="10.9.0.0/24 dev eth0; 10.7.0.0/24 dev eth0")
     remove, add = rig.finish()
     assert remove == "ip -4 route del 10.8.0.0/24 dev eth0; true"
-    assert "route replace 10.7.0.0/24" in add
+    assert "route prepend 10.7.0.0/24" in add
     assert rig.attributes["state-claim"] == ""
 
 
@@ -223,7 +229,7 @@ def test_routes_and_rules_precede_the_scripts_and_are_restored_while_master() ->
     rig.finish()
     rig.address("start")
     add, script = rig.finish()
-    assert "ip -4 route replace 10.9.0.0/24 via 10.0.0.1" in add
+    assert "ip -4 route prepend 10.9.0.0/24 via 10.0.0.1" in add
     assert "ip -6 rule add from 2001:db8::/64 table 9 priority 5" in add
     assert script == "MASTER 100"
     rig.monitor(2)
@@ -231,6 +237,27 @@ def test_routes_and_rules_precede_the_scripts_and_are_restored_while_master() ->
     rig.address("stop")
     remove, script = rig.finish()
     assert ("route del" in remove, script) == (True, "BACKUP 100")
+
+
+def test_deleted_rule_is_restored_at_once_and_logged() -> None:
+    rig = NotifyAgentRig(notify="", rules="from 10.1.0.0/24 table 9 priority 5")
+    assert rig.watches == []
+    rig.address("start")
+    rig.step(AgentExited(rig.running.pop().run, 0, b"ip -4 rule add\n", b""))
+    assert rig.logged == [], "the first addition is no repair"
+    rig.now_us += 1_000_000
+    rig.step(AgentExited(rig.watches.pop().run, -15, b"", b""))
+    rig.step(AgentExited(rig.running.pop().run, 0, b"ip -4 rule add\n", b""))
+    assert (rig.logged, len(rig.watches)) == (["notify.restored"], 1)
+
+
+def test_routes_that_are_deleted_all_the_time_cause_one_repair_a_second() -> None:
+    rig = NotifyAgentRig(probe_rc=Rc.OK, routes="10.9.0.0/24 dev eth0")
+    rig.finish()
+    rig.step(AgentExited(rig.watches.pop().run, -15, b"", b""))
+    assert (len(rig.finish()), rig.watches) == (1, [])
+    rig.monitor(1)
+    assert len(rig.watches) == 1
 
 
 @pytest.mark.parametrize(
