@@ -13,11 +13,13 @@ import stat
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
+from functools import partial
+from itertools import islice
 from pathlib import Path
 
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.input_limits import read_all_within_limit
-from standfast.base.report import Refused, Report, Severity, error, warning
+from standfast.base.report import Refused, Report, Severity, error, notice, warning
 from standfast.base.text_input import decode_text_file
 from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
 from standfast.crm_language.keepalived import syntax
@@ -28,6 +30,8 @@ from standfast.crm_language.keepalived.settings import Host, read_host
 
 KEEPALIVED_CONF_BYTES_MAX = 1 << 20
 SCRIPT_BYTES_MAX = 1 << 16
+INCLUDE_PATTERNS_MAX = 1024
+"""The most patterns that the braces of one `include` line may stand for."""
 MAIL_AGENT = "/usr/sbin/standfast-alert-mail"
 SCRIPT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """The PATH that both keepalived's unit and Standfast's agents have."""
@@ -95,7 +99,7 @@ def _print_remainder(arguments: Sequence[str]) -> int:
         raise Refused(error("keepalived.usage", "--without-vrrp takes one file"), exit_code=EXIT_USAGE)
     name, path = _split_argument(arguments[0])
     reports: list[Report] = []
-    file = syntax.parse(_read_config_file(path), path, name or platform.node(), _included_files, reports)
+    file = syntax.parse(_read_config_file(path), path, name or platform.node(), partial(_included_files, reports), reports)
     if errors := [report for report in reports if report.severity is Severity.ERROR]:
         raise Refused(*errors)
     say(conf_without_vrrp(file))
@@ -122,7 +126,7 @@ def _read_host(argument: str, earlier_names: Sequence[str], machine: _ThisHost, 
         if earlier_names and os.path.isabs(pattern):
             what = f"include {pattern} is read on this host, not on {name}"
             reports.append(warning("keepalived.include", what, "", "if they differ, copy the files and edit the line", path))
-        return _included_files(pattern, including_file)
+        return _included_files(reports, pattern, including_file)
 
     file = syntax.parse(text, path, name, included_files, reports)
     default_user = DEFAULT_SCRIPT_USER if machine.has_user(DEFAULT_SCRIPT_USER) else ""
@@ -144,14 +148,40 @@ def _read_config_file(path: str) -> str:
         raise Refused(error("keepalived.file", f"{path} cannot be read", fault.strerror or str(fault))) from fault
 
 
-def _included_files(pattern: str, including_file: str) -> Iterator[tuple[str, str]]:
-    """Yield the path and text of each file that an `include` pattern matches.
+def _included_files(reports: list[Report], pattern: str, including_file: str) -> Iterator[tuple[str, str]]:
+    """Yield the path and text of each file that an `include` pattern matches, as syntax.IncludeReader describes.
 
-    A relative pattern is resolved against the directory of `including_file`.
+    A relative pattern is resolved against the directory of `including_file`. A folder that exists may be empty.
     """
-    for path in sorted(glob.glob(str(Path(including_file).parent / pattern))):
-        if os.path.isfile(path):
-            yield path, _read_config_file(path)
+    base = glob.escape(os.path.dirname(including_file))
+    patterns = list(islice(_expand_braces(pattern), INCLUDE_PATTERNS_MAX + 1))
+    if len(patterns) > INCLUDE_PATTERNS_MAX:
+        what = f"the braces of an include stand for more patterns than the limit of {INCLUDE_PATTERNS_MAX}"
+        raise Refused(error("keepalived.include", what, where=including_file))
+    for each in dict.fromkeys(patterns):
+        whole = os.path.join(base, each)
+        paths = sorted(filter(os.path.isfile, glob.glob(whole)))
+        if not paths and re.search(r"[*?[]", each) and glob.glob(os.path.join(base, re.sub(r"[^/]*[*?[].*", ".", each))):
+            reports.append(notice("keepalived.include", f"include {each} matches no file on this host", where=including_file))
+            yield whole, ""
+        for path in paths:
+            is_executable = os.stat(path).st_mode & (stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH)
+            if is_executable:
+                what, why = f"{path} is left out", "keepalived skips an included file that is executable"
+                reports.append(warning("keepalived.include", what, why, "if only this copy is: chmod -x", including_file))
+            yield path, "" if is_executable else _read_config_file(path)
+
+
+def _expand_braces(pattern: str) -> Iterator[str]:
+    """Yield the patterns that `a/{b,c}.conf` stands for, as glob(3) does with GLOB_BRACE."""
+    pending = [pattern]
+    while pending:
+        pattern = pending.pop()
+        if found := re.search(r"\{([^{}]*)\}", pattern):
+            choices = dict.fromkeys(found[1].split(","))
+            pending += (pattern[: found.start()] + choice + pattern[found.end() :] for choice in reversed(choices))
+        else:
+            yield pattern
 
 
 def _mail_agent_path() -> str:

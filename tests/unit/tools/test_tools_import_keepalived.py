@@ -117,3 +117,22 @@ def test_apply_replaces_the_earlier_import_unless_the_files_have_errors(
         conf.write_text(text)
         assert run(capsys, *options, f"lily={conf}", f"rose={conf}")[0] == exit_code
         assert re.findall(r"192\.0\.2\.\d+", cib.read_text()) == ["192.0.2.7" if exit_code else "192.0.2.100"]
+
+
+def test_include_may_match_nothing_in_a_folder_that_exists(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "conf").write_text(instance() + "include conf.d/*.conf\n")
+    assert run(capsys, tmp_path / "conf")[0] == 1, "a folder that is missing may not have been copied"
+    (tmp_path / "conf.d").mkdir()
+    code, out, _ = run(capsys, tmp_path / "conf")
+    assert (code, "include conf.d/*.conf matches no file" in out) == (0, True)
+    assert run(capsys, "--without-vrrp", tmp_path / "conf")[0] == 0
+
+
+def test_include_expands_braces_and_skips_executable_files(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for number, name in enumerate(("web", "db", "retired"), start=1):
+        (tmp_path / f"{name}.conf").write_text(instance(name=name, address=f"192.0.2.{number}"))
+    (tmp_path / "retired.conf").chmod(0o755)
+    (tmp_path / "conf").write_text("include {web,db,retired}.conf\n")
+    code, out, err = run(capsys, tmp_path / "conf")
+    assert (code, [line.split()[1] for line in out.splitlines() if line.startswith("primitive")]) == (0, ["web", "db"])
+    assert "keepalived skips an included file that is executable" in err

@@ -1,6 +1,6 @@
 """Translates keepalived.conf(5) into crm's language, for `standfast import`.
 
-    syntax.py         one host's text -> statements
+    syntax.py         one host's text -> statements (with repetitions.py)
     settings.py       statements -> what keepalived makes of them (with keywords.py, trackers.py and addresses.py)
     services.py       the settings of all hosts -> the sets of addresses that move together
     translation.py    services -> crm statements (with scores.py)

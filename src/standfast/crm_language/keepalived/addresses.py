@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from ipaddress import ip_interface
+from itertools import pairwise, takewhile
 from typing import NamedTuple
 
-from standfast.base.report import Refused, Report, error, warning
+from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.crm_language.keepalived.syntax import Statement
 
 FIRST_RULE_PRIORITY = 16_384
@@ -13,16 +15,30 @@ FIRST_RULE_PRIORITY = 16_384
 
 _OPTIONS_WITH_VALUE = ("dev", "label", "brd", "broadcast", "scope", "preferred_lft")
 _FLAGS = {"noprefixroute": ("noprefixroute", "true"), "-nodad": ("nodad", "true"), "nodad": ("nodad", "true")}
-_UNSUPPORTED_ROUTING_WORDS = frozenset(("or", "track_group", "use_vmac", "add", "append", "prepend"))
-_IPROUTE2_SPELLINGS = {"gw": "via", "default6": "::/0", "no_track": "", "no-track": ""}
+_UNSUPPORTED_ROUTING_WORDS = frozenset(("or", "track_group", "use_vmac", "add", "append"))
+_UNTRACKED_WORDS = frozenset(("no_track", "no-track"))
+_IPROUTE2_SPELLINGS = {
+    "gw": "via",
+    "default6": "::/0",
+    "sup_pl": "suppress_prefixlength",
+    "sup_group": "suppress_ifgroup",
+    "tunnel-id": "tun_id",
+    "prepend": "",
+    **dict.fromkeys(_UNTRACKED_WORDS, ""),
+}
+_FAMILY_OPTIONS = {"inet": "", "inet6": "-6"}
 
 
 class Address(NamedTuple):
-    """A virtual address. `parameters` are all its parameters for IPaddr2, including the IP and the interface."""
+    """A virtual address. `parameters` are all its parameters for IPaddr2, including the IP and the interface.
+
+    Unless the address has `no_track`, the loss of its interface is a FAULT.
+    """
 
     ip: str
     interface: str
     parameters: dict[str, str]
+    is_tracked: bool = True
 
 
 def read_addresses(instance: Statement, interface: str, reports: list[Report]) -> tuple[Address, ...]:
@@ -31,6 +47,7 @@ def read_addresses(instance: Statement, interface: str, reports: list[Report]) -
     for entry in (*instance.entries("virtual_ipaddress"), *instance.entries("virtual_ipaddress_excluded")):
         address = _read_address(entry, interface, reports)
         found.setdefault((address.ip, address.interface), address)
+        reports += _report_untracked(entry)
     return tuple(found.values())
 
 
@@ -49,6 +66,9 @@ def _read_address(entry: Statement, interface: str, reports: list[Report]) -> Ad
     for word in words:
         if word in _OPTIONS_WITH_VALUE:
             options[word] = next(words, "")
+            if not options[word]:
+                what = f"`{word}` lacks its value, so keepalived leaves {address.ip} out"
+                reports.append(error("keepalived.address", what, "", "add the value, or delete the line", entry.where))
         elif word in _FLAGS:
             flags.update((_FLAGS[word],))
         elif word != "no_track":
@@ -58,6 +78,10 @@ def _read_address(entry: Statement, interface: str, reports: list[Report]) -> Ad
         reports.append(warning("keepalived.different", f"{address.ip} gets the default scope here", "", "", entry.where))
 
     nic = options.get("dev", interface)
+    label = options.get("label", nic)
+    if address.version == 4 and nic and label != nic and not label.startswith(f"{nic}:"):
+        what = f"the label {label} becomes {nic}:{label.rpartition(':')[2]} here"
+        reports.append(warning("keepalived.different", what, where=entry.where))
     # Without an interface, IPaddr2 can find one for a bare address only if it may choose the prefix too.
     is_bare = address.network.prefixlen == address.max_prefixlen and not nic
     broadcast = options.get("brd", options.get("broadcast", ""))
@@ -66,10 +90,27 @@ def _read_address(entry: Statement, interface: str, reports: list[Report]) -> Ad
         "cidr_netmask": "" if is_bare else str(address.network.prefixlen),
         "nic": nic,
         "iflabel": options.get("label", "").rpartition(":")[2] if options.get("label") != nic else "",
-        "broadcast": "" if broadcast in ("+", "-") else broadcast,
+        "broadcast": "" if broadcast == "+" or address.version == 6 else broadcast,
         "preferred_lft": options.get("preferred_lft", ""),
     }
-    return Address(str(address.ip), nic, {name: value for name, value in parameters.items() if value} | flags)
+    given = {name: value for name, value in parameters.items() if value} | flags
+    return Address(str(address.ip), nic, given, is_tracked="no_track" not in entry.words)
+
+
+def _report_untracked(entry: Statement) -> Iterator[Report]:
+    if not _UNTRACKED_WORDS.isdisjoint(entry.words):
+        what = "an address, route or rule with no_track is restored here if it is deleted"
+        yield notice("keepalived.untracked", what, "an address also moves to a host with a better link", "", entry.where)
+
+
+def routing_interfaces(instance: Statement) -> tuple[str, ...]:
+    """Return the interfaces that keepalived tracks because a virtual route or rule names them outside a nexthop."""
+    names: list[str] = []
+    for entry in instance.entries("virtual_routes", "virtual_rules"):
+        if _UNTRACKED_WORDS.isdisjoint(entry.words):
+            words = takewhile(lambda word: word != "nexthop", entry.words)
+            names += (name for word, name in pairwise(words) if word in ("dev", "oif", "iif"))
+    return tuple(dict.fromkeys(names))
 
 
 def read_routes(instance: Statement, reports: list[Report]) -> tuple[str, ...]:
@@ -93,6 +134,8 @@ def _iproute2_arguments(entry: Statement, reports: list[Report]) -> str:
         if word in _UNSUPPORTED_ROUTING_WORDS or ";" in word:
             reports.append(error("keepalived.unsupported", f"`{word}` is not supported in a route or rule", "", "", entry.where))
             return ""
+    reports += _report_untracked(entry)
     words = [_IPROUTE2_SPELLINGS.get(word, word) for word in entry.words]
-    words[0] = {"inet": "", "inet6": "-6"}.get(words[0], words[0])
+    # After `via`, the family is that of the gateway, and iproute2 knows it too.
+    words = [word if before == "via" else _FAMILY_OPTIONS.get(word, word) for before, word in pairwise(("", *words))]
     return " ".join(filter(None, words))

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from standfast.agents.notify.commands import removal_lines
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
 from standfast.crm_language.keepalived.markers import marked
-from standfast.crm_language.keepalived.remainder import SOURCE_BESIDE_REMAINDER, conf_without_vrrp, has_load_balancer
+from standfast.crm_language.keepalived.remainder import SOURCE_BESIDE_REMAINDER, conf_without_vrrp, has_load_balancer, sync_daemon
 from standfast.crm_language.keepalived.script_review import ThisHost, follow_keepalived, review_scripts
 from standfast.crm_language.keepalived.services import find_services
 from standfast.crm_language.keepalived.settings import Host
@@ -36,6 +36,7 @@ def plan_migration(hosts: Sequence[Host], machine: ThisHost, mail_agent: str, re
     reports += review_scripts(hosts, following or services, machine)
     reports += _report_hosts(hosts)
     reports += _report_differences_on_purpose(hosts)
+    reports += _report_sync_daemons(hosts, keeps_keepalived=keeps_keepalived)
     reports[:] = _without_repeats(reports)
 
     errors = [report for report in reports if report.severity is Severity.ERROR]
@@ -132,6 +133,16 @@ def _report_differences_on_purpose(hosts: Sequence[Host]) -> Iterator[Report]:
         yield notice("keepalived.scripts", what, "the last script to run must be that of the holder")
     if any(has_load_balancer(host.file) for host in hosts):
         yield notice("keepalived.lvs", "virtual_server stays with keepalived", "a host without keepalived holds no address")
+
+
+def _report_sync_daemons(hosts: Sequence[Host], *, keeps_keepalived: bool) -> Iterator[Report]:
+    for daemon in filter(None, (sync_daemon(host.file) for host in hosts)):
+        if keeps_keepalived:
+            yield notice("keepalived.lvs", f"keepalived keeps `{daemon.text}`", "it then sends and receives on every host")
+        else:
+            why = "if another program sets up the load balancer, each failover would break its connections"
+            remedy = "start it at boot with ipvsadm --start-daemon, as master and as backup"
+            yield warning("keepalived.lvs", "lvs_sync_daemon ends with keepalived", why, remedy, daemon.where)
 
 
 def _without_repeats(reports: Sequence[Report]) -> list[Report]:

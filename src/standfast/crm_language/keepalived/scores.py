@@ -24,6 +24,8 @@ LIMITED_WEIGHTS_MAX = 6
 
 Each combination of check results that leaves this range needs its own rule, so the number of rules grows exponentially.
 """
+SUMMED_WEIGHTS_MAX = 480
+"""The largest sum of weights that may stand in separate rules. With a priority and a claim, more could reach INFINITY."""
 
 
 class Candidate(NamedTuple):
@@ -84,14 +86,16 @@ class Rule(NamedTuple):
 
 def rules_for_checks(candidate: Candidate) -> Iterator[Rule]:
     """Yield the rules that add a host's weights to the score of its priority, and that ban the host during a FAULT."""
-    for track in candidate.tracks:
-        yield Rule(str(track.weight * SCORE_PER_PRIORITY) if track.weight else "-inf", ((track.attribute, track.value),))
     weights = candidate.weights
+    is_summed = max(candidate.highest_sum, -candidate.lowest_sum) <= SUMMED_WEIGHTS_MAX or len(weights) > LIMITED_WEIGHTS_MAX
+    for track in candidate.tracks:
+        if is_summed or not track.weight:
+            yield Rule(str(track.weight * SCORE_PER_PRIORITY) if track.weight else "-inf", ((track.attribute, track.value),))
     if not candidate.can_leave_range or len(weights) > LIMITED_WEIGHTS_MAX:
         return
     # keepalived keeps the sum between 1 and 254. That makes ties, and a negative score would even be a ban.
     for values in product("01", repeat=len(weights)):
         total = sum(track.weight for track, value in zip(weights, values, strict=True) if value == track.value)
-        if correction := limit_priority(candidate.priority, total) - candidate.priority - total:
+        if correction := limit_priority(candidate.priority, total) - candidate.priority - (total if is_summed else 0):
             results = tuple((track.attribute, value) for track, value in zip(weights, values, strict=True))
             yield Rule(str(correction * SCORE_PER_PRIORITY), results)

@@ -173,7 +173,10 @@ def _fault_interfaces(instance: Instance) -> Iterator[str]:
     """Yield the interfaces whose loss is a FAULT without being listed in `track_interface`."""
     if instance.tracks_interface:
         yield instance.interface
-    yield from (address.interface for address in instance.addresses if address.interface not in ("", instance.interface))
+    yield from (
+        each.interface for each in instance.addresses if each.is_tracked and each.interface not in ("", instance.interface)
+    )
+    yield from instance.routing_interfaces
 
 
 def _effective_tracks(instance: Instance, group: SyncGroup | None, reports: list[Report]) -> Iterator[Tracked]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from standfast.agents.notify.parameters import DEFAULT_PRIORITY, OWNER_PRIORITY, SCRIPT_NAMES
@@ -12,6 +12,9 @@ from standfast.crm_language.keepalived import addresses, keywords, values
 from standfast.crm_language.keepalived.addresses import Address
 from standfast.crm_language.keepalived.syntax import Statement
 from standfast.crm_language.keepalived.trackers import Tracked, Trackers, report_shell_code
+
+PREEMPT_DELAY_S_MAX = 1000
+"""keepalived does not shorten a longer `preempt_delay`, but ignores it."""
 
 
 class NotifyScript(NamedTuple):
@@ -40,6 +43,7 @@ class Instance:
     addresses: tuple[Address, ...]
     routes: tuple[str, ...]
     rules: tuple[str, ...]
+    routing_interfaces: tuple[str, ...]
     tracked: tuple[Tracked, ...]
     scripts: tuple[NotifyScript, ...]
     source_ip: str
@@ -56,6 +60,7 @@ class SyncGroup:
     """A vrrp_sync_group. Unless `keeps_weights` is set, keepalived overrules the weights in its members."""
 
     name: str
+    where: str
     members: tuple[str, ...]
     keeps_weights: bool
     tracked: tuple[Tracked, ...]
@@ -92,6 +97,7 @@ def read_host(name: str, file: Statement, default_user: str, reports: list[Repor
     for block in file.block or ():  # The order matters: keepalived resolves names and users as it reads.
         reader.read(block)
     reports += reader.trackers.report_untracked()
+    reports += _report_group_members(reader.groups, reader.instances)
     is_secure = global_defs.last("enable_script_security") is not None
     return Host(name, is_named, file, tuple(reader.instances), tuple(reader.groups), _read_mail(file, global_defs), is_secure)
 
@@ -111,22 +117,44 @@ class _BlockReader:
         if block.keyword == "vrrp_instance":
             self.instances.append(self._read_instance(block))
         elif block.keyword == "vrrp_sync_group":
-            members = tuple(name for entry in block.entries("group") for name in entry.words)
-            keeps_weights = bool(block.children_named("sync_group_tracking_weight", "global_tracking"))
-            tracked = self.trackers.tracked_by(block)
-            self.groups.append(SyncGroup(block.value, members, keeps_weights, tracked, tuple(self._read_scripts(block))))
+            self._read_group(block)
         elif block.keyword == "global_defs" and (line := block.last("script_user")):
-            user = values.user(line.words[1:])
+            user = values.user(line.words[1:], line.where, self._reports)
             if not user:
                 raise Refused(error("keepalived.value", f"`{line.text}` names no user", "", "", line.where))
             self._user = user
         else:
             self.trackers.define(block, self._user)
 
+    def _read_group(self, block: Statement) -> None:
+        if any(earlier.name == block.value for earlier in self.groups):
+            self._warn_of_repetition(block)
+            return
+        lists = [each for each in block.children_named("group") if each.block]
+        for each in lists[1:]:
+            self._warn_of_repetition(each)
+        members = tuple(name for each in lists[:1] for entry in each.block or () for name in entry.words)
+        keeps_weights = bool(block.children_named("sync_group_tracking_weight", "global_tracking"))
+        tracked, scripts = self.trackers.tracked_by(block), tuple(self._read_scripts(block))
+        self.groups.append(SyncGroup(block.value, block.where, members, keeps_weights, tracked, scripts))
+
+    def _warn_of_repetition(self, block: Statement) -> None:
+        what = f"{block.text} is defined twice, and the first counts"
+        self._reports.append(warning("keepalived.twice", what, where=block.where))
+
+    def _begins_as_master(self, block: Statement) -> bool:
+        """Return True for `state MASTER`, which a later `state BACKUP` does not undo."""
+        is_master = False
+        for line in block.children_named("state"):
+            if line.value not in ("MASTER", "BACKUP"):
+                self._reports.append(warning("keepalived.value", f"`{line.text}` counts as BACKUP", where=line.where))
+            is_master = line.value == "MASTER" or (is_master and line.value == "BACKUP")
+        return is_master
+
     def _read_instance(self, block: Statement) -> Instance:
         if any(earlier.name == block.value for earlier in self.instances):
             raise Refused(error("keepalived.syntax", f"there is already an instance {block.value}", "", "", block.where))
-        begins_as_master = block.value_of("state") == "MASTER"
+        begins_as_master = self._begins_as_master(block)
         default = OWNER_PRIORITY if begins_as_master and block.last("priority") is None else DEFAULT_PRIORITY
         priority = values.integer(block.last("priority"), 1, OWNER_PRIORITY, default, self._reports)
         is_strict = values.switch(block.last("strict_mode"), default=values.switch(self._global_defs.last("vrrp_strict")))
@@ -137,6 +165,9 @@ class _BlockReader:
         is_nopreempt, delay_ms = self._read_preemption(block, always_preempts=always_preempts, is_strict=is_strict)
 
         interface = block.value_of("interface")
+        if block.last("dont_track_primary") is not None:
+            what = f"in spite of dont_track_primary, {block.value} moves if only another host has a carrier for its addresses"
+            self._reports.append(notice("keepalived.different", what, where=block.where))
         return Instance(
             name=block.value,
             where=block.where,
@@ -146,12 +177,13 @@ class _BlockReader:
             priority=priority,
             is_nopreempt=is_nopreempt,
             preempt_delay_ms=delay_ms,
-            advert_interval_ms=values.milliseconds(block.last("advert_int"), self._reports),
+            advert_interval_ms=values.milliseconds(block.last("advert_int"), self._reports) or 0,
             addresses=addresses.read_addresses(
                 block, interface or self._global_defs.value_of("default_interface"), self._reports
             ),
             routes=addresses.read_routes(block, self._reports),
             rules=addresses.read_rules(block, sum(len(earlier.rules) for earlier in self.instances), self._reports),
+            routing_interfaces=addresses.routing_interfaces(block),
             tracked=self.trackers.tracked_by(block),
             scripts=tuple(self._read_scripts(block)),
             source_ip=block.value_of("unicast_src_ip").partition("/")[0],
@@ -161,7 +193,7 @@ class _BlockReader:
     def _read_preemption(self, block: Statement, *, always_preempts: bool, is_strict: bool) -> tuple[bool, int]:
         """Return whether `nopreempt` is in effect, and the effective `preempt_delay` in milliseconds."""
         is_nopreempt = [line.keyword for line in block.children_named("preempt", "nopreempt")][-1:] == ["nopreempt"]
-        delay_ms = values.milliseconds(block.last("preempt_delay"), self._reports)
+        delay_ms = values.milliseconds(block.last("preempt_delay"), self._reports, high_s=PREEMPT_DELAY_S_MAX) or 0
         if always_preempts and (is_nopreempt or delay_ms):
             what = f"{block.value} preempts at once, as it does under keepalived"
             why = "nopreempt and preempt_delay need `state BACKUP` and a priority below 255"
@@ -178,7 +210,7 @@ class _BlockReader:
                 )
             if line is None or not line.value.strip():
                 continue
-            user = values.user(line.words[2:]) if line.words[2:] else self._user
+            user = values.user(line.words[2:], line.where, self._reports) if line.words[2:] else self._user
             if user is None:
                 why = f"it takes `{line.words[2]}` for a user"
                 what = f"{keyword} is left out, because keepalived does not run it either"
@@ -186,6 +218,19 @@ class _BlockReader:
                 continue
             self._reports += report_shell_code(line)
             yield NotifyScript(keyword, values.shell_command(line), user, line.where)
+
+
+def _report_group_members(groups: Sequence[SyncGroup], instances: Sequence[Instance]) -> Iterator[Report]:
+    """Yield a warning for each member that keepalived leaves out of a sync group, and for a group that has none."""
+    free = {instance.name for instance in instances}
+    for group in groups:
+        if free.isdisjoint(group.members):
+            yield warning("keepalived.group", f"{group.name} is left out", "it has no member", "", group.where)
+        for member in dict.fromkeys(group.members):
+            if member not in free:
+                why = "there is no such instance, or it belongs to an earlier group"
+                yield warning("keepalived.group", f"{member} is not a member of {group.name}", why, "", group.where)
+            free.discard(member)
 
 
 def _read_mail(file: Statement, global_defs: Statement) -> Mail | None:

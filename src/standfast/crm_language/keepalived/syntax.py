@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator
 
@@ -9,7 +10,9 @@ from standfast.agents.notify.parameters import SCRIPT_NAMES
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.crm_language.keepalived.commands import split_words
+from standfast.crm_language.keepalived.repetitions import REPETITION_PATTERN, variables_of_rounds
 
+KEEPALIVED_FOLDER = "/etc/keepalived"
 NESTING_DEPTH_MAX = 16
 EXPANDED_LINES_MAX = 100_000
 """The maximum number of lines in a keepalived.conf, counted after its includes and variables are expanded.
@@ -20,10 +23,12 @@ LINE_CHARS_MAX = 64 * 1024
 """The longest line, before and after its variables are expanded. keepalived itself cuts lines at 1,024 characters."""
 EXPANDED_CHARS_MAX = 4 * 1024 * 1024
 """The most characters that all input files may have in total, counting the expansions of their variables."""
+_BEFORE_COMMENT_PATTERN = re.compile(r'(?:[^#!"\\]+|\\.?|"(?:[^"\\]+|\\.?)*+"?)*+')
+"""Matches a line up to its comment, which may begin within a word. Only double quotes and a backslash protect # and !."""
 _TOKEN_PATTERN = re.compile(
-    r"""\s*(?:(?P<comment>[#!].*)|(?P<brace>[{}])|"(?P<double>[^"]*)"|'(?P<single>[^']*)'|(?P<plain>(?:[^\s{}$]+|\$\{\w+\}|\$)+))"""
+    r"""\s*(?:(?P<brace>[{}])|"(?P<double>[^"]*)"|'(?P<single>[^']*)'|(?P<plain>(?:[^\s{}$]+|\$\{\w+\}|\$)+))"""
 )
-_COMMAND_TOKEN_PATTERN = re.compile(r"""\s*(?![#!])((?:\\.|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\$\{\w+\}|[^\s{}])+)""")
+_COMMAND_TOKEN_PATTERN = re.compile(r"""\s*((?:\\.|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\$\{\w+\}|[^\s{}])+)""")
 """Matches the command after a keyword such as `script` or `notify`.
 
 Commands need their own pattern, because keepalived allows escapes and inner quotes nowhere else.
@@ -36,11 +41,13 @@ _INCLUDE_LINE_PATTERN = re.compile(r"\s*include[rmwba]?\s+(\S+)")
 _HOST_CONDITION_PATTERN = re.compile(r"\s*@(\^?)(\S+)(.*)")
 _VARIABLE_DEFINITION_PATTERN = re.compile(r"\s*\$([A-Za-z_]\w*)=(.*)", re.DOTALL)
 _VARIABLE_REFERENCE_PATTERN = re.compile(r"\$\{(\w+)\}|\$(\w+)(?=\s|$)")
+_UNKNOWABLE_VARIABLE_PATTERN = re.compile(r"\$\{(_RANDOM|_ENV)\b[^}]*\}")
 
 IncludeReader = Callable[[str, str], Iterable[tuple[str, str]]]
 """The type of the callback that reads the files named by an `include` line.
 
-It takes the line's glob pattern and the path of the including file. It returns (path, text) for each matching file.
+It takes the line's glob pattern and the path of the including file. It returns (path, text) for each file to read. If
+it returns nothing, the files count as missing, so it returns an empty text for a pattern that rightly matches nothing.
 """
 
 
@@ -86,7 +93,7 @@ def parse(text: str, path: str, host: str, include: IncludeReader, reports: list
 
     A line with the prefix `@NAME` applies only to the host of that name, so `host` decides which such lines count.
     """
-    preprocessor = _Preprocessor(host, include, reports)
+    preprocessor = _Preprocessor(host, path, include, reports)
     statements = _parse_statements(preprocessor.expand_file(text, path))
     preprocessor.report_unmatched_host()
     return Statement(path, ("",), "", statements)
@@ -95,11 +102,12 @@ def parse(text: str, path: str, host: str, include: IncludeReader, reports: list
 class _Preprocessor:
     """keepalived's preprocessor: expands includes and variables, and drops the lines meant for other hosts."""
 
-    def __init__(self, host: str, include: IncludeReader, reports: list[Report]) -> None:
+    def __init__(self, host: str, main_path: str, include: IncludeReader, reports: list[Report]) -> None:
         self._host = host.partition(".")[0]
         self._include = include
         self._reports = reports
-        self._names: dict[str, str] = {"_INSTANCE": self._host}
+        self._names: dict[str, str] = {"_INSTANCE": self._host, "_HASH": "\\#", "_BANG": "\\!"}
+        self._main_folder = posixpath.dirname(main_path)
         self._count = 0
         self._chars = 0
         self._conditions: dict[str, str] = {}
@@ -123,15 +131,24 @@ class _Preprocessor:
             if commented := _COMMENTED_NOTIFY_PATTERN.match(line):
                 what = f"a line for {commented[1]} is commented out, and so is left out"
                 self._reports.append(notice(COMMENTED_NOTIFY_CODE, what, where=where))
+            self._names["_PWD"] = self._folder_on_host(path)
+            line = _without_comment(line)  # noqa: PLW2901
             while "$" in line and "=" in line and line.endswith("\\"):  # a multi-line variable definition
-                following = next(lines, None)
-                line = line[:-1].rstrip() + "\n" + (following[1] if following is not None else "")  # noqa: PLW2901
+                line = line[:-1].rstrip() + "\n" + _without_comment(next(lines, (0, ""))[1])  # noqa: PLW2901
                 _refuse_overlong_line(len(line), where)
             for expanded in self._expand_line(line, where):
                 if included := _INCLUDE_LINE_PATTERN.match(expanded):
                     yield from self._expand_include(included[1].strip('"'), path, where, depth)
                 else:
                     yield where, expanded
+
+    def _folder_on_host(self, path: str) -> str:
+        """Return the folder in which keepalived finds the file. The import often reads a copy, which lies elsewhere."""
+        folder, main = posixpath.dirname(path), self._main_folder
+        is_original = posixpath.isabs(main) and posixpath.basename(main) == posixpath.basename(KEEPALIVED_FOLDER)
+        if is_original or not f"{folder}/".startswith(f"{main}/" if main else ""):
+            return folder
+        return posixpath.normpath(posixpath.join(KEEPALIVED_FOLDER, folder.removeprefix(main).lstrip("/") if main else folder))
 
     def _expand_include(self, pattern: str, path: str, where: str, depth: int) -> Iterator[tuple[str, str]]:
         is_missing = True
@@ -152,6 +169,9 @@ class _Preprocessor:
             if (condition[2] == self._host) is not bool(condition[1]):
                 yield from self._expand_line(condition[3], where, depth + 1)
             return
+        if repetition := REPETITION_PATTERN.match(line):
+            yield from self._expand_repetition(repetition, where, depth)
+            return
         if "$" not in line:
             yield line
             return
@@ -159,18 +179,34 @@ class _Preprocessor:
         if definition is not None:
             self._names[definition[1]] = definition[2].strip()
             return
-        growth = sum(
-            len(self._names.get(found[1] or found[2], found[0])) - len(found[0])
-            for found in _VARIABLE_REFERENCE_PATTERN.finditer(line)
-        )
-        _refuse_overlong_line(len(line) + growth, where)
-        meant = _VARIABLE_REFERENCE_PATTERN.sub(lambda found: self._names.get(found[1] or found[2], found[0]), line)
+        meant = self._substitute(line, where)
         if meant == line:
             yield line
             return
         for part in meant.split("\n"):
             self._count_line_against_limits(len(part), where)
             yield from self._expand_line(part, where, depth + 1)
+
+    def _substitute(self, text: str, where: str) -> str:
+        """Return the text with each variable replaced once. An undefined variable stays as it is."""
+        if unknowable := _UNKNOWABLE_VARIABLE_PATTERN.search(text):
+            what = f"the import cannot know the value of {unknowable[0]}"
+            raise Refused(error("keepalived.names", what, "", "write the value in its place", where))
+        references = [(found[1] or found[2], found[0]) for found in _VARIABLE_REFERENCE_PATTERN.finditer(text)]
+        _refuse_overlong_line(len(text) + sum(len(self._names.get(name, old)) - len(old) for name, old in references), where)
+        if any(name == "_PWD" for name, _ in references):
+            self._reports.append(notice("keepalived.names", f"${{_PWD}} is taken to be {self._names['_PWD']}", where=where))
+        return _VARIABLE_REFERENCE_PATTERN.sub(lambda found: self._names.get(found[1] or found[2], found[0]), text)
+
+    def _expand_repetition(self, repetition: re.Match[str], where: str, depth: int) -> Iterator[str]:
+        try:
+            rounds = variables_of_rounds(repetition["kind"], self._substitute(repetition["arguments"], where))
+        except ValueError as bad:
+            raise Refused(error("keepalived.syntax", f"this ~{repetition['kind']} is invalid", str(bad), "", where)) from bad
+        for variables in rounds:
+            self._names |= variables
+            self._count_line_against_limits(len(repetition["rest"]), where)
+            yield from self._expand_line(repetition["rest"], where, depth + 1)
 
     def _count_line_against_limits(self, chars: int, position: str) -> None:
         """Count one input line towards the limits on the size of the input. Raise Refused if a limit is exceeded."""
@@ -185,6 +221,12 @@ class _Preprocessor:
 
 
 _RECURSIVE_VARIABLE_HINT = "look for a variable that names itself"
+
+
+def _without_comment(line: str) -> str:
+    found = _BEFORE_COMMENT_PATTERN.match(line)
+    assert found is not None
+    return found[0].rstrip()
 
 
 def _refuse_overlong_line(chars: int, position: str) -> None:
@@ -223,14 +265,15 @@ def _split_at_braces(line: str, where: str) -> Iterator[tuple[Statement | None, 
     """Yield each statement of a line with the brace that follows it, or with "" at the end of the line."""
     words: list[str] = []
     start = at = 0
-    while (match := _TOKEN_PATTERN.match(line, at)) and match["comment"] is None:
+    while match := _TOKEN_PATTERN.match(line, at):
         if match["brace"]:
             yield Statement(where, tuple(words), line[start:at].strip()) if words else None, match["brace"]
             words = []
             start = at = match.end()
             continue
         at = match.end()
-        words.append(next(part for part in (match["double"], match["single"], match["plain"]) if part is not None))
+        word = next(part for part in (match["double"], match["single"], match["plain"]) if part is not None)
+        words.append(word.replace("\\#", "#").replace("\\!", "!"))
         if len(words) == 1 and words[0] in COMMAND_KEYWORDS and (command := _COMMAND_TOKEN_PATTERN.match(line, at)):
             at = command.end()
             words += split_words(command[1])

@@ -9,12 +9,16 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from standfast.agents.check.health_checks import FALL_OR_RISE_COUNT_MAX
+from standfast.agents.notify.parameters import TRACK_WEIGHT_MAX
 from standfast.base.report import Report, error, notice, warning
 from standfast.crm_language.keepalived import values
 from standfast.crm_language.keepalived.commands import looks_like_shell_code
 from standfast.crm_language.keepalived.syntax import Statement
 
 WEIGHT_MAX = 254
+"""The limit of a weight, except in a vrrp_script. There keepalived only complains about a larger one, and applies it."""
+SCRIPT_GRACE_MS = 2000
+"""How long keepalived waits for a script after the SIGTERM at its timeout. The exit code still counts."""
 PROCESS_NAME_CHARS_MAX = 15
 """The kernel cuts a process's name to this length (proc(5), /proc/pid/comm)."""
 OWN_COMMAND_TIMEOUT_MS = 10_000
@@ -49,6 +53,7 @@ class Check(NamedTuple):
     fall: int = 1
     rise: int = 1
     init_fail: bool = False
+    grace_ms: int = 0
 
 
 class Tracked(NamedTuple):
@@ -100,10 +105,36 @@ class Trackers:
             what = f"{block.text} is ignored, as keepalived ignores it"
             self._reports.append(warning("keepalived.check", what, "it has nothing to check, or no valid user", "", block.where))
             return
-        line = block.last("weight")
-        weight = values.integer(line, -WEIGHT_MAX, WEIGHT_MAX, int(kind == "track_file"), self._reports)
-        is_reverse = line is not None and "reverse" in line.words
-        self._defined.setdefault((kind, block.value), Tracked(kind, check, block.where, weight, is_reverse))
+        if (kind, block.value) in self._defined:
+            self._reports.append(
+                warning("keepalived.twice", f"{block.text} is defined twice, and the first counts", where=block.where)
+            )
+            return
+        self._defined[kind, block.value] = Tracked(kind, check, block.where, *self._read_weight(kind, block))
+
+    def _read_weight(self, kind: str, block: Statement) -> tuple[int, bool]:
+        """Return the default weight of a definition, and whether it is reversed. Only a script's weight can be set again."""
+        weight = default = int(kind == "track_file")
+        is_reverse = False
+        for line in block.children_named("weight"):
+            if kind == "track_script":
+                weight = values.leading_integer(line, TRACK_WEIGHT_MAX, self._reports)
+            elif weight == default:
+                weight = values.integer(line, -WEIGHT_MAX, WEIGHT_MAX, default, self._reports)
+            else:
+                self._reports.append(notice("keepalived.twice", "weight is given twice, and the first counts", where=line.where))
+                continue
+            is_reverse = self._read_direction(line, line.words[2:], is_reverse=is_reverse)
+        return weight, is_reverse
+
+    def _read_direction(self, line: Statement, words: tuple[str, ...], *, is_reverse: bool) -> bool:
+        """Return whether a weight is reversed, given the `words` after its number and its direction so far."""
+        if words in (("reverse",), ("noreverse",)):
+            return words[0] == "reverse"
+        if words:
+            what = f"the end of `{line.text}` is ignored"
+            self._reports.append(warning("keepalived.value", what, "only `reverse` may follow a weight", "", line.where))
+        return is_reverse or words[:1] == ("reverse",)
 
     def tracked_by(self, block: Statement) -> tuple[Tracked, ...]:
         """Return what a vrrp_instance or vrrp_sync_group tracks. Of duplicates, the first counts."""
@@ -136,12 +167,14 @@ class Trackers:
         weight = values.integer(
             Statement(entry.where, options, entry.text), -WEIGHT_MAX, WEIGHT_MAX, tracked.weight, self._reports
         )
-        is_reverse = "reverse" in options or (tracked.is_reverse and "noreverse" not in options)
+        if abs(weight) == WEIGHT_MAX and kind in ("track_script", "track_interface"):
+            weight -= weight // WEIGHT_MAX  # keepalived lowers this weight to 253.
+        is_reverse = self._read_direction(entry, options[2:], is_reverse=tracked.is_reverse)
         return tracked._replace(weight=weight, is_reverse=is_reverse)
 
     def _script_check(self, block: Statement, default_user: str) -> Check | None:
         script, own_user = block.last("script"), block.last("user")
-        user = default_user if own_user is None else values.user(own_user.words[1:])
+        user = default_user if own_user is None else values.user(own_user.words[1:], own_user.where, self._reports)
         if script is None or not script.value.strip() or user is None:
             return None
         if further := " ".join(script.words[2:]):
@@ -158,9 +191,18 @@ class Trackers:
             self._reports += report_shell_code(script)
 
         interval_ms = values.milliseconds(block.last("interval"), self._reports) or 1000
-        timeout_ms = values.milliseconds(block.last("timeout"), self._reports) or interval_ms
-        fall, rise = (values.integer(block.last(word), 1, FALL_OR_RISE_COUNT_MAX, 1, self._reports) for word in ("fall", "rise"))
-        return Check(block.value, command, user, interval_ms, timeout_ms, fall, rise, block.last("init_fail") is not None)
+        timeout_ms = values.milliseconds(block.last("timeout"), self._reports)
+        timeout_ms = interval_ms if timeout_ms is None else timeout_ms or 1000
+        fall, rise = (self._read_count(block.last(word)) for word in ("fall", "rise"))
+        init_fail = block.last("init_fail") is not None
+        return Check(block.value, command, user, interval_ms, timeout_ms, fall, rise, init_fail, 0 if port else SCRIPT_GRACE_MS)
+
+    def _read_count(self, line: Statement | None) -> int:
+        count = values.integer(line, 1, 999_999_999, 1, self._reports)
+        if line is not None and count > FALL_OR_RISE_COUNT_MAX:
+            what = f"`{line.text}` counts as {FALL_OR_RISE_COUNT_MAX}, which is the limit here"
+            self._reports.append(warning("keepalived.different", what, where=line.where))
+        return min(count, FALL_OR_RISE_COUNT_MAX)
 
     def _process_check(self, block: Statement) -> Check | None:
         process = block.last("process")
@@ -168,6 +210,10 @@ class Trackers:
             return None
         program, *arguments = (re.sub(r"[][\\.^$*+?(){}|]", r"\\\g<0>", word) for word in process.words[1:])
         matching = block.last("param_match")
+        if matching is not None and matching.value not in ("", "initial", "partial"):
+            what = f"`{matching.text}` is ignored"
+            self._reports.append(warning("keepalived.value", what, "it is neither initial nor partial", "", matching.where))
+            matching = None
         if arguments or matching is not None:
             end = {"initial": "", "partial": "( |$)"}.get(block.value_of("param_match"), "$")
             selection = f"-f {shlex.quote('^' + ' '.join((program, *arguments)) + end)}"
@@ -188,14 +234,14 @@ class Trackers:
 
     def _polls(self, block: Statement, keyword: str) -> int:
         """Return how many results in a row, one a second, span the delay of a tracked process."""
-        delay_ms = values.milliseconds(block.last(keyword) or block.last("delay"), self._reports)
+        delay_ms = values.milliseconds(block.last(keyword) or block.last("delay"), self._reports) or 0
         return min(1 + math.ceil(delay_ms / 1000), FALL_OR_RISE_COUNT_MAX)
 
 
 def _file_check(block: Statement) -> Check | None:
     """Return the check that fails while the file begins with a number other than 0."""
     path = block.value_of("file")
-    return Check(block.value, f"! grep -qsE '^ *[-+]?0*[1-9]' {shlex.quote(path)}") if path else None
+    return Check(block.value, f"! grep -qsE '^\\s*[-+]?(0*[1-9]|0[xX]0*[1-9a-fA-F])' {shlex.quote(path)}") if path else None
 
 
 def report_shell_code(statement: Statement) -> Iterator[Report]:

@@ -58,7 +58,8 @@ class Translation:
                     variants.setdefault((each.kind, each.check.name, each.check.interval_ms), {})[host] = each.check
         for (_, name, interval_ms), checks in variants.items():
             check_id = self._out.reserve_id(name)
-            timeout = f"timeout={OPERATION_TIMEOUT_S + math.ceil(max(each.timeout_ms for each in checks.values()) / 1000)}s"
+            longest_ms = max(each.timeout_ms for each in checks.values())
+            timeout = f"timeout={OPERATION_TIMEOUT_S + math.ceil(longest_ms / 1000)}s"
             operations = f"op start {timeout} op monitor interval={duration(interval_ms)} {timeout}"
             parameters = {host: _check_parameters(check) for host, check in checks.items()}
             self._out.primitive(check_id, ":".join(HEALTH_CHECK_AGENT), parameters, operations)
@@ -131,6 +132,7 @@ class Translation:
             self._out.lines.append(f"primitive {service_id} ocf:heartbeat:Dummy {meta} op monitor interval=10s")
             self.placeholders.append(service_id)
             return service_id
+        meta += " host-interface=true"
         if len(addresses) == 1:
             self._out.primitive(service_id, "IPaddr2", addresses[0][1], f"{meta} op monitor interval=10s")
             return service_id
@@ -194,6 +196,7 @@ def _check_parameters(check: Check) -> dict[str, str]:
         "check": check.command,
         "user": _unless_root(check.user),
         "timeout": duration(check.timeout_ms),
+        "grace": duration(check.grace_ms) if check.grace_ms else "",
         "fall": str(check.fall) if check.fall > 1 else "",
         "rise": str(check.rise) if check.rise > 1 else "",
         "init_fail": "true" if check.init_fail else "",

@@ -6,11 +6,9 @@ import random
 from typing import NamedTuple
 
 import pytest
-from lxml import etree
 
-from standfast.scheduler.plan import compute_plan, unpack
 from tests.repeats import long_repeats
-from tests.unit.crm_language.keepalived.imports import HOSTS, imported, instance
+from tests.unit.crm_language.keepalived.imports import HOSTS, imported, instance, placed
 
 CHECKS = ("a", "b")
 
@@ -39,31 +37,6 @@ class Drawn(NamedTuple):
         return 255 if self.priority == 255 else max(1, min(total, 254))
 
 
-def placed(cib: etree._Element, results: dict[str, dict[str, bool]], holder: str | None) -> str | None:
-    status = etree.SubElement(cib, "status") if cib.find("status") is None else cib.find("status")
-    status.clear()
-    cib.set("have-quorum", "1")
-    for host, own in results.items():
-        pairs = "".join(f'<nvpair id="{host}-{name}" name="{name}" value="{int(good)}"/>' for name, good in own.items())
-        history = "".join(
-            f'<lrm_resource id="{name}" class="ocf" provider="heartbeat" type="IPaddr2"><lrm_rsc_op id="{name}_last_0"'
-            ' operation="start" call-id="1" rc-code="0" op-status="0" interval="0"/></lrm_resource>'
-            for name in (cib.xpath("//primitive[@type='IPaddr2']/@id") if host == holder else ())
-        )
-        status.append(
-            etree.fromstring(
-                f'<node_state id="{HOSTS.index(host) + 1}" uname="{host}" in_ccm="true" crmd="online" join="member"'
-                f' expected="member"><transient_attributes><instance_attributes id="{host}">{pairs}</instance_attributes>'
-                f"</transient_attributes><lrm><lrm_resources>{history}</lrm_resources></lrm></node_state>"
-            )
-        )
-    cluster = unpack(cib, now_s=1)
-    compute_plan(cluster)
-    address = next(rsc for rsc in cluster.iter_resources() if rsc.id == "web")
-    assigned = (address.children[-1] if address.children else address).assigned
-    return None if assigned is None else assigned.name
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", long_repeats(range(4), kept=1))
 def test_scheduler_places_the_address_where_vrrp_would(seed: int) -> None:
@@ -74,7 +47,7 @@ def test_scheduler_places_the_address_where_vrrp_would(seed: int) -> None:
             host: Drawn(
                 chance.choice((1, 90, 100, 100, 101, 250, *(255,) * (not is_nopreempt))),
                 {
-                    name: (chance.choice((0, 1, 2, 10, -10, -20, -200, 200)), chance.random() < 0.2)
+                    name: (chance.choice((0, 1, 2, 10, -10, -20, -200, 200, -253, 253)), chance.random() < 0.2)
                     for name in CHECKS[: chance.randrange(3)]
                 },
                 is_nopreempt,

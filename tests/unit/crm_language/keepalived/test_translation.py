@@ -37,13 +37,13 @@ def test_usual_pair_becomes_these_statements() -> None:
     result = imported(*(check("interval 2", "weight 2") + instance(f"priority {rank}", TRACKS) for rank in (101, 100)))
     assert [line for line in result.text.splitlines() if line and not line.startswith("#")] == [
         (
-            'primitive alive ocf:standfast:check params check="/etc/alive" timeout=2s op start timeout=22s'
+            'primitive alive ocf:standfast:check params check="/etc/alive" timeout=2s grace=2s op start timeout=22s'
             " op monitor interval=2s timeout=22s"
         ),
         "clone alive-everywhere alive",
         (
             "primitive web IPaddr2 params ip=192.0.2.100 cidr_netmask=24 nic=eth0 meta resource-stickiness=500"
-            " op monitor interval=10s"
+            " host-interface=true op monitor interval=10s"
         ),
         "location web-priority-on-lily web 101000: lily",
         "location web-priority-on-rose web 100000: rose",
@@ -63,6 +63,7 @@ def test_check_keeps_its_times_counts_and_user() -> None:
         "check": "/etc/alive",
         "user": "nobody:nogroup",
         "timeout": "7500ms",
+        "grace": "2s",
         "fall": "2",
         "rise": "3",
         "init_fail": "true",
@@ -76,8 +77,8 @@ def test_what_differs_between_the_files_stays_different_even_if_a_host_is_unname
     second = check("user nobody", command="/etc/alive 20") + instance(TRACKS, name="other").replace("eth0", "ens3")
     result = imported(first, second, unnamed="rose")
     assert [parameters(result, "web", host)["nic"] for host in ("lily", "rose")] == ["eth0", "ens3"]
-    assert parameters(result, "alive", "lily") == {"check": "/etc/alive 10", "timeout": "1s"}
-    assert parameters(result, "alive", "rose") == {"check": "/etc/alive 20", "timeout": "1s", "user": "nobody"}
+    assert parameters(result, "alive", "lily") == {"check": "/etc/alive 10", "timeout": "1s", "grace": "2s"}
+    assert parameters(result, "alive", "rose") == {"check": "/etc/alive 20", "timeout": "1s", "grace": "2s", "user": "nobody"}
     assert parameters(result, "web-state", "lily")["notify_master"] == "/etc/up"
     assert "notify_master" not in parameters(result, "web-state", "rose")
     assert parameters(result, "web-state", "rose")["track"] == "alive=0:fault ens3-carrier=0:fault"
