@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
 from standfast.base import exit_reasons
@@ -101,6 +102,20 @@ def resource_of_failure_attribute(name: str) -> str:
 def _xpath(element: Element, path: str, **values: Any) -> Sequence[Element]:
     found: Any = element.xpath(path, **values)
     return tuple(found)
+
+
+CHECK_STAGE_ATTRIBUTE_PREFIX = "#stage-"
+"""With a check's id, the node attribute that holds a `CheckStage`. Older releases ignore it."""
+
+
+class CheckStage(StrEnum):
+    """How a check fares on one node with a service that runs once (agents/check/asked_checks.py)."""
+
+    STARTING = "starting"  # The service runs here, and the check has not passed yet.
+    PASSING = "passing"
+    FAILING = "failing"
+    LEFT = "left"  # The check kept failing here, and the service has gone.
+    INDEPENDENT = "independent"  # The check has passed here without the service.
 
 
 DISK_FULL_ATTRIBUTE = "#disk-full"

@@ -18,6 +18,7 @@ from enum import Enum, auto
 from types import UnionType
 from typing import Any, cast
 
+from standfast.agents.check.asked_checks import AskedChecks
 from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetNodeAttribute
 from standfast.agents.ip.ip_effects import ClusterLinkState, KeeperRequest, RestartAddressAnnouncements
 from standfast.agents.local_resources import LocalResources
@@ -25,6 +26,7 @@ from standfast.agents.notify.notify_agent import LocalResourceChanged, NotifyAge
 from standfast.base.agent_names import HEALTH_CHECK_AGENT, NOTIFY_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import ControllerTimer, Timer, TimerFired
+from standfast.base.health_ties import CheckedService, checked_services
 from standfast.base.ids import NodeId
 from standfast.base.operations import (
     AgentExited,
@@ -38,7 +40,7 @@ from standfast.base.operations import (
     SecretsAwaited,
     StartMayBeRetried,
 )
-from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
+from standfast.base.releases import ASKED_CHECKS_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import GateChanged, SetPermanentAttributes
@@ -245,6 +247,8 @@ class ManagerEventRouter:
         self.connections = SharedConnections(settings.id)
         self._resources = LocalResources()
         self._checks = HealthChecks(base_environment(agents), self._resources.holds_address)
+        self._asked_checks = AskedChecks(self._resources, self._checked_services, self._peer_attributes)
+        self._services_by_epoch: dict[tuple[int, int], dict[str, CheckedService]] = {}
         self._notify = NotifyAgent(base_environment(agents), self._resources, self._peer_attributes)
         self.remote = RemoteConnectionResources(agents, self.controller.was_fenced, self.controller.is_banned_by_failed_start)
         self.openstack = openstack.OpenStackNodeMachine(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
@@ -336,6 +340,17 @@ class ManagerEventRouter:
         peers = (node for node in self.controller.managers.members if node != self.settings.id)
         return {str(node): value for node in peers if (value := cib_queries.transient_attribute(root, node, name))}
 
+    def _checked_services(self) -> dict[str, CheckedService]:
+        """Return the services that the health checks ask about. The configuration is read only when it has changed."""
+        # The level seems to drop while the engine restarts, but a cluster never returns to a lower one.
+        if not self._services_by_epoch and self.controller.managers.decodable_protocol_level < ASKED_CHECKS_LEVEL:
+            return {}
+        cib = self.controller.cib
+        epoch = cib.version.admin_epoch, cib.version.epoch
+        if epoch not in self._services_by_epoch:
+            self._services_by_epoch = {epoch: checked_services(cib.root, self.settings.name)}
+        return self._services_by_epoch[epoch]
+
     def _is_device_needed_for_fencing(self, device: str) -> bool:
         return self.fencing.needs_all_sessions_of(device)
 
@@ -362,7 +377,7 @@ class ManagerEventRouter:
             case Part.FENCING:
                 return self.fencing.step(now.us, event)
             case Part.HEALTH_CHECKS:
-                return self._checks.step(event)
+                return self._asked_checks.step(now.us, event, self._checks.step(event))
             case Part.NOTIFY if isinstance(event, ex.Result):
                 if event.status is OpStatus.DONE:
                     self._resources.on_operation_done(event.request, event.rc)

@@ -13,8 +13,8 @@ from standfast.scheduler.cluster_model import Node, Resource, Variant, primitive
 from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
 
-def placed_with(resources: Iterable[Resource]) -> set[Resource]:
-    """Return the resources, and all that groups and positive colocations tie to them, directly or through others."""
+def placed_with(resources: Iterable[Resource], score_min: int = 1) -> set[Resource]:
+    """Return the resources, and all that groups and colocations of at least `score_min` tie to them, also through others."""
     found: set[Resource] = set()
     pending = list(resources)
     while pending:
@@ -23,9 +23,9 @@ def placed_with(resources: Iterable[Resource]) -> set[Resource]:
             continue
         for rsc in walk_resources([top]):
             found.add(rsc)
-            pending += (each.dependent for each in rsc.with_this if each.score > 0)
+            pending += (each.dependent for each in rsc.with_this if each.score >= score_min)
             # Unrelated services may follow the same clone, so a clone does not tie its dependents together.
-            primaries = (each.primary for each in rsc.this_with if each.score > 0)
+            primaries = (each.primary for each in rsc.this_with if each.score >= score_min)
             pending += (each for each in primaries if each.outermost_parent().variant != Variant.CLONE)
     return found
 
@@ -34,12 +34,12 @@ def would_work_on(rsc: Resource, node: Node, checks: CheckResources) -> bool:
     """Return True if the clones that `rsc` is colocated with run on `node`, and the checks in its rules pass there."""
     ties = (tie for part in self_and_ancestors(rsc) for tie in part.this_with if tie.score > 0)
     followed = (tie.primary.outermost_parent() for tie in ties)
-    if not all(_has_healthy_instance(top, node) for top in followed if top.variant == Variant.CLONE):
+    if not all(has_healthy_instance(top, node) for top in followed if top.variant == Variant.CLONE):
         return False
     return all(check.succeeds_on(node) for check in checks.checks_used_by_location_rules(rsc))
 
 
-def _has_healthy_instance(clone: Resource, node: Node) -> bool:
+def has_healthy_instance(clone: Resource, node: Node) -> bool:
     """Return True if one instance runs on `node` without a failure. Members that the operator has stopped do not count."""
     return any(
         all(is_disabled_by_target_role(leaf) or (node in leaf.active_nodes and not leaf.failed) for leaf in primitives(instance))

@@ -65,6 +65,7 @@ def explain_resource_placement(
     session: CommandContext, name: str, time_text: str = "", *, is_full: bool = False, is_json: bool = False
 ) -> bool:
     from standfast.diagnosis.explain.explain_resource import explain
+    from standfast.diagnosis.suspended_moves import suspended_moves
 
     now_s = int(session.now_s())
     decisions = SavedSchedulerInputs()
@@ -90,6 +91,7 @@ def explain_resource_placement(
     lines = [head] if head else []
     for explanation in found:
         lines += [explanation.sentence(), *_remedy_lines(explanation), *(_score_lines(explanation) if is_full else [])]
+    lines += [f"  {report.as_one_line()}" for report in suspended_moves(question)]
     if not time_text:
         lines += _pending_fencing_lines(session, root)
         lines += [f"  {action.sentence()}" for action in _held_actions(session, root, name)]

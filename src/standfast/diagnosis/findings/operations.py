@@ -10,6 +10,7 @@ from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.cluster_status import OperationStatus
 from standfast.base.exit_reasons import ReasonCode
+from standfast.base.node_attributes import CHECK_STAGE_ATTRIBUTE_PREFIX, CheckStage
 from standfast.base.quoting import quoted
 from standfast.compat.exit_codes import exec_status_text, ocf_exit_code_text
 from standfast.compat.status_text_resources import (
@@ -37,7 +38,7 @@ def failed_operations(facts: Facts) -> Iterator[Finding]:
                 suspended.add(place)
                 yield _suspended_address(failure)
         elif ReasonCode.CHECK_FAILED in reason.codes:
-            yield _failed_health_check(failure)
+            yield _failed_health_check(facts, failure)
         elif ReasonCode.NOTIFY_FAILED in reason.codes:
             yield _failed_notify_script(failure)
         else:
@@ -55,12 +56,21 @@ def _suspended_address(failure: OperationStatus) -> Finding:
     return Finding("address.suspended", state, advice, resource=failure.resource, node=failure.node, impact=Impact.OUTAGE)
 
 
-def _failed_health_check(failure: OperationStatus) -> Finding:
+def _failed_health_check(facts: Facts, failure: OperationStatus) -> Finding:
     state = exit_reasons.describe_check_failure(failure.parsed_exit_reason, failure.node)
     advice = Advice(f"fix it on {failure.node}; this clears when the check succeeds")
+    if _has_service_left(facts, check := failure.resource.partition(":")[0], failure.node):
+        step = f"fix it on {failure.node}, which the check cannot see because the service has left"
+        advice = Advice(step, (f"crm resource cleanup {quoted(check)}",))
     return Finding(
         "check.failed", state, advice, resource=failure.resource, node=failure.node, failed_at_s=failure.last_rc_change_s
     )
+
+
+def _has_service_left(facts: Facts, check: str, node: str) -> bool:
+    path = "status/node_state[@uname=$node]/transient_attributes/*/nvpair[@name=$name and @value=$stage]"
+    name = CHECK_STAGE_ATTRIBUTE_PREFIX + check
+    return facts.cib is not None and bool(facts.cib.xpath(path, node=node, name=name, stage=CheckStage.LEFT.value))
 
 
 def _failed_notify_script(failure: OperationStatus) -> Finding:

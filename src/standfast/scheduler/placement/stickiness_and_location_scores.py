@@ -1,6 +1,7 @@
 """Sets the initial node scores from location constraints, stickiness and exclusive resource discovery.
 
-`set_initial_node_scores` also applies shutdown locks, migration-threshold and dark links. It runs before any assignment.
+`set_initial_node_scores` also applies shutdown locks, migration-threshold and dark links, and leaves out the moves that yield to
+health. It runs before any assignment.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from standfast.scheduler.placement.failback_delay import find_needed_nodes
 from standfast.scheduler.placement.migration_threshold import ban_if_threshold_reached
 from standfast.scheduler.placement.score_changes import add_location_score, add_scores, ban, record_score_reason
 from standfast.scheduler.placement.shutdown_lock import apply_shutdown_lock
+from standfast.scheduler.placement.yielding_moves import recheck_pins_while_instances_start, yielding_pins
 
 
 def apply_group_location(cluster: Cluster, group: Resource, location: LocationScores) -> None:
@@ -33,7 +35,8 @@ def set_initial_node_scores(cluster: Cluster) -> None:
             for leaf in primitives(rsc):
                 apply_shutdown_lock(cluster, leaf)
 
-    for location in reversed(cluster.locations):
+    yielding = yielding_pins(cluster)
+    for location in (each for each in reversed(cluster.locations) if each not in yielding):
         cluster.notes.current_subject = location.rsc.outermost_parent()
         location.rsc.variant_methods().apply_location(cluster, location.rsc, location)
 
@@ -51,6 +54,7 @@ def set_initial_node_scores(cluster: Cluster) -> None:
                 _apply_exclusive_discovery(cluster, rsc, node)
     ban_nodes_with_dark_links(cluster)
     find_needed_nodes(cluster)
+    recheck_pins_while_instances_start(cluster)
 
 
 def apply_location(cluster: Cluster, rsc: Resource, location: LocationScores) -> None:

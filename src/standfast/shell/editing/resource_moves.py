@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from copy import deepcopy
 from typing import TYPE_CHECKING, NamedTuple
 
+from standfast.base.health_ties import HEALTHY_HOST_SCORE
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.crm_language import move_constraints as constraints
@@ -54,6 +55,7 @@ def move(session: CommandContext, words: Sequence[str], usage: str) -> bool:
     _warn_if_target_unavailable(session, wish)
     _warn_if_held_in_place(session, wish)
     done = _write_constraints(session, placement)
+    _warn_if_move_yields_to_health(session, configuration)
     return done and _report_move_result(session, wish.resource, wish.node)
 
 
@@ -145,6 +147,15 @@ def _warn_if_held_in_place(session: CommandContext, arguments: _MoveArguments) -
             f"{held[0]} is blocked or unmanaged, and moves only once that has ended (crm resource why {quoted(held[0])}). "
             f"crm resource clear {quoted(arguments.typed)} undoes the move"
         )
+
+
+def _warn_if_move_yields_to_health(session: CommandContext, configuration: Configuration) -> None:
+    if configuration.section("constraints").xpath(".//@score=$score", score=str(HEALTHY_HOST_SCORE)):
+        # These modules load the scheduler, which is slow.
+        from standfast.diagnosis.suspended_moves import suspended_moves
+        from standfast.shell.why_and_what_if import current_scheduler_input
+
+        session.output.print_reports(suspended_moves(current_scheduler_input(session)))
 
 
 def _replaces_earlier_move(configuration: Configuration, arguments: _MoveArguments) -> bool:
