@@ -54,6 +54,7 @@ from standfast.crm_language.configuration import (
     referenced_resource_ids,
     used_ids,
 )
+from standfast.crm_language.health_check_slips import health_check_slips
 from standfast.crm_language.option_names import check_meta_attributes, check_operations, check_property_or_defaults_set
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.fencing.fencing_delay import random_fencing_delay_ms
@@ -305,6 +306,7 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: AgentMet
         try:
             if given.get("check") and (kind, provider, agent_type) == HEALTH_CHECK_AGENT:
                 health_checks.parse(item.ident, tuple(given.items()))
+                yield from health_check_slips(item.ident, element, given, context.default_timeout_ms)
             elif given.get("resource") and (kind, provider, agent_type) == NOTIFY_AGENT:
                 notify_parameters.parse(item.ident, tuple(given.items()))
         except Refused as refused:

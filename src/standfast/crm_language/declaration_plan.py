@@ -9,7 +9,7 @@ a plan's result is empty. An interrupted change has no influence on the next pla
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import Enum, auto
 
 from lxml import etree
@@ -35,6 +35,7 @@ from standfast.crm_language.declared_configuration import (
 )
 from standfast.crm_language.parse_objects import OcfProviderLookup
 from standfast.crm_language.removed_resources import removed_resources
+from standfast.crm_language.renamed_resources import find_renames, rename_in
 from standfast.crm_language.script_lines import ExpandedLine
 from standfast.crm_language.statement_parser import Definition
 from standfast.crm_language.unfinished_apply import undo_stop
@@ -82,8 +83,8 @@ class DeclaredObjects:
 class Plan:
     """The change from `present` to `wanted`. Without `changes`, the two differ at most in the records of declarations.
 
-    `deleted_resources` are the ids of the primitives and bundles that go. A failover IP that only changes its id is not
-    among them, because it stays up.
+    `deleted_resources` are the ids of the primitives and bundles that go. Those in `renames`, which maps old ids to new ones,
+    are not among them, because they keep running.
     """
 
     present: Configuration
@@ -91,6 +92,7 @@ class Plan:
     changes: Sequence[ObjectChange]
     notices: Sequence[Report]
     deleted_resources: frozenset[str]
+    renames: Mapping[str, str]
 
 
 class Consent(Enum):
@@ -114,6 +116,11 @@ def plan_change(
     undo_stop(settled)
     statements = (*declared.implied, *declared.definitions)
     wanted, notices = configuration_declared_by(statements, settled, declared.deletable_keys(settled))
+    if renames := find_renames(settled, wanted):
+        # Stops, moves and bans are carried over by id, so they need the new ones.
+        renamed = settled.copy()
+        rename_in(renamed.root, renames)
+        wanted, notices = configuration_declared_by(statements, renamed, declared.deletable_keys(settled))
     _refuse_past_limits(settled, wanted)
     if declared.source or declared.builds_on_init:
         _keep_initial_settings(settled, wanted)
@@ -125,8 +132,8 @@ def plan_change(
         wanted = settled
     _record_ownership(declared, wanted)
     removed = removed_resources(present, wanted).values()
-    deleted = frozenset(item.ident for item in removed if item.keyword in ("primitive", "bundle"))
-    return Plan(present, wanted, changes, (*notices, *_first_run_notices(declared, present, wanted)), deleted)
+    deleted = frozenset(item.ident for item in removed if item.keyword in ("primitive", "bundle")).difference(renames)
+    return Plan(present, wanted, changes, (*notices, *_first_run_notices(declared, present, wanted)), deleted, renames)
 
 
 def needed_consent(plan: Plan, running: Collection[str]) -> Consent:

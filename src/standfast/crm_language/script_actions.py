@@ -13,6 +13,7 @@ from functools import partial
 
 from standfast.base.cib_values import FALSE_SPELLINGS, TRUE_SPELLINGS
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error
 from standfast.base.unknown_names import did_you_mean
@@ -28,6 +29,7 @@ from standfast.crm_language.cluster_script import (
 )
 from standfast.crm_language.configuration_check import is_single_host_filesystem
 from standfast.crm_language.format_objects import quote
+from standfast.crm_language.health_check_slips import OPERATION_TIMEOUT_S, operation_timeout_s
 from standfast.crm_language.lexer import ID
 
 SINGLE_HOST_FILESYSTEM_PLACEHOLDER = "own-disk"
@@ -142,6 +144,8 @@ def _with_derived_values(parameter: ScriptParameter, value: str) -> Value:
     """Add the placeholders that follow from a value, such as {{unit:id}}, which is a unit's name in the form of a resource id."""
     if parameter.name == NODES_PARAMETER_NAME:
         return _node_placeholder_values(value)
+    if parameter.type == "check_timeout" and (timeout_s := operation_timeout_s(value)) > OPERATION_TIMEOUT_S:
+        return IncludedScriptValues({"operation": f"{timeout_s}s"}, value)
     if parameter.type == "unit":
         ident = re.sub(r"[^A-Za-z0-9_.-]", "-", value.removesuffix(".service").removesuffix("@-"))
         return IncludedScriptValues({"id": ident if ID.fullmatch(ident) else f"unit-{ident}"}, value)
@@ -224,6 +228,8 @@ def _expected_type_if_invalid(parameter: ScriptParameter, value: str) -> str:
             return f"one of {', '.join(parameter.values)}"
         case "integer" if not re.fullmatch(r"[+-]?\d+", value):
             return "a whole number"
+        case "duration" if not parse_ms(value):
+            return "a time such as 5s or 2min"
         case "port" if not (value.isascii() and value.isdigit() and 0 < int(value) <= PORT_MAX):
             return f"a port from 1 to {PORT_MAX}"
         case "resource" if not ID.fullmatch(value):

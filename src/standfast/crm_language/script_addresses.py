@@ -87,8 +87,10 @@ class AddressBook:
             self.object_ids.add(each.ident)
             if each.keyword == "primitive" and each.element.get("type") in ADDRESS_AGENTS:
                 earlier = self._by_id.get(each.ident)
-                self._put(_address_of(each.element, earlier.group if earlier else ""))
-                self._declared[each.ident] = None
+                address = _address_of(each.element, earlier.group if earlier else "")
+                if address.ip:  # Otherwise, the statement amends an address that a script line makes.
+                    self._put(address)
+                    self._declared[each.ident] = None
             elif each.keyword == "colocation":
                 self._colocated.update(referenced_resource_ids(each.element))
         for each in definitions:

@@ -4,7 +4,7 @@
     script service unit=nginx runs=everywhere
 
 A line that names no address uses the only one above it. If there is none, it uses the only one in the rest of the text, and
-failing that the only one that the cluster keeps.
+failing that the only one that the cluster keeps. A `primitive` statement may amend what a line makes (amended_primitives.py).
 """
 
 from __future__ import annotations
@@ -16,11 +16,13 @@ from typing import NamedTuple
 
 from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.report import Refused, Report, Severity, error
+from standfast.crm_language.amended_primitives import amended
 from standfast.crm_language.cluster_script import Script
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.grammar_tables import PROPERTY_SET_KEYWORDS
 from standfast.crm_language.lexer import Statement, split_into_statements
 from standfast.crm_language.parse_objects import OcfProviderLookup
+from standfast.crm_language.pasted_text import without_prefixes_and_comments
 from standfast.crm_language.script_addresses import ADDRESS_SCRIPT, AddressBook, plan_script_with
 from standfast.crm_language.statement_parser import Definition, parse, parse_text
 
@@ -59,6 +61,7 @@ class ExpandedText(NamedTuple):
 
 def parse_declared_text(text: str, source: str, providers: OcfProviderLookup) -> tuple[Definition | ScriptLine, ...]:
     """Parse all statements and `script` lines of a text. Raise Refused at the first error."""
+    text = without_prefixes_and_comments(text)
     addresses = len(_ADDRESS_LINE_PATTERN.findall(text))
     if addresses > FAILOVER_IPS_MAX and "native" not in text:  # With native=false, the shell agent has no such limit.
         why = f"{source} has {addresses:,}, and the limit is {FAILOVER_IPS_MAX:,}"
@@ -79,8 +82,6 @@ def _parse_script_line(statement: Statement) -> ScriptLine:
     for word in words[1:]:
         name, _, value = word.text.partition("=")
         where = f"{statement.source}:{word.line}:{word.column}"
-        if name.startswith("#"):
-            raise Refused(error("crm.syntax", "a comment needs a line of its own", "", "", where))
         if not name or not value.strip():
             remedy = 'write PARAMETER=VALUE, or PARAMETER="SEVERAL WORDS"'
             raise Refused(error("crm.syntax", f"{word.text[:60]!r} is not a parameter with a value", "", remedy, where))
@@ -114,11 +115,11 @@ def expand_script_lines(
         expand(each, AddressBook()) if isinstance(each, ScriptLine) and each.name == ADDRESS_SCRIPT else each
         for each in statements
     ]
-    known = [definition for each in partly for definition in _definitions_of(each)]
+    known = _joined_definitions([each for each in partly if not isinstance(each, ScriptLine)])
     stated = {each.ident for each in known if each.keyword not in (*PROPERTY_SET_KEYWORDS, "monitor", "node")}
     implied = tuple(each for each in implied if each.ident not in stated)
     if not any(isinstance(each, ScriptLine) for each in statements):
-        return ExpandedText(tuple(known), implied, ())
+        return ExpandedText(known, implied, ())
 
     book = AddressBook.of(kept) if kept is not None else AddressBook()
     book.add((*implied, *known))
@@ -131,8 +132,27 @@ def expand_script_lines(
         else:
             expanded.append(each)
         book.mark_as_above(_definitions_of(expanded[-1]))
-    definitions = tuple(definition for each in expanded for definition in _definitions_of(each))
-    return ExpandedText(definitions, implied, tuple(each for each in expanded if isinstance(each, ExpandedLine)))
+    return ExpandedText(
+        _joined_definitions(expanded), implied, tuple(each for each in expanded if isinstance(each, ExpandedLine))
+    )
+
+
+def _joined_definitions(statements: Sequence[Definition | ExpandedLine]) -> tuple[Definition, ...]:
+    """Return the definitions in order. A primitive that a line makes takes up the first statement that has its id."""
+    lines = (each for each in statements if isinstance(each, ExpandedLine))
+    made = {each.ident for line in lines for each in line.definitions if each.keyword == "primitive"}
+    amendments: dict[str, Definition] = {}
+    for each in statements:
+        if isinstance(each, Definition) and each.keyword == "primitive" and each.ident in made:
+            amendments.setdefault(each.ident, each)
+
+    definitions: list[Definition] = []
+    for each in statements:
+        if isinstance(each, ExpandedLine):
+            definitions += (amended(one, amendments[one.ident]) if one.ident in amendments else one for one in each.definitions)
+        elif amendments.get(each.ident) is not each:
+            definitions.append(each)
+    return tuple(definitions)
 
 
 def _definitions_of(statement: Definition | ScriptLine | ExpandedLine) -> tuple[Definition, ...]:

@@ -4,7 +4,10 @@ The stop is a commit of its own, because deleted resources would stop all at onc
 also records how to undo it. Every plan starts from the configuration with the stop undone, so no later command takes the
 stop's `target-role` for an operator's wish.
 
-Invariant: `undo_stop` after `begin_stop` restores every statement of the configuration.
+A rename is committed together with maintenance mode, which lasts until the nodes have found the services under their new ids. The
+same record undoes that.
+
+Invariant: `undo_stop` after `begin_stop` or `begin_rename` restores every statement of the configuration.
 """
 
 from __future__ import annotations
@@ -29,13 +32,17 @@ from standfast.crm_language.untie_resources import untie_from_remaining_resource
 
 _TARGET_ROLE = AttributeSelector("meta_attributes", "target-role")
 _STOPPED = "Stopped"
+_OPTIONS_ID = "cib-bootstrap-options"
+"""The property set that overrides all others."""
+_UNSET = "unset"
 
 
 class UnfinishedApply(NamedTuple):
-    """An `apply` on `node` that has stopped `resources`, and has not deleted them yet."""
+    """An `apply` on `node` that has stopped `resources`, and has not deleted them yet, or that is renaming `former_ids`."""
 
     node: str
     resources: tuple[str, ...]
+    former_ids: tuple[str, ...] = ()
 
 
 class _Undo(NamedTuple):
@@ -48,7 +55,39 @@ class _Undo(NamedTuple):
 
 def unfinished_apply(configuration: Configuration) -> UnfinishedApply | None:
     values = read_record_set(configuration, UNFINISHED_APPLY_SET_ID)
-    return UnfinishedApply(values.get("apply-node", ""), tuple(values.get("apply-stopped", "").split())) if values else None
+    stopped, renamed = (tuple(values.get(name, "").split()) for name in ("apply-stopped", "apply-renamed"))
+    return UnfinishedApply(values.get("apply-node", ""), stopped, renamed) if values else None
+
+
+def begin_rename(configuration: Configuration, former_ids: Sequence[str], node: str) -> None:
+    """Switch maintenance mode on, so that the cluster does not stop the resources that `configuration` has under other ids."""
+    assert unfinished_apply(configuration) is None
+    values = {"apply-node": node, "apply-renamed": " ".join(former_ids)}
+    pair = _maintenance_pair(configuration)
+    if pair is None:
+        section = configuration.section("crm_config")
+        options = section.xpath("*[@id=$id]", id=_OPTIONS_ID) or [
+            etree.SubElement(section, "cluster_property_set", id=_OPTIONS_ID)
+        ]
+        pair = etree.SubElement(options[0], "nvpair", name="maintenance-mode", value=_UNSET)
+        assign_unique_ids(options[0], used_ids(configuration.root))
+    values["apply-maintenance-was"] = pair.get("value", "")
+    pair.set("value", "true")
+    write_record_set(configuration, UNFINISHED_APPLY_SET_ID, values)
+
+
+def _maintenance_pair(configuration: Configuration) -> etree._Element | None:
+    return configuration.configuration.find(f"crm_config/*[@id='{_OPTIONS_ID}']/nvpair[@name='maintenance-mode']")
+
+
+def _restore_maintenance_mode(configuration: Configuration, earlier: str) -> None:
+    pair = _maintenance_pair(configuration)
+    if pair is None or pair.get("value") != "true":
+        return
+    if earlier == _UNSET:
+        remove_from_parent(pair)
+    else:
+        pair.set("value", earlier)
 
 
 def begin_stop(configuration: Configuration, stopping: Sequence[str], node: str) -> None:
@@ -73,6 +112,9 @@ def undo_stop(configuration: Configuration) -> None:
     if not values:
         return
     write_record_set(configuration, UNFINISHED_APPLY_SET_ID, {})
+    if "apply-maintenance-was" in values:
+        _restore_maintenance_mode(configuration, values["apply-maintenance-was"])
+        return
     try:
         undo = _Undo(*map(dict, json.loads(values.get("apply-undo", ""))))
         constraints = {ident: etree.fromstring(xml) if xml else None for ident, xml in undo.constraint_xml_by_id.items()}

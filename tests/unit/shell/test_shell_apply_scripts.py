@@ -139,7 +139,10 @@ def test_line_without_an_address_keeps_the_one_above_it_when_another_is_added(tm
         ("script service unit=nginx unit=shop", "given twice"),
         ("script service unit=nginx run=everywhere", "did you mean runs?"),
         ("script service unit=nginx runs=every", "one of once, everywhere"),
-        ("script service unit=nginx # the site", "a line of its own"),
+        ("script service unit=nginx interval=0", "a time such as 5s"),
+        ("script service unit=nginx timeout=soon", "a time such as 5s"),
+        ("primitive ha-vip Dummy", "gives it another agent"),
+        ("primitive ha-vip IPaddr2 params ip=172.16.0.7", "gives it another ip"),
         ("script service unit=ngnix", "there is no unit ngnix"),
         ("script followed-ip id=web check=killall -0 nginx", "not a parameter with a value"),
         ("script virtual-ip id=ha-vip ip=172.16.0.7", "defined twice"),
@@ -153,3 +156,109 @@ def test_faulty_line_changes_nothing_and_is_named(tmp_path: Path, line: str, mes
     assert (is_good, cluster.commits()) == (False, [])
     assert message in errors
     assert "cluster.crm:2:" in errors
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "script service unit=nginx  # the owner's site",
+        "script service unit=nginx #site",
+        "crm script run service unit=nginx",
+        "  sudo crm -w script run service \\\n unit=nginx  # pasted",
+        "script service unit=nginx\ncrm configure property lone-boot=serve  # it's a pair",
+    ],
+)
+def test_pasted_commands_and_trailing_comments_mean_the_plain_line(tmp_path: Path, text: str) -> None:
+    cluster = initialised(tmp_path)
+    assert cluster.apply(f"{ADDRESS}script service unit=nginx\n")[0]
+    assert cluster.apply(f"{ADDRESS}{text}\n")[:2] == (True, UNCHANGED)
+
+
+def test_hash_in_a_rule_or_in_quotes_is_no_comment(tmp_path: Path) -> None:
+    cluster = initialised(tmp_path)
+    rule = "location home ha-vip \\\n rule 50: \\\n #uname eq test-node-1 # where the backup is"
+    assert cluster.apply(f"{ADDRESS}{rule}\nscript followed-ip id=web check='test a # b' # why\n")[0]
+    assert "#uname eq test-node-1" in cluster.shown()
+    assert 'check="test a # b"' in cluster.shown()
+
+
+@pytest.mark.parametrize("script", ["service unit=nginx", "nginx id=x", "haproxy id=x runs=everywhere"])
+def test_line_sets_the_interval_and_the_timeouts(tmp_path: Path, script: str) -> None:
+    cluster = initialised(tmp_path)
+    assert cluster.apply(f"{ADDRESS}script {script} interval=7s timeout=3min\n")[0]
+    assert "op monitor interval=7s timeout=3min" in cluster.shown()
+    assert "op start timeout=3min" in cluster.shown()
+
+
+@pytest.mark.parametrize("is_above", [False, True])
+def test_primitive_beside_a_line_changes_only_what_it_states(tmp_path: Path, is_above: bool) -> None:
+    cluster = initialised(tmp_path)
+    lines = [
+        ADDRESS,
+        "script service unit=nginx\n",
+        "primitive nginx systemd:nginx op monitor interval=9s meta failure-timeout=1h\n",
+        "primitive ha-vip IPaddr2 op monitor interval=3s\n",
+    ]
+    text = "".join(reversed(lines) if is_above else lines)
+    assert cluster.apply(text)[0]
+    shown = cluster.shown()
+    assert re.findall(r"op monitor .*s", shown) == ["op monitor interval=3s timeout=20s", "op monitor interval=9s timeout=100s"]
+    assert "meta migration-threshold=3 failure-timeout=1h" in shown
+    assert "group g-nginx ha-vip nginx" in shown
+    assert cluster.apply(text)[:2] == (True, UNCHANGED)
+
+
+@pytest.mark.parametrize(
+    ("command", "effect", "undo"),
+    [
+        ("resource stop nginx", "nginx is stopped", "resource start nginx"),
+        ("resource ban ha-vip test-node-2", "ha-vip is banned from test-node-2", "resource clear ha-vip"),
+        ("resource unmanage nginx", "nginx is unmanaged", "resource manage nginx"),
+        ("resource maintenance nginx on", "nginx is in maintenance", "resource maintenance nginx off"),
+        ("node standby test-node-2", "test-node-2 is in standby", "node online test-node-2"),
+        ("node maintenance test-node-2", "test-node-2 is in maintenance", "node ready test-node-2"),
+        ("maintenance on", "the cluster is in maintenance", "maintenance off"),
+    ],
+)
+def test_apply_names_a_command_in_force_until_it_is_undone(tmp_path: Path, command: str, effect: str, undo: str) -> None:
+    cluster, text = initialised(tmp_path), f"{ADDRESS}script service unit=nginx\n"
+    assert cluster.apply(text)[0]
+    assert cluster.run(*command.split())[0]
+    named = f"INFO: by hand, and still in force: {effect} (to undo it: crm {undo})\n"
+    assert cluster.apply(text, "--check") == (True, UNCHANGED, named)
+    assert cluster.run(*undo.split())[0]
+    assert cluster.apply(text) == (True, UNCHANGED, "")
+
+
+@pytest.mark.parametrize("check", ["127.0.0.1/", "localhost:8080/health", "127.0.0.1", "[::1]/", "www.example.org/ok"])
+def test_url_without_a_scheme_is_applied_with_a_warning(tmp_path: Path, check: str) -> None:
+    is_good, _, errors = initialised(tmp_path).apply(f"{ADDRESS}script followed-ip id=web check={check}\n")
+    assert is_good
+    assert f"write check=http://{check}" in errors
+
+
+@pytest.mark.parametrize("check", ["127.0.0.1:80", "[::1]:80", "/usr/bin/true", "./probe", "bin/probe", "http://127.0.0.1/"])
+def test_valid_check_has_no_warning(tmp_path: Path, check: str) -> None:
+    assert "WARNING" not in initialised(tmp_path).apply(f"{ADDRESS}script followed-ip id=web check={check}\n")[2]
+
+
+def test_long_timeout_of_a_check_raises_those_of_its_operations(tmp_path: Path) -> None:
+    cluster = initialised(tmp_path)
+    is_good, _, errors = cluster.apply(f"{ADDRESS}script followed-ip id=web check=/bin/true timeout=30s\n")
+    assert (is_good, "WARNING" in errors) == (True, False)
+    assert "op monitor interval=2s timeout=35s" in cluster.shown()
+    assert "op start timeout=35s" in cluster.shown()
+
+
+def test_own_check_with_a_longer_timeout_than_its_monitor_is_applied_with_a_warning(tmp_path: Path) -> None:
+    text = f"{ADDRESS}primitive ok ocf:standfast:check params check=/bin/true timeout=30s op monitor interval=2s timeout=20s\n"
+    is_good, _, errors = initialised(tmp_path).apply(text)
+    assert is_good
+    assert "op monitor timeout=35s" in errors
+
+
+def test_ban_of_an_address_can_be_cleared_after_a_script_has_put_it_into_a_group(tmp_path: Path) -> None:
+    cluster = initialised(tmp_path)
+    for line in ("resource ban ha-vip test-node-2", "script run nginx id=x", "resource clear ha-vip"):
+        assert cluster.run(*line.split())[0]
+    assert "cli-ban" not in cluster.shown()

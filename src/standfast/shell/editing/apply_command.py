@@ -8,17 +8,20 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
+from copy import deepcopy
 from dataclasses import replace
 
 from standfast.base.cib_values import is_false
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.cli.option_parser import option, parse_options
 from standfast.client.local_files import selected_cib_file
-from standfast.crm_language.configuration import Configuration
+from standfast.crm_language.commands_in_force import CommandInForce, commands_in_force
+from standfast.crm_language.configuration import ConfigObject, Configuration
 from standfast.crm_language.declaration_plan import Consent, DeclaredObjects, Plan, abridged_list, needed_consent, plan_change
 from standfast.crm_language.declared_configuration import ObjectChange
 from standfast.crm_language.removed_resources import removed_resources
-from standfast.crm_language.unfinished_apply import begin_stop, undo_stop, unfinished_apply
+from standfast.crm_language.renamed_resources import needs_maintenance, rename_in
+from standfast.crm_language.unfinished_apply import begin_rename, begin_stop, undo_stop, unfinished_apply
 from standfast.crm_language.untie_resources import stoppable_before_deletion
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import providers
@@ -36,6 +39,9 @@ EXIT_WOULD_CHANGE = 2
 """The exit code of `apply --check` if the cluster differs from the text, as in `terraform plan -detailed-exitcode`."""
 DELETES_ALL_CODE = "crm.deletes-all"
 """The code of the error for a change that needs --force. Each entrance names its own equal of that option."""
+
+RENAME_WAIT_S = 30.0
+"""The longest wait for the probes of renamed resources. Nothing fails over meanwhile."""
 
 _OPTIONS = (
     option("check", "check"),
@@ -96,13 +102,14 @@ def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_agreed: 
         raise Refused(error("crm.partial", "apply needs the whole configuration", "ACLs hide a part of it", "run it as root"))
     plan = plan_change(declared, present, providers, session.mask_patterns)
     session.output.print_reports(plan.notices)
+    in_force = commands_in_force(plan.wanted, declared.definitions, int(session.now_s()))
     if not plan.changes:
-        _print_changes(session, (), ())
+        _print_changes(session, (), (), in_force)
         return plan
 
     is_agreed = is_agreed or session.options.is_forced
     _refuse_errors(session, declared, plan, is_agreed=is_agreed)
-    _print_changes(session, plan.changes, _forecast(session, plan.wanted))
+    _print_changes(session, plan.changes, _forecast(session, plan), in_force)
     if not is_agreed and plan.deleted_resources:
         refuse_deletion_of_all(plan, _running_resources(session))
     return plan
@@ -119,17 +126,46 @@ def carry_out(
     session: CommandContext, declared: DeclaredObjects, plan: Plan, amend: Callable[[Configuration], None] = lambda _wanted: None
 ) -> bool:
     """Commit the plan that `show_plan` has made of the declaration. `amend` may add to it, in the same commit."""
-    present, removed = plan.present, removed_resources(plan.present, plan.wanted)
+    present, removed = plan.present, _deleted_objects(plan)
+    former_ids = _running_former_ids(session, plan)
     stopping = _resources_to_stop(session, plan)
     with _stopped_in_order(session, stopping):
         if stopping:
             plan = replan(session, declared, plan)
         amend(plan.wanted)
+        if former_ids:
+            begin_rename(plan.wanted, former_ids, session.cluster.status()["local_node"])
         edit = EditState(plan.present, plan.wanted)
         is_done = session.run_and_wait(lambda: edit.commit(session.cluster, is_forced=session.options.is_forced))
+    if former_ids:
+        is_done = _finish_rename(session, former_ids)
     commit_checks.warn_of_running_orphans(session, removed)
     commit_checks.report_changed_patience(session, present, edit.base)
     return is_done
+
+
+def _deleted_objects(plan: Plan) -> dict[str, ConfigObject]:
+    return {name: item for name, item in removed_resources(plan.present, plan.wanted).items() if name not in plan.renames}
+
+
+def _running_former_ids(session: CommandContext, plan: Plan) -> list[str]:
+    """Return the old ids of the running resources that the plan renames, or that an interrupted command has renamed."""
+    earlier = unfinished_apply(plan.present)
+    former_ids = [name for name in plan.renames if needs_maintenance(plan.present, name)]
+    former_ids += earlier.former_ids if earlier else ()
+    return sorted(_running_resources(session).intersection(former_ids)) if former_ids else []
+
+
+def _finish_rename(session: CommandContext, former_ids: Sequence[str]) -> bool:
+    """Let the nodes find the services under their new ids, make them forget the old ones, and end the maintenance.
+
+    The cluster would otherwise stop each old id, which stops the service itself. Ctrl-C only cuts the wait short.
+    """
+    with contextlib.suppress(KeyboardInterrupt):
+        session.cluster.wait(RENAME_WAIT_S)
+    for name in former_ids:
+        session.cluster.call("resource.cleanup", resource=name, refresh=True)
+    return session.change(undo_stop)
 
 
 def _running_resources(session: CommandContext) -> frozenset[str]:
@@ -180,20 +216,25 @@ def _fencing_problems(session: CommandContext, plan: Plan) -> Iterator[Report]:
 
 def _errors_for_deleting_unmanaged(session: CommandContext, plan: Plan) -> list[Report]:
     """Return an error for each resource that the plan deletes while it runs unmanaged or in maintenance."""
-    removed = removed_resources(plan.present, plan.wanted).keys()
+    removed = _deleted_objects(plan).keys()
     names = removed & session.cluster.running_unmanaged_resources() if removed else set()
     why, remedy = "it is unmanaged or in maintenance, and deleting it would stop it", "end that first, or keep it in the text"
     return [error("crm.running", f"{name} is not deleted", why, remedy) for name in sorted(names)]
 
 
-def _forecast(session: CommandContext, wanted: Configuration) -> list[str]:
-    """Return sentences that say what would start, stop or move under the configuration `wanted`."""
+def _forecast(session: CommandContext, plan: Plan) -> list[str]:
+    """Return sentences that say what would start, stop or move if the plan were carried out."""
     from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_configuration_change
 
-    now = current_scheduler_input(session)
+    now, wanted = current_scheduler_input(session), plan.wanted
+    if plan.renames:
+        now = replace(now, root=deepcopy(now.root))
+        rename_in(now.root, plan.renames)
+    primitives = set(plan.present.configuration.xpath("resources//primitive/@id"))
+    renames = [f"{old} is renamed to {new}" for old, new in plan.renames.items() if old in primitives]
     forecast = forecast_cluster_reaction(now, simulate_configuration_change(now, wanted.configuration, ""))
     if not forecast.steps and not forecast.nodes:
-        return ["Nothing starts, stops or moves."]
+        return [*renames, "Nothing starts, stops or moves."]
     # The scheduler's own reason for stopping a deleted resource is that no node may run it, which would mislead.
     remaining = frozenset(wanted.resource_names())
     steps = (
@@ -202,19 +243,25 @@ def _forecast(session: CommandContext, wanted: Configuration) -> list[str]:
         else step
         for step in forecast.steps
     )
-    return replace(forecast, supposed=(), steps=tuple(steps), deleted=()).lines()  # The diff has shown the deletions.
+    return renames + replace(forecast, supposed=(), steps=tuple(steps), deleted=()).lines()  # The diff has the deletions.
 
 
-def _print_changes(session: CommandContext, changes: Sequence[ObjectChange], forecast: Sequence[str]) -> None:
+def _print_changes(
+    session: CommandContext, changes: Sequence[ObjectChange], forecast: Sequence[str], in_force: Sequence[CommandInForce]
+) -> None:
     if session.options.wants_json:
         objects = [{"id": change.name, "before": change.before, "after": change.after} for change in changes]
-        session.write_json({"changed": bool(changes), "objects": objects, "plan": list(forecast)})
-    elif changes:
+        by_hand = {"in_force": [each._asdict() for each in in_force]} if in_force else {}
+        session.write_json({"changed": bool(changes), "objects": objects, "plan": list(forecast), **by_hand})
+        return
+    if changes:
         diff = (line for change in changes for line in change.diff_lines())
         # A question or a refusal may follow, so the forecast must not read like a report of what has happened.
         session.output.write("\n".join([*diff, "", "If this change is made:", *(f"  {line}" for line in forecast)]))
     else:
         session.output.write("The cluster already matches the text.")
+    for each in in_force:
+        session.output.info(f"by hand, and still in force: {each.effect} (to undo it: {each.undo})")
 
 
 def _resources_to_stop(session: CommandContext, plan: Plan) -> list[str]:

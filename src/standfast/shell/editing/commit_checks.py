@@ -2,7 +2,7 @@
 
 The cluster stops a running resource that was removed from the configuration. If the resource is in maintenance, it stops
 once it is managed again. Renaming a resource stops it too, because its old id disappears. Only a failover IP keeps running
-under its new name.
+under its new name, unless `crm configure apply` does the renaming.
 
 crm_language/configuration_edit.py decides which deletions are refused, and base/rules.py evaluates rules.
 """

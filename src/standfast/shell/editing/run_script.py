@@ -15,11 +15,12 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.client.local_files import selected_cib_file
 from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language.cluster_script import Script
+from standfast.crm_language.configuration import Configuration, referenced_resource_ids, remove_from_parent
 from standfast.crm_language.configuration_changes import changed_ids
 from standfast.crm_language.grammar_tables import PROPERTY_SET_KEYWORDS
 from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.script_actions import ScriptStep
-from standfast.crm_language.script_addresses import plan_script
+from standfast.crm_language.script_addresses import failover_addresses, plan_script
 from standfast.crm_language.statement_parser import Definition, parse_text
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
@@ -148,12 +149,36 @@ def _commit_script_configuration(session: CommandContext, text: str, name: str) 
     return False
 
 
+def _loaded_leaving_constraints_on_addresses(
+    before: Configuration, definitions: Sequence[Definition]
+) -> tuple[Configuration, tuple[Report, ...]]:
+    """Load the definitions. If an address joins a new group, its constraints stay with it, as they do for a `script` line.
+
+    They would otherwise pass to the group, where `crm resource clear ADDRESS` no longer finds a ban.
+    """
+    members = {member.get("id") for each in definitions if each.keyword == "group" for member in each.element.iter("member")}
+    joining = members.intersection(address.id for address in failover_addresses(before))
+    stated = {each.ident for each in definitions}
+    without = before.copy()
+    kept = [
+        (position, constraint)
+        for position, constraint in enumerate(without.section("constraints"))
+        if constraint.get("id") not in stated and joining.intersection(referenced_resource_ids(constraint))
+    ]
+    for _, constraint in kept:
+        remove_from_parent(constraint)
+    after, reports = editing.load(without, definitions, editing.LoadMethod.UPDATE)
+    for position, constraint in kept:
+        after.section("constraints").insert(position, constraint)
+    return after, reports
+
+
 def add_definitions_to_pending_edit(
     level: ConfigureLevel, definitions: Sequence[Definition], *, is_forced: bool, remedy: str = "choose another id=, or crm -F"
 ) -> None:
     """Add definitions to the pending edit. Raise Refused if that would change an existing object, unless `is_forced` is set."""
     before = level.edit.now
-    changed = editing.load(before, definitions, editing.LoadMethod.UPDATE)
+    changed = _loaded_leaving_constraints_on_addresses(before, definitions)
     after = changed[0]
     named = [item.ident for item in definitions if item.keyword not in (*PROPERTY_SET_KEYWORDS, "node")]
     different = changed_ids(before, after)

@@ -13,6 +13,7 @@ from pathlib import Path
 from standfast.agents.check import health_checks
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
+from standfast.base.health_ties import HEALTHY_HOST_SCORE
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.routed_by import RoutedBy, parse_routed_by
@@ -21,6 +22,7 @@ from standfast.config.authkey_check import KEY_BYTES_DEFAULT
 from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH, LINKS_MAX
 from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language.format_objects import format_name_value
+from standfast.crm_language.health_check_slips import OPERATION_TIMEOUT_S, operation_timeout_s
 from standfast.crm_language.statement_parser import parse_text
 from standfast.host.host_interfaces import is_local_address, resolve_host_name
 from standfast.shell.agent_lookup import providers
@@ -83,18 +85,12 @@ PATRONI_CHECK_URLS = {"patroni": "http://127.0.0.1:8008/primary", "patroni-repli
 See docs/rest_api.rst in Patroni's sources.
 """
 
-HEALTHY_HOST_SCORE = 100_000
-"""The location score that a failover IP has on each host where its health check passes.
-
-The score outweighs stickiness, so the IP moves to such a host. If the check fails on all hosts, the IP does not move.
-"""
-
 HEALTH_CHECK_TUNING_OPTIONS = ("--interval", "--fall", "--rise", "--timeout")
 """The options of `crm cluster init` that take a value and tune the health check."""
 INTERVAL, PATRONIS_INTERVAL = "2s", "500ms"
 
 HEALTH_CHECK_CRM_TEMPLATE = """\
-primitive {name} ocf:standfast:check params {params} op monitor interval={interval} timeout=20s
+primitive {name} ocf:standfast:check params {params} {operations}
 clone {name}-everywhere {name}
 location {address}-where-{name} {address} rule {rule}
 """
@@ -369,7 +365,11 @@ class FailoverIpHealthCheck:
         template = HEALTH_CHECK_CRM_TEMPLATE
         if self.is_strict:
             template += STRICT_CHECK_ORDER_CRM_TEMPLATE
-        return template.format(address=ip_resource, name=check_name, params=params, interval=self.interval, rule=rule)
+        timeout_s = operation_timeout_s(dict(self.parameters).get("timeout", ""))
+        operations = f"op monitor interval={self.interval} timeout={timeout_s}s"
+        if timeout_s > OPERATION_TIMEOUT_S:
+            operations += f" op start timeout={timeout_s}s interval=0s"
+        return template.format(address=ip_resource, name=check_name, params=params, operations=operations, rule=rule)
 
 
 def health_check_from_options(option_values: Mapping[str, str]) -> FailoverIpHealthCheck | None:

@@ -30,6 +30,9 @@ def declaration_findings(configuration: Configuration, local_node: str, run_dir:
         state = f"an unfinished apply keeps {abridged_list(unfinished.resources)} stopped"
         cause = f"crm configure apply on {unfinished.node} was interrupted, or is still waiting"
         advice = Advice("apply the earlier file to go back, or the new one to finish")
+        if unfinished.former_ids:
+            state = f"an unfinished rename of {abridged_list(unfinished.former_ids)} keeps the cluster in maintenance"
+            advice = Advice("apply the new file again")
         yield Finding("declaration.unfinished", state, advice, detail=cause)
 
     record = read_declaration_record(configuration)

@@ -3,8 +3,8 @@ category: Basic
 shortdesc: a failover IP that goes where a check succeeds
 longdesc: >
   Every host runs the check. The address prefers a host where it passes. If it fails everywhere, the address stays where it is, or goes
-  down with strict=true. A check is a command, a URL or HOST:PORT. For the leader of Patroni: check=http://127.0.0.1:8008/primary elsewhere=503
-  interval=500ms.
+  down with strict=true. A service that runs once is checked where it runs, and moves with the address. A check is a command, a URL or
+  HOST:PORT. For the leader of Patroni: check=http://127.0.0.1:8008/primary elsewhere=503 interval=500ms.
 parameters:
   - name: id
     required: true
@@ -25,6 +25,7 @@ parameters:
     value: "1"
     shortdesc: the successes in a row that make it healthy again
   - name: timeout
+    type: check_timeout
     value: 1500ms
     shortdesc: how long an answer may take
   - name: elsewhere
@@ -40,12 +41,14 @@ include:
       - name: id
         value: "{{id}}"
 # For an address that is already up, a host without a result counts as healthy. Otherwise the first host to report would take the address.
+# base/health_ties.py recognizes the rule by its name and its score.
 actions:
   - include: virtual-ip
   - cib: |
       primitive {{id}}-check ocf:standfast:check
         params check="{{check}}" fall={{fall}} rise={{rise}} timeout={{timeout}} {{#elsewhere}}elsewhere="{{elsewhere}}"{{/elsewhere}}
-        op monitor interval={{interval}} timeout=20s
+        op monitor interval={{interval}} timeout={{timeout:operation}}{{^timeout:operation}}20s{{/timeout:operation}}
+        {{#timeout:operation}}op start timeout={{timeout:operation}} interval=0s{{/timeout:operation}}
       clone {{id}}-check-everywhere {{id}}-check
   - cib: |
       location {{id}}-where-{{id}}-check {{virtual-ip:id}}

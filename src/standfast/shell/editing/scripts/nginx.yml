@@ -14,6 +14,13 @@ parameters:
     values: [once, everywhere]
     value: once
     shortdesc: once (it moves with the address) or everywhere (the address follows a healthy one)
+  - name: interval
+    type: duration
+    shortdesc: how often the cluster asks systemd about the service (10s with runs=once, otherwise 2s)
+  - name: timeout
+    type: duration
+    value: 100s
+    shortdesc: how long a start, a stop or a monitor may take
 include:
   - script: virtual-ip
     parameters:
@@ -29,9 +36,9 @@ actions:
   - include: virtual-ip
   - cib: |
       primitive {{id}} systemd:nginx
-        op start timeout=100s interval=0s
-        op stop timeout=100s interval=0s
-        op monitor interval=10s timeout=100s
+        op start timeout={{timeout}} interval=0s
+        op stop timeout={{timeout}} interval=0s
+        op monitor interval={{interval}}{{^interval}}10s{{/interval}} timeout={{timeout}}
       group g-{{id}}
         {{filesystem:id}}
         {{virtual-ip:id}}
@@ -40,9 +47,9 @@ actions:
 # service.yml explains the threshold and the score.
   - cib: |
       primitive {{id}} systemd:nginx
-        op start timeout=100s interval=0s
-        op stop timeout=100s interval=0s
-        op monitor interval=2s timeout=100s
+        op start timeout={{timeout}} interval=0s
+        op stop timeout={{timeout}} interval=0s
+        op monitor interval={{interval}}{{^interval}}2s{{/interval}} timeout={{timeout}}
         meta migration-threshold=3 failure-timeout=10min
       clone {{id}}-everywhere {{id}}
       colocation {{virtual-ip:id}}-with-{{id}} 100000: {{virtual-ip:id}} {{id}}-everywhere

@@ -24,6 +24,14 @@ parameters:
   - name: nodes
     shortdesc: the nodes that have the service, if not all do
     example: node1 node2
+  - name: interval
+    type: duration
+    value: 2s
+    shortdesc: how often the cluster asks systemd about the service
+  - name: timeout
+    type: duration
+    value: 100s
+    shortdesc: how long a start, a stop or a monitor may take
 include:
   - script: virtual-ip
     parameters:
@@ -31,14 +39,15 @@ include:
         value: "{{id}}-ip"
 # systemd reports a start of most units as successful even if they die at once. Without the threshold, such a unit would be restarted
 # on the same node for ever. The colocation outweighs stickiness but is finite, so the address stays up if the server fails everywhere.
+# base/health_ties.py recognizes it by its name and its score, so that a move yields to it.
 actions:
   - check_unit: "{{unit}} runs={{runs}} {{nodes:words}}"
   - include: virtual-ip
   - cib: |
       primitive {{id}} systemd:{{unit}}
-        op start timeout=100s interval=0s
-        op stop timeout=100s interval=0s
-        op monitor interval=2s timeout=100s
+        op start timeout={{timeout}} interval=0s
+        op stop timeout={{timeout}} interval=0s
+        op monitor interval={{interval}} timeout={{timeout}}
         meta migration-threshold=3 failure-timeout=10min
   - cib: |
       group g-{{id}} {{virtual-ip:id}} {{id}}
