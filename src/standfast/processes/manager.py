@@ -389,7 +389,7 @@ class ManagerEventRouter:
             case Part.CLOUD:
                 return self._step_openstack(now, event)
             case Part.ROUTES:
-                return self._routes.step(now.us, _unwrapped(event))
+                return self._routes.step(now.us, _unwrapped(event), is_engine_away=self._outage.has_single_node_view)
             case Part.SECRETS:
                 return self._secrets.step(now.us, _unwrapped(event))
             case Part.CONNECTIONS:
