@@ -238,5 +238,5 @@ def database_disk_faults(configuration: Element) -> Iterator[Report]:
         if found.f_bavail * found.f_frsize < DATABASE_FREE_BYTES_MIN and device not in told:
             told.add(device)
             why = f"{primitive.get('id')} cannot write on this host, and may not start"
-            remedy = f"free space: df {quoted(folder)}; then start it again as docs/databases.md says"
+            remedy = f"free space: df {quoted(folder)}; then run crm doctor again"
             yield error("health.data-disk-full", f"the disk under {folder} is full", why, remedy)
