@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from standfast.base.database_records import PGSQL_LOCK_FILE
 from standfast.base.operations import RunAgent
-from standfast.runtime.agents.former_primary import PGSQL_LOCK_FILE, with_pgsql_lock_check
+from standfast.runtime.agents.database_agents import with_database_workarounds
 
 CONTROL = """pg_control version number:            1300
 Database system identifier:           7390000000000000001
@@ -34,7 +35,7 @@ class Host:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.agent = self.program(
-            "resource.d/heartbeat/pgsql", f'test -e {folder}/{PGSQL_LOCK_FILE} && echo refused || echo "$1"'
+            "resource.d/heartbeat/pgsql", f'test $1 = start -a -e {folder}/{PGSQL_LOCK_FILE} && echo refused || echo "$1"'
         )
         self.program("pg_controldata", f"cat {folder}/control")
         self.program("psql", PSQL.format(folder=folder))
@@ -58,12 +59,13 @@ class Host:
         for name, text in (("system", system), ("history", history), ("is_replica", "on" if is_replica else "off")):
             (self.folder / host / name).write_text(text)
 
-    def start(self, action: str = "start") -> str:
+    def start(self, action: str = "start", interval_ms: int = 0) -> str:
         files = {"tmpdir": "", "pgdata": "", "pgctl": "pg_ctl", "psql": "psql"}
         parameters = {name: str(self.folder / file) for name, file in files.items()}
         parameters |= {"pgdba": getpass.getuser(), "master_ip": ADDRESS, "node_list": "n1 n2", "CRM_meta_on_node": "N1"}
-        environment = tuple((f"OCF_RESKEY_{name}", value) for name, value in parameters.items())
-        effect = with_pgsql_lock_check(RunAgent(1, (self.agent, action), environment))
+        parameters |= {"rep_mode": "sync", "CRM_meta_interval": str(interval_ms)}
+        environment = (("HA_RSCTMP", str(self.folder)), *((f"OCF_RESKEY_{name}", value) for name, value in parameters.items()))
+        effect = with_database_workarounds(RunAgent(1, (self.agent, action), environment))
         assert effect.environment == environment
         return subprocess.run(effect.argv, env=dict(environment), capture_output=True, text=True, check=True).stdout.strip()
 
@@ -139,6 +141,21 @@ def test_former_primary_starts_only_if_the_timeline_histories_match(host: Host, 
 
 
 def test_pgsql_lock_file_check_is_skipped_for_monitors_and_for_other_agents(host: Host) -> None:
-    assert host.start("monitor") == "refused"
+    assert host.start("monitor") == "monitor"
+    assert host.lock.exists()
     other = RunAgent(1, ("/usr/lib/ocf/resource.d/heartbeat/mysql", "start"), ())
-    assert with_pgsql_lock_check(other) is other
+    assert with_database_workarounds(other) == other
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("action", "interval_ms", "calls"),
+    [("monitor", 4000, "start\nmonitor"), ("promote", 0, "start\npromote"), ("monitor", 0, "monitor"), ("stop", 0, "stop")],
+)
+def test_server_that_a_demotion_has_stopped_is_started_once_if_the_cluster_expects_it_to_run(
+    host: Host, action: str, interval_ms: int, calls: str
+) -> None:
+    assert host.start("demote") == "demote"
+    assert host.start("notify") == "notify"
+    assert host.start(action, interval_ms) == calls
+    assert host.start("monitor", 4000) == "monitor", "a server that dies later has failed"

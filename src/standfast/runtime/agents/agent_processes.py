@@ -31,7 +31,7 @@ from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import system_calls
 from standfast.host.sbd_host import read_settings
 from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing, parameters_with_secrets
-from standfast.runtime.agents.former_primary import with_pgsql_lock_check
+from standfast.runtime.agents.database_agents import with_database_workarounds
 from standfast.runtime.agents.poll_loop import CallbackLoop
 
 CONCURRENT_AGENTS_MAX = 256
@@ -130,7 +130,7 @@ class AgentProcesses:
             return
         try:
             resolved = with_secrets_resolved(effect)
-            child = self._spawn_agent(with_pgsql_lock_check(with_default_sbd_disks(resolved)))
+            child = self._spawn_agent(with_database_workarounds(with_default_sbd_disks(resolved)))
             child.resolved_secrets = _secrets_behind_placeholders(effect, resolved)
             self._children[effect.run] = child
         except SecretMissing as missing:

@@ -1,6 +1,10 @@
-"""Lets a former PostgreSQL primary start again automatically if another server provably has all of its data.
+"""Shortens PostgreSQL's switchover, and lets a former primary become a replica by itself if no data can be lost.
 
-The agent ocf:heartbeat:pgsql leaves the file PGSQL.lock on a primary that had a replica. It refuses to start that server again
+PostgreSQL cannot be demoted while it runs, so the agent ocf:heartbeat:pgsql stops the server. The cluster expects a running
+replica afterwards, and would count a failure. A start within the demotion would delay the other server's promotion. So the
+demotion leaves a note, and the next monitor or promotion starts the server first.
+
+The agent also leaves the file PGSQL.lock on a primary that had a replica. It refuses to start that server again
 until an administrator removes the file, because the server may hold rows that the new primary lacks. After a clean shutdown,
 the servers can prove that no such rows exist:
 
@@ -8,9 +12,9 @@ the servers can prove that no such rows exist:
     the new primary:  left timeline T at a position after L, so it has received the checkpoint and everything before it
     or a replica:     is on timeline T and has received WAL beyond L
 
-If the lock file exists, the agent is therefore started as `python -m standfast.runtime.agents.former_primary AGENT start`.
-This module queries the other servers, removes the lock file if the proof holds, and then execs the agent. See IDENTIFY_SYSTEM
-and TIMELINE_HISTORY under "Streaming Replication Protocol" in PostgreSQL's manual.
+Before a start, this module therefore queries the other servers, and removes the lock file if the proof holds. It also removes
+the file if the cluster's records say that no other server can have taken over, as after a crash without a replica. See
+IDENTIFY_SYSTEM and TIMELINE_HISTORY under "Streaming Replication Protocol" in PostgreSQL's manual.
 """
 
 from __future__ import annotations
@@ -22,31 +26,29 @@ import sys
 import syslog
 import time
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from standfast.base.operations import RunAgent
+from standfast.base.cib_values import is_true
+from standfast.base.database_records import DATA_STATUS_SUFFIX, DISCONNECTED, LATEST, PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
+from standfast.host.postgresql_login import split_password
+from standfast.runtime.agents.helper_environment import (
+    PARAMETER_PREFIX,
+    agent_parameters,
+    notification,
+    other_notified_nodes,
+    resource_id,
+)
 
-PGSQL_AGENT_PATH_SUFFIX = "/resource.d/heartbeat/pgsql"
-PGSQL_LOCK_FILE = "PGSQL.lock"
-PGSQL_PARAMETER_DEFAULTS = {
-    "tmpdir": "/var/lib/pgsql/tmp",
-    "pgdata": "/var/lib/pgsql/data",
-    "pgctl": "/usr/bin/pg_ctl",
-    "psql": "/usr/bin/psql",
-    "pgdba": "postgres",
-    "pgport": "5432",
-    "repuser": "postgres",
-}
-"""The parameter defaults of the pgsql agent."""
-
-POSTGRES_COMMAND_TIMEOUT_S = 5.0
+COMMAND_TIMEOUT_S = 5.0
 PEER_QUERY_RETRY_DURATION_S_MAX = 20.0
 """How long to keep querying the other PostgreSQL servers, if the cluster reports that one is running or starting.
 
 Those servers, or the primary's IP address, may not be reachable at once.
 """
+
+_PG_CTL_WAIT_S = {"demote": 2, "promote": 86_400}
+"""The agent itself continues to wait for a shutdown, and then escalates. A promotion fails if pg_ctl gives up."""
 
 TimelineSwitches = dict[int, int]
 """Maps each earlier PostgreSQL timeline to the WAL position at which the server switched to the next timeline."""
@@ -74,16 +76,18 @@ class ServerReplicationState(NamedTuple):
     switches: TimelineSwitches
 
 
-def with_pgsql_lock_check(effect: RunAgent) -> RunAgent:
-    """Return `effect`, the request to run an agent, with a check of PGSQL.lock added if the pgsql agent needs it.
+def is_needed(action: str, environment: Mapping[str, str]) -> bool:
+    """Return True if this module must run in front of the pgsql agent for `action`."""
+    if action == "start" and _lock_file_path(_pgsql_parameters(environment)).exists():
+        return True
+    if action == "notify":
+        return _is_about_to_hand_over(agent_parameters(environment))
+    return action in ("demote", "promote") or (action in ("start", "stop", "monitor") and _demotion_note(environment).exists())
 
-    The pgsql agent refuses to start while PGSQL.lock exists. Such a start is changed to run this module first, which removes
-    the file if no data can be lost. Any other request is returned unchanged.
-    """
-    if not effect.argv[0].endswith(PGSQL_AGENT_PATH_SUFFIX) or effect.argv[1:] != ("start",):
-        return effect
-    is_locked = os.path.exists(_lock_file_path(_pgsql_parameters(dict(effect.environment))))
-    return replace(effect, argv=(sys.executable, "-m", __name__, *effect.argv)) if is_locked else effect
+
+def _is_about_to_hand_over(parameters: Mapping[str, str]) -> bool:
+    is_demoted = parameters.get("CRM_meta_on_node") in parameters.get("CRM_meta_notify_demote_uname", "").split()
+    return notification(parameters) == "pre-demote" and is_demoted and bool(other_notified_nodes(parameters, "promote"))
 
 
 def has_all_wal(other_server: ServerReplicationState, old_primary: CleanShutdownState) -> bool:
@@ -127,25 +131,88 @@ def _parse_lsn(text: str) -> int:
 # ---- as a process ---------------------------------------------------------------------------------------------------
 
 
-def main(agent: list[str], environment: Mapping[str, str]) -> None:
-    """Remove PGSQL.lock if another server has all of this server's data, then exec the pgsql agent."""
+def main(agent: str, action: str, environment: Mapping[str, str]) -> None:
+    """Prepare an action of the pgsql agent, and then exec the agent."""
+    note = _demotion_note(environment)
+    is_demoted = note.exists()
+    note.unlink(missing_ok=True)
+    parameters = _pgsql_parameters(environment)
+    is_probe = action == "monitor" and parameters.get("CRM_meta_interval", "0") == "0"
+    if action == "demote":
+        note.parent.mkdir(exist_ok=True)
+        note.touch()
+    elif action == "notify":
+        _write_checkpoint(parameters)
+    elif action == "start":
+        _unlock_if_safe(environment)
+    elif is_demoted and action != "stop" and not is_probe:
+        _unlock_if_safe(environment)
+        if code := subprocess.call([agent, "start"], env=environment):
+            sys.exit(code)
+    os.execve(agent, [agent, action], {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(action, parameters)})
+
+
+def _write_checkpoint(parameters: Mapping[str, str]) -> None:
+    """Write the dirty pages while the clients are still served. Otherwise they would wait for that during the shutdown."""
+    host = parameters.get("pghost") or parameters.get("socketdir")
+    server = ["-p", parameters["pgport"], *(["-h", host] if host else []), parameters.get("pgdb", "template1")]
+    _run_as_database_user(parameters, [parameters["psql"], "-Xwq", "-c", "CHECKPOINT", *server])
+
+
+def _waiting_pg_ctl(action: str, parameters: Mapping[str, str]) -> str:
+    """Return the shell command that the agent shall use as pg_ctl.
+
+    The agent tells pg_ctl not to wait for a shutdown or a promotion, and then sleeps for a whole second. With a last option -w,
+    pg_ctl waits after all, and returns within a tenth of a second after the server has finished.
+    """
+    if action not in _PG_CTL_WAIT_S or is_true(parameters.get("restart_on_promote", "")):
+        return parameters["pgctl"]
+    return f"""sh -c '"$0" "$@" -w -t {_PG_CTL_WAIT_S[action]}' {parameters["pgctl"]}"""
+
+
+def _unlock_if_safe(environment: Mapping[str, str]) -> None:
+    """Remove PGSQL.lock if another server has all of this server's data."""
     parameters = _pgsql_parameters(environment)
     lock = _lock_file_path(parameters)
+    if not lock.exists():
+        return
+    if _has_only_complete_copy(environment):
+        lock.unlink(missing_ok=True)
+        syslog.syslog(f"{resource_id(environment)}: {lock} is removed: no other server has all of this host's data")
+        return
     old = _read_clean_shutdown_state(parameters)
     if old is not None and _does_another_server_have_all_wal(parameters, old):
         lock.unlink(missing_ok=True)
-        resource = environment.get("OCF_RESOURCE_INSTANCE", "")
-        syslog.syslog(f"{resource}: {lock} is removed: another server has all of this host's data")
-    os.execve(agent[0], agent, dict(environment))
+        syslog.syslog(f"{resource_id(environment)}: {lock} is removed: another server has all of this host's data")
+
+
+def _has_only_complete_copy(environment: Mapping[str, str]) -> bool:
+    """Return True if this node was the last primary, and the agent would promote no other."""
+    parameters = _pgsql_parameters(environment)
+    if other_notified_nodes(parameters, "master"):
+        return False
+    own = parameters.get("CRM_meta_on_node", "").lower()
+    nodes = parameters.get("node_list", "").lower().split()
+    return own in nodes and all(_data_status(environment, node) == (LATEST if node == own else DISCONNECTED) for node in nodes)
+
+
+def _data_status(environment: Mapping[str, str], node: str) -> str:
+    """Return a node's data status, or "" if the cluster does not say."""
+    tool = f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute"
+    command = [tool, "-l", "forever", "-N", node, "-n", resource_id(environment) + DATA_STATUS_SUFFIX, "-G", "-q"]
+    try:
+        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=COMMAND_TIMEOUT_S).stdout.strip()
+    except (OSError, subprocess.SubprocessError):
+        return ""
 
 
 def _does_another_server_have_all_wal(parameters: Mapping[str, str], old_primary: CleanShutdownState) -> bool:
     """Return True if the server at `master_ip`, or on another node of `node_list`, has all of the old primary's WAL."""
     own = parameters.get("CRM_meta_on_node", "")
     others = [name for name in parameters.get("node_list", "").split() if name.lower() != own.lower()]
-    notified = (parameters.get(f"CRM_meta_notify_{which}_uname", "") for which in ("master", "slave", "start"))
-    run = any(name != own for names in notified for name in names.split())
-    until_s = time.monotonic() + (PEER_QUERY_RETRY_DURATION_S_MAX if run else 0)
+    # A monitor is not told where the other servers run.
+    may_run = parameters.get("CRM_meta_name") == "monitor" or other_notified_nodes(parameters, "master", "slave", "start")
+    until_s = time.monotonic() + (PEER_QUERY_RETRY_DURATION_S_MAX if may_run else 0)
     while True:
         servers = (_query_replication_state(parameters, host) for host in (parameters.get("master_ip", ""), *others))
         if any(server is not None and has_all_wal(server, old_primary) for server in servers):
@@ -156,9 +223,12 @@ def _does_another_server_have_all_wal(parameters: Mapping[str, str], old_primary
 
 
 def _pgsql_parameters(environment: Mapping[str, str]) -> dict[str, str]:
-    prefix = "OCF_RESKEY_"
-    given = {name.removeprefix(prefix): value for name, value in environment.items() if name.startswith(prefix) and value}
-    return PGSQL_PARAMETER_DEFAULTS | given
+    return PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
+
+
+def _demotion_note(environment: Mapping[str, str]) -> Path:
+    """Return the file that exists while the server is stopped only because it was demoted. A reboot removes the file."""
+    return Path(environment.get("HA_RSCTMP", "/run/resource-agents"), f"{resource_id(environment)}.demoted")
 
 
 def _lock_file_path(parameters: Mapping[str, str]) -> Path:
@@ -194,11 +264,12 @@ def _query_replication_state(parameters: Mapping[str, str], host: str) -> Server
 def _query_server(parameters: Mapping[str, str], host: str, command: str) -> str:
     server = f"host={host} port={parameters['pgport']} user={parameters['repuser']}"
     as_replica = "dbname=replication replication=true connect_timeout=3"
-    conninfo = f"{parameters.get('primary_conninfo_opt', '')} {server} {as_replica}"
-    return _run_as_database_user(parameters, [parameters["psql"], "-XwqAt", "-F|", "-c", command, conninfo])
+    options, login = split_password(parameters.get("primary_conninfo_opt", ""))
+    arguments = ["-XwqAt", "-F|", "-c", command, f"{options} {server} {as_replica}"]
+    return _run_as_database_user(parameters, [parameters["psql"], *arguments], login)
 
 
-def _run_as_database_user(parameters: Mapping[str, str], command: list[str]) -> str:
+def _run_as_database_user(parameters: Mapping[str, str], command: list[str], login: Mapping[str, str] | None = None) -> str:
     """Run the command as the database user, whose passwords are in ~/.pgpass. Return its output, or "" if it fails."""
     user = pwd.getpwnam(parameters["pgdba"])
     try:
@@ -207,8 +278,8 @@ def _run_as_database_user(parameters: Mapping[str, str], command: list[str]) -> 
             stdin=subprocess.DEVNULL,
             capture_output=True,
             check=True,
-            timeout=POSTGRES_COMMAND_TIMEOUT_S,
-            env={"LC_ALL": "C", "PATH": os.environ.get("PATH", os.defpath), "HOME": user.pw_dir},
+            timeout=COMMAND_TIMEOUT_S,
+            env={"LC_ALL": "C", "PATH": os.environ.get("PATH", os.defpath), "HOME": user.pw_dir, **(login or {})},
             cwd="/",
             user=user.pw_uid,
             group=user.pw_gid,
@@ -219,4 +290,4 @@ def _run_as_database_user(parameters: Mapping[str, str], command: list[str]) -> 
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:], os.environ)
+    main(sys.argv[1], sys.argv[2], os.environ)

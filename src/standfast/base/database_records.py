@@ -1,0 +1,67 @@
+"""What the cluster records about the servers of a replicated database, and which databases Standfast knows how to look after.
+
+The node attribute ID-data-status is that of the agent ocf:heartbeat:pgsql. Standfast keeps the same record for MariaDB
+(runtime/agents/mariadb_roles.py). Only the primary writes it, and the attribute is permanent, so a write needs quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from standfast.base.quoting import quoted
+
+DATA_STATUS_SUFFIX = "-data-status"
+LATEST = "LATEST"
+"""The data status of the last primary."""
+IN_SYNC = "STREAMING|SYNC"
+"""The data status of the replica that has received every acknowledged write."""
+DISCONNECTED = "DISCONNECT"
+"""The data status of a server that may lack acknowledged writes."""
+
+PGSQL_PARAMETER_DEFAULTS = {
+    "tmpdir": "/var/lib/pgsql/tmp",
+    "pgdata": "/var/lib/pgsql/data",
+    "pgctl": "/usr/bin/pg_ctl",
+    "psql": "/usr/bin/psql",
+    "pgdba": "postgres",
+    "pgport": "5432",
+    "repuser": "postgres",
+}
+"""The parameter defaults of the pgsql agent."""
+PGSQL_LOCK_FILE = "PGSQL.lock"
+"""The file in `tmpdir` that keeps the pgsql agent from starting a former primary."""
+
+MYSQL_PARAMETER_DEFAULTS = {
+    "config": "/etc/mysql/my.cnf",
+    "datadir": "/var/lib/mysql",
+    "user": "mysql",
+    "log": "/var/log/mysql/error.log",
+    "pid": "/var/run/mysqld/mysqld.pid",
+    "socket": "/var/run/mysqld/mysqld.sock",
+    "replication_user": "root",
+    "replication_passwd": "",
+    "replication_port": "3306",
+}
+"""The parameter defaults of the mysql agent on Linux."""
+
+
+def is_replicated_postgresql(agent_type: str, parameters: Mapping[str, str]) -> bool:
+    return agent_type == "pgsql" and parameters.get("rep_mode") in ("sync", "async")
+
+
+def is_scripted_mariadb(agent_type: str, resource_id: str, parameters: Mapping[str, str]) -> bool:
+    """Return True for a server that `crm script run mariadb` has configured, in any release.
+
+    Other resources of the mysql agent may run MySQL, or lack the settings that replication by GTID needs.
+    """
+    marks = {"binary": "/usr/sbin/mariadbd", "max_slave_lag": "1", "reader_attribute": f"{resource_id}-follows"}
+    return agent_type == "mysql" and marks.items() <= parameters.items()
+
+
+def rebuild_command(resource_id: str) -> str:
+    return f"crm database rebuild {quoted(resource_id)}"
+
+
+def awaited_copy_constraint_id(resource_id: str, node: str) -> str:
+    """Return the id of the constraint that keeps a database off a node until `crm database rebuild` has copied its data."""
+    return f"{resource_id}-awaits-copy-on-{node}"

@@ -1,0 +1,49 @@
+"""Works around the distribution's agents for replicated databases, by choosing the program that runs an operation.
+
+The helpers run as `python -m MODULE AGENT ACTION`, with the agent's environment, and call the agent for all that it does right.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+
+from standfast.base.database_records import is_replicated_postgresql, is_scripted_mariadb
+from standfast.base.operations import RunAgent
+from standfast.runtime.agents import former_primary, mariadb_roles, redis_link
+from standfast.runtime.agents.helper_environment import agent_parameters, notification, resource_id
+
+_AGENT_FOLDER_SUFFIX = "/resource.d/heartbeat"
+_BASH = "/bin/bash"
+_NOTHING = ("/bin/true",)
+"""This replaces a notification that would do nothing. During a switchover, the clients wait for each notification."""
+
+
+def with_database_workarounds(effect: RunAgent) -> RunAgent:
+    """Return `effect`, the request to run an agent, with a helper in front of the agent if the operation needs one."""
+    folder, _, agent_type = effect.argv[0].rpartition("/")
+    if not folder.endswith(_AGENT_FOLDER_SUFFIX) or agent_type not in ("mysql", "pgsql", "redis") or len(effect.argv) != 2:
+        return effect
+    if not os.access(effect.argv[0], os.X_OK):
+        return effect  # The attempt to run the agent reports that it is not installed.
+    return replace(effect, argv=(*_helper_command(agent_type, effect.argv[1], dict(effect.environment)), *effect.argv))
+
+
+def _helper_command(agent_type: str, action: str, environment: Mapping[str, str]) -> tuple[str, ...]:
+    parameters = agent_parameters(environment)
+    if is_replicated_postgresql(agent_type, parameters):
+        if action == "notify" and notification(parameters) == "pre-promote" and len(parameters.get("node_list", "").split()) == 2:
+            return _NOTHING  # The agent would only compare the replicas with each other.
+        return (sys.executable, "-m", former_primary.__name__) if former_primary.is_needed(action, environment) else ()
+    if "CRM_meta_promoted_max" not in parameters and "CRM_meta_master_max" not in parameters:
+        return ()
+    if agent_type == "redis" and redis_link.is_needed(action, parameters):
+        return (sys.executable, "-m", redis_link.__name__)
+    if is_scripted_mariadb(agent_type, resource_id(environment), parameters) and action in mariadb_roles.ACTIONS:
+        is_ignored = action == "notify" and notification(parameters) not in mariadb_roles.NOTIFICATIONS
+        return _NOTHING if is_ignored else (sys.executable, "-m", mariadb_roles.__name__)
+    # The mysql agent expects `local` to clear a variable, which dash does not do. It then keeps a replication position that it
+    # has just deleted from the server, and the replica follows nobody.
+    return (_BASH,) if agent_type == "mysql" and os.access(_BASH, os.X_OK) else ()

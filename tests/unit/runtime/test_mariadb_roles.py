@@ -1,0 +1,277 @@
+"""Which MariaDB server may be promoted, and when the primary may acknowledge alone. The servers and the cluster are models."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+from pathlib import Path
+from typing import cast
+from xml.etree import ElementTree
+
+import pytest
+
+from standfast.base.operations import RunAgent
+from standfast.host.mariadb_client import QueryFailed, contains_history, format_gtids, has_reached, sql_string
+from standfast.runtime.agents import mariadb_roles
+from standfast.runtime.agents.database_agents import with_database_workarounds
+from standfast.runtime.agents.mariadb_roles import MariadbRoles, RecordFailed, Records
+from standfast.runtime.agents.mariadb_server import MariadbServer, ServerState
+from standfast.runtime.agents.redis_link import is_up_to_date
+
+Row = tuple[int, int, int]
+"""A row is known by the GTID of its transaction."""
+
+
+@pytest.fixture(autouse=True)
+def _without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mariadb_roles, "CATCH_UP_TIMEOUT_S", 0)
+
+
+class Server:
+    """A model of MariadbServer. A replica receives at once while its link works, and applies only when it is told to."""
+
+    def __init__(self, pair: Pair, number: int) -> None:
+        self.pair, self.number = pair, number
+        self.applied: list[Row] = []
+        self.relay_log: list[Row] = []
+        self.source: Server | None = None
+        self.is_up = self.has_link = True
+        self.is_writable = self.is_synchronous = self.confirms = False
+
+    def is_receiving(self) -> bool:
+        source, own = self.source, self.applied + self.relay_log
+        if source is None or not (self.is_up and self.has_link and source.is_up) or source.applied[: len(own)] != own:
+            return False
+        self.relay_log = source.applied[len(self.applied) :]
+        return True
+
+    def confirming_replicas(self) -> int:
+        return sum(each.source is self and each.is_receiving() and each.confirms for each in self.pair.servers.values())
+
+    def state(self) -> ServerState:
+        if not self.is_up:
+            raise QueryFailed("down")
+        source_id = str(self.source.number) if self.source is not None and self.is_receiving() else ""
+        return ServerState(
+            self.is_writable,
+            str(self.number),
+            history=format_gtids(list({row[1]: row for row in self.applied}.values())),
+            position=format_gtids(self.applied[-1:]),
+            received=format_gtids((self.applied + self.relay_log)[-1:]),
+            source_id=source_id,
+            confirms_commits=self.confirms,
+            is_synchronous=self.is_synchronous,
+            confirming_replicas=self.confirming_replicas(),
+        )
+
+    def follow(self, host: str) -> None:
+        self.source, self.relay_log, self.confirms, self.is_synchronous = self.pair.servers[host], [], True, False
+
+    def set_confirming(self, *, confirms: bool) -> None:
+        self.confirms = confirms
+
+    def apply_relay_log(self, _timeout_s: float) -> None:
+        self.applied, self.relay_log, self.source = self.applied + self.relay_log, [], None
+
+    def binlog_position(self) -> tuple[str, str]:
+        return "mysql-bin.000001", "4"
+
+    def accept_writes(self) -> None:
+        self.is_writable, self.is_synchronous = True, False
+
+    def wait_for_replica(self) -> None:
+        self.is_synchronous = True
+
+    def acknowledge_alone(self) -> None:
+        self.is_synchronous = False
+
+
+class Pair:
+    """Servers, and the cluster's records about them. Without quorum, a permanent record cannot be written."""
+
+    def __init__(self, names: tuple[str, ...] = ("n1", "n2")) -> None:
+        self.servers = {name: Server(self, number) for number, name in enumerate(names, 1)}
+        self.attributes: dict[str, dict[str, str]] = {name: {} for name in ("", *names)}
+        self.acknowledged: list[Row] = []
+        self.has_quorum = True
+        for name in names:
+            self.restart(name)
+        self.roles("n1").promote(1)
+        self.monitor(*names[1:], "n1")
+
+    def roles(self, node: str) -> MariadbRoles:
+        cib = ElementTree.Element("cib")
+        configuration = ElementTree.SubElement(cib, "configuration")
+        nodes = ElementTree.SubElement(configuration, "nodes")
+        for name, values in self.attributes.items():
+            owner = (
+                ElementTree.SubElement(nodes, "node", uname=name) if name else ElementTree.SubElement(configuration, "crm_config")
+            )
+            owner.extend([ElementTree.Element("nvpair", name=key, value=value) for key, value in values.items()])
+        records = Records("db", cib, self._write)
+        return MariadbRoles(node, records, lambda host: cast("MariadbServer", self.servers[host or node]))
+
+    def _write(self, *words: str) -> None:
+        if "reboot" not in words and not self.has_quorum:
+            raise RecordFailed("no quorum")
+        node = words[1] if words[0] == "-N" else ""
+        self.attributes[node][words[words.index("--name") + 1]] = words[-1] if words[-2] == "-v" else ""
+
+    def monitor(self, *nodes: str) -> None:
+        for node in nodes:
+            with contextlib.suppress(RecordFailed):
+                if self.servers[node].is_writable:
+                    self.roles(node).check_primary()
+                elif self.servers[node].is_up:
+                    self.roles(node).check_replica()
+
+    def crash(self, node: str) -> None:
+        server = self.servers[node]
+        server.is_up = server.is_writable = server.is_synchronous = False
+        server.source, server.relay_log = None, []
+        self.roles(node).forget_score()
+
+    def restart(self, node: str) -> None:
+        for name, server in self.servers.items():
+            if server.is_writable and name != node:
+                self.roles(name).prepare_for_change([node], are_starting=True)
+        self.crash(node)
+        self.roles(node).withdraw()
+        self.servers[node].is_up = True
+        self.monitor(node)
+
+    def insert(self, node: str) -> bool:
+        """Return True if the server acknowledges a new row."""
+        server = self.servers[node]
+        if not server.is_writable or (server.is_synchronous and not server.confirming_replicas()):
+            return False
+        server.applied.append((0, server.number, len(server.applied) + 1))
+        server.confirming_replicas()
+        self.acknowledged.append(server.applied[-1])
+        return True
+
+    def promotable(self) -> list[str]:
+        return [name for name in self.servers if self.attributes[name].get("master-db") in ("1", "2")]
+
+
+def test_replica_applies_its_relay_log_before_it_accepts_writes() -> None:
+    pair = Pair()
+    assert pair.insert("n1")
+    pair.crash("n1")
+    pair.monitor("n2")
+    assert pair.promotable() == ["n2"]
+    pair.roles("n2").promote(1)
+    assert pair.servers["n2"].applied == pair.acknowledged
+
+
+def test_primary_acknowledges_alone_only_after_the_cluster_has_recorded_that() -> None:
+    pair = Pair()
+    pair.servers["n2"].has_link = pair.has_quorum = False
+    pair.monitor("n1")
+    assert not pair.insert("n1")
+    pair.has_quorum = True
+    pair.monitor("n1")
+    assert pair.insert("n1")
+    assert pair.promotable() == ["n1"]
+
+
+def test_outdated_replica_refuses_its_promotion_even_if_its_old_score_returns() -> None:
+    pair = Pair()
+    pair.servers["n2"].has_link = False
+    pair.monitor("n1")
+    pair.attributes["n2"]["master-db"] = "1"
+    with pytest.raises(QueryFailed, match="may lack rows that n1 has acknowledged"):
+        pair.roles("n2").promote(1)
+    assert pair.promotable() == ["n1"]
+
+
+def test_restarted_replica_waits_for_the_last_primary_unless_an_administrator_accepts_its_data() -> None:
+    pair = Pair()
+    pair.crash("n1")
+    pair.restart("n2")
+    assert pair.promotable() == []
+    pair.attributes["n2"]["db-data-status"] = "LATEST"
+    pair.monitor("n2")
+    assert pair.promotable() == ["n2"]
+
+
+def test_replica_with_a_transaction_of_its_own_is_reported_and_not_promoted() -> None:
+    pair = Pair()
+    pair.servers["n2"].applied.append((0, 2, 1))
+    pair.monitor("n2", "n1")
+    assert (pair.promotable(), pair.attributes["n2"]["db-follows"]) == (["n1"], "0")
+
+
+def test_replica_rates_itself_beside_a_primary_with_an_earlier_release() -> None:
+    pair = Pair()
+    del pair.attributes["n1"]["db-data-status"]
+    pair.restart("n2")
+    pair.crash("n1")
+    pair.monitor("n2")
+    assert pair.promotable() == ["n2"]
+
+
+@pytest.mark.parametrize("names", [("n1", "n2"), ("n1", "n2", "n3")])
+def test_every_promoted_server_has_every_acknowledged_row(names: tuple[str, ...]) -> None:
+    promotions = 0
+    for seed in range(40):
+        draw, pair = random.Random(seed), Pair(names)
+        for _ in range(60):
+            node, event = draw.choice(names), draw.choice(["insert"] * 3 + ["monitor"] * 4 + ["crash", "start", "start", "link"])
+            server = pair.servers[node]
+            pair.has_quorum = event != "monitor" or draw.random() < 0.8
+            if event == "insert":
+                pair.insert(node)
+            elif event == "monitor":
+                pair.monitor(node)
+            elif event == "crash":
+                pair.crash(node)
+            elif event == "start" and not server.is_up:
+                pair.restart(node)
+            elif event == "link":
+                server.has_link = not server.has_link
+            pair.has_quorum = True
+            if pair.promotable() and not any(each.is_writable for each in pair.servers.values()):
+                chosen = draw.choice(pair.promotable())
+                pair.roles(chosen).promote(1)
+                assert set(pair.acknowledged) <= set(pair.servers[chosen].applied), f"seed {seed}"
+                promotions += 1
+    assert promotions > 40
+
+
+def test_gtids_are_compared_by_domain_and_by_server() -> None:
+    assert has_reached("0-2-7,1-1-3", "0-1-7")
+    assert has_reached("", "")
+    assert not has_reached("0-2-7", "0-2-7,1-1-1")
+    assert contains_history("0-1-100,0-2-150", "0-1-100")
+    assert not contains_history("0-1-100,0-2-150", "0-1-101")
+    assert sql_string("it's \\") == "'it''s \\\\'"
+
+
+SCRIPTED = {"binary": "/usr/sbin/mariadbd", "max_slave_lag": "1", "reader_attribute": "db-follows"}
+PROMOTABLE = {"CRM_meta_promoted_max": "1"}
+
+
+@pytest.mark.parametrize(
+    ("agent_type", "parameters", "helper"),
+    [
+        ("mysql", SCRIPTED | PROMOTABLE, ("standfast.runtime.agents.mariadb_roles",)),
+        ("mysql", PROMOTABLE, ("/bin/bash",)),
+        ("mysql", SCRIPTED, ()),
+        ("redis", PROMOTABLE, ("standfast.runtime.agents.redis_link",)),
+        ("redis", {}, ()),
+    ],
+)
+def test_only_replicated_servers_get_a_helper(
+    tmp_path: Path, agent_type: str, parameters: dict[str, str], helper: tuple[str, ...]
+) -> None:
+    agent = tmp_path / "resource.d/heartbeat" / agent_type
+    agent.parent.mkdir(parents=True)
+    agent.touch(0o755)
+    environment = (("OCF_RESOURCE_INSTANCE", "db"), *((f"OCF_RESKEY_{name}", value) for name, value in parameters.items()))
+    assert with_database_workarounds(RunAgent(1, (str(agent), "start"), environment)).argv[-3:] == (*helper, str(agent), "start")
+
+
+@pytest.mark.parametrize(("link", "silence_s", "follows"), [("up", 9, True), ("up", 21, False), ("down", -1, False)])
+def test_redis_replica_follows_only_while_it_hears_its_primary(link: str, silence_s: int, *, follows: bool) -> None:
+    assert is_up_to_date(f"role:slave\r\nmaster_link_status:{link}\r\nmaster_last_io_seconds_ago:{silence_s}\r\n") is follows
