@@ -42,6 +42,8 @@ _CHECK_FAILURE_INFIX = "` fails: "
 _NOTIFY_FAILURE_PREFIX = "the script `"
 _NOTIFY_FAILURE_INFIX = "` failed: "
 
+_PGSQL_LOCK_PREFIX = "My data may be inconsistent. You have to remove "
+
 _WRONG_REMOTE_AUTHKEY_RC = 2
 """A connection to a remote node fails with this exit code (OCF_ERR_ARGS) if the authentication keys differ."""
 
@@ -106,6 +108,11 @@ def parse(text: str | None) -> ExitReason:
         cause = rest.removeprefix(_ADDRESS_SUSPENDED_TEXT).removeprefix(": ")
         return ExitReason(text, (ReasonCode.SUSPENDED, *_codes_of_address_failure(cause)))
     return ExitReason(text, _codes_of_address_failure(text))
+
+
+def is_refusal_of_former_primary(text: str | None) -> bool:
+    """Return True if ocf:heartbeat:pgsql has refused a start because of its lock file. That has no exit code of its own."""
+    return text is not None and text.startswith(_PGSQL_LOCK_PREFIX)
 
 
 class _HasAttributes(Protocol):

@@ -269,7 +269,8 @@ class TakeoverEvidence:
         found = [*self._drill_failure_obstacles(rsc, node), *self._route_obstacles(rsc, node)]
         if rsc.role == Role.PROMOTED and node not in rsc.active_nodes and self._is_replica_lagging(rsc, node):
             text = f"its replica on {node.name} is behind"
-            found.append(obstacle(Impact.WOULD_LOSE_DATA, ProblemCode.REPLICA_BEHIND, text, "see docs/databases.md"))
+            remedy = f"bring its server on {node.name} back; crm doctor then says whether it needs a new copy"
+            found.append(obstacle(Impact.WOULD_LOSE_DATA, ProblemCode.REPLICA_BEHIND, text, remedy))
         faults = (*self._failed_health_check_faults(rsc, node), *self._readiness_faults(rsc, node), *self._edits(rsc, node))
         found += self._allow_for_earlier_resources(faults, rsc, node)
         return [_with_subject(each, rsc, node) for each in found]

@@ -174,6 +174,31 @@ def _plan_round_trip(
     )
 
 
+def obstacle_to_lasting_move(scheduler_input: SchedulerInput, service: str, target: str) -> str:
+    """Return why a constraint would not move `service` to `target`, or why it would not stay there. Otherwise return ""."""
+    before = _simulate_with_constraints(scheduler_input, scheduler_input.root, ())
+    there = _simulate_with_constraints(scheduler_input, scheduler_input.root, _drill_move_constraints("", {service: target}))
+    if host_by_service(there.situation)[service] != target:
+        return "its constraints or its stickiness keep it where it is"
+    if lost := [each for each in unavailable_services(there.situation) if each not in unavailable_services(before.situation)]:
+        return f"with it on {target}, {lost[0].resource} {lost[0].what}"
+    _swap_promotion_scores(there, service, host_by_service(before.situation)[service], target)
+    if host_by_service(_simulate_with_constraints(scheduler_input, there.root, ()).situation)[service] != target:
+        return "its constraints would move it back at once"
+    return ""
+
+
+def _swap_promotion_scores(result: _SimulatedMoveResult, service: str, one: str, other: str) -> None:
+    """Do in `result.root` what the agents do after a switchover, which the scheduler's simulation leaves out."""
+    from standfast.diagnosis.explain import suggested_changes
+
+    attributes = {node.name: dict(node.attributes) for node in result.situation.nodes}
+    for name in _primitive_ids_without_clone_suffix(top for top in result.situation.resources if top.id == service):
+        for source, target in ((one, other), (other, one)):
+            if score := attributes.get(source, {}).get(f"master-{name}"):
+                suggested_changes.set_node_attribute(target, f"master-{name}", score)(result.root)
+
+
 def host_by_service(cluster_state: ObservedClusterState) -> dict[str, str]:
     """Map each service to the one host that runs all its primitives, or its promoted instance if it is a clone.
 

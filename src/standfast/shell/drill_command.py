@@ -61,7 +61,7 @@ from standfast.history.history_entries import DRILL_CONSTRAINT_ID_PREFIX, trunca
 from standfast.history.history_observer import failover_ips_by_resource
 from standfast.history.history_text import describe_drill_client_outages, describe_drill_result, format_table
 from standfast.host.host_interfaces import has_route
-from standfast.shell.command_table import parse_command_options, split_output_option, usage_error
+from standfast.shell.command_table import parse_command_options, split_flags, split_output_option, usage_error
 from standfast.shell.editing.configuration_attributes import require_resource
 from standfast.shell.why_and_what_if import current_scheduler_input, time_formatter
 
@@ -103,6 +103,7 @@ class DrillReport(TypedDict, total=False):
 
 def drill(session: CommandContext, arguments: Sequence[str], usage: str) -> bool:
     words, form = split_output_option(arguments)
+    words, is_agreed = split_flags(words, "--yes", "-y")
     is_json = form == "json" or session.options.wants_json
     first = next((place for place, word in enumerate(words) if word.startswith("-")), len(words))
     given = parse_command_options(usage, words[first:], ("--at", "--probe"), ("--plan", "--last", "--due"))
@@ -121,7 +122,7 @@ def drill(session: CommandContext, arguments: Sequence[str], usage: str) -> bool
         return _show_plan(session, services, is_json=is_json)
     if selected_cib_file():
         raise Refused(error("drill.no-cluster", "a drill needs a running cluster, not a file or a draft", "", "crm drill --plan"))
-    report = _run_drill(session, services, probes, asks=not session.options.is_forced)
+    report = _run_drill(session, services, probes, asks=not (is_agreed or session.options.is_forced))
     if report is None:
         return False
     return _show_report(session, report, is_json=is_json) and report["result"] == PASSED and not report.get("unreached")
@@ -243,7 +244,7 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
         )
     if asks:
         session.output.progress("\n".join(_format_plan(trips, report["left_out"])))
-        if not session.output.require_confirmation("Start the drill", "drill", "crm -F drill"):
+        if not session.output.require_confirmation("Start the drill", "drill", "crm drill --yes"):
             return None
         # Check again, because the cluster may have changed while the user was asked to confirm.
         if obstacles := _reasons_to_refuse_drill(session, _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S)[0]):

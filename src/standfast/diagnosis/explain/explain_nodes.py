@@ -10,6 +10,7 @@ from standfast.base.cib_values import INFINITY, parse_int_or_default
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
 from standfast.base.quoting import quoted
 from standfast.diagnosis.explain import suggested_changes
+from standfast.diagnosis.explain.database_advice import starting_cause, why_database_waits
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import (
     NODE_NAMES_PLACEHOLDER,
@@ -134,7 +135,19 @@ def why_not_promoted(context: ExplainContext, rsc: Resource) -> list[Cause]:
             )
         )
     barred = {name for nodes in against.values() for name in nodes}
-    scores = {node.name: promotion_score(child, node, {}) for child, node in places if node.name not in barred}
+    return found + _promotion_score_causes(context, rsc, [(child, node) for child, node in places if node.name not in barred])
+
+
+def _promotion_score_causes(context: ExplainContext, rsc: Resource, places: list[tuple[Resource, Node]]) -> list[Cause]:
+    """Return why the agent's promotion scores allow none of the instances in `places` to be promoted."""
+    clone, found = rsc.outermost_parent(), []
+    scores = {node.name: promotion_score(child, node, {}) for child, node in places}
+    if places and all(score < 0 or is_default for score, is_default in scores.values()):
+        if waiting := why_database_waits(context.cluster, rsc, [node for _, node in places]):
+            return [waiting]
+        # An agent sets its score in its start, at the earliest.
+        if not any(leaf.active_nodes and not leaf.start_pending for child, _ in places for leaf in primitives(child)):
+            return [starting_cause(rsc)]
     if silent := sorted(name for name, (_, is_default) in scores.items() if is_default):
         what = f"the agent of {clone.id} has set no promotion score on {english_list(silent)}"
         score = f"master-{next(iter(primitives(clone))).xml_id}"
@@ -337,6 +350,10 @@ def _colocation_cause(rsc: Resource, node: Node, colocation: Colocation) -> Caus
     blocked_on = {each.name for leaf in primitives(colocation.primary) if leaf.blocked for each in leaf.active_nodes}
     if where and not rsc.active_nodes and other is colocation.primary and blocked_on.issuperset(where):
         what = f"{rsc.id} has to be with {other.id}, which is blocked on {english_list(where)}{by}"
+        return Cause("why.together", what, source=source, blames=other.id)
+    has_primary = any(leaf.next_role == Role.PROMOTED for leaf in primitives(colocation.primary))
+    if where and other is colocation.primary and colocation.primary_role == Role.PROMOTED and not has_primary:
+        what = f"{rsc.id} has to be with the primary of {other.id}, which has none{by}"
         return Cause("why.together", what, source=source, blames=other.id)
     if where:
         placed = f"which is on {english_list(where)}" if not role else f"which is{role} elsewhere"

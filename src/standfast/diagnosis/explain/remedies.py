@@ -21,6 +21,7 @@ from standfast.base.exit_reasons import ReasonCode
 from standfast.base.primitive_settings import parameters_of
 from standfast.base.quoting import quoted
 from standfast.diagnosis.explain import suggested_changes
+from standfast.diagnosis.explain.database_advice import advice_for_locked_server
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explain_resource import (
     BOOTED_ALONE_CAUSE_CODE,
@@ -305,7 +306,9 @@ class Advisor:
             return _RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(cleanup,)), edit)
         entry, nodes = failures[-1].entry, english_list(sorted({failure.node.name for failure in failures}))
         reason, nic = entry.exit_reason or "", parameters_of(rsc.xml).get("nic")
-        if ReasonCode.IN_USE in entry.parsed_exit_reason.codes:
+        if locked := advice_for_locked_server(failures[-1]):
+            advice = locked
+        elif ReasonCode.IN_USE in entry.parsed_exit_reason.codes:
             first = "give the other host another address, or switch it off; the service then starts by itself"
             # Another host is using the failover IP's address.
             # Once that conflict ends, the failover IP starts on the first node that finds the address free.

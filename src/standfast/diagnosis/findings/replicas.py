@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from standfast.base.cluster_status import ResourceStatus
+from standfast.base.database_records import awaited_copy_constraint_id, rebuild_command
 from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.compat.status_text_resources import (
     all_primitives,
@@ -15,34 +16,41 @@ from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 
 REPLICATION_LAG_REMEDY = "if this persists: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
-RECOPY_REPLICA_DATA_REMEDY = "wait a minute; if this persists, copy the data there again (PostgreSQL: docs/databases.md)"
+REDIS_LINK_REMEDY = "if this persists: redis-cli info replication, and the server's log there, say why"
+RECOPY_REPLICA_DATA_REMEDY = "wait a minute; if this persists, copy the data there again"
 
 
 def unusable_replicas(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each promoted resource whose replicas could not take over if its host failed.
 
     Most agents mark such a replica with a negative promotion score, because it has just started or its data has diverged.
-    MariaDB's agent reports replication lag in a separate node attribute instead, if `crm script run mariadb` has set that up.
+    Lag is reported in a separate node attribute, for Redis and for the script `mariadb`.
     """
-    scores = {node.name: dict(node.attributes) for node in facts.situation.nodes}
+    attributes = {node.name: dict(node.attributes) for node in facts.situation.nodes}
     for clone in facts.situation.resources:
         if clone.kind != "clone" or all(each.role != "Promoted" for each in clone.children):
             continue
+        name = _id_without_instance_number(clone.children[0])
+        for ban in facts.situation.bans:
+            if ban.id == awaited_copy_constraint_id(name, ban.node):
+                advice = Advice(f"log in to {ban.node}", (rebuild_command(name),))
+                yield Finding("replica.no-copy", f"{ban.node} has no copy of {name} yet", advice, resource=clone.id)
+
         waiting = [(each, node) for each in clone.children if each.role == "Unpromoted" for node in each.nodes]
-        if waiting and all(_promotion_score(each, scores.get(node, {})).startswith("-") for each, node in waiting):
-            cause = f"the agent of {clone.id} does not trust the data on {english_list(sorted(node for _, node in waiting))}"
-            advice = Advice(
-                RECOPY_REPLICA_DATA_REMEDY, no_command="a new copy deletes the data there, and only you know whether it is needed"
-            )
-            yield Finding("replica.distrusted", "no replica could take over", advice, cause, resource=clone.id)
-        behind = [
-            node
-            for each, node in waiting
-            if scores.get(node, {}).get(_id_without_instance_number(each) + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX) == "0"
-        ]
-        if behind:
-            state = f"{english_list(sorted(behind))} lacks data of {clone.id}: replication lags or has stopped"
-            yield Finding("replica.behind", state, Advice(REPLICATION_LAG_REMEDY), resource=clone.id)
+        behind = sorted(node for each, node in waiting if _is_behind(each, attributes.get(node, {})))
+        if waiting and all(_is_distrusted(each, attributes.get(node, {})) for each, node in waiting):
+            yield _no_replica_in_sync(facts, clone.id, name, sorted(node for _, node in waiting))
+        elif behind:
+            state = f"{english_list(behind)} lacks data of {clone.id}: replication lags or has stopped"
+            remedy = REDIS_LINK_REMEDY if clone.children[0].agent.endswith(":redis") else REPLICATION_LAG_REMEDY
+            advice = _rebuild_advice(facts, name, behind) or Advice(remedy)
+            yield Finding("replica.behind", state, advice, resource=clone.id)
+
+
+def can_take_over(replica: ResourceStatus, attributes: Mapping[str, str]) -> bool:
+    """Return True if the agent has rated a replica as promotable and up to date. `attributes` are those of its node."""
+    is_rated = bool(_promotion_score(replica, attributes))
+    return is_rated and not _is_distrusted(replica, attributes) and not _is_behind(replica, attributes)
 
 
 def primitives_with_unusable_replicas(facts: Facts) -> set[str]:
@@ -51,7 +59,37 @@ def primitives_with_unusable_replicas(facts: Facts) -> set[str]:
     return {_id_without_instance_number(instance) for instance in instances}
 
 
-def _promotion_score(instance: ResourceStatus, attributes: dict[str, str]) -> str:
+def _no_replica_in_sync(facts: Facts, clone_id: str, name: str, nodes: Sequence[str]) -> Finding:
+    if advice := _rebuild_advice(facts, name, nodes):
+        cause = f"{name} on {english_list(nodes)} is not in sync with its primary"
+    else:
+        cause = f"the agent of {clone_id} does not trust the data on {english_list(nodes)}"
+        advice = Advice(
+            RECOPY_REPLICA_DATA_REMEDY, no_command="a new copy deletes the data there, and only you know whether it is needed"
+        )
+    return Finding("replica.distrusted", "no replica could take over", advice, cause, resource=clone_id)
+
+
+def _rebuild_advice(facts: Facts, name: str, nodes: Sequence[str]) -> Advice | None:
+    """Return the advice to copy the data to `nodes`, or None if `crm database rebuild` cannot do that for this database."""
+    from standfast.diagnosis.explain.database_advice import can_be_rebuilt  # This module loads lxml, which is slow.
+
+    primitives = () if facts.cib is None else facts.cib.iterfind("configuration/resources/*/primitive")
+    if not any(each.get("id") == name and can_be_rebuilt(each) for each in primitives):
+        return None
+    first = f"wait a minute, or longer if it is catching up; if this persists, log in to {english_list(nodes)}"
+    return Advice(first, (rebuild_command(name),))
+
+
+def _is_distrusted(replica: ResourceStatus, attributes: Mapping[str, str]) -> bool:
+    return _promotion_score(replica, attributes).startswith("-")
+
+
+def _is_behind(replica: ResourceStatus, attributes: Mapping[str, str]) -> bool:
+    return attributes.get(_id_without_instance_number(replica) + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX) == "0"
+
+
+def _promotion_score(instance: ResourceStatus, attributes: Mapping[str, str]) -> str:
     return attributes.get(f"master-{instance.id}") or attributes.get(f"master-{_id_without_instance_number(instance)}", "")
 
 

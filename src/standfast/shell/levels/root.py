@@ -9,14 +9,16 @@ from standfast.shell.command_context import run_tool
 from standfast.shell.command_table import CommandCall, Level, command, split_output_option, usage_error
 
 _DRILL_USAGE = """\
-drill [RSC...] [--probe ADDRESS:PORT,...] [-o json]
+drill [RSC...] [--probe ADDRESS:PORT,...] [--yes] [-o json]
 drill [RSC...] --plan [-o json]
 drill [RSC...] --at "Sun 04:00"|never [--probe ADDRESS:PORT,...]
 drill --last [-o json]"""
 _DRILL_HELP = """\
 Each service is interrupted twice, one service after the other. A drill does not start while anything is wrong, or while the loss
-of a host would leave a service down. It reverts on any problem and on Ctrl-C. It asks first, except with -F.
+of a host would leave a service down. It reverts on any problem and on Ctrl-C. It asks first. A database is moved only
+while its replica is in sync, and the drill waits until the former primary follows.
 
+  --yes                  do not ask
   --plan                 say what would move, or why no drill would start; nothing is touched
   --probe ADDRESS:PORT   also connect to these ports from this host; failover IPs are pinged anyway
   --at "Sun 04:00"       run it each week, once in the cluster; never: cancel the schedule
@@ -39,6 +41,7 @@ class RootLevel(Level):
         ("cib", "drafts of the whole configuration, in files"),
         ("cibstatus", "what if: a node lost, an operation failed"),
         ("script", "ready-made configurations: a failover IP, a web server, a database"),
+        ("database", "a database with replicas: set it up, copy it to a host, switch over"),
         ("template", "ready-made configurations to fill in"),
         ("assist", "rearrange several objects at once"),
         ("site", "tickets for multi-site clusters"),

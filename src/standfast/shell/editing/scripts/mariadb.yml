@@ -2,7 +2,7 @@ version: 2.2
 category: Database
 shortdesc: MariaDB with a replica on each other host, behind a failover IP
 longdesc: >
-  The address follows the primary. First prepare the hosts as docs/databases.md says.
+  The address follows the primary. `crm database init mariadb` prepares this host, and then runs this script.
 parameters:
   - name: id
     required: true
@@ -24,8 +24,8 @@ include:
     parameters:
       - name: id
         value: "{{id}}-ip"
-# The check of the replica (OCF_CHECK_LEVEL) needs a test_table, and says in {{id}}-follows whether it is up to date: crm status tells who is
-# not. max_slave_lag is 1, for the agent rates a replica by it: with more it would be promoted in place of the primary.
+# Standfast controls the replication itself (runtime/agents/mariadb_roles.py). It recognises this script's servers by binary,
+# max_slave_lag and reader_attribute. A node with an earlier release leaves the replication to the agent, which needs them too.
 # A start includes the recovery after a crash. Where the last primary's is cut off, another is promoted, and what that had missed is lost.
 # mariadbd, not mysqld_safe: that would start a dead server again unseen, and its replica would follow it only after a minute.
 actions:

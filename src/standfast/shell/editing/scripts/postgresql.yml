@@ -2,7 +2,7 @@ version: 2.2
 category: Database
 shortdesc: PostgreSQL with a streaming replica, behind a failover IP
 longdesc: >
-  The address follows the primary. First prepare the hosts as docs/databases.md says.
+  The address follows the primary. `crm database init postgresql` prepares this host, and then runs this script.
 parameters:
   - name: id
     required: true
@@ -19,6 +19,10 @@ parameters:
     values: [sync, async]
     value: sync
     shortdesc: with sync, a lost host loses no acknowledged row; async does not wait for the replica
+  - name: user
+    shortdesc: the user for replication, if that is not postgres
+  - name: password
+    shortdesc: that user's password, if it is not in ~postgres/.pgpass
   - name: bin
     value: /usr/lib/postgresql/{{version}}/bin
     shortdesc: the directory of pg_ctl
@@ -39,8 +43,8 @@ actions:
       primitive {{id}} ocf:heartbeat:pgsql
         params pgctl={{bin}}/pg_ctl psql={{bin}}/psql pgdata={{data}} config={{config}}
         socketdir=/var/run/postgresql tmpdir=/var/lib/postgresql/tmp logfile=/var/log/postgresql/cluster.log
-        rep_mode={{mode}} node_list="{{nodes:words}}" master_ip={{virtual-ip:ip}} restart_on_promote=false
-        primary_conninfo_opt="keepalives_idle=60 keepalives_interval=5 keepalives_count=5"
+        rep_mode={{mode}} node_list="{{nodes:words}}" master_ip={{virtual-ip:ip}} restart_on_promote=false{{#user}} repuser={{user}}{{/user}}
+        primary_conninfo_opt="keepalives_idle=60 keepalives_interval=5 keepalives_count=5{{#password}} password={{password}}{{/password}}"
         op start timeout=120s interval=0s on-fail=restart
         op stop timeout=120s interval=0s on-fail=block
         op promote timeout=120s interval=0s on-fail=restart

@@ -1,0 +1,128 @@
+"""Finds a replicated database in the configuration, and follows the roles of its servers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, NamedTuple
+
+from standfast.api.status_json import cluster_state_from_json
+from standfast.base.cib_values import is_true
+from standfast.base.cluster_status import ObservedClusterState, OperationStatus
+from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE
+from standfast.base.primitive_settings import meta_attributes_of, parameters_of
+from standfast.base.report import Refused, error
+from standfast.client.local_files import selected_cib_file
+from standfast.compat.status_text_resources import all_primitives
+from standfast.crm_language.configuration import Configuration
+from standfast.diagnosis.findings.outages import PROMOTED_ROLE_NAMES
+from standfast.diagnosis.findings.replicas import can_take_over
+from standfast.shell.editing.configuration_attributes import require_resource
+
+if TYPE_CHECKING:
+    from standfast.shell.command_context import CommandContext
+
+POLL_INTERVAL_S = 0.3
+
+
+class Database(NamedTuple):
+    """A promotable clone with one primary. `id` is that of its primitive."""
+
+    id: str
+    clone_id: str
+    agent_type: str
+    parameters: Mapping[str, str]
+
+
+class DatabaseStatus(NamedTuple):
+    """Where the servers of a database run. `primary` is "" unless exactly one server is promoted, and is healthy."""
+
+    situation: ObservedClusterState
+    local_node: str
+    primary: str
+    running: frozenset[str]
+    ready_replicas: tuple[str, ...]
+    is_managed: bool
+    failures: frozenset[OperationStatus]
+
+
+def configured_databases(configuration: Configuration) -> list[Database]:
+    found = []
+    for clone in configuration.section("resources").iterchildren("clone", "master"):
+        for primitive in clone.iterchildren("primitive"):
+            meta = meta_attributes_of(primitive)
+            has_one_primary = (meta.get("promoted-max") or meta.get("master-max") or "1") == "1"
+            if has_one_primary and (clone.tag == "master" or is_true(meta.get("promotable", ""))):
+                found.append(
+                    Database(primitive.get("id", ""), clone.get("id", ""), primitive.get("type", ""), parameters_of(primitive))
+                )
+    return found
+
+
+def require_database(configuration: Configuration, name: str) -> Database:
+    """Return the database whose primitive or clone is called `name`, or the only one if `name` is empty."""
+    found = configured_databases(configuration)
+    if name:
+        require_resource(configuration, name)
+        found = [each for each in found if name in (each.id, each.clone_id)]
+    if not found:
+        what = f"{name} is no database with one primary" if name else "this cluster has no database with replicas"
+        raise Refused(error("database.none", what, "", "crm help database init"), exit_code=EXIT_NO_SUCH_OBJECT)
+    if len(found) > 1:
+        remedy = f"name one: {', '.join(each.id for each in found)}"
+        raise Refused(error("database.which", "this cluster has several databases", "", remedy), exit_code=EXIT_USAGE)
+    return found[0]
+
+
+def require_running_cluster() -> None:
+    if selected_cib_file():
+        raise Refused(error("database.no-cluster", "this needs a running cluster, not a file or a draft"))
+
+
+def read_status(session: CommandContext, database: Database) -> DatabaseStatus:
+    status = session.cluster.status()
+    situation = cluster_state_from_json(status["situation"])
+    servers = list(all_primitives(top for top in situation.resources if top.id == database.clone_id))
+    online = {node.name: dict(node.attributes) for node in situation.nodes if node.online and not node.unclean}
+    healthy = [(each, node) for each in servers if not each.failed for node in each.nodes if node in online]
+    promoted = [node for each in servers if each.role in PROMOTED_ROLE_NAMES for node in each.nodes]
+    replicas = [(each, node) for each, node in healthy if each.role == "Unpromoted" and not each.pending]
+    return DatabaseStatus(
+        situation,
+        status["local_node"],
+        primary=next((node for _, node in healthy if promoted == [node]), ""),
+        running=frozenset(node for each in servers for node in each.nodes),
+        ready_replicas=tuple(sorted(node for each, node in replicas if can_take_over(each, online[node]))),
+        is_managed=all(each.managed for each in servers),
+        failures=frozenset(each for each in situation.failures if each.resource.partition(":")[0] == database.id),
+    )
+
+
+def wait_for_status(
+    session: CommandContext, database: Database, is_reached: Callable[[DatabaseStatus], bool], timeout_s: float
+) -> DatabaseStatus:
+    """Return the status once `is_reached` accepts it, or after `timeout_s`. Raise Refused if an operation fails meanwhile."""
+    until_s = time.monotonic() + timeout_s
+    status = read_status(session, database)
+    earlier_failures = status.failures
+    while not is_reached(status) and time.monotonic() < until_s:
+        time.sleep(POLL_INTERVAL_S)
+        status = read_status(session, database)
+        for failure in status.failures - earlier_failures:
+            what = f"{failure.task} of {database.id} failed on {failure.node}"
+            raise Refused(error("database.failed", what, failure.exit_reason or "", "crm doctor"))
+    return status
+
+
+def require_primary(database: Database, status: DatabaseStatus) -> str:
+    """Return the node of the primary. Raise Refused if there is none, or if the cluster may not act on the database."""
+    if not status.primary:
+        raise Refused(error("database.no-primary", f"{database.id} has no healthy primary", "", "crm doctor"))
+    if not status.is_managed:
+        raise Refused(error("database.unmanaged", f"{database.id} is blocked, unmanaged or in maintenance", "", "crm doctor"))
+    return status.primary
+
+
+def remove_constraint(configuration: Configuration, constraint_id: str) -> None:
+    section = configuration.section("constraints")
+    section[:] = [each for each in section if each.get("id") != constraint_id]

@@ -1,0 +1,274 @@
+"""`crm database`, and what `crm doctor` says about a database. The real scheduler places the servers, and no agent fails."""
+
+from __future__ import annotations
+
+import getpass
+import shutil
+from collections.abc import Callable, Generator
+from copy import deepcopy
+from pathlib import Path
+
+import pytest
+from lxml import etree
+
+from standfast.base.api_message import ApiMessage
+from standfast.base.cluster_status import ObservedClusterState
+from standfast.base.report import Refused, error
+from standfast.cib.cib_document import Cib
+from standfast.diagnosis.explain import suggested_changes
+from standfast.diagnosis.explain.explain_resource import SchedulerInput
+from standfast.diagnosis.explain.what_if import simulate_until_settled
+from standfast.diagnosis.findings.checks import find_problems
+from standfast.diagnosis.findings.facts import Facts
+from standfast.scheduler.plan import cluster_status_from_cib, compute_plan
+from standfast.scheduler.simulate import simulate_graph_execution
+from standfast.shell.databases import first_primary, mariadb_host, rebuild, switchover
+from standfast.shell.databases.server_host import CopyProgress
+from tests.unit.shell.shell_rig import NOW_S, FakeManager, Shell
+
+ONE, TWO = "test-node-1", "test-node-2"
+"""The commands are typed on ONE."""
+SCRIPT = ("postgresql", "id=pg", f"nodes={ONE} {TWO}", "ip=192.0.2.10")
+LOCKED = "My data may be inconsistent. You have to remove /var/lib/postgresql/tmp/PGSQL.lock file to force start."
+
+
+class SchedulingManager(FakeManager):
+    """After each change, the cluster settles at once. As the agent does, a primary rates its running replica as in sync."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.is_replicating = True
+
+    def question(self) -> SchedulerInput:
+        return SchedulerInput(deepcopy(self.cib.root), NOW_S)
+
+    def situation(self) -> ObservedClusterState:
+        return cluster_status_from_cib(self.question().root, NOW_S)
+
+    def verb_cib_apply(self, request: ApiMessage) -> ApiMessage:
+        reply = super().verb_cib_apply(request)
+        self.settle()
+        return reply
+
+    def store(self, root: etree._Element) -> None:
+        root.attrib.update({"have-quorum": "1", "dc-uuid": "2886729738"})
+        self.cib = Cib.parse(etree.tostring(root), "test")
+
+    def rate(self, node: str, score: str, status: str) -> None:
+        root = deepcopy(self.cib.root)
+        suggested_changes.set_node_attribute(node, "master-pg", score)(root)
+        suggested_changes.set_node_attribute(node, "pg-data-status", status)(root)
+        self.store(root)
+
+    def settle(self) -> None:
+        self.store(deepcopy(self.cib.root))
+        self.store(simulate_until_settled(self.question(), self.question().root)[1])
+        if self.is_replicating and "Promoted" in self.roles().values():
+            for node, role in self.roles().items():
+                self.rate(node, *(("1000", "LATEST") if role == "Promoted" else ("100", "STREAMING|SYNC")))
+
+    def roles(self) -> dict[str, str]:
+        return {node: each.role for top in self.situation().resources for each in top.children for node in each.nodes}
+
+    def constraints(self) -> list[str]:
+        return [each.get("id", "") for each in self.cib.root.iterfind("configuration/constraints/rsc_location")]
+
+    def advice(self) -> str:
+        status = self.verb_status({})
+        return "\n".join(each.as_one_line() for each in find_problems(Facts(status, fetch_cib=lambda: self.question().root)))  # type: ignore[arg-type]
+
+
+class Host:
+    """A ServerHost whose data is one file. `during_copy` runs after the copy's first step."""
+
+    def __init__(self, folder: Path) -> None:
+        self.data, self.user = folder / "main", getpass.getuser()
+        self.data.mkdir()
+        (self.data / "rows").write_text("old")
+        self.total_bytes = 100
+        self.during_copy: Callable[[], None] = lambda: None
+        self.steps: list[str] = []
+
+    def missing_settings(self) -> dict[Path, str]:
+        return {}
+
+    def release_server(self) -> None:
+        self.steps.append("release")
+
+    def create_replication_user(self) -> None:
+        self.steps.append("user")
+
+    def copy_warnings(self, _primary_address: str) -> list[str]:
+        return []
+
+    def copy(self, primary_address: str, folder: Path) -> Generator[CopyProgress]:
+        yield CopyProgress(0, self.total_bytes)
+        self.during_copy()
+        (folder / "rows").write_text(f"from {primary_address}")
+
+    def forget_old_data(self) -> None:
+        self.steps.append("forget")
+
+    def folders(self) -> dict[str, str]:
+        return {path.name.partition("-2")[0]: (path / "rows").read_text() for path in self.data.parent.iterdir()}
+
+
+@pytest.fixture
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
+    made = Host(tmp_path)
+    for module in (rebuild, first_primary):
+        monkeypatch.setattr(module, "server_host", lambda *_: made)
+    return made
+
+
+def empty_cluster() -> tuple[Shell, SchedulingManager]:
+    manager = SchedulingManager()
+    shell = Shell(manager, is_forced=True)
+    assert shell.run("configure", "property", "stonith-enabled=false")[0]
+    return shell, manager
+
+
+def pair(primary: str = TWO) -> tuple[Shell, SchedulingManager]:
+    shell, manager = empty_cluster()
+    manager.rate(primary, "1000", "LATEST")
+    assert shell.run("script", "run", *SCRIPT)[0]
+    assert manager.advice() == ""
+    return Shell(manager), manager
+
+
+pytestmark = pytest.mark.slow
+
+
+def test_init_keeps_the_other_node_banned_and_doctor_asks_for_its_copy(host: Host) -> None:
+    shell, manager = empty_cluster()
+    manager.rate(ONE, "1000", "")
+    manager.rate(TWO, "2000", "")
+    is_good, printed, said = shell.run("database", "init", *SCRIPT)
+    assert is_good, said
+    assert printed.endswith(f"Next, on {TWO}: crm database rebuild pg\n")
+    assert (manager.roles(), host.steps) == ({ONE: "Promoted"}, ["release", "user"])
+    assert manager.advice() == f"{TWO} has no copy of pg yet (log in to {TWO}, then: crm database rebuild pg)"
+    assert "pg is configured already" in shell.run("database", "init", *SCRIPT)[2]
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (("ip=300.1.1.1",), "300.1.1.1"),
+        (("ip=192.0.2.10", f"nodes={TWO}"), f"{ONE} is not in nodes="),
+        (("ip=192.0.2.10", "password=it's"), "the password may only have"),
+        (("ip=192.0.2.10", "mdoe=async"), "has no parameter mdoe"),
+    ],
+)
+def test_init_with_a_wrong_parameter_changes_nothing(host: Host, words: tuple[str, ...], reason: str) -> None:
+    shell, manager = empty_cluster()
+    is_good, _, said = shell.run("database", "init", "postgresql", *words)
+    assert (is_good, host.steps, manager.primitives()) == (False, [], {})
+    assert reason in said
+
+
+def test_rebuild_sets_the_old_data_aside_and_leaves_no_constraint(host: Host) -> None:
+    shell, manager = pair()
+    is_good, printed, said = shell.run("database", "rebuild", "--yes")
+    assert is_good, said
+    assert printed.endswith(f"{ONE} is a replica of pg, and could take over.\n")
+    assert host.folders() == {"main": f"from {TWO}", "main.old": "old"}
+    assert manager.constraints() == ["pg-on-its-nodes"]
+
+
+def _fail_copy() -> None:
+    raise Refused(error("database.program", "pg_basebackup failed"))
+
+
+@pytest.mark.parametrize(
+    "case", ["is the primary", "no healthy primary", "may lack", "does not fit", "failed", "add --yes", "maintenance"]
+)
+def test_rebuild_that_is_refused_or_fails_leaves_the_data_and_the_cluster_alone(host: Host, case: str) -> None:
+    shell, manager = pair(ONE if case == "is the primary" else TWO)
+    if case == "no healthy primary":
+        assert shell.run("resource", "demote", "pg-clone")[0]
+    elif case == "may lack":
+        manager.rate(TWO, "1000", "DISCONNECT")
+    elif case == "does not fit":
+        host.total_bytes = shutil.disk_usage(host.data).total
+    elif case == "failed":
+        host.during_copy = _fail_copy
+    elif case == "maintenance":
+        assert shell.run("configure", "property", "maintenance-mode=true")[0]
+    is_good, _, said = shell.run("database", "rebuild", *([] if case == "add --yes" else ["--yes"]))
+    assert (is_good, host.folders(), manager.constraints()) == (False, {"main": "old"}, ["pg-on-its-nodes"])
+    assert case in said
+
+
+def test_rebuild_keeps_the_data_of_a_host_that_is_promoted_during_the_copy(host: Host) -> None:
+    shell, manager = pair()
+    host.during_copy = lambda: Shell(manager).run("node", "standby", TWO) and None  # type: ignore[assignment,return-value]
+    assert "is the primary" in shell.run("database", "rebuild", "--yes")[2]
+    assert (host.folders(), manager.roles()) == ({"main": "old"}, {ONE: "Promoted"})
+
+
+@pytest.mark.parametrize("words", [(), ("pg",), (ONE,), ("pg-clone", ONE)])
+def test_switchover_prints_three_lines_and_leaves_no_constraint(words: tuple[str, ...]) -> None:
+    shell, manager = pair()
+    assert shell.run("database", "switchover", *words, "--yes") == (
+        True,
+        f"{ONE} is the primary.\n{TWO} follows it, and could take over.\n",
+        f"Moving the primary of pg from {TWO} to {ONE}\n",
+    )
+    assert (manager.roles(), manager.constraints()) == ({ONE: "Promoted", TWO: "Unpromoted"}, ["pg-on-its-nodes"])
+
+
+def test_switchover_to_a_replica_that_is_not_in_sync_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(switchover, "SYNC_WAIT_S", 0)
+    shell, manager = pair()
+    manager.rate(ONE, "-INFINITY", "DISCONNECT")
+    assert "no replica of pg is in sync" in shell.run("database", "switchover", "--yes")[2]
+    assert manager.roles()[TWO] == "Promoted"
+    assert manager.advice().endswith(f"if this persists, log in to {ONE}, then: crm database rebuild pg)")
+
+
+@pytest.mark.parametrize(("score", "reason"), [("inf", "keep it where it is"), ("5000", "would move it back at once")])
+def test_switchover_against_a_constraint_is_refused(score: str, reason: str) -> None:
+    shell, manager = pair()
+    assert shell.run("configure", "location", "home", "pg-clone", "role=Promoted", f"{score}:", TWO)[0]
+    assert reason in shell.run("database", "switchover", "--yes")[2]
+    assert manager.roles()[TWO] == "Promoted"
+
+
+def test_doctor_names_the_rebuild_for_a_lost_primary_that_the_agent_refuses_to_start() -> None:
+    shell, manager = pair()
+    assert shell.run("node", "standby", ONE)[0]
+    root = manager.question().root
+    suggested_changes.set_node_attribute(ONE, "standby", "false")(root)
+    graph = compute_plan(SchedulerInput(root, NOW_S).unpack()).graph
+    root = simulate_graph_execution(root, graph, NOW_S, failing=[f"pg_start_0@{ONE}=1"]).cib
+    for entry in root.iterfind(".//lrm_rsc_op[@rc-code='1']"):
+        entry.set("exit-reason", LOCKED)
+    manager.store(root)
+    manager.settle()
+    assert (
+        f"log in to {ONE}, which was the primary and needs a new copy of the data, then: crm database rebuild pg"
+        in manager.advice()
+    )
+    assert "cleanup" not in manager.advice()
+
+
+@pytest.mark.parametrize("score", ["", "-INFINITY"])
+def test_database_without_a_primary_is_starting_unless_its_data_is_known_to_be_old(score: str) -> None:
+    shell, manager = empty_cluster()
+    for node in (ONE, TWO) if score else ():
+        manager.rate(node, score, "")
+    assert shell.run("script", "run", *SCRIPT)[0]
+    assert "pg is starting" in manager.advice()
+    assert not any(words in manager.advice() for words in ("status-attr", "does not trust", "promoted elsewhere"))
+
+    manager.rate(ONE, "-INFINITY", "DISCONNECT")
+    manager.rate(TWO, "-INFINITY", "LATEST")
+    assert shell.run("node", "standby", TWO)[0]
+    assert f"pg on {ONE} may lack writes that {TWO} has acknowledged" in manager.advice()
+
+
+def test_copy_of_mariadb_gets_the_history_that_the_primary_had_at_its_position() -> None:
+    assert mariadb_host._history_until("0-2-150", "0-1-100,0-2-170") == "0-1-100,0-2-150"
+    assert mariadb_host._history_until("0-1-100", "0-1-100,0-2-170") == "0-1-100"
+    assert mariadb_host._history_until("", "0-1-3") == ""
