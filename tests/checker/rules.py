@@ -7,6 +7,7 @@ from enum import Enum
 from itertools import combinations, pairwise, product
 from typing import NamedTuple
 
+from tests.checker.awaited_data import awaits_data
 from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_maintenance, lost, outranked, wins_fencing_race
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MARGIN_S, failover_s, recovering
@@ -166,7 +167,7 @@ def wanted_services(facts: Facts) -> Iterator[Claim]:
 def _may_serve(facts: Facts, role: Role, node: str) -> Times:
     """Return when the node could have served. An address needs its link, but the services that follow it do not."""
     roles = facts.related(role)
-    times = _may_act(facts, roles, node) - facts.maybe_banned(roles, node)
+    times = _may_act(facts, roles, node) - facts.maybe_banned(roles, node) - awaits_data(facts, roles, node)
     if creations := facts.times(Seen.COMMAND, subject=f"create {role.resource}"):
         times &= between(creations.begins, ())
     if not facts.is_address(role):
