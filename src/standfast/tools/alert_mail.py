@@ -31,6 +31,7 @@ from standfast.compat.alert_calls import describe_alert
 from standfast.compat.date_text import ctime_text
 from standfast.history.folded_events import fold_events, format_events
 from standfast.history.history_text import without_duplicates
+from standfast.runtime.tls_contexts import verifying_tls_context
 from standfast.tools.alert_retries import TemporaryDeliveryFailure, deliver_with_retries, replace_invalid_utf8
 
 TLS_PORT = 465
@@ -57,7 +58,7 @@ def _submit_to_smtp_server(message: EmailMessage, environment: Mapping[str, str]
     host = environment.get("smtp_host") or "localhost"
     what = f"{host}:{port} does not accept mail for {message['To']}"
     remedy = "check the alert's smtp_host and smtp_port, and the server's log"
-    context = ssl.create_default_context()
+    context = verifying_tls_context()
     connect = partial(smtplib.SMTP_SSL, context=context) if port == TLS_PORT else smtplib.SMTP
     user = environment.get("smtp_user")
     try:

@@ -14,6 +14,7 @@ import ssl
 from collections.abc import Callable
 
 from standfast.agents.check.health_checks import CheckResult, CheckTcpService, TcpCheckTarget
+from standfast.runtime.tls_contexts import verifying_tls_context
 
 REPLY_BYTES_MAX = 4096
 HEALTHY_HTTP_STATUSES = range(200, 400)
@@ -78,7 +79,7 @@ def _describe_error(fault: OSError | ValueError) -> str:
 
 
 def _tls_context(host: str) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = verifying_tls_context()
     with contextlib.suppress(ValueError):
         if host == "localhost" or ipaddress.ip_address(host).is_loopback:
             context.check_hostname = False

@@ -23,6 +23,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, Report, error, notice
 from standfast.engine.etcd.etcd_troubles import EtcdDiskUsage, EtcdSpaceMonitor, outdated_version_warning
 from standfast.runtime.call_with_deadline import CallTimedOut, DaemonCallFailed
+from standfast.runtime.tls_contexts import verifying_tls_context
 
 REPLY_BYTES_MAX = 32 << 20
 READ_CHUNK_BYTES = 1 << 18
@@ -50,7 +51,7 @@ class EtcdCredentials:
     def tls_context(self) -> ssl.SSLContext:
         """Build the TLS context for https. Raise Refused if a certificate or key file is unusable."""
         try:
-            context = ssl.create_default_context(cafile=self.ca_file or None)
+            context = verifying_tls_context(self.ca_file)
             if self.cert_file:
                 context.load_cert_chain(self.cert_file, self.key_file)
         except (OSError, ssl.SSLError) as fault:
