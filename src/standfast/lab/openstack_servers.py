@@ -129,14 +129,18 @@ class Project:
         for port in self.vips():
             self.call(neutron_api.delete_port_request(port))
 
+    def _servers_called(self, names: tuple[str, ...]) -> list[tuple[str, str]]:
+        found = neutron_api.parse_servers(self.call(neutron_api.list_servers_request(names)))
+        return [(own, name) for own, name in found if name in names]
+
     def clean(self) -> None:
         """Delete the hosts' servers and ports and the failover IPs' ports, including leftovers of a killed run."""
         names = tuple(self._lab.hosts)
-        for own, _ in neutron_api.parse_servers(self.call(neutron_api.list_servers_request(names))):
+        for own, _ in self._servers_called(names):
             self.call(HttpRequest(Service.COMPUTE, "DELETE", f"/servers/{own}"))
         wait_until(
             "the servers are gone",
-            lambda: not neutron_api.parse_servers(self.call(neutron_api.list_servers_request(names))),
+            lambda: not self._servers_called(names),
             ACTIVE_S,
             0.2,
         )

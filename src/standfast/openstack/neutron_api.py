@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable
 from enum import Enum, auto
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
+from itertools import zip_longest
 from typing import Any, TypeVar
 
 from standfast.base.byte_reader import Malformed
@@ -65,9 +66,22 @@ def list_neutron_collection_request(kind: str, *filters: tuple[str, str]) -> Htt
 
 
 def list_servers_request(names: Iterable[str]) -> HttpRequest:
-    """Build a request for the servers with exactly these names. Nova's name filter is a regular expression."""
-    escaped = "|".join(re.sub(r"[^\w-]", r"\\\g<0>", name) for name in dict.fromkeys(names))
-    return HttpRequest(Service.COMPUTE, "GET", "/servers", (("name", f"^({escaped})$"),))
+    """Build a request for the servers with these names. With several names, the reply may hold other servers too.
+
+    Nova's name filter is a regular expression, but on MySQL `|` matches only itself (nova/db/utils.py). So the pattern has
+    one class of characters for each position: `^n[12]$`.
+    """
+    pattern = "".join(_pattern_for_one_of(set(column)) for column in zip_longest(*names, fillvalue=""))
+    return HttpRequest(Service.COMPUTE, "GET", "/servers", (("name", f"^{pattern}$"),))
+
+
+def _pattern_for_one_of(characters: set[str]) -> str:
+    """Return a regular expression that matches each of `characters`, among which "" stands for the end of a name."""
+    choices, optional = "".join(sorted(characters)), "?" if "" in characters else ""
+    if len(choices) == 1:
+        return re.sub(r"[^\w-]", r"\\\g<0>", choices) + optional
+    # The databases differ in how a class escapes punctuation.
+    return (f"[{choices}]" if choices.isalnum() else ".") + optional
 
 
 def create_vip_port_request(network: str, ip: str, cluster: str, name: str, description: str) -> HttpRequest:

@@ -198,8 +198,7 @@ class ReconcileRound:
             raise self._record_api_outage(answer, reply)
         # If Nova refuses the query, continue without the server ids. The reconciler needs Nova for nothing else.
         if answer is ResponseVerdict.DONE:
-            for own, name in neutron_api.parse_servers(reply.body):
-                self.memory.server_of_name[name] = own
+            self.memory.server_of_name |= {name: own for own, name in neutron_api.parse_servers(reply.body) if name in names}
 
     def _port_filters(self) -> dict[str, list[str]]:
         """Return the values by which to look up the ports of the nodes and addresses, keyed by Neutron's filter name."""

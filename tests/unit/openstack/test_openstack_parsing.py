@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -215,7 +216,7 @@ def test_any_http_response_gets_a_result_category_and_a_bounded_detail_text(stat
 
 
 def test_server_names_are_escaped_in_the_regex_filter() -> None:
-    assert neutron_api.list_servers_request(["a.b", "c-1"]).query == (("name", r"^(a\.b|c-1)$"),)
+    assert neutron_api.list_servers_request(["a.b-1"]).query == (("name", r"^a\.b-1$"),)
 
 
 # ---- back-off and rate limits -------------------------------------------------------------------------------------------
@@ -305,3 +306,11 @@ def test_cib_without_the_openstack_cloud_property_requests_nothing_from_openstac
     assert (
         wanted_addresses.read_desired_state(etree.fromstring("<cib><configuration><crm_config/></configuration></cib>")) is None
     )
+
+
+@given(st.lists(st.text("ab1.-_ ]", min_size=1, max_size=6), min_size=1, max_size=5))
+def test_name_filter_finds_every_server_without_the_bar_that_nova_escapes_on_mysql(names: list[str]) -> None:
+    ((_, pattern),) = neutron_api.list_servers_request(names).query
+    assert "|" not in pattern
+    assert all(re.search(pattern, name) for name in names)
+    assert not re.search(pattern, "a" * 7)
