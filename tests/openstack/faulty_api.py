@@ -16,7 +16,7 @@ from urllib.parse import parse_qs, urlsplit
 
 SLOW_S = 30.0
 RETRY_AFTER_S = 5
-REBOOTING = "rebooting_hard"
+POWERING_OFF = "powering-off"
 WRITES = ("PUT", "POST", "DELETE")
 STATUS = {"401": 401, "403": 403, "404": 404, "409": 409, "412": 412, "429": 429, "503": 503}
 HEADERS = ("content-type", "x-subject-token")
@@ -129,13 +129,13 @@ class FaultyApi:
             is_accepted, self.is_busy = not self.is_busy or b"reboot" in body, True
             if is_accepted:
                 return answer(asked, 202, [], b"")
-            told = {"conflictingRequest": {"code": 409, "message": f"Cannot do that while it is in task_state {REBOOTING}"}}
+            told = {"conflictingRequest": {"code": 409, "message": f"Cannot do that while it is in task_state {POWERING_OFF}"}}
             return answer(asked, 409, [("Content-Type", "application/json")], json.dumps(told).encode())
         found = self._forward(asked, asked.path, body)
         if fault == "dead" and self.is_busy and found[0] == 200:
             shown = json.loads(found[2])
             if "server" in shown:
-                shown["server"] |= {"status": "ACTIVE", "OS-EXT-STS:task_state": REBOOTING}
+                shown["server"] |= {"status": "ACTIVE", "OS-EXT-STS:task_state": POWERING_OFF}
             found = (found[0], found[1], json.dumps(shown).encode())
         if fault == "reset":
             return hang_up(asked)  # the write has taken effect, but the client gets no response

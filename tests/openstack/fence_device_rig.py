@@ -23,6 +23,6 @@ def server(cloud: OpenStackLab, name: str = "node-b") -> str:
     return cloud.ports()[name].device
 
 
-def reboots(cloud: OpenStackLab, own: str) -> int:
+def stops(cloud: OpenStackLab, own: str) -> int:
     body = cloud.owner.call(HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions"))
-    return sum(item["action"] == "reboot" for item in neutron_api.parse_object_list_field(body, "instanceActions"))
+    return sum(item["action"] == "stop" for item in neutron_api.parse_object_list_field(body, "instanceActions"))

@@ -18,7 +18,7 @@ from standfast.openstack.cloud_reports import CloudCache
 from standfast.openstack.openstack_effects import HttpRequest, OpenStackObject, Service
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress
 from standfast.runtime import cloud_worker
-from tests.openstack.fence_device_rig import agent, reboots, server
+from tests.openstack.fence_device_rig import agent, server, stops
 from tests.openstack.foreign_ports import HA, make_port
 from tests.openstack.os_lab import NODES, PATIENCE_S, VIP, OpenStackLab, Session, go
 from tests.sim.world.simulated_neutron import ACCESS_RULES
@@ -83,11 +83,11 @@ def test_fencing_works_with_the_nova_api_of_openstack_pike(
     cloud: OpenStackLab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     own = server(cloud)
-    before = reboots(cloud, own)
+    before = stops(cloud, own)
     with variant(tmp_path, ("", "/pike/v2.1"), ACCESS_RULES) as name:
         code, _, said = agent(action="reboot", cloud=name, plug=own)
         assert code == 0, said
-        assert reboots(cloud, own) == before + 1
+        assert stops(cloud, own) == before + 1
 
         session, actions = Session(name), f"/servers/{own}/os-instance-actions"
         latest = session.call(HttpRequest(Service.COMPUTE, "GET", actions))["instanceActions"][0]["request_id"]

@@ -15,7 +15,7 @@ from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from tests.openstack.cloud_hosts import prepare
 from tests.openstack.faulty_api import FaultyApi
-from tests.openstack.fence_device_rig import agent, reboots
+from tests.openstack.fence_device_rig import agent, stops
 from tests.openstack.os_lab import PATIENCE_S, OpenStackLab, until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
@@ -71,16 +71,16 @@ def scene(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Scene]:
 
 def test_nova_reboots_the_lost_active_node_before_another_node_takes_its_failover_ip(scene: Scene) -> None:
     own = scene.servers[scene.holder.name]
-    before, asked = reboots(scene.cloud, own), len(scene.nova.requests)
+    before, asked = stops(scene.cloud, own), len(scene.nova.requests)
     scene.lose_the_holder()
     scene.rig.probe.wait_steady(PATIENCE_S, not_from=scene.holder.name)
     taken_s = scene.rig.probe.first_answer_s(scene.nova.requests[asked][0], not_from=scene.holder.name)
     assert taken_s is not None
-    assert reboots(scene.cloud, own) == before + 1
+    assert stops(scene.cloud, own) == before + 1
     sent = scene.nova.requests[asked:]
     ordered_s = next(when for when, method, path in sent if method == "POST" and path.endswith(f"/servers/{own}/action"))
-    proofs = [when for when, method, path in sent if method == "GET" and "/os-instance-actions/" in path and when > ordered_s]
-    assert proofs, f"accepted is not done, and Nova's own record was not read: {sent}"
+    proofs = [when for when, method, path in sent if method == "GET" and path.endswith(f"/servers/{own}") and when > ordered_s]
+    assert proofs, f"accepted is not done, and the server's status was not read: {sent}"
     assert scene.nova.requests[asked][0] + taken_s > proofs[-1]
     print(
         f"\nrebooted {proofs[-1] - ordered_s:.1f} s after the order, the address answers {taken_s:.1f} s after the first request"
@@ -118,7 +118,7 @@ def recovered(other: Host) -> None:
 def test_forbidden_fencing_blocks_failover_until_nova_allows_it(scene: Scene) -> None:
     scene.nova.break_down("403")
     scene.lose_the_holder()
-    blocked(scene, "Nova refuses the hard reboot", "made up: 403")
+    blocked(scene, "Nova refuses the stop", "made up: 403")
     scene.nova.break_down("")
     recovered(scene.other)
 
@@ -126,7 +126,7 @@ def test_forbidden_fencing_blocks_failover_until_nova_allows_it(scene: Scene) ->
 def test_dead_hypervisor_is_reported_and_blocks_failover_until_clearstate(scene: Scene) -> None:
     scene.nova.break_down("dead")
     scene.lose_the_holder()
-    blocked(scene, "Nova accepted the hard reboot", "its hypervisor is probably dead or cut off")
+    blocked(scene, "Nova accepted the stop", "its hypervisor is probably dead or cut off")
     assert scene.is_cut_off(), "it cannot send at least"
     scene.other.type(f"crm -F node clearstate {scene.holder.name}")
     recovered(scene.other)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.openstack.fence_device_rig import agent, reboots, server
+from tests.openstack.fence_device_rig import agent, server, stops
 from tests.openstack.os_lab import OpenStackLab
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
@@ -23,11 +23,11 @@ def credentials() -> dict[str, str]:
 
 def test_fencing_reboot_is_recorded_by_nova_and_leaves_the_port_enabled(cloud: OpenStackLab) -> None:
     own = server(cloud)
-    before = reboots(cloud, own)
+    before = stops(cloud, own)
     code, _, said = agent(action="reboot", cloud="lab-owner", plug=own, nodename="b")
     assert code == 0, said
-    assert "was rebooted (HARD), says Nova" in said
-    assert reboots(cloud, own) == before + 1
+    assert "is off, says Nova" in said
+    assert stops(cloud, own) == before + 1
     port = cloud.ports()["node-b"]
     assert port.is_up
     assert "standfast off" not in port.description
@@ -69,6 +69,6 @@ def test_openrc_file_with_variables_for_other_clients_logs_in(cloud: OpenStackLa
 def test_forbidden_reboot_is_reported_and_leaves_the_port_enabled(cloud: OpenStackLab) -> None:
     code, _, said = agent(action="reboot", cloud="lab-reader", plug=server(cloud))
     assert code == 1
-    assert "Nova refuses the hard reboot" in said
+    assert "Nova refuses the stop" in said
     assert cloud.ports()["node-b"].is_up
     assert agent(action="off", cloud="lab-other", plug=server(cloud))[0] == 1

@@ -1,9 +1,12 @@
 """Fences a server through OpenStack. Each step has a deadline and is verified, because "accepted" does not mean "done".
 
     network  disable and mark the server's ports, then read them again: this cuts the guest off within a moment
-    reboot   HARD, verified by Nova's record of the action; if that is unreadable, by the end of a task that Nova accepted
     stop     verified by the status SHUTOFF with no task running
     lift     enable the marked ports again once the guest has been stopped
+    start    only for the action `reboot`
+
+A hard reboot would be quicker, but proves nothing. If it fails while the guest keeps running, Nova swallows the error and records
+a success (`_reboot_instance` in nova/compute/manager.py).
 
 `fence` is a generator that yields SendRequests and WaitBeforeNextPoll, and receives (now_ms, replies). The network step comes
 first. It suffices only with `network=enough`, because a guest without a network may still write to a shared disk.
@@ -32,8 +35,15 @@ SERVER_POLL_INTERVAL_MS = 500
 NOVA_STEP_TIMEOUT_MS = 20_000
 SERVER_STOP_TIMEOUT_MS = 75_000
 """Nova gives the guest 60 s to shut down (shutdown_timeout) before it switches the server off."""
+STOP_BEFORE_START_TIMEOUT_MS = 45_000
+"""How long a reboot waits for its stop. It must give its reason before the default stonith-timeout of 60 s kills the agent.
+
+The cluster then tries again, and that attempt waits for the same stop.
+"""
 LISTED_SERVERS_MAX = 1_000
 ON, OFF = "ACTIVE", "SHUTOFF"
+UNSTOPPABLE_STATUSES = ("PAUSED", "SUSPENDED")
+"""Nova refuses to stop a server with one of these statuses, but reboots it (check_instance_state in nova/compute/api.py)."""
 DEAD_HOST_STATUSES = ("DOWN", "UNKNOWN")
 _DISABLED_PORT_MARK_PATTERN = re.compile(r" ?\[standfast off\]")
 
@@ -69,9 +79,9 @@ FencingSteps = Generator[SendRequests | WaitBeforeNextPoll, tuple[int, tuple[Htt
 class ServerFenceRequest:
     """A fence action and the Nova server (a UUID or a name) that it targets.
 
-    `network` says whether fencing also disables the server's Neutron ports. "first" disables them before the reboot or stop.
-    "enough" does the same, and also reports success if Nova accepts the reboot or stop but never completes it. "off" leaves
-    the ports alone.
+    `network` says whether fencing also disables the server's Neutron ports. "first" disables them before the stop. "enough" does
+    the same, and also reports success if Nova accepts the stop but does not complete it within `step_ms`. "off" leaves the
+    ports alone.
     """
 
     action: str
@@ -151,21 +161,22 @@ def _power_off_or_reboot(server_action: ServerFenceRequest) -> FencingSteps[Fenc
 
     if server_action.network != "off":
         yield from _disable_ports(fencing)
-    is_down = server_action.action == "reboot" and (yield from _reboot_server(fencing))
-    if not is_down:
-        is_down = yield from _stop_server(fencing)
-        if is_down and server_action.action == "reboot":
-            yield from _start_server(fencing)
+    if fencing.server.status in UNSTOPPABLE_STATUSES:
+        yield from _make_server_stoppable(fencing)
+    is_down = fencing.server.is_off or (yield from _stop_server(fencing))
 
     if is_down or not (fencing.was_accepted or fencing.was_cut_off):
         yield from _enable_ports(fencing)
     elif fencing.was_cut_off and not fencing.was_accepted:
         remedy = f"openstack port set --enable opens them ({' '.join(port.id for port in fencing.ports)})"
         fencing.remarks.append(f"its ports stay down, as an earlier attempt left them; {remedy}")
+    if is_down and server_action.action == "reboot":
+        yield from _start_server(fencing)
 
     if not is_down and fencing.is_cut_off and fencing.was_accepted and server_action.network == "enough":
         fencing.remarks.append(
-            f"{fencing.server.name} is cut off from the network, which counts as success (network_fence=enough)"
+            f"{fencing.server.name} is cut off from the network, which counts as success (network_fence=enough); "
+            "the action `on` starts it and enables its ports again"
         )
         is_down = True
     return FenceResult(0 if is_down else 1, remarks=tuple(fencing.remarks))
@@ -193,42 +204,33 @@ def _disable_ports(fencing: _FenceActionState) -> FencingSteps[None]:
         fencing.remarks.append(f"{len(fencing.ports)} ports of {fencing.server.name} are down")
 
 
-def _reboot_server(fencing: _FenceActionState) -> FencingSteps[bool]:
-    own = fencing.server.id
-    before = yield from _recorded_reboot_ids(own)
-    if not (yield from _request_power_action(fencing, "hard reboot", {"reboot": {"type": "HARD"}}, fencing.order.step_ms)):
-        return False
-
-    began_ms, _ = yield WaitBeforeNextPoll(0)
-    now_ms = began_ms
-    while now_ms < began_ms + fencing.order.step_ms:
-        server = yield from _read_server(own)
-        if server is not None:
-            fencing.server = server
-            # While the reboot is in progress, the status ERROR may be left over from before the reboot.
-            # ERROR therefore means a failed reboot only once Nova's task has ended.
-            if server.status == "ERROR" and not server.task:
-                fencing.remarks.append("the hard reboot has ended in ERROR")
-                return False
-            is_over = server.is_on and (fencing.is_certain or before is not None)
-            if is_over and (yield from _is_new_reboot_recorded(own, before)):
-                fencing.remarks.append(f"{server.name} was rebooted (HARD), says Nova")
-                return True
-        now_ms, _ = yield WaitBeforeNextPoll(SERVER_POLL_INTERVAL_MS)
-
-    _add_timeout_message(fencing, "hard reboot", fencing.order.step_ms)
-    return False
+def _make_server_stoppable(fencing: _FenceActionState) -> FencingSteps[None]:
+    """Reboot a paused or suspended server, and wait until it runs. If that fails, Nova's refusal of the stop tells so."""
+    if (yield from _request_power_action(fencing, "hard reboot", {"reboot": {"type": "HARD"}}, fencing.order.step_ms)):
+        yield from _poll_server_until(fencing, lambda server: not server.task, fencing.order.step_ms)
 
 
 def _stop_server(fencing: _FenceActionState) -> FencingSteps[bool]:
-    if not (yield from _request_power_action(fencing, "stop", {"os-stop": None}, fencing.order.stop_ms)):
+    timeout_ms = _stop_timeout_ms(fencing)
+    if not (yield from _request_power_action(fencing, "stop", {"os-stop": None}, timeout_ms)):
         server = yield from _read_server(fencing.server.id)
         return server is not None and server.is_off
-    if (yield from _poll_server_until(fencing, lambda server: server.is_off, fencing.order.stop_ms)):
+    # The task of a stop begins before Nova accepts the request. If its end leaves the server running, the stop has failed.
+    is_certain = fencing.is_certain
+    if not (yield from _poll_server_until(fencing, lambda server: server.is_off or (is_certain and not server.task), timeout_ms)):
+        _add_timeout_message(fencing, "stop", timeout_ms)
+    elif fencing.server.is_off:
         fencing.remarks.append(f"{fencing.server.name} is off, says Nova")
-        return True
-    _add_timeout_message(fencing, "stop", fencing.order.stop_ms)
-    return False
+    else:
+        fencing.remarks.append(f"Nova could not stop {fencing.server.name} (status {fencing.server.status}): it may still run")
+    return fencing.server.is_off
+
+
+def _stop_timeout_ms(fencing: _FenceActionState) -> int:
+    order = fencing.order
+    if order.network == "enough" and fencing.is_cut_off:
+        return order.step_ms
+    return max(order.step_ms, STOP_BEFORE_START_TIMEOUT_MS) if order.action == "reboot" else order.stop_ms
 
 
 def _start_server(fencing: _FenceActionState) -> FencingSteps[bool]:
@@ -277,7 +279,7 @@ def _enable_ports(fencing: _FenceActionState) -> FencingSteps[None]:
 
 
 def _add_timeout_message(fencing: _FenceActionState, action_name: str, waited_ms: int, *, is_earlier: bool = False) -> None:
-    """Add a message for the operator that Nova did not finish a reboot or stop in time.
+    """Add a message for the operator that Nova did not finish a power action in time.
 
     `is_earlier` means that Nova was still busy with an earlier request, and never accepted this one.
     """
@@ -290,7 +292,9 @@ def _add_timeout_message(fencing: _FenceActionState, action_name: str, waited_ms
     if server.host_status in DEAD_HOST_STATUSES:
         text += f": its hypervisor is {server.host_status}; only an operator (or Masakari) can say that the guest is dead"
     elif server.task:
-        text += ": its hypervisor is probably dead or cut off; ask the operator (openstack compute service list)"
+        # Nova gives a guest that ignores the power button 60 s by default.
+        hangs = "the guest hangs, or " if waited_ms < SERVER_STOP_TIMEOUT_MS else ""
+        text += f": {hangs}its hypervisor is probably dead or cut off; ask the operator (openstack compute service list)"
     fencing.remarks.append(text)
 
 
@@ -413,48 +417,6 @@ def _wait_for_earlier_task(fencing: _FenceActionState, action_name: str, limit_m
     fencing.was_accepted = True
     _add_timeout_message(fencing, action_name, limit_ms, is_earlier=True)
     return True
-
-
-def _recorded_reboot_ids(server_id: str) -> FencingSteps[tuple[str, ...] | None]:
-    """Return the request ids of the reboots in Nova's action log for the server, or None if the log cannot be read.
-
-    If Nova is unavailable, try once more.
-    """
-    request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{server_id}/os-instance-actions")
-    _, (reply,) = yield SendRequests((request,))
-    if classify_response(request, reply) in neutron_api.API_OUTAGE_VERDICTS:
-        _, (reply,) = yield SendRequests((request,))
-    if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
-        return None
-    found = neutron_api.parse_object_list_field(reply.body, "instanceActions")
-    return tuple(neutron_api.parse_string_field(item, "request_id") for item in found if item.get("action") == "reboot")
-
-
-def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] | None) -> FencingSteps[bool]:
-    """Return True if Nova's action log shows a new, successful reboot of the server.
-
-    `earlier_reboot_ids` holds the request ids of the reboots that were in the log already. It is None if the log was
-    unreadable, and then the result is always True.
-    """
-    if earlier_reboot_ids is None:
-        return True
-    now = yield from _recorded_reboot_ids(server_id)
-    fresh = [name for name in now or () if name not in earlier_reboot_ids]
-    if not fresh:
-        return False
-    request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{server_id}/os-instance-actions/{fresh[0]}")
-    _, (reply,) = yield SendRequests((request,))
-    if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
-        # Nova does not return the reboot's details.
-        # Count the reboot as successful, because it is in Nova's action log and its task has ended.
-        return True
-    action = reply.body.get("instanceAction")
-    events = (
-        neutron_api.parse_object_list_field(action, "events")
-        if isinstance(action, dict) and action.get("events") is not None
-        else []
-    )
-    return all(event.get("result") in ("Success", None) and event.get("finish_time") for event in events)
 
 
 def _send_request_or_raise(request: HttpRequest) -> FencingSteps[OpenStackObject]:
@@ -624,7 +586,7 @@ def metadata(shared_parameters: tuple[tuple[str, str, str, str], ...] = ()) -> s
     actions = "".join(f'\t<action name="{name}"{automatic.get(name, "")}/>\n' for name in FENCE_AGENT_ACTIONS)
     return (
         f'<?xml version="1.0"?>\n<resource-agent name="{NAME}" shortdesc="Fences a server through OpenStack (Standfast)">\n'
-        "<longdesc>Sets the server's ports down, reboots it hard, and stops it if that is not confirmed. Every step is verified "
+        "<longdesc>Sets the server's ports down and stops it. For a reboot, it then starts it. Every step is verified "
         "within a deadline: an order that Nova has accepted is not taken for done.</longdesc>\n"
         f"<vendor-url>https://docs.openstack.org/nova/</vendor-url>\n<parameters>\n{''.join(parameters)}</parameters>\n"
         f"<actions>\n{actions}</actions>\n</resource-agent>\n"

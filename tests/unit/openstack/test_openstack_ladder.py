@@ -23,6 +23,7 @@ from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequ
 from tests.sim.world.simulated_neutron import FakeCloud
 
 NODE = "5e5c0f3a-1111-4222-8333-944444444444"
+ALL_ACTIONS = "reboot", "os-stop", "os-start"
 
 
 class Nova:
@@ -39,7 +40,7 @@ class Nova:
         self.refuses: tuple[str, ...] = ()
         self.status, self.task, self.host = "ACTIVE", "", ""
         self.due: list[Any] = []
-        self.recorded: list[dict[str, Any]] = []
+        self.is_guest_unkillable = False
         self.done: list[str] = []
         self.now_ms = 0
         self.cut: Callable[[HttpRequest], bool] = lambda _request: False
@@ -58,11 +59,6 @@ class Nova:
         what = request.path.split("/")
         if request.method == "POST":
             return self.order(next(iter(request.body or {})))
-        if what[-1] == "os-instance-actions":
-            return HttpReply(200, {"instanceActions": [dict(item, events=None) for item in reversed(self.recorded)]})
-        if "os-instance-actions" in what:
-            (found,) = [item for item in self.recorded if item["request_id"] == what[-1]]
-            return HttpReply(200, {"instanceAction": found})
         if request.path == "/servers/detail":
             return HttpReply(200, {"servers": [{"id": NODE, "name": "node-a", "status": self.status}]})
         if request.path == "/servers":
@@ -78,8 +74,9 @@ class Nova:
             return HttpReply(403, {"forbidden": {"message": f"Policy doesn't allow {name} to be performed."}})
         if self.task:
             return HttpReply(409, {"conflictingRequest": {"message": f"Cannot {name} while it is in task_state {self.task}"}})
+        if name == "os-stop" and self.status not in ("ACTIVE", "ERROR"):
+            return HttpReply(409, {"conflictingRequest": {"message": f"Cannot stop while it is in vm_state {self.status}"}})
         self.task = {"reboot": "reboot_started_hard", "os-stop": "powering-off", "os-start": "powering-on"}[name]
-        self.recorded.append({"action": name.removeprefix("os-"), "request_id": f"req-{len(self.recorded)}", "events": []})
         if name in self.obeys:
             self.due = [name, 2]
         return HttpReply(202)
@@ -89,8 +86,7 @@ class Nova:
             self.due[1] -= 1
             if self.due[1] <= 0:
                 name, self.task, self.due = self.due[0], "", []
-                self.status = "SHUTOFF" if name == "os-stop" else "ACTIVE"
-                self.recorded[-1]["events"] = [{"result": "Success", "finish_time": "now"}]
+                self.status = "SHUTOFF" if name == "os-stop" and not self.is_guest_unkillable else "ACTIVE"
                 self.done.append(name)
 
 
@@ -114,35 +110,37 @@ def run(nova: Nova, order: ServerFenceRequest, cut_after: int = 10**6) -> FenceR
     raise AssertionError("it does not end")
 
 
-@pytest.mark.parametrize(("microversion", "rc", "done"), [("2.53", 0, ["reboot"]), ("2.42", 1, [])], ids=["Pike", "Ocata"])
+@pytest.mark.parametrize(
+    ("microversion", "rc", "done"), [("2.53", 0, ["os-stop", "os-start"]), ("2.42", 1, [])], ids=["Pike", "Ocata"]
+)
 def test_fencing_requires_nova_from_pike_or_later(microversion: str, rc: int, done: list[str]) -> None:
-    nova = Nova("reboot")
+    nova = Nova(*ALL_ACTIONS)
     nova.neutron.microversion = microversion
     assert (run(nova, ServerFenceRequest("reboot", NODE)).rc, nova.done) == (rc, done)
 
 
 def test_successful_reboot_re_enables_the_port_of_the_fenced_server() -> None:
-    nova = Nova("reboot")
+    nova = Nova(*ALL_ACTIONS)
     result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 0
-    assert nova.done == ["reboot"]
+    assert nova.done == ["os-stop", "os-start"]
     assert nova.is_port_up, "its network is back"
     assert nova.neutron.ports[nova.port]["description"] == ""
 
 
-def test_fence_agent_disables_the_servers_ports_before_it_requests_the_reboot() -> None:
-    nova = Nova("reboot")
+def test_fence_agent_disables_the_servers_ports_from_the_stop_until_the_start() -> None:
+    nova = Nova(*ALL_ACTIONS)
     order, was_up = nova.order, []
     nova.order = lambda name: was_up.append(nova.is_port_up) or order(name)  # type: ignore[method-assign, func-returns-value]
     run(nova, ServerFenceRequest("reboot", NODE))
-    assert was_up == [False]
+    assert was_up == [False, True]
 
 
 def test_fencing_failure_names_a_dead_hypervisor_as_the_cause() -> None:
     nova = Nova()
     result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 1
-    assert any("accepted the hard reboot, and after 20 s it is not done" in text for text in result.remarks)
+    assert any("accepted the stop, and after 45 s it is not done" in text for text in result.remarks)
     assert any("hypervisor is probably dead" in text for text in result.remarks)
     assert not nova.is_port_up, "it may still run: it stays cut off"
     assert nova.now_ms < 50_000, "within stonith-timeout"
@@ -207,37 +205,13 @@ def test_network_enough_option_makes_disabling_the_ports_suffice_for_fencing() -
     assert nova.is_port_up
 
 
-def test_forbidden_reboot_falls_back_to_stop_and_start() -> None:
-    nova = Nova("os-stop", "os-start")
-    nova.refuses = ("reboot",)
-    result = run(nova, ServerFenceRequest("reboot", NODE))
-    assert result.rc == 0
-    assert nova.done == ["os-stop", "os-start"]
-    assert nova.is_port_up
-
-
-def test_fence_agent_re_enables_the_ports_if_nova_refuses_both_reboot_and_stop() -> None:
+def test_fence_agent_re_enables_the_ports_if_nova_refuses_the_stop() -> None:
     nova = Nova()
     nova.refuses = ("reboot", "os-stop")
     result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 1
     assert nova.is_port_up
-    assert any("Policy doesn't allow reboot" in text for text in result.remarks)
-
-
-def test_reboot_recorded_as_failed_falls_back_to_stop_and_start() -> None:
-    nova = Nova("reboot", "os-stop", "os-start")
-    work = nova.work
-
-    def fails() -> None:
-        work()
-        if nova.done == ["reboot"]:
-            nova.recorded[-1]["events"] = [{"result": "Error", "finish_time": "now"}]
-
-    nova.work = fails  # type: ignore[method-assign]
-    result = run(nova, ServerFenceRequest("reboot", NODE))
-    assert result.rc == 0
-    assert nova.done == ["reboot", "os-stop", "os-start"], "the next rung"
+    assert any("Policy doesn't allow os-stop" in text for text in result.remarks)
 
 
 def test_fence_agent_actions_return_the_expected_exit_codes() -> None:
@@ -256,20 +230,20 @@ def test_fence_agent_actions_return_the_expected_exit_codes() -> None:
 
 def test_fencing_fails_if_nova_does_not_know_the_server() -> None:
     wrong = NODE.replace("5", "6")
-    assert run(Nova("reboot"), ServerFenceRequest("off", wrong)).rc == 1
-    other = Nova("reboot")
+    assert run(Nova(*ALL_ACTIONS), ServerFenceRequest("off", wrong)).rc == 1
+    other = Nova(*ALL_ACTIONS)
     result = run(other, ServerFenceRequest("reboot", "db-1"))
     assert result.rc == 1
     assert "no servers are called db-1" in result.remarks[0]
 
 
 @pytest.mark.parametrize("calls", range(40))
-@pytest.mark.parametrize("obeys", [("reboot",), (), ("os-stop",)])
+@pytest.mark.parametrize("obeys", [ALL_ACTIONS, (), ("os-stop",)])
 def test_fence_agent_never_falsely_reports_success_during_an_api_outage(calls: int, obeys: tuple[str, ...]) -> None:
     nova = Nova(*obeys)
     result = run(nova, ServerFenceRequest("reboot", NODE), cut_after=calls)
     if result.rc == 0:
-        assert nova.done, "success needs a deed"
+        assert "os-stop" in nova.done, "success needs a deed"
     assert result.rc == 0 or result.remarks
 
 
@@ -309,30 +283,40 @@ def test_fence_agent_metadata_lists_its_parameters_and_actions() -> None:
     assert {"on", "off", "reboot", "status", "list", "monitor"} <= {a.get("name") for a in root.iterfind("actions/action")}
 
 
-def test_fencing_fails_if_the_reboot_request_is_lost_and_the_nova_action_log_is_unreadable() -> None:
-    """A server that never received the reboot request is also ACTIVE with no task, so that state proves nothing."""
-    nova = Nova("reboot", "os-stop")
-    nova.cut = lambda request: request.method == "POST" or "os-instance-actions" in request.path
+def test_fencing_fails_if_the_stop_is_lost() -> None:
+    nova = Nova(*ALL_ACTIONS)
+    nova.cut = lambda request: request.method == "POST"
     result = run(nova, ServerFenceRequest("reboot", NODE))
-    assert result.rc == 1
-    assert nova.done == []
-    assert "Nova accepted the hard reboot" not in " ".join(result.remarks)
+    assert (result.rc, nova.done) == (1, [])
+    assert "Nova did not answer the stop" in " ".join(result.remarks)
 
 
-def test_fence_agent_verifies_a_reboot_by_task_state_if_the_nova_action_log_is_unreadable() -> None:
-    nova = Nova("reboot")
-    nova.cut = lambda request: "os-instance-actions" in request.path
+@pytest.mark.parametrize("action", ["reboot", "off"])
+@pytest.mark.parametrize(("network", "rc"), [("first", 1), ("enough", 0)])
+def test_guest_that_the_hypervisor_cannot_end_stays_cut_off(action: str, network: str, rc: int) -> None:
+    nova = Nova(*ALL_ACTIONS)
+    nova.is_guest_unkillable = True
+    result = run(nova, ServerFenceRequest(action, NODE, network))
+    assert (result.rc, nova.is_port_up) == (rc, False)
+    assert "Nova could not stop node-a (status ACTIVE): it may still run" in result.remarks
+    assert nova.now_ms < 5_000
+
+
+@pytest.mark.parametrize(
+    ("status", "done"),
+    [("SHUTOFF", ["os-start"]), ("ERROR", ["os-stop", "os-start"]), ("PAUSED", ["reboot", "os-stop", "os-start"])],
+)
+def test_server_in_another_state_is_off_before_its_reboot_succeeds(status: str, done: list[str]) -> None:
+    nova = Nova(*ALL_ACTIONS)
+    nova.status = status
+    assert (run(nova, ServerFenceRequest("reboot", NODE)).rc, nova.done, nova.status) == (0, done, "ACTIVE")
+
+
+def test_reboot_of_a_hung_guest_succeeds_at_the_second_attempt_within_the_default_timeout() -> None:
+    nova = Nova(*ALL_ACTIONS)
+    work = nova.work
+    nova.work = lambda: nova.now_ms > 60_000 and work()  # type: ignore[method-assign]
+    assert run(nova, ServerFenceRequest("reboot", NODE)).rc == 1
     assert run(nova, ServerFenceRequest("reboot", NODE)).rc == 0
-    assert nova.done == ["reboot"]
-
-
-def test_reboot_result_depends_on_whether_the_server_ends_up_in_error_state() -> None:
-    nova = Nova("reboot")
-    nova.status = "ERROR"
-    assert run(nova, ServerFenceRequest("reboot", NODE)).rc == 0
-    nova = Nova()
-    nova.work = lambda: vars(nova).update(status="ERROR", task="")  # type: ignore[method-assign]
-    nova.refuses = ("os-stop",)
-    result = run(nova, ServerFenceRequest("reboot", NODE))
-    assert result.rc == 1
-    assert "the hard reboot has ended in ERROR" in result.remarks
+    assert (nova.done, nova.is_port_up) == (["os-stop", "os-start"], True)
+    assert nova.now_ms < 65_000
