@@ -43,15 +43,25 @@ def is_firewalld_running() -> bool:
 def zones_for_traffic(own_address: str, senders: Sequence[str]) -> list[str]:
     """Return the zones that filter what `senders`, which are addresses or networks, send to one of this host's addresses.
 
-    A zone that is bound to a source takes precedence over the zone of the interface (firewalld.zones(5)).
+    The zone with the lowest ingress priority takes precedence. Among equals, a zone that is bound to a source takes precedence
+    over the zone of the interface (firewalld.zones(5)). The default zone gets only what no other zone has taken.
     """
-    bindings, zones = list(_source_bindings()), []
+    bindings, interface_zone = list(_source_bindings()), _zone_bound_to_address(own_address)
+    if interface_zone:
+        bindings = [(zone, source) for zone, source in bindings if _ingress_priority(zone) <= _ingress_priority(interface_zone)]
+    zones = []
     for sender in (ip_interface(each).network for each in senders):
         bound = [(zone, source) for zone, source in bindings if source.version == sender.version and source.overlaps(sender)]
         zones += [zone for zone, _ in bound]
         if not any(source.prefixlen <= sender.prefixlen for _, source in bound):
-            zones.append("")
-    return list(dict.fromkeys(zone or _zone_of_address(own_address) for zone in dict.fromkeys(zones)))
+            zones.append(interface_zone)
+    return list(dict.fromkeys(zone or _firewall_cmd("--get-default-zone").stdout.strip() for zone in dict.fromkeys(zones)))
+
+
+def _ingress_priority(zone: str) -> int:
+    """Return the zone's ingress priority, which is 0 before firewalld 2.0."""
+    found = re.search(r"^\s*ingress-priority: (-?\d+)$", _firewall_cmd(f"--info-zone={zone}").stdout, re.MULTILINE)
+    return int(found[1]) if found else 0
 
 
 def _source_bindings() -> Iterator[tuple[str, _Network]]:
@@ -68,13 +78,14 @@ def _source_bindings() -> Iterator[tuple[str, _Network]]:
                     yield zone, ip_network(entry, strict=False)
 
 
-def _zone_of_address(address: str) -> str:
+def _zone_bound_to_address(address: str) -> str:
+    """Return the zone to which the interface with this address is bound, or "" if there is none."""
     for interface in host_interfaces():
         if any(each.text == address for each in interface.addresses):
             found = _firewall_cmd(f"--get-zone-of-interface={interface.name}")
             if found.returncode == 0:
                 return found.stdout.strip()
-    return _firewall_cmd("--get-default-zone").stdout.strip()
+    return ""
 
 
 def zones_for_health_probes() -> list[str]:

@@ -61,6 +61,16 @@ def test_zone_that_is_bound_to_the_senders_outranks_that_of_the_interface(sender
     assert firewalld.zones_for_traffic("", senders) == zones
 
 
+@pytest.mark.parametrize(("priority", "zone"), [("-10", "public"), ("0", "internal"), ("10", "internal")])
+def test_interfaces_zone_with_a_lower_ingress_priority_outranks_that_of_the_senders(
+    priority: str, zone: str, monkeypatch
+) -> None:
+    monkeypatch.setattr(firewalld, "_zone_bound_to_address", lambda _address: "public")
+    for name, value in (("public", priority), ("internal", "0"), ("work", "0")):
+        monkeypatch.setitem(ANSWERS, f"--info-zone={name}", f"{name} (active)\n  target: default\n  ingress-priority: {value}\n")
+    assert firewalld.zones_for_traffic("10.0.1.10", ["10.0.1.20"]) == [zone]
+
+
 @pytest.mark.parametrize(
     ("rule", "is_open"),
     [
