@@ -100,6 +100,8 @@ PREFERENCES: Mapping[str, Preference] = {
     "has-fa-advised-op": Preference("core", "has_fa_advised_op", "", _YES_NO, "do that for fence devices too"),
     "complete-clones": Preference("core", "complete_clones", "", _YES_NO, "add promotable and interleave to a typed clone"),
     "read-stopped-node": Preference("core", "read_stopped_node", "", _YES_NO, "let scripts read a stopped node's configuration"),
+    "hosts": Preference("core", "hosts", "", (), "USER@HOST, ...: who logs in to each node over ssh, and then uses sudo"),
+    "no-generating-ssh-key": Preference("core", "no_generating_ssh_key", "no", _YES_NO, "with hosts: use your own ssh keys"),
     "user": Preference("core", "user", ""),
     "skill-level": Preference("core", "skill_level", "expert", ("operator", "administrator", "expert")),
     "sort-elements": Preference("core", "sort_elements", "yes", _YES_NO),
@@ -113,7 +115,7 @@ PREFERENCES: Mapping[str, Preference] = {
 
 CRMSH_ONLY_SETTINGS: Mapping[str, tuple[str, ...]] = {
     "core": (
-        *("debug", "dot", "dotty", "ignore_missing_metadata", "lock_timeout", "no_generating_ssh_key", "no_ssh"),
+        *("debug", "dot", "dotty", "ignore_missing_metadata", "lock_timeout", "no_ssh"),
         *("OCF_1_1_SUPPORT", "ptest", "report_tool_options"),
     ),
     "path": (

@@ -1,7 +1,7 @@
 """Runs commands and copies files on other nodes over ssh, and replaces corosync.conf on all members atomically.
 
-ssh uses the keys and host names of the user who runs `crm`. It never asks for a password, and a slow node does
-not delay the others.
+ssh uses the keys and host names of the user who runs `crm`, unless ssh_logins.py names another. It never asks for a
+password, and a slow node does not delay the others.
 """
 
 from __future__ import annotations
@@ -10,22 +10,24 @@ import difflib
 import hashlib
 import os
 import shlex
+import socket
+import stat
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from standfast.base.exit_codes import EXIT_TIMEOUT
+from standfast.base.exit_codes import EXIT_IO, EXIT_TIMEOUT
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.base.unknown_names import no_such_node
 from standfast.client.daemon_connection import Connection
 from standfast.shell.command_context import CommandContext
+from standfast.shell.hosts.ssh_logins import SSH_OPTIONS, SshLogin, find_login
+from standfast.shell.preferences import Preferences
 from standfast.shell.running_cluster import RunningCluster
 
-SSH_CONNECT_TIMEOUT_S = 10
 NODE_COMMAND_TIMEOUT_S = 600
 PARALLEL_NODES_MAX = 16
-_SSH_COMMAND = ("ssh", "-o", "BatchMode=yes", "-o", f"ConnectTimeout={SSH_CONNECT_TIMEOUT_S}")
 
 _CONFIG_CHANGE_CODES_TO_PRINT = ("config.reloaded", "config.restart-needed", "config.not-written")
 
@@ -58,16 +60,34 @@ def run_command_on_nodes(nodes: Sequence[str], local_node: str, command: str, ty
     return _run_on_nodes_in_parallel(
         nodes,
         lambda node: _run_process_for_node(
-            node, ("sh", "-c", command) if node == local_node else (*_SSH_COMMAND, "--", node, command), typed
+            node, ("sh", "-c", command) if node == local_node else _login(node).argv(command), typed
         ),
     )
 
 
 def copy_file_to_nodes(nodes: Sequence[str], path: str) -> list[NodeResult]:
     """Copy a local file to the same path on each of the nodes."""
-    return _run_on_nodes_in_parallel(
-        nodes, lambda node: _run_process_for_node(node, ("scp", "-p", "-q", *_SSH_COMMAND[1:], "--", path, f"{node}:{path}"))
-    )
+    return _run_on_nodes_in_parallel(nodes, lambda node: _copy_file_to_node(node, path))
+
+
+def _copy_file_to_node(node: str, path: str) -> NodeResult:
+    login = _login(node)
+    if login == SshLogin(node):
+        return _run_process_for_node(node, ("scp", "-p", "-q", *SSH_OPTIONS, "--", path, f"{node}:{path}"))
+    # scp would read and write the file as the two users, who may do neither.
+    try:
+        with open(path, "rb") as file:
+            mode, content = stat.S_IMODE(os.fstat(file.fileno()).st_mode), file.read()
+    except OSError as fault:
+        return NodeResult(node, EXIT_IO, b"", f"{path}: {fault.strerror}")
+    command = f"umask 077 && cat > {shlex.quote(path)} && chmod {mode:o} {shlex.quote(path)}"
+    return _run_process_for_node(node, login.argv(command), content)
+
+
+def _login(node: str) -> SshLogin:
+    preferences = Preferences()
+    may_switch_user = os.geteuid() == 0 and not preferences.is_enabled("no-generating-ssh-key")
+    return find_login(node, preferences.get("hosts"), socket.gethostname(), may_switch_user=may_switch_user)
 
 
 def _run_on_nodes_in_parallel(nodes: Sequence[str], run_on_node: Callable[[str], NodeResult]) -> list[NodeResult]:
