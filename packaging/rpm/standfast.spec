@@ -47,7 +47,9 @@ Provides:       pcmk-cluster-manager = 3.0.0
 %endif
 # SUSE's booth requires this.
 Provides:       pacemaker-ticket-support = 2.0
+# SUSE's agents for SAP HANA require a crmsh newer than 4.4.2. Standfast has the commands of crmsh up to 5.1.
 Provides:       crmsh = 4.4.1
+Provides:       crmsh = 5.0.0
 # As in Debian, these are replaced only on request: dnf install --allowerasing. With Obsoletes, any `dnf upgrade` would erase a
 # running Pacemaker on every host that sees the repository. No scriptlet can prevent that: dnf erases even if one fails.
 Conflicts:      pacemaker

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import glob
 import os
 import pkgutil
+import shlex
 import shutil
 import subprocess
 import sys
@@ -26,7 +28,7 @@ from standfast.base.exit_codes import (
     EXIT_TEMPORARY_FAILURE,
     EXIT_USAGE,
 )
-from standfast.base.report import Refused, Report, Severity, error
+from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.cli.option_parser import ParsedOptions, option, parse_options
 from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.local_files import CONFIG_FILE
@@ -46,6 +48,7 @@ from standfast.tools.migrate.crmsh_habits import keeping_crmsh_habits
 from standfast.tools.migrate.dnf_commands import Dnf, is_rpm_installed
 from standfast.tools.migrate.move import UNFINISHED_MIGRATION_CIB_PATH, NodeMigration, wall_time
 from standfast.tools.migrate.stacks import ClusterStack, Pacemaker, Standfast
+from standfast.tools.migrate.zypper_commands import Zypper
 
 HELP = """\
 usage: standfast migrate --check [PACKAGE... | --back]
@@ -54,11 +57,11 @@ usage: standfast migrate --check [PACKAGE... | --back]
 
 Moves a running cluster from Pacemaker to Standfast, or back. Run it as root on every node, in any order. The resources keep
 running, but there is no failover until the last node has moved. After an interruption, repeat the command.
-Each PACKAGE is a .deb file for apt-get, or an .rpm file for dnf.
+Each PACKAGE is a .deb file for apt-get, or an .rpm file for dnf or zypper.
 
   --check            change nothing: say what works, what behaves differently, and what blocks the move
-  --back             return to Pacemaker; installs corosync and pacemaker, and with apt-get also crmsh
-  --install COMMAND  replace the packages with this shell command instead, such as zypper's; it must be repeatable
+  --back             return to Pacemaker; installs corosync and pacemaker, and except with dnf also crmsh
+  --install COMMAND  replace the packages with this shell command instead; it must be repeatable
   --timeout SECONDS  how long to wait for the other nodes and for the probes (default 600)
 
 Exit codes: 0 ready or done; 2 (--check) ready, but something behaves differently; 78 blocked, and nothing was changed;
@@ -105,7 +108,7 @@ def _run_migration_command(argv: Sequence[str]) -> int:
     if not options.value("install"):
         packages = packages_to_install(target, config, packages)
     if "check" in options:
-        return _check_migration(source, target, config, packages)
+        return _check_migration(source, target, config, options.value("install"), packages)
     try:
         return _migrate_node(source, target, config, options.value("install"), packages, timeout_s)
     except OSError as fault:
@@ -120,9 +123,12 @@ def _package_manager(packages: Sequence[str]) -> Apt | Dnf:
     """
     if any(name.endswith(".deb") for name in packages):
         return Apt()
+    for_rpms = Zypper() if shutil.which("zypper") and not shutil.which("dnf") else Dnf()
     if any(name.endswith(".rpm") for name in packages):
-        return Dnf()
-    return Dnf() if shutil.which("dnf") and (not shutil.which("apt-get") or is_rpm_installed("standfast")) else Apt()
+        return for_rpms
+    return (
+        for_rpms if shutil.which(for_rpms.program) and (not shutil.which("apt-get") or is_rpm_installed("standfast")) else Apt()
+    )
 
 
 def packages_to_install(target: ClusterStack, config: ClusterConfig, files: Sequence[str]) -> list[str]:
@@ -164,11 +170,31 @@ def package_findings(
     return [manager.removal_finding(_install_arguments(manager, packages, is_downgrade=is_downgrade), replaced)]
 
 
-def _check_migration(source: ClusterStack, target: ClusterStack, config: ClusterConfig, packages: Sequence[str]) -> int:
+def own_command_findings(target: ClusterStack, config: ClusterConfig, install: str) -> list[Report]:
+    """Return what the shell command of --install would remove, as far as the package files that it names tell.
+
+    Only a removal blocks the move. The command may have options, such as a repository, without which the trial fails.
+    """
+    if not install:
+        return []
+    try:
+        words = shlex.split(install)
+    except ValueError:
+        words = []
+    files = [os.path.abspath(file) for word in words if word.endswith((".deb", ".rpm")) for file in sorted(glob.glob(word))]
+    findings = [each for each in package_findings(target, config, files) if each.code == "migrate.removals"]
+    what = "it is not known which packages the command of --install removes"
+    return findings or [warning("migrate.removals", what, "", "try it first with --dry-run, --simulate or --assumeno")]
+
+
+def _check_migration(
+    source: ClusterStack, target: ClusterStack, config: ClusterConfig, install: str, packages: Sequence[str]
+) -> int:
     if not source.is_running():
         why = f"{target.title} already runs here" if target.is_running() else "the check needs the running cluster's state"
         raise Refused(error("migrate.not-running", f"{source.title} is not running", why), exit_code=EXIT_DISCONNECTED)
     findings = _migration_check_findings(source, source.cib(), config, packages) + package_findings(target, config, packages)
+    findings += own_command_findings(target, config, install)
     say(format_findings(findings))
     severities = {report.severity for report in findings}
     if Severity.ERROR in severities:
@@ -190,7 +216,7 @@ def _migrate_node(
             "Standfast is not installed, and no package is named", "standfast migrate ./dist/*.deb, or ./dist/*.rpm"
         )
 
-    findings = package_findings(target, config, packages)
+    findings = package_findings(target, config, packages) + own_command_findings(target, config, install)
     cib = source.cib() if source.is_running() else None
     is_undoing = cib is not None and UNFINISHED_MIGRATION_CIB_PATH.exists() and is_cib_empty(cib)
     if cib is not None and not is_undoing:

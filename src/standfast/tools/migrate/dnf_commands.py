@@ -23,18 +23,14 @@ class Dnf:
     pacemaker_packages: tuple[str, ...] = ("pacemaker",)  # Enterprise Linux has no crmsh.
 
     def package_name(self, file: str) -> str:
-        return _run(["rpm", "--query", "--package", "--queryformat", "%{NAME}", file]).stdout
+        return run_untranslated(["rpm", "--query", "--package", "--queryformat", "%{NAME}", file]).stdout
 
     def removal_finding(self, packages: Sequence[str], replaced: Collection[str]) -> Report:
         command = _install(packages, "--assumeno")
-        done, remedy = _run(command), f"see why: {shlex.join(command)}"
+        done, remedy = run_untranslated(command), f"see why: {shlex.join(command)}"
         if done.returncode != 0 and _DECLINED not in done.stderr:
             return error("migrate.dnf", "dnf cannot install the packages", " ".join(done.stderr.split()), remedy)
-        removed = removed_packages(done.stdout)
-        if others := [name for name in removed if name not in replaced]:
-            why = "the move replaces only the cluster software; remove other packages yourself if you no longer need them"
-            return error("migrate.removals", f"dnf would also remove {', '.join(others)}", why, remedy)
-        return notice("migrate.removals", f"dnf removes {', '.join(removed) or 'nothing'}")
+        return finding_for_removals(self.program, removed_packages(done.stdout), replaced, remedy)
 
     def download_command(self, packages: Sequence[str]) -> str:
         return shlex.join(_install(packages, "--assumeyes", "--quiet", "--downloadonly"))
@@ -46,8 +42,16 @@ class Dnf:
         return f"dnf mark install corosync; {shlex.join(_install(packages, '--assumeyes', '--exclude=standfast-engine'))}"
 
 
+def finding_for_removals(program: str, removed: Sequence[str], replaced: Collection[str], remedy: str) -> Report:
+    """Return an error if a package manager would remove more than the `replaced` packages, and otherwise a notice."""
+    if others := [name for name in removed if name not in replaced]:
+        why = "the move replaces only the cluster software; remove other packages yourself if you no longer need them"
+        return error("migrate.removals", f"{program} would also remove {', '.join(others)}", why, remedy)
+    return notice("migrate.removals", f"{program} removes {', '.join(removed) or 'nothing'}")
+
+
 def is_rpm_installed(name: str) -> bool:
-    return _run(["rpm", "--query", name]).returncode == 0
+    return run_untranslated(["rpm", "--query", name]).returncode == 0
 
 
 def removed_packages(transaction_table: str) -> list[str]:
@@ -66,6 +70,6 @@ def _install(packages: Sequence[str], *options: str) -> list[str]:
     return ["dnf", "install", *options, *_REPLACING_OPTIONS, *packages]
 
 
-def _run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
+def run_untranslated(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
     environment = os.environ | {"LC_ALL": "C"}
     return subprocess.run(command, check=False, capture_output=True, text=True, errors="replace", env=environment)
