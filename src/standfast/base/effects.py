@@ -34,6 +34,7 @@ class ControllerTimer(Enum):
 
     BROADCAST = auto()
     DAMPENING = auto()
+    DATA_RECORD = auto()
     DEADTIME = auto()
     DEFERRED_REQUESTS = auto()
     ELECTION = auto()

@@ -17,6 +17,7 @@ class HoldReason(StrEnum):
     CLOUD_NOT_READY = "cloud-not-ready"
     NODE_IS_BEING_FENCED = "node-is-being-fenced"
     QUORUM_MAY_RETURN = "quorum-may-return"
+    DATA_IS_OLD = "data-is-old"
 
 
 _AWAITED_EVENTS: dict[str, str] = {
@@ -27,6 +28,7 @@ _AWAITED_EVENTS: dict[str, str] = {
     HoldReason.CLOUD_NOT_READY: "OpenStack {}",
     HoldReason.NODE_IS_BEING_FENCED: "the fencing of {} has ended",
     HoldReason.QUORUM_MAY_RETURN: "quorum has been lost for {}",
+    HoldReason.DATA_IS_OLD: "that node has caught up with {}",
 }
 
 

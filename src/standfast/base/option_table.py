@@ -164,6 +164,7 @@ PRIMITIVE_META: Mapping[str, Option] = {
     "requires": _choice("the condition under which the resource may start", "", "nothing quorum fencing unfencing"),
     "lone-boot": _choice("wait: the clone has data, and a host that boots alone does not start it", "serve", "wait serve"),
     "demote-on-dark-link": _boolean("a primary moves with its failover IP if its node no longer reaches the clients", "true"),
+    "host-interface": _boolean("a failover IP never sets its interface up, and avoids a node where it is absent", "false"),
     "multiple-active": _choice(
         "what to do if it is active on several nodes", "stop_start", "block stop_only stop_start stop_unexpected"
     ),

@@ -61,7 +61,7 @@ def nodes_running_resource(root: Element, resource: str) -> list[str]:
     return nodes
 
 
-def resources_running_on(root: Element, node_id: int) -> Iterator[str]:
+def resources_running_on(root: Element, node_id: int | str) -> Iterator[str]:
     """Yield the ids of the resources that the CIB's status shows running on the node."""
     for history in root.xpath("status/node_state[@id=$id]/lrm/lrm_resources/lrm_resource", id=str(node_id)):
         if _history_shows_running(history):

@@ -17,6 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.data_record import DataRecord
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.report import LogReport, Report
@@ -100,8 +101,23 @@ class OverwrittenCibHandled(Struct, frozen=True):
     """
 
 
+class DataRecordDelivered(Struct, frozen=True):
+    """Gives this node's CIB replica a record of who has missed nothing. The replica keeps the newest one in the journal."""
+
+    record: DataRecord
+
+
+class DoubtChanged(Struct, frozen=True):
+    """Tells the replica whether a missing node may have served without this partition, although the partition has quorum.
+
+    While that may be so, the replica's lineage does not rise, so that the CIB of the missing node keeps its rank.
+    """
+
+    is_in_doubt: bool
+
+
 _ClusterLayerInput = ViewInstalled | ViewLost | QuorumChanged | MemberAbsent | MessageDelivered | ChangeDelivered
-ReplicaInput = _ClusterLayerInput | WriteJournal | OverwrittenCibHandled
+ReplicaInput = _ClusterLayerInput | WriteJournal | OverwrittenCibHandled | DataRecordDelivered | DoubtChanged
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
@@ -116,9 +132,13 @@ class Broadcast(Struct, frozen=True):
 
 
 class AppendToJournal(Struct, frozen=True):
-    """A request to the runtime to append a record to the journal file and fsync it."""
+    """A request to the runtime to append a record to the journal file and fsync it.
+
+    Later messages wait for the write if `is_awaited` is True.
+    """
 
     data: bytes
+    is_awaited: bool = True
 
 
 class Rewrite(Struct, frozen=True):
@@ -128,6 +148,7 @@ class Rewrite(Struct, frozen=True):
     """
 
     data: bytes
+    is_awaited: bool = True
 
 
 class BackUpDroppedCib(Struct, frozen=True):
@@ -417,6 +438,7 @@ class Hello(Struct, frozen=True, tag="hello"):
     - `taken`: the last CIB change that the sender has processed from each node.
     - `past`: the states that the configuration has gone through, current state last. It is None from an unsupported release.
     - `merge_rules`: the newest version of the merge rules that the sender knows (merge_configurations.py).
+    - `data_record`: the newest record of who has missed nothing that the sender has, if any.
     """
 
     view: int
@@ -432,6 +454,7 @@ class Hello(Struct, frozen=True, tag="hello"):
     agreed: tuple[int, int] | None = None
     past: tuple[ConfigurationStateId, ...] | None = None
     merge_rules: int = 1
+    data_record: DataRecord | None = None
 
     @property
     def cib_version(self) -> Version:

@@ -26,6 +26,7 @@ from collections.abc import Iterable
 import msgspec
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.data_record import DataRecord
 from standfast.base.dataclass import dataclass
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.ids import NodeId
@@ -207,6 +208,7 @@ class JournalPayload(msgspec.Struct, frozen=True):
     - `past`: the configuration's earlier states. It is None in records written before 0.3.0.
     - `shared`: the last configuration that this node had in common with each peer. It too is None in those records.
     - `overwritten`: former local CIBs whose changes must still be reapplied. Releases up to 0.3.0 ignore this field.
+    - `data_record`: who has missed nothing. Releases up to 0.8.0 ignore this field, and drop it with their first record.
     """
 
     lineage: int
@@ -215,6 +217,7 @@ class JournalPayload(msgspec.Struct, frozen=True):
     past: ConfigurationAncestry | None = None
     shared: tuple[SharedConfiguration, ...] | None = None
     overwritten: tuple[OverwrittenDocument, ...] = ()
+    data_record: DataRecord | None = None
 
 
 def encode_record(serial: int, saved: JournalPayload) -> bytes:
@@ -313,6 +316,7 @@ class RecoveredRecord:
     past: ConfigurationAncestry | None = None
     shared: tuple[SharedConfiguration, ...] | None = None
     overwritten: tuple[OverwrittenDocument, ...] = ()
+    data_record: DataRecord | None = None
 
 
 def recover_newest_record(data: bytes) -> RecoveredRecord | None:
@@ -358,7 +362,7 @@ def _decode_record(serial: int, payload: bytes, size: int, unreadable_bytes: int
     elif unreadable_bytes:
         what = f"the last {unreadable_bytes} bytes of the CIB journal are an incomplete record"
         reports.append(warning("cib.journal-cut", what, "a write was interrupted; no acknowledged change is lost"))
-    kept = saved.agreed, saved.past, saved.shared, saved.overwritten
+    kept = saved.agreed, saved.past, saved.shared, saved.overwritten, saved.data_record
     return RecoveredRecord(cib, saved.lineage, serial, size, unreadable_bytes, tuple(reports), *kept)
 
 

@@ -22,6 +22,9 @@ because the members may have different queues.
 
 The engine may deliver a change twice if its sender was cut off and sent it again. Duplicates are detected by
 their sequence number.
+
+The record of who has missed nothing (base/data_record.py) travels and is saved beside the CIB. Whichever CIB wins, every member
+keeps the newest record.
 """
 
 from __future__ import annotations
@@ -29,8 +32,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum, auto
 
+from msgspec import structs
+
 from standfast.base.bounded_queue import BoundedQueue
 from standfast.base.byte_reader import Malformed
+from standfast.base.data_record import DataRecord
 from standfast.base.ids import NodeId
 from standfast.base.report import InvariantBroken, LogReport, Refused, Report, Severity, error, notice, warning
 from standfast.cib import document_choice
@@ -40,12 +46,15 @@ from standfast.cib.cib_document import Cib, CibTransaction, Version, compact_xml
 from standfast.cib.cib_effects import (
     EMPTY_STATE,
     SNAPSHOT_PART_BYTES_MAX,
+    AppendToJournal,
     BackUpDroppedCib,
     Broadcast,
     ChangeDelivered,
     CibChangeProcessed,
     ConfigurationAncestry,
     ConfigurationStateId,
+    DataRecordDelivered,
+    DoubtChanged,
     Hello,
     LastProcessedChange,
     MemberAbsent,
@@ -54,6 +63,7 @@ from standfast.cib.cib_effects import (
     QuorumChanged,
     ReplicaEffect,
     ReplicaInput,
+    Rewrite,
     Snapshot,
     SnapshotPart,
     Synced,
@@ -133,6 +143,11 @@ class ReplicatedCib:
         self.cib = recovered.cib if recovered else Cib.empty()
         self.phase = CibSyncPhase.APART
         self.quorate = False
+        self.is_in_doubt = False
+        self.data_record = (recovered.data_record if recovered else None) or DataRecord()
+        self.members_without_data_record: tuple[NodeId, ...] = ()
+        """The members that came to the last synchronization without any record. The next record empties this list."""
+        self._saved_data_record = self.data_record
 
         self._local = local
         self._session = session
@@ -288,6 +303,14 @@ class ReplicatedCib:
             case OverwrittenCibHandled():
                 self._in_common.overwritten = self.overwritten_cibs_to_reapply[1:]
                 effects += self._save_to_journal(again=True)
+            case DataRecordDelivered(record):
+                self.members_without_data_record = ()
+                self._keep_if_newer(record)
+            case DoubtChanged():
+                self.is_in_doubt = event.is_in_doubt
+                self._record_sync_if_quorate()
+        if self.data_record is not self._saved_data_record and self._saved is not None:
+            effects.append(self._save_data_record())
         self._highest = max(self._highest, self.cib.version)
         return tuple(effects)
 
@@ -404,6 +427,7 @@ class ReplicatedCib:
                 agreed=agreed,
                 past=self._past.states,
                 merge_rules=MERGE_RULES_VERSION,
+                data_record=self._data_record_if_any,
             )
         )
 
@@ -443,6 +467,8 @@ class ReplicatedCib:
         if hello.round != self._round or self.phase is not CibSyncPhase.GATHERING or sender not in self._present:
             return tuple(effects)
         self._hellos[sender] = hello
+        if hello.data_record is not None:
+            self._keep_if_newer(hello.data_record)
         # Each Hello message lists the nodes whose manager daemon is down, which a newly started manager cannot know.
         for node in hello.absent:
             self._present.pop(NodeId(node), None)
@@ -566,6 +592,7 @@ class ReplicatedCib:
         self._lineage, self._agreed = document_choice.conflict_priority_of_merged_cib(included)
         self._record_sync_in_config_history(included, is_merged=is_merged)
         self._is_live = True
+        self.members_without_data_record = tuple(node for node, hello in hellos.items() if hello.data_record is None)
         self._taken = {NodeId(taken.node): taken for taken in best.taken}
         self.phase = CibSyncPhase.READY
         self._sources = ()
@@ -658,7 +685,7 @@ class ReplicatedCib:
         return Report("cib.agreed", Severity.INFO, f"CIB {self.cib.version} agreed with {nodes}")
 
     def _record_sync_if_quorate(self) -> None:
-        if self.phase is CibSyncPhase.READY and self.quorate and self.has_enough_running_managers:
+        if self.phase is CibSyncPhase.READY and self.quorate and self.has_enough_running_managers and not self.is_in_doubt:
             self._lineage = max(self._lineage, self._view)
             self._agreed = configuration_epochs(self.cib.version)
 
@@ -731,9 +758,26 @@ class ReplicatedCib:
         self._saved, self._saved_status = key, status_xml
         self._record = (self._lineage, self.cib.version)
         self._recorded = self._agreed
+        return (self._write_journal_record(),)
+
+    def _save_data_record(self) -> AppendToJournal | Rewrite:
+        """Write a journal record for the sake of the data record. No takeover waits for that, so it confirms no change."""
+        return structs.replace(self._write_journal_record(), is_awaited=False)
+
+    def _write_journal_record(self) -> AppendToJournal | Rewrite:
+        self._saved_data_record = self.data_record
         shared, overwritten = self._in_common.merge_data_to_save()
         xml = self.cib.xml_with_status(self.cib.lasting_status(self._local))
-        return (self._journal.write(JournalPayload(self._lineage, xml, self._agreed, self._past, shared, overwritten)),)
+        payload = JournalPayload(self._lineage, xml, self._agreed, self._past, shared, overwritten, self._data_record_if_any)
+        return self._journal.write(payload)
+
+    @property
+    def _data_record_if_any(self) -> DataRecord | None:
+        return None if self.data_record == DataRecord() else self.data_record
+
+    def _keep_if_newer(self, record: DataRecord) -> None:
+        if record.stamp > self.data_record.stamp:
+            self.data_record = record
 
     def _lasting_status_xml(self) -> bytes:
         return compact_xml(self.cib.lasting_status(self._local))

@@ -21,6 +21,7 @@ from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.byte_reader import Malformed
 from standfast.base.cluster_events import CibChanged, TransitionChanged, ViewChanged
+from standfast.base.data_record import DATA_RECORD_CODEC
 from standfast.base.effects import ControllerTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TEMPORARY_FAILURE
 from standfast.base.ids import NodeId
@@ -186,8 +187,14 @@ class Controller:
         said = event.event if isinstance(event, node_effects.EngineEvent) else None
         if not isinstance(said, MembershipConfirmed | MessagesBecameStable | CongestionChanged):
             self._review_address_gate()
+            self._review_doubt()
+            self._role.data.review()
             self._role.review_holds()
         return self._out.take_effects()
+
+    def _review_doubt(self) -> None:
+        if (is_in_doubt := self._role.data.review_doubt()) != self._replica.is_in_doubt:
+            self._step_cib_replica(cib_effects.DoubtChanged(is_in_doubt))
 
     def _review_address_gate(self) -> None:
         for effect in self.managers.address_gate.review(self._out.now.us, self):
@@ -284,6 +291,7 @@ class Controller:
                 self.managers.set_quorum(quorum)
                 self._role.holds.on_membership_event(event)
                 self._node.on_quorum_changed(quorate=quorum.quorate)
+                self._review_doubt()
                 self._step_cib_replica(cib_effects.QuorumChanged(quorum.quorate, self.managers.members_required_to_save_change))
                 self._role.election.claim_role()
             case ClientAbsent(_, _, node):
@@ -339,6 +347,7 @@ class Controller:
         self._out.journals.reset()
         self._role.holds.on_membership_event(event)
         self._role.on_view_installed()
+        self._role.data.on_view_installed(view)
         self._lone_run.on_view_installed(self.cib.root, quorum)
         self._keeper_policy.confirmation.on_view_installed()
         self._node.drop_unconfirmed_commands()
@@ -370,6 +379,8 @@ class Controller:
         else:
             self._out.log(notice("controller.manager-awaited", f"the manager of {name} is not up yet"))
         self.managers.mark_absent(node)
+        if node == self.managers.local:
+            self._role.data.on_contact_lost()
         self._out.journals.on_manager_absent(node)
         self._node.on_manager_absent(node)
         self._step_cib_replica(cib_effects.MemberAbsent(node))
@@ -399,6 +410,9 @@ class Controller:
         try:
             if kind == outgoing_messages.CIB_MESSAGE_PREFIX:
                 self._step_cib_replica(cib_effects.MessageDelivered(sender, cib_effects.decode_message(body)))
+                return
+            if payload.startswith(DATA_RECORD_CODEC.prefix):
+                self._step_cib_replica(cib_effects.DataRecordDelivered(DATA_RECORD_CODEC.decode(payload)))
                 return
             message = manager_messages.decode(body)
         except Malformed as bad:
@@ -463,7 +477,8 @@ class Controller:
         # Save the CIB change to disk first, because each outgoing message says which CIB version this node has saved.
         for effect in effects:
             if isinstance(effect, cib_effects.AppendToJournal | cib_effects.Rewrite):
-                self._out.add(node_effects.WriteJournalData(effect.data, rewrite=isinstance(effect, cib_effects.Rewrite)))
+                is_rewrite = isinstance(effect, cib_effects.Rewrite)
+                self._out.add(node_effects.WriteJournalData(effect.data, is_rewrite, effect.is_awaited))
 
         for effect in effects:
             match effect:
@@ -494,6 +509,7 @@ class Controller:
         self._repeated.reapply_oldest_lost_configuration()
         self._node.remote.on_cib_agreed(replaced=synced.replaced)
         self._role.scheduler.on_cib_sync_finished(synced.version, replaced=synced.replaced)
+        self._keeper_policy.send_if_changed()  # The answers to the first probes depend on it.
 
     def _on_cib_change_processed(self, applied: cib_effects.CibChangeProcessed) -> None:
         is_mine = applied.sender == self.managers.local

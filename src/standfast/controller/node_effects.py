@@ -212,10 +212,14 @@ class ToKeeper(Struct, frozen=True):
 
 
 class WriteJournalData(Struct, frozen=True):
-    """Durably append `data` to the journal. If `rewrite` is true, replace the whole journal with `data`."""
+    """Durably append `data` to the journal. If `rewrite` is true, replace the whole journal with `data`.
+
+    Later messages wait for the write if `is_awaited` is true.
+    """
 
     data: bytes
     rewrite: bool
+    is_awaited: bool = True
 
 
 class SaveDroppedCib(Struct, frozen=True):

@@ -13,6 +13,7 @@ from lxml.etree import _Element as Element
 
 from standfast.agents.ip import ipaddr2_parameters
 from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT, REMOTE_CONNECTION_AGENT
+from standfast.base.configuration_reader import LocalTime
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentClass
@@ -27,6 +28,7 @@ from standfast.config.service_defaults import SbdSettings
 from standfast.crm_language.configuration_check import needs_dlm
 from standfast.diagnosis import migration_history, migration_state
 from standfast.engine.embedded.engine_settings import timeouts_from_config
+from standfast.scheduler.old_data import OLD_DATA, guarded_resources
 from standfast.scheduler.stakes import find_stake
 from standfast.scheduler.verify_configuration import verify_cib
 
@@ -115,9 +117,26 @@ def check_settings_for_older_release(facts: MigrationCheckInput, package_names: 
     """
     versions = [found for name in package_names if (found := _PACKAGE_VERSION_PATTERN.search(name))]
     if not versions:
-        return [report._replace(severity=Severity.WARNING) for report in _settings_new_in_0_7(facts)]
+        reports = (*_settings_new_in_0_7(facts), *_settings_new_in_0_9(facts))
+        return [report._replace(severity=Severity.WARNING) for report in reports]
     oldest = min((int(each["major"]), int(each["minor"]), int(each["patch"]), not each["dev"]) for each in versions)
-    return list(_settings_new_in_0_7(facts)) if oldest < (0, 7, 0, True) else []
+    return [
+        *(_settings_new_in_0_7(facts) if oldest < (0, 7, 0, True) else ()),
+        *(_settings_new_in_0_9(facts) if oldest < (0, 9, 0, False) else ()),
+    ]
+
+
+def _settings_new_in_0_9(facts: MigrationCheckInput) -> Iterator[Report]:
+    why = "a host that has missed data could become the primary, or start a service"
+    stated = facts.cib.xpath("configuration//meta_attributes/nvpair[@name=$name and @value!='start']/../..", name=OLD_DATA)
+    for owner in stated:
+        name = owner.get("id") or "rsc_defaults"
+        remedy = f"crm resource meta {quoted(name)} delete {OLD_DATA}"
+        if owner.tag == "rsc_defaults":
+            remedy = f"crm_attribute --type rsc_defaults --name {OLD_DATA} --delete"
+        yield error("downgrade.feature", f"releases before 0.9.0 ignore {OLD_DATA}=wait of {name}", why, remedy)
+    if not stated and any(each.has_primary for each in guarded_resources(facts.cib, LocalTime(facts.now_s))):
+        yield warning("downgrade.old-data", "releases before 0.9.0 do not record who has missed data", why)
 
 
 def _settings_new_in_0_7(facts: MigrationCheckInput) -> Iterator[Report]:

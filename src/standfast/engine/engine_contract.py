@@ -35,6 +35,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from standfast.base.data_record import WitnessNote
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.lost_memberships import LostMemberships
@@ -76,8 +77,10 @@ class View:
     `transitional` and `came_from` are None if the engine cannot determine them. A client's view leaves out the witness, which
     has no manager. The witness counts in the quorum, and may have given quorum to a node that is missing now:
 
+    - `has_witness` is True if the witness is a member.
     - `has_witness_joined` is True if the witness does not come from this node's previous view.
     - `witness_quorate_seq` is the number of the witness's last earlier view with quorum, or 0 if that is unknown.
+    - `witness_note` is what the witness remembers of who has the newest data, or None if it cannot know.
     """
 
     id: ViewId
@@ -89,6 +92,8 @@ class View:
     level: int = NEWEST_PROTOCOL_LEVEL
     has_witness_joined: bool = False
     witness_quorate_seq: int = 0
+    has_witness: bool = False
+    witness_note: WitnessNote | None = None
 
 
 @dataclass(frozen=True, slots=True)

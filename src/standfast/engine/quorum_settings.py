@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Literal
 
 from standfast.base.byte_reader import Malformed, Reader, Writer
+from standfast.base.data_record import WitnessNote, read_witness_note, write_witness_note
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, Report, error, warning
@@ -138,8 +139,9 @@ def _resolve_contradictory_rules(
 _FLAG_QUORATE = 1
 _FLAG_LEAVING = 2
 _FLAG_WAIT_FOR_ALL = 4
+_FLAG_HAS_NOTE = 64
 _FLAG_HAS_HANDOVER = 128
-_VALID_FLAGS_MASK = _FLAG_QUORATE | _FLAG_LEAVING | _FLAG_WAIT_FOR_ALL | _FLAG_HAS_HANDOVER
+_VALID_FLAGS_MASK = _FLAG_QUORATE | _FLAG_LEAVING | _FLAG_WAIT_FOR_ALL | _FLAG_HAS_NOTE | _FLAG_HAS_HANDOVER
 """All flag bits that a node's vote announcement may have. The first three equal NODE_FLAGS_* in Corosync."""
 
 QUORUM_STATE_FILE = "quorum"
@@ -174,7 +176,7 @@ class AnnouncedQuorumState:
     """The quorum state that a node announces to its peers during a view change.
 
     `is_quorate` is its state before the change. `is_waiting` is True while wait_for_all is unsatisfied. `is_leaving` marks a
-    graceful leave, and matters only with allow_downscale.
+    graceful leave, and matters only with allow_downscale. `note` is set only by a witness, from DATA_RECORD_LEVEL on.
     """
 
     votes: int
@@ -183,29 +185,28 @@ class AnnouncedQuorumState:
     is_waiting: bool = False
     is_leaving: bool = False
     handover: ViewAndLostNodeHistory | None = None
+    note: WitnessNote | None = None
 
 
 def write_peer_votes(announcement: AnnouncedQuorumState) -> bytes:
     """Encode a node's votes and quorum flags in nine bytes.
 
-    If the announcement includes what the node knows about earlier views and lost nodes, append that record.
+    If the announcement includes what the node knows about earlier views and lost nodes, append that record. A witness's note
+    comes last.
     """
     flags = (
         announcement.is_quorate * _FLAG_QUORATE
         | announcement.is_leaving * _FLAG_LEAVING
         | announcement.is_waiting * _FLAG_WAIT_FOR_ALL
+        | (announcement.handover is not None) * _FLAG_HAS_HANDOVER
+        | (announcement.note is not None) * _FLAG_HAS_NOTE
     )
-    writer = Writer().u32(announcement.votes).u32(announcement.expected_votes)
-    handover = announcement.handover
-    if handover is None:
-        return writer.u8(flags).done()
-    return (
-        writer.u8(flags | _FLAG_HAS_HANDOVER)
-        .u64(handover.quorate_seq)
-        .u64(handover.objection_seq)
-        .u64(handover.stopping_us)
-        .done()
-    )
+    writer = Writer().u32(announcement.votes).u32(announcement.expected_votes).u8(flags)
+    if (handover := announcement.handover) is not None:
+        writer.u64(handover.quorate_seq).u64(handover.objection_seq).u64(handover.stopping_us)
+    if announcement.note is not None:
+        write_witness_note(writer, announcement.note)
+    return writer.done()
 
 
 def read_peer_votes(reader: Reader) -> AnnouncedQuorumState:
@@ -227,6 +228,7 @@ def read_peer_votes(reader: Reader) -> AnnouncedQuorumState:
         bool(flags & _FLAG_WAIT_FOR_ALL),
         bool(flags & _FLAG_LEAVING),
         handover,
+        read_witness_note(reader) if flags & _FLAG_HAS_NOTE else None,
     )
 
 

@@ -17,6 +17,7 @@ from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.cib_values import INFINITY, is_false
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report
+from standfast.cib.data_copies import DataCopies
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_policies import (
     ActionRequirement,
@@ -184,6 +185,7 @@ class Resource:
     needs_unfencing: bool = False
     waits_for_peer: bool = False
     needed_nodes: tuple[Node, ...] = ()  # Rejoined nodes that are not avoided, because the resource would work only there.
+    old_data_nodes: tuple[Node, ...] = ()  # Where a service must not start, or a clone have its primary (old_data.py).
     exclusive_probes: bool = False
     unassigned: bool = True
     assigning: bool = False
@@ -585,6 +587,7 @@ class Cluster:
     singletons: dict[str, Op] = field(default_factory=dict)
     orderings: list[Ordering] = field(default_factory=list)
     locations: list[LocationScores] = field(default_factory=list)
+    data_copies: DataCopies = field(default_factory=DataCopies)
     values: dict[str, dict[Node, str]] = field(default_factory=dict)  # Cached node attribute values, by attribute name and node.
     colocation_deltas: dict[Resource, dict[tuple[Colocation, float], ColocationDeltas | None]] = field(default_factory=dict)
     # For each resource, the other resources whose cached colocation scores were computed from its scores.

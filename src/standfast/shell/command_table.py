@@ -67,7 +67,8 @@ LEGACY_ABBREVIATIONS: dict[str, dict[str, str]] = {
     "configure": {"def": "define", "h": "help", "t": "tag", "u": "up", "v": "verify"},
     "corosync": {"c": "cd", "l": "ls"},
     "history": {"r": "resource", "re": "resource"} | {"transitions"[:length]: "transitions" for length in range(1, 10)},
-    "node": {"stat": "status-attr", "statu": "status-attr"},
+    "node": {"a": "attribute", "stat": "status-attr", "statu": "status-attr"},
+    "options": {"h": "help"},
 }
 """For each shell level, the command or keyword that an ambiguous abbreviation stands for.
 

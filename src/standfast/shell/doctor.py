@@ -28,7 +28,7 @@ from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import STANDBY_CODE
 from standfast.diagnosis.findings.units import BOOT_CODE, UNSUPERVISED_CODE
 from standfast.diagnosis.findings.witness import describe_own_vote, nodes_without_vote
-from standfast.diagnosis.lone_boot_advice import LONE_BOOT_CODE
+from standfast.diagnosis.lone_boot_advice import LONE_BOOT_CODE, OLD_DATA_CODE
 from standfast.diagnosis.stray_services import StrayService, stray_services
 from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
 from standfast.host.address_networks import RENTED_CODE
@@ -47,7 +47,7 @@ OK, WARNING, CRITICAL, UNKNOWN = range(4)
 _NAGIOS_STATE_NAMES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 LINE_WIDTH = 110
 HINTS_MAX = 3
-_CODES_OF_HINTS = (LONE_BOOT_CODE, BOOT_CODE, UNSUPERVISED_CODE, RENTED_CODE)
+_CODES_OF_HINTS = (LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, UNSUPERVISED_CODE, RENTED_CODE)
 """The warnings that are shown in full, because `crm verify` does not show them."""
 
 

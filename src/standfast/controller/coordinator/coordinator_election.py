@@ -12,6 +12,7 @@ from standfast.cib import known_agents
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import manager_messages, status_records
+from standfast.controller.coordinator.data_recorder import DataRecorder
 from standfast.controller.coordinator.lone_boot import update_booted_alone_attribute
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
@@ -23,7 +24,10 @@ MANAGER_JOIN_GRACE_US = 1_500 * US_PER_MS
 class CoordinatorElection:
     """Claims the coordinator role for this node when it is next in line. The claim takes effect when it is delivered."""
 
-    def __init__(self, cluster_name: str, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
+    def __init__(
+        self, cluster_name: str, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages, data: DataRecorder
+    ) -> None:
+        self._data = data
         self._cluster_name = cluster_name
         self._managers = managers
         self._replica = replica
@@ -72,6 +76,7 @@ class CoordinatorElection:
             records = status_records.record_membership(root, managers, self._cluster_name, self._out.now.wall_s)
             records += tuple(update_booted_alone_attribute(root, managers))
             records += self.additions_for_known_agents()
+            records += self._data.operations_for_claim()
             self._out.propose(records, event=manager_messages.NewCoordinator(managers.present_node_ids), expected=True)
 
     def additions_for_known_agents(self) -> tuple[Operation, ...]:

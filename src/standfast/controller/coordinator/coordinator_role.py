@@ -6,9 +6,10 @@ results. Its outputs are plan requests, commands to nodes and CIB changes, which
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from standfast.base.effects import ControllerTimer, SetTimer
+from standfast.base.holds import Hold
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, UNSUPPORTED_RELEASES
 from standfast.base.report import LogReport, Refused, Report, error, warning
@@ -19,6 +20,7 @@ from standfast.controller import cib_queries, manager_messages, status_records
 from standfast.controller.coordinator import action_requests, planning_loop
 from standfast.controller.coordinator.action_holds import ActionHolds
 from standfast.controller.coordinator.coordinator_election import CoordinatorElection
+from standfast.controller.coordinator.data_recorder import DataRecorder
 from standfast.controller.coordinator.fencing_actions import FencingActions
 from standfast.controller.coordinator.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
@@ -50,16 +52,25 @@ class CoordinatorRole:
         self._managers = managers
         self._replica = replica
         self._out = out
-        self.election = CoordinatorElection(identity.cluster_name, managers, replica, out)
+        self.data = DataRecorder(managers, replica, out, self._unfinished_operations)
+        self.election = CoordinatorElection(identity.cluster_name, managers, replica, out, self.data)
         self.holds = ActionHolds(managers, replica, out, self._is_being_fenced)
         self.pending = PendingOperations(managers)
-        self._coordinator = Coordinator(identity.boot, self.holds.find_hold, self._transition_delay_us)
+        self._coordinator = Coordinator(identity.boot, self._find_hold, self._transition_delay_us)
         self.scheduler = SchedulerProcessClient(identity.name, identity.cluster_name, managers, replica, out)
         self.takeover = PreparedTakeover(managers, replica, out)
         self.fencing = FencingActions(identity.boot, managers, replica, out, self._coordinator.is_action_in_progress)
         self._settled_waiters: list[tuple[NodeId, int]] = []
         self._logged_cycles: tuple[str, ...] = ()
         self._logged_duplicates: tuple[Report, ...] = ()
+
+    def _find_hold(self, action: Action) -> Hold | None:
+        return self.data.find_hold(action) or self.holds.find_hold(action)
+
+    def _unfinished_operations(self) -> Iterator[tuple[str, str]]:
+        """Yield (resource, operation) for each operation that is in progress, or that the running transition has yet to start."""
+        yield from ((action.resource, action.operation) for action in self._coordinator.unfinished_actions())
+        yield from ((pending.resource, pending.action) for pending in self.pending.on_present_nodes)
 
     def _transition_delay_us(self) -> int:
         return self._managers.settings.duration_ms("transition-delay") * US_PER_MS
@@ -416,6 +427,7 @@ class CoordinatorRole:
                 self._perform_effects(self._coordinator.on_action_failed(self._out.now.us, action.id, str(refusal)))
             return
         if self._managers.is_coordinator:  # The next plan may arrive before the command is delivered.
+            self.data.before_action(action)
             self.pending.on_command(prepared.order, is_delivered=False)
         done = action.id if prepared.completes_on_delivery else 0
         # Clearing a fail count may let the resource run on the node again, so that CIB change must trigger a new plan.

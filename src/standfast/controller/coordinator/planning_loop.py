@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum, auto
 from types import MappingProxyType
 
@@ -27,7 +27,7 @@ from standfast.controller.coordinator.running_transition import (
 from standfast.controller.manager_messages import OperationEnded, PendingOperation
 from standfast.executor.lrm_rsc_op import TransitionKey, parse_transition_key
 from standfast.scheduler.adjacent_addresses import graph_with_address_steps
-from standfast.scheduler.plan_result import FENCING_OPERATION, Action, Plan
+from standfast.scheduler.plan_result import FENCING_OPERATION, Action, ActionKind, Plan
 
 PLANS_PER_BURST_MAX = 20
 PLAN_BURST_WINDOW_US = 2 * US_PER_S
@@ -400,6 +400,11 @@ class Coordinator:
     @property
     def held_actions(self) -> Iterable[tuple[Action, Hold]]:
         return () if self._run is None else self._run.held_actions
+
+    def unfinished_actions(self) -> Iterator[Action]:
+        """Yield the running transition's operations of resources that are in progress or yet to start."""
+        if self._run is not None:
+            yield from (action for action in self._run.unfinished_actions() if action.kind is ActionKind.RSC_OP)
 
     @property
     def _is_waiting_for_events(self) -> bool:

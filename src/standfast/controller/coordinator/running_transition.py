@@ -257,6 +257,11 @@ class RunningTransition:
         """Return (resource, operation, node) for the actions that have not started, without pseudo actions and notifications."""
         return resource_operations_of(action for action in self.graph.actions if action.id not in self._started)
 
+    def unfinished_actions(self) -> Iterator[Action]:
+        """Yield the actions that are in progress, and then those that have not started."""
+        yield from self._in_flight.values()
+        yield from (action for action in self.graph.actions if action.id not in self._started)
+
     @property
     def has_only_notifies_in_flight(self) -> bool:
         """Return True if the transition is running and every action in progress is a notification."""

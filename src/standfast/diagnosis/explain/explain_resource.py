@@ -34,12 +34,14 @@ from standfast.diagnosis.explain.explanation import (
     short_failure_reason,
     short_failure_text,
 )
+from standfast.diagnosis.explain.old_data_advice import old_data_causes
 from standfast.scheduler.actions.action_table import find_actions
 from standfast.scheduler.cluster_model import Cluster, Op, Resource, Variant, primitives, self_and_ancestors, walk_resources
 from standfast.scheduler.cluster_options import Role, is_true
 from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE, MultipleActivePolicy, Order, QuorumPolicy
 from standfast.scheduler.lone_boot import is_plain_clone, is_serving_alone
 from standfast.scheduler.no_quorum_policy import NO_QUORUM_REASON, QUORUM_FREEZE_REASON
+from standfast.scheduler.old_data import OLD_DATA
 from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Change, Plan
 from standfast.scheduler.service_health import placed_with
@@ -316,6 +318,7 @@ _CAUSE_FINDERS: tuple[Callable[[ExplainContext, Resource], list[Cause]], ...] = 
     _target_role_cause,
     _blocked_recovery_cause,
     _no_quorum_cause,
+    old_data_causes,
     _blocked_start_causes,
 )
 
@@ -416,7 +419,9 @@ def _primitives_to_explain(cluster: Cluster, resource_id: str) -> list[Resource]
 
 def _explain_primitive(scheduler_input: SchedulerInput, context: ExplainContext, rsc: Resource, trials_max: int) -> Explanation:
     cluster = context.cluster
-    causes = [*_cluster_wide_causes(context, rsc), *why_not_promoted(context, rsc)]
+    causes = [*_cluster_wide_causes(context, rsc)]
+    if all(cause.source != OLD_DATA for cause in causes):  # Otherwise the promotion scores do not matter.
+        causes += why_not_promoted(context, rsc)
 
     never = "remote" if rsc.connection or rsc.fence_device else ""
     nodes = sorted((node for node in cluster.nodes if node.kind != never), key=lambda node: node.name)
@@ -572,6 +577,8 @@ class _RemedySimulator:
         if _is_active_and_blocked(explanation.nodes, explanation.causes):
             commands = dict.fromkeys(cause.remedy for cause in explanation.causes if cause.code == BLOCKED_CAUSE_CODE)
             return tuple(RemedyWithPrediction(command, "the cluster manages it again") for command in commands)
+        if waiting := next((cause for cause in explanation.causes if cause.source == OLD_DATA), None):
+            return (RemedyWithPrediction(waiting.remedy, ""),)
         causes = [*explanation.causes, *(cause for place in explanation.places for cause in place.causes)]
         by_command: dict[str, list[Cause]] = {}
         for cause in causes:

@@ -15,6 +15,7 @@ from standfast.diagnosis.findings import (
     alerts,
     configuration,
     forecasts,
+    given_up_data,
     links,
     network,
     nodes,
@@ -45,6 +46,7 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     operations.monitor_results,
     nodes.nodes_set_aside,
     configuration.maintenance_mode,
+    given_up_data.given_up_data,
     operations.failed_operations,
     replicas.unusable_replicas,
     routes.route_faults,
@@ -90,7 +92,7 @@ def without_symptoms(findings: Iterable[Finding], causes: Sequence[Finding]) -> 
     fence device hides the warning about that.
     """
     explained = {(code, each.resource, each.node) for each in causes for code in EXPLAINS.get(each.code, ())}
-    faulty = {(each.resource, each.node) for each in causes if not each.is_forecast}
+    faulty = {(each.resource.partition(":")[0], each.node) for each in causes if not each.is_forecast}
     is_fencing_advised = any(each.advice.is_about_fencing for each in causes)
     return [
         each

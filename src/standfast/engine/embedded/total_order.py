@@ -17,7 +17,7 @@ beyond it. All members that move to the next view together have therefore delive
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.report import warning
@@ -103,6 +103,8 @@ class TotalOrderBroadcast:
         self._remind_until_us = 0
         self._is_congested = False
         self._commands: list[tuple[NodeId, bytes]] = []
+        self.on_data_delivered: Callable[[bytes], None] | None = None
+        """Gets the messages of the managers on a witness, which has no manager itself."""
 
     @property
     def held(self) -> int:
@@ -293,6 +295,8 @@ class TotalOrderBroadcast:
         seq = self._log.seq
         if last_entry.kind is EntryKind.DATA:
             self.absent.pop(last_entry.sender, None)
+            if self.on_data_delivered is not None:
+                self.on_data_delivered(payload)
             output.notify_client(BroadcastDelivered(view, seq, last_entry.sender, payload))
         elif last_entry.kind is EntryKind.ABSENT:
             self.absent[last_entry.sender] = None

@@ -78,8 +78,9 @@ class JournalWriter:
             self._write()
 
     def run_after_writes_synced(self, effect: OutgoingEffect, send: Callable[[], object]) -> None:
-        """Call `send` to send the outgoing message `effect` as soon as all earlier journal writes are on disk."""
-        if self._is_busy and not self._is_stalled:
+        """Call `send` to send the outgoing message `effect` as soon as all earlier awaited journal writes are on disk."""
+        must_wait = any(not isinstance(entry, fx.WriteJournalData) or entry.is_awaited for entry in self._waiting)
+        if must_wait and not self._is_stalled:
             self._waiting.append((effect, send))
         else:
             send()

@@ -10,6 +10,7 @@ from standfast.scheduler.constraints.resource_references import (
     report_constraint_error,
 )
 from standfast.scheduler.constraints.ticket_constraints import unpack_ticket
+from standfast.scheduler.old_data import ban_nodes_with_old_data
 
 CONSTRAINT_UNPACKERS = {
     "rsc_location": unpack_location,
@@ -20,7 +21,10 @@ CONSTRAINT_UNPACKERS = {
 
 
 def unpack_constraints(cluster: Cluster) -> None:
-    """Unpack all location, colocation, ordering and ticket constraints, and report any other element as an error."""
+    """Unpack all location, colocation, ordering and ticket constraints, and report any other element as an error.
+
+    Then add the bans that no constraint states, because they follow from who has missed data.
+    """
     section = cluster.root.find("configuration/constraints")
     for constraint in () if section is None else section.iterchildren():
         if not isinstance(constraint.tag, str) or constraint in cluster.skipped.constraints:
@@ -34,3 +38,4 @@ def unpack_constraints(cluster: Cluster) -> None:
         else:
             unpack(cluster, constraint)
     cluster.notes.current_subject = None
+    ban_nodes_with_old_data(cluster)

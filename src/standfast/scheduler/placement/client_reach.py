@@ -131,7 +131,7 @@ def _can_follow(cluster: Cluster, top: Resource, need: _Need, node: Node) -> boo
         return bool(local) or not active
     if any(leaf.role == Role.PROMOTED and not leaf.failed for leaf in local):
         return True
-    if _has_promotion_failed(cluster, top, node):
+    if _has_promotion_failed(cluster, top, node) or node in top.old_data_nodes:
         return False
     if not any(leaf.role == Role.PROMOTED for leaf in active):
         return True

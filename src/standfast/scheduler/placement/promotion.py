@@ -22,6 +22,7 @@ from standfast.scheduler.cluster_model import (
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints.ticket_constraints import ban_clone_without_promotion_ticket
 from standfast.scheduler.flags_and_policies import QuorumPolicy
+from standfast.scheduler.old_data import record_id
 from standfast.scheduler.placement.assign_resources import apply_colocation_to_dependent
 from standfast.scheduler.placement.colocation_scores import (
     accumulate_colocated_scores,
@@ -142,7 +143,7 @@ def _set_promotion_priority(
     if role in (Role.STARTED, Role.UNKNOWN):
         score, default = promotion_score(instance, chosen, instance_cache)
         instance.priority = -1 if default else score
-    elif role in (Role.UNPROMOTED, Role.STOPPED):
+    if role in (Role.UNPROMOTED, Role.STOPPED) or chosen in clone.old_data_nodes:
         instance.priority = -INFINITY
     for location in (*reversed(instance.locations), *reversed(clone.locations)):
         points = next((p for n, p in location.scores if n is chosen), None)
@@ -208,13 +209,16 @@ def _compare_for_promotion(cluster: Cluster, a: Resource, b: Resource) -> int:
 
 
 def _was_last_recorded_primary(cluster: Cluster, instance: Resource) -> bool:
-    """Return True if the agent recorded this instance's node as the last primary, as the MariaDB and Redis agents do.
+    """Return True if the cluster recorded this instance's node as the last primary, or the agent did, as that of MariaDB does.
 
     The MariaDB agent gives all freshly started instances the same promotion score. After a full outage, Pacemaker can
     therefore promote a replica that lacks data, and the old primary then replicates from that replica. Standfast uses the
     recorded primary to break such a tie.
     """
     node = assigned_node(instance)
+    copies = cluster.data_copies.by_resource.get(record_id(instance))
+    if node is not None and copies is not None and copies.primary:
+        return copies.primary == node.name
     written = (cluster.raw_options.get(f"{strip_instance_number(leaf.id)}_REPL_INFO", "") for leaf in primitives(instance))
     return node is not None and any(words.partition("|")[0] == node.name for words in written)
 

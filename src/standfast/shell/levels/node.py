@@ -161,6 +161,23 @@ class NodeLevel(Level):
         self.output.info(f"node {call.words[0]} is confirmed down")
         return True
 
+    @command(
+        "accept-old-data NODE [RESOURCE...]",
+        "let a node serve although it has missed data, which is then lost",
+        completes=("node", "resource"),
+        destructive=True,
+    )
+    def do_accept_old_data(self, call: CommandCall) -> bool:
+        """End the wait for a node with newer data: NODE serves all that waits there, or only the named resources.
+
+        Whatever was written without NODE is lost. Start the awaited node instead, if you can.
+        """
+        from standfast.shell.accept_old_data import accept_old_data
+
+        if not call.words:
+            raise usage_error("accept-old-data NODE [RESOURCE...]")
+        return accept_old_data(self.session, require_node_name(self.cluster.configuration(), call.words[0]), call.words[1:])
+
     @command("server [NODE...]", "show a node's address: the server of a remote node, otherwise its name", completes=("node",))
     def do_server(self, call: CommandCall) -> bool:
         configuration = self.cluster.configuration()

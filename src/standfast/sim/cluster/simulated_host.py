@@ -360,6 +360,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.wall_us = self.frozen_us = 0
         self.thawed_us = DISTANT_PAST_TIMESTAMP_US
         self._storing = self._connections = 0
+        self._awaited_writes = 0
+        """How many of the writes under way must end before a message leaves."""
         self._is_disk_stalled = False
         self._held: deque[fx.ToEngine | fx.ReplyToClient] = deque()
         self._reply_callbacks: dict[fx.ClientId, Callable[[ApiMessage], None]] = {}
@@ -408,7 +410,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.node = None
         self._on_process_ended()
         self._held.clear()
-        self._storing, self._is_disk_stalled = 0, False
+        self._storing, self._awaited_writes, self._is_disk_stalled = 0, 0, False
         self.disk.resolve_writes_after_crash()
         self.keeper.deliver_soon(ManagerLost())
         askers, self._reply_callbacks = self._reply_callbacks, {}
@@ -481,12 +483,12 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         match effect:
             case fx.ToEngine(Alive()):
                 self._send_message(effect)
-            case fx.ToEngine() | fx.ReplyToClient(at_once=False) if self._storing and not self._is_disk_stalled:
+            case fx.ToEngine() | fx.ReplyToClient(at_once=False) if self._awaited_writes and not self._is_disk_stalled:
                 self._held.append(effect)
             case fx.ToEngine() | fx.ReplyToClient():
                 self._send_message(effect)
-            case fx.WriteJournalData(data, rewrite):
-                self._queue_journal_write(data, rewrite=rewrite)
+            case fx.WriteJournalData():
+                self._queue_journal_write(effect)
             case SetTimer():
                 self._arm_timer(effect)
             case fx.Document() | fx.Follow() | fx.PreparePlans() | fx.AskPlan():
@@ -548,12 +550,14 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         if host.is_up and host.life == incarnation and (host.is_attached or isinstance(request, LeaveCluster)):
             self.world.give(self.id, Requested(request))
 
-    def _queue_journal_write(self, data: bytes, *, rewrite: bool) -> None:
+    def _queue_journal_write(self, write: fx.WriteJournalData) -> None:
         if not self.disk.has_failed:
             self._storing += 1
+            if write.is_awaited:
+                self._awaited_writes = self._storing
             latency_us = self.disk.latency_us()
             self._schedule(latency_us + IPC_LATENCY_US * len(self.disk.pending_writes), self._on_journal_write_done)
-            self.disk.pending_writes.append(PendingWrite(data, rewrite))
+            self.disk.pending_writes.append(PendingWrite(write.data, write.rewrite))
             if latency_us > fx.DISK_STALL_US:
                 self._schedule(fx.DISK_STALL_US, self._on_journal_write_overdue)
 
@@ -578,12 +582,13 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         if self.is_frozen or (self.is_paused and not self.disk.is_working):
             self._schedule(ENGINE_RECONNECT_INTERVAL_US, self._on_journal_write_done)
         elif fault := self.disk.complete_write():
-            self._storing, self._is_disk_stalled = 0, False
+            self._storing, self._awaited_writes, self._is_disk_stalled = 0, 0, False
             self.disk.pending_writes.clear()
             self._report_disk_first(fx.DiskFailed(fault, tuple(self._held)))
             self._schedule(FAILED_DISK_RETRY_INTERVAL_US, self._retry_failed_disk)
         else:
             self._storing = max(0, self._storing - 1)
+            self._awaited_writes = max(0, self._awaited_writes - 1)
             if self._is_disk_stalled and not self._storing:
                 self._is_disk_stalled = False
                 self.handle_or_queue_event(fx.DiskCaughtUp())
@@ -598,5 +603,5 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             self.handle_or_queue_event(fx.DiskRecovered())
 
     def _send_held_messages(self) -> None:
-        while self._held and not self._storing:
+        while self._held and not self._awaited_writes:
             self._send_message(self._held.popleft())

@@ -26,6 +26,7 @@ from standfast.diagnosis.migration_check import check_downgrade, check_settings_
 from standfast.diagnosis.migration_state import CheckedPlan, is_cib_empty
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE
 from standfast.engine.embedded.lone_run import LONE_RUN_FILE
+from standfast.engine.embedded.witness_memory import WITNESS_NOTE_FILE
 from standfast.engine.view_numbers import (
     VIEW_NUMBER_FILE,
     VIEW_NUMBER_FILE_BYTES_MAX,
@@ -166,7 +167,7 @@ def reset_engine_state(folder: Path) -> None:
     """Remove from the engine's stored state what an older release would refuse, or would fail to keep up to date.
 
     The view number stays, because none may be used twice. The record of a lone run must go: an older release would never
-    erase it, so after the next upgrade this host would believe that its data is the newest.
+    erase it, so after the next upgrade this host would believe that its data is the newest. So must a witness's note.
     """
     view_numbers = folder / VIEW_NUMBER_FILE
     stored = read_file(view_numbers, VIEW_NUMBER_FILE_BYTES_MAX)
@@ -175,6 +176,7 @@ def reset_engine_state(folder: Path) -> None:
     if folder.exists():
         (folder / PROTOCOL_LEVEL_FILE).unlink(missing_ok=True)
         (folder / LONE_RUN_FILE).unlink(missing_ok=True)
+        (folder / WITNESS_NOTE_FILE).unlink(missing_ok=True)
         sync_folder(folder)
 
 

@@ -1,0 +1,91 @@
+"""The record of which nodes have all the data that the cluster has served, and the note that a witness keeps of it.
+
+The coordinator writes the record (controller/coordinator/current_copies.py) and sends it through the total order. Every manager
+keeps the newest one in its journal. A witness keeps only a `WitnessNote`, which names no resource.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from standfast.base.byte_reader import Malformed, Reader, Writer
+from standfast.base.ids import NODES_MAX, NodeId
+from standfast.base.side_messages import PiggybackedMessageCodec
+
+STAMP_NUMBER_MAX = 1 << 61
+"""The highest number in a stamp that is accepted from another host. It leaves room to count on without an overflow."""
+
+_StampNumber = Annotated[int, Meta(ge=0, le=2 * STAMP_NUMBER_MAX)]
+_Nodes = Annotated[tuple[Annotated[NodeId, Meta(ge=0, le=0xFFFF_FFFF)], ...], Meta(max_length=NODES_MAX)]
+
+
+class Stamp(Struct, frozen=True, order=True, array_like=True):
+    """Orders the records. Of two records, the one with the higher stamp counts.
+
+    - `overrides` counts how often an operator has accepted old data. That decision beats whatever an absent node has recorded.
+    - `view_seq` is the number of the view that wrote the record. If two partitions can both have quorum, only a takeover raises
+      it, so that the node that took over beats the node that merely went on.
+    - `changes` counts the records.
+    """
+
+    overrides: _StampNumber = 0
+    view_seq: _StampNumber = 0
+    changes: _StampNumber = 0
+
+
+class Copies(Struct, frozen=True, array_like=True):
+    """Which nodes have all that the primitive `resource` has served.
+
+    - `current` lists those nodes. Only they may become its primary or, if it runs once, start it.
+    - `primary` is the node that was promoted last, or 0.
+    - `given_up` lists the nodes whose newer data an operator has given up. A node leaves that list when it is current again.
+    """
+
+    resource: str
+    current: _Nodes
+    primary: NodeId = NodeId(0)
+    given_up: _Nodes = ()
+
+
+class WitnessNote(Struct, frozen=True):
+    """What a witness keeps of a record: its stamp, and the nodes that were `complete`, which is current for every resource."""
+
+    stamp: Stamp
+    complete: _Nodes
+
+
+class DataRecord(Struct, frozen=True):
+    """The cluster's knowledge of who has missed nothing. All nodes are current for a resource that has no entry in `copies`.
+
+    `members` are the nodes whose managers received this record. Any later record stems from a partition with one of them.
+    """
+
+    stamp: Stamp = Stamp()
+    members: _Nodes = ()
+    complete: _Nodes = ()
+    copies: tuple[Copies, ...] = ()
+
+    @property
+    def note(self) -> WitnessNote:
+        return WitnessNote(self.stamp, self.complete)
+
+
+DATA_RECORD_CODEC: PiggybackedMessageCodec[DataRecord] = PiggybackedMessageCodec("data_record", DataRecord)
+
+
+def write_witness_note(writer: Writer, note: WitnessNote) -> Writer:
+    writer.u64(note.stamp.overrides).u64(note.stamp.view_seq).u64(note.stamp.changes).u16(len(note.complete))
+    for node in note.complete:
+        writer.u32(node)
+    return writer
+
+
+def read_witness_note(reader: Reader) -> WitnessNote:
+    """Decode the output of `write_witness_note` from within a longer message. Raise Malformed if it is invalid."""
+    numbers = [reader.u64("note.stamp") for _ in Stamp.__struct_fields__]
+    if max(numbers) > STAMP_NUMBER_MAX:
+        raise Malformed("note.stamp", f"{max(numbers)} is over the limit of {STAMP_NUMBER_MAX}")
+    complete = tuple(NodeId(reader.u32("note.node")) for _ in range(reader.u16("note.complete", NODES_MAX)))
+    return WitnessNote(Stamp(*numbers), complete)

@@ -1,0 +1,70 @@
+"""Reads from the CIB what a node does with its copy of a replicated resource, and what the agent says about that copy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum, auto
+
+from lxml.etree import _Element as Element
+
+from standfast.base.cib_values import parse_score
+from standfast.base.database_records import DATA_STATUS_SUFFIX
+from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
+from standfast.base.operations import OpStatus, Rc
+from standfast.cib.element_lookup import children_with_id, nvpair_value
+from standfast.controller import cib_queries
+from standfast.scheduler.old_data import ResourceWithData
+
+_PROMOTED_EXIT_CODES = {str(int(Rc.RUNNING_PROMOTED)), str(int(Rc.DEGRADED_PROMOTED))}
+_RUNNING_EXIT_CODES = {str(int(Rc.OK)), str(int(Rc.DEGRADED))}
+_DONE, _PENDING = str(int(OpStatus.DONE)), str(int(OpStatus.PENDING))
+
+
+class Instance(Enum):
+    """The state of a clone's instance on one node, by its history."""
+
+    UNPROBED = auto()
+    DOWN = auto()  # The instance is stopped, has failed or is still starting.
+    UNPROMOTED = auto()
+    PROMOTED = auto()
+
+
+def instance_on(root: Element, node: int | str, resource: ResourceWithData) -> Instance:
+    """Return the state of the instance on a node. A cloned group runs only if all its members do."""
+    members = {_instance_by_history(cib_queries.history_entries(root, str(node), name)) for name in resource.primitives}
+    order = Instance.PROMOTED, Instance.DOWN, Instance.UNPROBED, Instance.UNPROMOTED
+    return next(state for state in order if state in members)
+
+
+def _instance_by_history(history: Iterable[Element]) -> Instance:
+    entries = [entry for entry in history if entry.get("operation") != "notify"]
+    if any((entry.get("operation"), entry.get("op-status")) == ("start", _PENDING) for entry in entries):
+        return Instance.DOWN
+    last = max((entry for entry in entries if entry.get("call-id", "").isdigit()), key=_order_of_results, default=None)
+    if last is None:
+        return Instance.UNPROBED
+    operation, exit_code = last.get("operation"), last.get("rc-code")
+    if operation == "stop" or last.get("op-status") != _DONE or exit_code not in _PROMOTED_EXIT_CODES | _RUNNING_EXIT_CODES:
+        return Instance.DOWN
+    return Instance.PROMOTED if operation == "promote" or exit_code in _PROMOTED_EXIT_CODES else Instance.UNPROMOTED
+
+
+def _order_of_results(entry: Element) -> tuple[int, int]:
+    """Return the sort key of a result. The results of one recurring operation share their call id."""
+    changed = entry.get("last-rc-change", "")
+    return int(entry.get("call-id", "")), int(changed) if changed.isdigit() else 0
+
+
+def does_replica_follow(root: Element, node: int, resource: ResourceWithData) -> bool:
+    """Return False if the agent says that the replica on the node lacks data. An agent that says nothing is not doubted.
+
+    The data status comes first, because `pgsql` gives a negative score even to a replica that streams, if there are several.
+    """
+    configured = children_with_id([root], "configuration/nodes/node", str(node))
+    statuses = (nvpair_value(each, resource.id + DATA_STATUS_SUFFIX) for each in configured)
+    if status := next(statuses, None):
+        return status.startswith("STREAMING")
+    attributes = cib_queries.transient_attributes(root, str(node))
+    if attributes.get(resource.id + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX) == "0":
+        return False
+    return all((parse_score(attributes.get(f"master-{name}", "0")) or 0) >= 0 for name in resource.primitives)

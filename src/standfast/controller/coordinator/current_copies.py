@@ -1,0 +1,180 @@
+"""Decides which nodes have all that a resource has served. Everything here is a pure function.
+
+Invariant: a node is listed as current for a resource only if no other node has served that resource without it since it last
+caught up. Three rules keep it:
+
+1. A node is dropped from the list before another node serves without it, or as soon as the cluster notices its loss.
+2. It returns to the list only beside a node that is on the list. A replica must also follow a running primary.
+3. Only a partition that surely has the newest record may act on it, or write the next one. Any other partition has a `Doubt`,
+   and starts nothing that a missing node may have served.
+
+What a primary serves between the loss of its replica and the view without that replica is not covered. If both die within that
+time, they count as having died together.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
+from typing import NamedTuple
+
+from standfast.base.data_record import Copies, DataRecord, Stamp, WitnessNote
+from standfast.base.ids import NodeId
+from standfast.cib.data_copies import Doubt
+from standfast.scheduler.old_data import ResourceWithData
+
+REMOTE_NODES = NodeId(0)
+"""Stands for all remote nodes among the states of a resource. The record does not cover them, so they count as current."""
+
+_AGENTS_THAT_SYNC_WITHOUT_PRIMARY = ("drbd",)
+"""Two secondaries of DRBD synchronize too, and DRBD itself refuses to promote a disk that has not finished."""
+
+
+class CopyState(Enum):
+    """What one node does with its copy of a resource's data."""
+
+    SERVING = auto()  # The node is the primary or runs the service, or is just being told to.
+    FOLLOWING = auto()  # The node has a running replica, whose agent has nothing against it.
+    UNDECIDED = auto()  # It is too early to say, so the node stays what it was.
+    LEFT_OUT = auto()  # The node is missing, or its replica is stopped, has failed or has long ceased to follow.
+
+
+States = Mapping[NodeId, CopyState]
+
+
+class Partition(NamedTuple):
+    """What a quorate partition knows about itself.
+
+    - `nodes` are all configured nodes, `members` those in the view, and `managers` the members that have compared records.
+    - `newcomers` are the managers that came without any record, as a host does that was installed anew.
+    - `has_own_quorum` is True if the managers need no other host's vote. One of them then has the newest record.
+    - `has_kept_quorum` is True if this manager has had quorum without a break since it last knew the newest record.
+    - `is_exclusive` is True if no other partition can act at the same time.
+    - `note` is what the witness remembers, if there is one in the view.
+    """
+
+    view_seq: int
+    nodes: frozenset[NodeId]
+    members: frozenset[NodeId]
+    managers: frozenset[NodeId]
+    newcomers: frozenset[NodeId] = frozenset()
+    has_own_quorum: bool = True
+    has_kept_quorum: bool = False
+    is_exclusive: bool = True
+    note: WitnessNote | None = None
+
+
+class Knowledge(NamedTuple):
+    """Who is current, by resource id, as far as a partition can know. Under a doubt, `current` lists the awaited nodes."""
+
+    copies: Mapping[str, Copies]
+    doubt: Doubt = Doubt.NONE
+
+
+def knowledge_of(record: DataRecord, partition: Partition, resources: Iterable[ResourceWithData]) -> Knowledge:
+    """Return what follows from the newest record that the partition has, before any look at what is running."""
+    resources = tuple(resources)
+    recorded = {each.resource: each for each in record.copies}
+    copies = {each.id: recorded[each.id] for each in resources if each.id in recorded}
+    missing = partition.nodes - partition.managers
+    note = partition.note
+
+    if note is not None and note.stamp > record.stamp:
+        complete = frozenset(note.complete)
+        if not missing or all(each.nodes & complete & partition.managers for each in resources):
+            return Knowledge({each.id: Copies(each.id, _sorted(each.nodes & complete)) for each in resources})
+        return _awaiting(missing, complete, Doubt.MISSED, copies, resources)
+
+    informed = frozenset(record.members)
+    if missing & informed and note is None and not (partition.has_own_quorum or partition.has_kept_quorum):
+        return _awaiting(missing, informed, Doubt.UNKNOWN, copies, resources)
+    return Knowledge(copies)
+
+
+def _awaiting(
+    missing: frozenset[NodeId],
+    likely: frozenset[NodeId],
+    doubt: Doubt,
+    copies: Mapping[str, Copies],
+    resources: Iterable[ResourceWithData],
+) -> Knowledge:
+    """Make each resource wait that a missing node may have served. It waits for the `likely` ones, if there are any."""
+    absent = {each.id: each.nodes & missing for each in resources}
+    waiting = {name: Copies(name, _sorted(nodes & likely or nodes)) for name, nodes in absent.items() if nodes}
+    return Knowledge({**copies, **waiting}, doubt if waiting else Doubt.NONE)
+
+
+def next_copies(resource: ResourceWithData, copies: Copies | None, states: States, partition: Partition) -> Copies | None:
+    """Return who is current after a look at the `states` of the copies. None stands for all nodes."""
+    known = copies or Copies(resource.id, _sorted(resource.nodes))
+    current = partition.nodes.intersection(known.current)
+    if not resource.has_primary:
+        current = _current_for_service(resource, current, states, partition)
+        return None if current >= resource.nodes else Copies(resource.id, _sorted(current))
+
+    serving = _nodes_in(states, CopyState.SERVING)
+    if copies is None and not serving:
+        return None
+    current -= partition.newcomers - serving
+    # If two partitions can both act, the merge chooses between two primaries. An operator may also have promoted one by hand.
+    if not current or not partition.is_exclusive or not resource.is_managed:
+        current |= serving
+    primaries = serving & (current | {REMOTE_NODES})
+    following = _nodes_in(states, CopyState.FOLLOWING)
+    if primaries:
+        current = current - _nodes_in(states, CopyState.LEFT_OUT) | following
+    elif resource.agent in _AGENTS_THAT_SYNC_WITHOUT_PRIMARY and current & following:
+        current |= following
+    given_up = partition.nodes.intersection(known.given_up) - current
+    primary = known.primary if known.primary in primaries else min(primaries, default=known.primary)
+    return Copies(resource.id, _sorted(current - {REMOTE_NODES}), primary, _sorted(given_up))
+
+
+def _current_for_service(
+    resource: ResourceWithData, current: frozenset[NodeId], states: States, partition: Partition
+) -> frozenset[NodeId]:
+    """Return who is current for a service that runs once. Its hosts are assumed to replicate whenever they are members."""
+    here = resource.nodes & partition.members
+    if current and not current & here and not current <= partition.members:
+        return current
+    return here if _nodes_in(states, CopyState.SERVING) else current | here
+
+
+def with_old_data_accepted(resource: ResourceWithData, copies: Copies, states: States, node: NodeId) -> Copies:
+    """Return `copies` with `node` as the only current node, if the resource waits for data that `node` lacks."""
+    if node in copies.current or node not in resource.nodes:
+        return copies
+    if _nodes_in(states, CopyState.SERVING) & {*copies.current, REMOTE_NODES}:
+        return copies
+    return Copies(resource.id, (node,), given_up=copies.current if resource.has_primary else ())
+
+
+def next_record(
+    record: DataRecord,
+    copies: Mapping[str, Copies],
+    partition: Partition,
+    resources: Iterable[ResourceWithData],
+    *,
+    is_override: bool = False,
+) -> DataRecord:
+    """Return the record that says `copies`. Return `record` itself if it says so already."""
+    behind = {node for each in resources if each.id in copies for node in each.nodes.difference(copies[each.id].current)}
+    # The other side of a split may be writing too. A record that says nothing new about the data must not outrank that one.
+    members = _sorted(partition.managers) if partition.is_exclusive else ()
+    content = members, _sorted(partition.nodes - behind), tuple(copies[name] for name in sorted(copies))
+    last = max(record.stamp, partition.note.stamp) if partition.note else record.stamp
+    if content == (record.members, record.complete, record.copies) and last == record.stamp and not is_override:
+        return record
+
+    primaries = {each.resource: each.primary for each in record.copies}
+    is_takeover = any(each.primary != primaries.get(name, each.primary) for name, each in copies.items())
+    view_seq = max(last.view_seq, partition.view_seq) if partition.is_exclusive or is_takeover else last.view_seq
+    return DataRecord(Stamp(last.overrides + is_override, view_seq, last.changes + 1), *content)
+
+
+def _nodes_in(states: States, wanted: CopyState) -> frozenset[NodeId]:
+    return frozenset(node for node, state in states.items() if state is wanted)
+
+
+def _sorted(nodes: Iterable[NodeId]) -> tuple[NodeId, ...]:
+    return tuple(sorted(nodes))

@@ -1,0 +1,110 @@
+"""Explains which node a resource waits for under old-data=wait, and what ends that wait at which price."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from standfast.base.database_records import DATA_STATUS_SUFFIX, LATEST
+from standfast.base.quoting import quoted
+from standfast.cib.data_copies import Doubt
+from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.explanation import UNPROMOTED_CAUSE_CODE, Cause, ExplainContext
+from standfast.scheduler.actions.current_locations import assigned_node
+from standfast.scheduler.cluster_model import Cluster, Node, Resource, primitives
+from standfast.scheduler.cluster_options import Role
+from standfast.scheduler.old_data import OLD_DATA, record_id
+from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
+
+OLD_DATA_CAUSE_CODE = "why.old-data"
+
+
+def old_data_causes(context: ExplainContext, rsc: Resource) -> list[Cause]:
+    """Return a cause if the primitive `rsc` waits for a node with newer data, or if a replica cannot take it over yet."""
+    top = rsc.outermost_parent()
+    if not top.promotable:
+        old = [node for node in rsc.old_data_nodes if _is_banned_only_for_old_data(context.cluster, rsc, node)]
+        return [_waiting_cause(context.cluster, rsc, old, OLD_DATA_CAUSE_CODE)] if old and rsc.assigned is None else []
+
+    places = [(instance, node) for instance in top.children if (node := assigned_node(instance)) is not None]
+    old = [node for _, node in places if node in top.old_data_nodes]
+    if not old or rsc is not next(iter(primitives(places[0][0]))) or is_disabled_by_target_role(rsc):
+        return []
+    if len(old) == len(places):
+        return [_waiting_cause(context.cluster, rsc, old, UNPROMOTED_CAUSE_CODE)]
+    return [Cause(OLD_DATA_CAUSE_CODE, f"{_names(old)} cannot have the primary of {top.id} before it has caught up")]
+
+
+def _is_banned_only_for_old_data(cluster: Cluster, rsc: Resource, node: Node) -> bool:
+    """Return True if the node is available, and no location constraint keeps the service away from it anyway."""
+    own = (reason for reason in cluster.reasons if (reason.resource, reason.node) == (rsc.id, node.name))
+    is_banned = any(reason.points < 0 and reason.source == each.id for reason in own for each in cluster.locations)
+    return node.is_available() and not is_banned and not is_disabled_by_target_role(rsc)
+
+
+def _waiting_cause(cluster: Cluster, rsc: Resource, old: list[Node], code: str) -> Cause:
+    copies = cluster.data_copies.by_resource[record_id(rsc)]
+    awaited = [node for name in copies.current if (node := cluster.find_node(name)) is not None]
+    override = f"crm node accept-old-data {quoted(old[0].name)}"
+    if not awaited:
+        what = f"{_names(old)} has missed data, and the node that had it is gone or was installed anew"
+        return Cause(code, what, source=OLD_DATA, remedy=f"to go on without what it has missed: {override}")
+
+    what = f"{_names(old)} has missed what {_names(awaited)} served"
+    if cluster.data_copies.doubt is Doubt.UNKNOWN:
+        what = f"{_names(old)} cannot know whether {_names(awaited)} served without it"
+    price = f"lose for good whatever was written without {old[0].name}"
+    return Cause(code, what, source=OLD_DATA, remedy=f"{_way_back(awaited[0])}; or, to {price}: {override}")
+
+
+def _way_back(node: Node) -> str:
+    if not node.online:
+        return f"start {node.name}"
+    if node.standby:
+        return f"run crm node online {quoted(node.name)}"
+    return f"get it running on {node.name}, which is online"
+
+
+def _names(nodes: list[Node]) -> str:
+    return english_list(sorted(node.name for node in nodes))
+
+
+class WaitingResource(NamedTuple):
+    """A resource that does not serve, because the data on some node may be old.
+
+    `id` is its id in the record, and `awaited` names the nodes with newer data. `has_data_status` is True if its agent keeps a
+    record too, which would forbid the promotion by itself.
+    """
+
+    id: str
+    awaited: tuple[str, ...]
+    has_data_status: bool
+
+
+def resources_waiting_on(cluster: Cluster, node: Node) -> list[WaitingResource]:
+    """Return what waits because of the data on `node`. The plan of `cluster` must have been computed."""
+    found = []
+    for top in cluster.resources:
+        if not top.promotable:
+            services = (rsc for rsc in primitives(top) if node in rsc.old_data_nodes and rsc.assigned is None)
+            waiting = (rsc for rsc in services if _is_banned_only_for_old_data(cluster, rsc, node))
+            found += [WaitingResource(rsc.xml_id, _awaited(cluster, rsc), has_data_status=False) for rsc in waiting]
+        elif _lacks_primary_that_node_could_have(top, node):
+            attribute = record_id(top) + DATA_STATUS_SUFFIX
+            newest = tuple(each.name for each in cluster.nodes if each.attrs.get(attribute) == LATEST)
+            has_data_status = any(attribute in each.attrs for each in cluster.nodes)
+            if node in top.old_data_nodes:
+                found.append(WaitingResource(record_id(top), _awaited(cluster, top), has_data_status))
+            elif has_data_status and node.name not in newest:
+                found.append(WaitingResource(record_id(top), newest, has_data_status))
+    return found
+
+
+def _lacks_primary_that_node_could_have(clone: Resource, node: Node) -> bool:
+    leaves = list(primitives(clone))
+    if any(leaf.next_role == Role.PROMOTED or is_disabled_by_target_role(leaf) for leaf in leaves):
+        return False
+    return any(leaf.assigned is node for leaf in leaves)
+
+
+def _awaited(cluster: Cluster, rsc: Resource) -> tuple[str, ...]:
+    return cluster.data_copies.by_resource[record_id(rsc)].current

@@ -1,0 +1,63 @@
+"""A simulated cluster in which two hosts hold the data of a database and of a service, beside each kind of third vote."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from standfast.base.ids import NodeId
+from standfast.cib.data_copies import ACCEPT_OLD_DATA_ATTRIBUTE, DataCopies, read_data_copies
+from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
+from tests.sim.service_rig import QUIET, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
+from tests.sim.world.faulty_agents import DATABASE
+from tests.sim.world.simulated_people import SERVICE
+
+A, B, THIRD = NodeId(1), NodeId(2), NodeId(3)
+_DATA = ClusterSettings(nodes=2, resources=f"{DATABASE}+{SERVICE}", has_silence_floor=True, clients=0)
+SETUPS = {
+    "witness": replace(_DATA, witness=True),
+    "qnetd": replace(_DATA, qnetd=True),
+    "third node": replace(_DATA, nodes=3),
+    "fenced pair": replace(_DATA, two_node=True, fencing=True),
+}
+FAILOVER_MS, BOOT_MS = 8000, 16_000
+"""Times that are long enough for a takeover, and for a lone host to get the vote of qnetd."""
+
+
+class DataPair(Cluster):
+    """The primary and the service run on A, and a replica on B. Without `is_guarded`, the cluster is one from Pacemaker."""
+
+    def __init__(self, setup: str, *, seed: int = 1, is_guarded: bool = True, old_level: int = 0) -> None:
+        super().__init__(seed, QUIET, replace(SETUPS[setup], old_level=old_level), ready_ms=3000)
+        if is_guarded:
+            self.world.people.set_property(A, "lone-boot", "serve", lambda _answer: None)
+        for resource in (f"{DATABASE}-clone", SERVICE) if setup == "third node" else ():
+            self.change(A, "constraints", f'<rsc_location id="{resource}-voter" rsc="{resource}" node="n3" score="-INFINITY"/>')
+        self.play(500, f"standby {A} {B} on", 1500, f"standby {A} {B} off", 2000)
+        assert self.serving() == ([A], [A])
+
+    def change(self, node: NodeId, scope: str, xml: str) -> None:
+        self.world.people.apply(
+            node, [{"kind": "modify", "scope": scope, "xml": xml, "allow_create": True}], lambda _answer: None
+        )
+
+    def set_attribute(self, node: NodeId, name: str, value: str) -> None:
+        self.change(node, "status", build_attribute_update_xml(transient_attribute_location(f"n{node}", str(node)), name, value))
+
+    def accept_old_data(self, node: NodeId) -> None:
+        self.set_attribute(node, ACCEPT_OLD_DATA_ATTRIBUTE, f"{DATABASE} {SERVICE}")
+
+    def primaries(self) -> list[NodeId]:
+        return [node for node, machine in self.world.machines.items() if machine.agents.promoted.get(DATABASE)]
+
+    def serving(self) -> tuple[list[NodeId], list[NodeId]]:
+        """Return the hosts with a primary, and those that run the service."""
+        return self.primaries(), self.running()
+
+    def copies(self, node: NodeId) -> DataCopies:
+        return read_data_copies(self.world.machines[node].node.controller.cib.root)
+
+    def assert_nothing_serves_for(self, duration_ms: int) -> None:
+        for _ in range(duration_ms // 50):
+            self.play(50)
+            assert self.serving() == ([], [])
