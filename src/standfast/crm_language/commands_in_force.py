@@ -41,17 +41,17 @@ def commands_in_force(configuration: Configuration, definitions: Sequence[Defini
 
 
 def _commands_behind(item: ConfigObject, name: str, value: str) -> Iterator[CommandInForce]:
-    subject, is_resource = quoted(item.name), item.keyword in RESOURCE_KEYWORDS
+    quoted_name, is_resource = quoted(item.name), item.keyword in RESOURCE_KEYWORDS
     match name:
         case "target-role" if is_resource and value.lower() == "stopped":
-            yield CommandInForce(f"{item.name} is stopped", f"crm resource start {subject}")
+            yield CommandInForce(f"{item.name} is stopped", f"crm resource start {quoted_name}")
         case "is-managed" if is_resource and is_false(value):
-            yield CommandInForce(f"{item.name} is unmanaged", f"crm resource manage {subject}")
+            yield CommandInForce(f"{item.name} is unmanaged", f"crm resource manage {quoted_name}")
         case "maintenance" if is_true(value):
-            undo = f"crm resource maintenance {subject} off" if is_resource else f"crm node ready {subject}"
+            undo = f"crm resource maintenance {quoted_name} off" if is_resource else f"crm node ready {quoted_name}"
             yield CommandInForce(f"{item.name} is in maintenance", undo)
         case "standby" if is_true(value):
-            yield CommandInForce(f"{item.name} is in standby", f"crm node online {subject}")
+            yield CommandInForce(f"{item.name} is in standby", f"crm node online {quoted_name}")
         case "maintenance-mode" if is_true(value):
             yield CommandInForce("the cluster is in maintenance", "crm maintenance off")
         case "stop-all-resources" if is_true(value):
