@@ -26,7 +26,6 @@ OPTIONS_LEFT_OUT: tuple[tuple[str, tuple[str, ...], str], ...] = (
     ("stonith_admin", ("--html-cgi", "--html-title", "--html-stylesheet"), "unknown: the output is text or XML"),
     ("crm_report", ("--cts", "--cts-log", "-T"), "unknown: they are for tests of Pacemaker"),
     ("crm_resource", ("--list-cts", "-c"), "unknown: they are for tests of Pacemaker"),
-    ("crm_report", ("-M",), "no effect: only the cluster's log and the files that you name are collected"),
     ("crm_report", ("--user", "--rsh"), "no effect: other nodes are reached over SSH"),
     ("crm_report", ("--cluster", "--corosync", "--max-depth", "--sos-mode"), "no effect: the locations of the logs are known"),
     ("pacemakerd", ("--pid-file",), "no effect: the manager writes no pid file"),

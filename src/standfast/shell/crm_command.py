@@ -17,6 +17,7 @@ from standfast.base.quoting import is_valid_xml_text
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import SECRET_FILES_DIR
 from standfast.cli.terminal_guard import ControlEscapingTerminal
+from standfast.client.local_files import refuse_remote_cib
 from standfast.shell.command_context import GlobalOptions
 from standfast.shell.preferences import GLOBAL_FLAG_OPTIONS, GLOBAL_OPTIONS_WITH_VALUE, USAGE, Preferences
 from standfast.shell.shell_output import Output
@@ -37,6 +38,8 @@ def _run_command_line(arguments: list[str]) -> int:
         return _print_completions(arguments[1:])
     try:
         given, words = parse_global_options(arguments)
+        if "help" not in given and "version" not in given:
+            refuse_remote_cib()  # Later, many commands would take this refusal for a stopped cluster, and act on this host.
     except Refused as refused:
         for report in refused.reports:
             sys.stderr.write(f"crm: {report.as_one_line()}\n")

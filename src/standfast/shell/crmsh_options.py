@@ -118,7 +118,8 @@ usage: crm report [-f TIME] [-t TIME] [OPTIONS] [DEST]
   -V                   print the version
   DEST                 name of the archive without its extension, - for standard output (default crm_report-DATE)
 
--n, -l, -E, -p and -L may be repeated. -u, -X, -e, -M, -D, -Q, -s and -v are accepted and do nothing: ssh uses ~/.ssh/config,
+-n, -l, -E, -p and -L may be repeated. -M leaves out the system's log.
+-u, -X, -e, -D, -Q, -s and -v are accepted and do nothing: ssh uses ~/.ssh/config,
 no editor is opened, and secrets are masked anyway.
 """
 
@@ -131,13 +132,14 @@ _REPORT_OPTIONS = (
     option("-L", "L", takes="value"),
     option("--dest", "dest", takes="value"),
     option("--single-node", "S", "single-node"),
+    option("-M", "M"),
     option("--as-directory", "d", "as-directory"),
     option("--replace", "Z", "replace"),
     option("--version", "V", "version"),
     option("--features", "features"),
     option("--help", "h", "help"),
     *(option("", *names, takes="value") for names in (("u", "user"), ("X",), ("e", "rsh"), ("c", "cluster"), ("max-depth",))),
-    *(option("", letter) for letter in "MDQsvC"),
+    *(option("", letter) for letter in "DQsvC"),
     *(option("", name) for name in ("corosync", "sos-mode")),
 )
 """The options of `crm report`. The first field of each is the equivalent option of crm_report, or "" if it is ignored."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import tarfile
+import time
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,19 @@ from standfast.tools.pacemaker.crm_report import _extract_archive_safely
 from standfast.tools.pacemaker.report_masking import ReportSecretMasker
 
 PATTERN = re.compile("pin", re.IGNORECASE)
+
+
+@pytest.fixture(autouse=True)
+def system_log(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Replace this host's journal by one of two lines, and return the path that stands for its syslog file."""
+    folder = tmp_path_factory.mktemp("system")
+    (folder / "journalctl").write_text(
+        "#!/bin/sh\necho 'multipathd: last path failed, password=hush'\necho 'kernel: I/O error'\n"
+    )
+    (folder / "journalctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(folder), prepend=":")
+    monkeypatch.setattr(crm_report, "SYSLOG_FILES", (str(folder / "syslog"),))
+    return folder / "syslog"
 
 
 @pytest.mark.parametrize(
@@ -114,7 +128,7 @@ def test_crm_report_with_replace_overwrites_an_earlier_report_but_no_other_folde
     ("typed", "meant"),
     [
         ("-f 2h -D -v /tmp/night", "--from 2h --replace -- /tmp/night"),
-        ("-f 2pm -MSDQsv -d night", "--from 2pm --single-node --as-directory -- night"),
+        ("-f 2pm -MSDQsv -d night", "--from 2pm -M --single-node --as-directory -- night"),
         ("-Zd night", "--replace --as-directory -- night"),
         ("-n a -n b -p user -E x -e vim -u root -X -4", "--nodes a --nodes b -p user -E x --replace"),
         ("--from 2h -S --as-directory", "--from 2h --single-node --as-directory"),
@@ -158,3 +172,19 @@ def test_report_includes_traces_from_a_folder_that_only_an_earlier_configuration
     monkeypatch.setattr(crm_report, "SYSTEM_SHADOW_FOLDER", str(tmp_path))
     assert crm_report.main(["-S", "-d", str(tmp_path / "report")]) == 0
     assert [copy.read_text() for copy in tmp_path.glob(f"report/*/{trace}")] == ["+ exit 0\n"]
+
+
+@pytest.mark.usefixtures("quick")
+@pytest.mark.parametrize("date_format", ["%b %e %H:%M:%S", "%Y-%m-%dT%H:%M:%S.123456%z"])
+def test_report_includes_the_system_log_of_its_period_with_secrets_masked(
+    date_format: str, system_log: Path, tmp_path: Path
+) -> None:
+    old, new = (time.strftime(date_format, time.localtime(time.time() - age_s)) for age_s in (7200, 60))
+    system_log.write_text(f"{old} lily cron: long ago\n{new} lily postgres: out of memory\n")
+    assert crm_report.main(["-S", "-f", "1h", "-d", str(tmp_path / "whole")]) == 0
+    (journal,) = tmp_path.glob("whole/*/journal.log")
+    assert journal.read_text() == "kernel: I/O error\nmultipathd: last path failed, password=******\n"
+    assert journal.with_name("syslog").read_text() == f"{new} lily postgres: out of memory\n"
+
+    assert crm_report.main(["-S", "-M", "-d", str(tmp_path / "less")]) == 0
+    assert [*tmp_path.glob("less/*/journal.log"), *tmp_path.glob("less/*/syslog")] == []

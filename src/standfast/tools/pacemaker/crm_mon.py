@@ -1,6 +1,6 @@
 """`crm_mon` prints the cluster's status as text, HTML or XML, once or repeatedly.
 
-If CIB_file or CIB_shadow is set, the status is computed from that file or pipe, without a cluster.
+If CIB_file or CIB_shadow is set, the status is computed once from that file or pipe, without a cluster.
 
 With -d and -E, the tool runs in the background, keeps a file up to date, and runs a program after each operation. The agent
 ocf:pacemaker:ClusterMon uses it that way, and stops it through its pid file.
@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_USAGE, refusal
+from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_TIMEOUT, EXIT_USAGE, refusal
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error
 from standfast.cli.manager_client import ManagerClient, report_if_disconnected
@@ -245,15 +245,16 @@ def _run_crm_mon(options: ParsedOptions, words: Sequence[str]) -> int:
         return refused.exit_code
     interval_s = max(REFRESH_INTERVAL_S_MIN, parse_time_option_s(options.value("interval"), DEFAULT_REFRESH_INTERVAL_S))
     if "daemon" in options or "agent" in options:
-        return watch(options, interval_s, path, lambda: write_status(picture.fetch_and_render_status()[0], path))
+        return watch(options, interval_s, path, lambda: write_status(picture.render_status_or_outage(), path))
     is_once = bool({"once", "simple", "cgi"} & {key for key, _ in options.given}) or form in _XML_FORMATS
-    is_repeated = not is_once and (sys.stdout.isatty() if path in {"", "-"} else "interval" in options)
-    while True:
-        text, code = picture.fetch_and_render_status(refresh_s=round(interval_s) if is_repeated else 0)
-        write_status(text, path, clear=is_repeated)
+    if is_once or selected_cib_file() or not (sys.stdout.isatty() if path in {"", "-"} else "interval" in options):
+        text, code = picture.fetch_and_render_status()
+        write_status(text, path)
         print_error_reports("crm_mon", picture.faults)
-        if not is_repeated:
-            return code
+        return code
+    while True:
+        write_status(picture.render_status_or_outage(refresh_s=round(interval_s)), path, clear=True)
+        print_error_reports("crm_mon", picture.faults)
         time.sleep(interval_s)
 
 
@@ -286,25 +287,43 @@ class StatusRenderer:
 
     def fetch_and_render_status(self, refresh_s: int = 0) -> tuple[str, int]:
         """Fetch and render the status, and return the text and the exit code. Raise Refused if the cluster cannot be reached."""
-        is_simple = "simple" in self._options
         try:
             status = ManagerClient("crm_mon").status()
         except Refused as refused:
             if self._form == "xml" and refused.exit_code == EXIT_DISCONNECTED:
-                from standfast.compat.result_xml import begin_pacemaker_result, end_pacemaker_result
-
-                sentences = ["crm_mon: Connection to cluster failed: Connection refused"]
-                return end_pacemaker_result(
-                    begin_pacemaker_result(self._request), EXIT_DISCONNECTED, sentences
-                ), EXIT_DISCONNECTED
-            if is_simple and refused.exit_code == EXIT_DISCONNECTED:
+                return self._disconnected_xml(), EXIT_DISCONNECTED
+            if "simple" in self._options and refused.exit_code == EXIT_DISCONNECTED:
                 sys.stderr.write("crm_mon: CLUSTER CRIT: Connection to cluster failed: Connection refused\n")
                 raise Refused(*refused.reports, exit_code=EXIT_CRITICAL) from None
             report_if_disconnected("crm_mon", refused)
             raise
+        return self._render(status, refresh_s)
+
+    def render_status_or_outage(self, refresh_s: int = 0) -> str:
+        """Return the status for a display that lasts, or the reason why there is none. An old status would hide an outage."""
+        self.faults = ()
+        try:
+            status = ManagerClient("crm_mon").status()
+        except Refused as refused:
+            if refused.exit_code not in (EXIT_DISCONNECTED, EXIT_TIMEOUT):
+                raise
+            if self._form in _XML_FORMATS:
+                return self._disconnected_xml()
+            reasons = "".join(f"  {report.as_one_line()}\n" for report in refused.reports)
+            text = f"Not connected to the cluster at {time.ctime()}, and trying again:\n{reasons}"
+            return self._as_html(text, refresh_s) if self._form == "html" else text
+        return self._render(status, refresh_s)[0]
+
+    def _disconnected_xml(self) -> str:
+        from standfast.compat.result_xml import begin_pacemaker_result, end_pacemaker_result
+
+        sentences = ["crm_mon: Connection to cluster failed: Connection refused"]
+        return end_pacemaker_result(begin_pacemaker_result(self._request), EXIT_DISCONNECTED, sentences)
+
+    def _render(self, status: StatusReply, refresh_s: int) -> tuple[str, int]:
         if self._form == "none":
             return "", 0
-        if is_simple:
+        if "simple" in self._options:
             text, is_well = render_one_line_status(status)
             return text, 0 if is_well else EXIT_WARN
         if self._form in _XML_FORMATS:
@@ -315,11 +334,14 @@ class StatusRenderer:
         if self._form != "html":
             self.faults = (*link_faults_if_cluster_degraded(status), *_network_faults(status))
             return text, 0
+        return self._as_html(text, refresh_s), 0
+
+    def _as_html(self, text: str, refresh_s: int) -> str:
         from standfast.compat.status_text import DEFAULT_HTML_TITLE, render_html
 
         header = "Content-Type: text/html\n\n" if "cgi" in self._options else ""
         title, stylesheet = self._options.value("title", DEFAULT_HTML_TITLE), self._options.value("stylesheet")
-        return header + render_html(text, refresh_s, title, stylesheet), 0
+        return header + render_html(text, refresh_s, title, stylesheet)
 
 
 def _network_faults(status: StatusReply) -> tuple[Report, ...]:
@@ -376,7 +398,7 @@ def watch(options: ParsedOptions, interval_s: float, path: str, draw: Callable[[
         try:
             if path not in {"", "-"} or "daemon" not in options:
                 draw()
-        except Refused:  # While the cluster is down, the output file keeps its last contents.
+        except Refused:  # The file cannot be written now, or the manager has refused the request.
             time.sleep(min(interval_s, REDRAW_RETRY_INTERVAL_S))
         else:
             time.sleep(interval_s)

@@ -1,7 +1,7 @@
 """`crm_report` and `crm report` collect what is needed to investigate a cluster problem into one archive.
 
     DEST/description.txt, analysis.txt     how the report was made; differences between the nodes, and errors in the logs
-    DEST/NODE/                             corosync.conf, cib.xml, cib.txt, crm_mon.txt, ha-log.txt, history.txt, pengine/, ...
+    DEST/NODE/                             corosync.conf, cib.xml, cib.txt, crm_mon.txt, ha-log.txt, journal.log, pengine/, ...
 
 The layout matches the reports of Pacemaker and crmsh. Secrets are masked on the node that holds them, and never leave it.
 Other nodes are queried over ssh, and any that do not answer are listed as missing.
@@ -23,6 +23,7 @@ import tarfile
 import tempfile
 import time
 from collections.abc import Sequence
+from itertools import dropwhile
 from pathlib import Path
 
 from standfast import __version__
@@ -45,6 +46,9 @@ SCHEDULER_INPUTS_MAX = 200
 TRACE_FILES_MAX = 200
 EXTRA_FILE_BYTES_MAX = 64 << 20
 _TRACE_FOLDER_PATTERN = re.compile(r'name="trace_dir" value="(/[^"]+)"')
+SYSTEM_LOG_LINES_MAX = 100_000
+"""The most lines of the system's log in a report. The newest are kept. Masking more would take minutes."""
+SYSLOG_FILES = ("/var/log/messages", "/var/log/syslog")
 MATCH_NOTHING_PATTERN = "(?!)"
 ERROR_LINE_PATTERN = r" (?:error|crit)\w* "
 DESCRIPTION_FILE = "description.txt"
@@ -57,6 +61,7 @@ usage: crm_report [OPTIONS] [DEST]
   -n, --nodes NODES    these nodes only (default all)
   -S, --single-node    this node only
   -l, -E FILE          also include this file, such as a service's log
+  -M                   leave out the system's log
   -p PATTERN           mask values of these names, too (a regular expression; passwords, secrets and tokens always are)
   -L PATTERN           also copy matching log lines to analysis.txt (a regular expression; errors always are)
   -d, --as-directory   create a directory instead of an archive
@@ -70,6 +75,7 @@ _OPTIONS = (
     option("to", "t", "to", takes="value"),
     option("nodes", "n", "node", "nodes", takes="value"),
     option("single", "S", "single-node"),
+    option("no-system-log", "M"),
     option("pattern", "p", takes="value"),
     option("extra", "E", "l", "logfile", takes="value"),
     option("telling", "L", takes="value"),
@@ -80,7 +86,7 @@ _OPTIONS = (
     option("help", "h", "help"),
     option("features", "features"),
     *(option("idle", *names, takes="value") for names in (("u", "user"), ("e", "rsh"), ("c", "cluster"), ("D", "max-depth"))),
-    *(option("idle", *names) for names in (("C", "corosync"), ("sos-mode",), ("M",), ("V",), ("s",), ("Q",))),
+    *(option("idle", *names) for names in (("C", "corosync"), ("sos-mode",), ("V",), ("s",), ("Q",))),
 )
 COMMANDS_BY_FILE: dict[str, tuple[str, ...]] = {
     "cib.xml": ("cibadmin", "-Q"),
@@ -122,6 +128,8 @@ def _create_report(argv: Sequence[str]) -> int:
         own = top / platform.node().partition(".")[0]
         own.mkdir(parents=True)
         collect_local_node_files(own, span, now_s, secrets)
+        if "no-system-log" not in options:
+            _collect_system_log(own, span, now_s, secrets)
         for extra in _extra_files(options):
             _add_extra_file(own, Path(extra), secrets)
         if not (own / "pacemaker.log").exists():  # Newer crmsh gives the cluster's log this name, so programs look for it.
@@ -178,6 +186,34 @@ def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, 
     (folder / "sysinfo.txt").write_text(system + _command_output(("uptime",)) + _command_output(("ip", "addr")))
 
 
+def _collect_system_log(folder: Path, period: tuple[int, int], now_s: int, secrets: ReportSecretMasker) -> None:
+    """Copy what all programs and the kernel have logged in the period. The cause of a failure is often there."""
+    if shutil.which("journalctl"):
+        limits = (f"--since=@{period[0]}", f"--until=@{period[1] + 1}", "--reverse", f"--lines={SYSTEM_LOG_LINES_MAX}")
+        lines = _command_output(("journalctl", "--no-pager", "--output=short-iso", *limits)).splitlines()
+        (folder / "journal.log").write_text(secrets.mask("".join(f"{line}\n" for line in reversed(lines))))
+    for path in map(Path, SYSLOG_FILES):  # A journal that is kept in memory ends with a fencing, and these files do not.
+        with contextlib.suppress(OSError):
+            lines = _syslog_lines_since(_read_end_of_file(path).splitlines(), period[0], now_s)
+            (folder / path.name).write_text(secrets.mask("".join(f"{line}\n" for line in lines[-SYSTEM_LOG_LINES_MAX:])))
+
+
+def _syslog_lines_since(lines: list[str], since_s: int, now_s: int) -> list[str]:
+    """Return the lines from `since_s` on. They begin with a traditional date, or with the local time as in RFC 3339."""
+    from standfast.shell.hosts.node_services import filter_log_lines_since
+
+    if not lines or not lines[-1][:4].isdecimal():
+        return filter_log_lines_since(lines, since_s, now_s)
+    since = time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(since_s))
+    return list(dropwhile(lambda line: not line[:4].isdecimal() or line < since, lines))
+
+
+def _read_end_of_file(path: Path) -> str:
+    with path.open("rb") as file:
+        file.seek(max(0, path.stat().st_size - EXTRA_FILE_BYTES_MAX))
+        return file.read(EXTRA_FILE_BYTES_MAX).decode(errors="replace")
+
+
 def _collect_scheduler_inputs(folder: Path, period: tuple[int, int], secrets: ReportSecretMasker) -> None:
     """Copy the scheduler inputs of the period. If one is unreadable, print a warning and continue."""
     folder.mkdir()
@@ -225,9 +261,7 @@ def _trace_folders(cib: str) -> list[Path]:
 def _add_extra_file(folder: Path, path: Path, secrets: ReportSecretMasker) -> None:
     """Copy the end of an extra file into the report, masking secrets. If it is unreadable, print an error and continue."""
     try:
-        with path.open("rb") as file:
-            file.seek(max(0, path.stat().st_size - EXTRA_FILE_BYTES_MAX))
-            text = file.read(EXTRA_FILE_BYTES_MAX).decode(errors="replace")
+        text = _read_end_of_file(path)
     except OSError as fault:
         print_error_reports(
             "crm_report", (error("report.file", f"{path} is missing from the report", fault.strerror or str(fault)),)
@@ -278,6 +312,7 @@ def _collect_other_nodes(report_dir: Path, local_node: str, options: ParsedOptio
         *(("-E", os.path.abspath(name)) for name in _extra_files(options)),
     ]
     quoted_options = "".join(f" {name} {shlex.quote(value)}" for name, value in wanted_too if value)
+    quoted_options += " -M" if "no-system-log" in options else ""
     missing = []
     wanted = [node for node in nodes if node not in (local, local_node)]
     for done in run_command_on_nodes(

@@ -14,7 +14,7 @@ from standfast.cli.manager_client import ManagerClient
 from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
 from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.client import shadow_cibs
-from standfast.client.local_files import CIB_FILE_VARIABLE, CIB_SHADOW_VARIABLE, shadow_path
+from standfast.client.local_files import CIB_FILE_VARIABLE, CIB_SHADOW_VARIABLE, refuse_remote_cib, shadow_path
 
 EXIT_DIFFERENT = 1
 COMMAND = CommandLineDefinition(
@@ -58,6 +58,7 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     if not action or options.rest:
         what = f"{options.rest[0]!r} is not understood" if options.rest else "a query or command is required"
         raise refusal("crm_shadow.usage", what, "", "--help lists them", exit_code=EXIT_USAGE)
+    refuse_remote_cib()
     cluster = ManagerClient("crm_shadow", file=os.environ.get(CIB_FILE_VARIABLE, ""))
     if action in _QUERY_COMMANDS:
         return _print_query_result(action, cluster, output)
