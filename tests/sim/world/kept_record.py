@@ -116,7 +116,7 @@ def _present_problems(
 ) -> tuple[tuple[str, str], ...]:
     """Return the code and sentence of each problem. The status is built outside the manager's loop, so the run is unchanged."""
     cib = copy.deepcopy(controller.cib.root)
-    request = ApiRequest(controller._tools, Requester(0, 0), ClientRequested(0, 0, 0, {"verb": "status"}))
+    request = ApiRequest(controller._tools, Requester(0, 0), ClientRequested(0, 0, 0, {"verb": "status"}), may_wait=False)
     reply = request.status(msgspec.json.encode(cluster_status_from_cib(copy.deepcopy(cib), wall_s)))
     status, engine = (msgspec.json.decode(msgspec.json.encode(each)) for each in (reply, engine_status))
     found = find_problems(Facts(status, engine | {"silent_managers": silent_managers}, lambda: cib, skips_failback=True))
