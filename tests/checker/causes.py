@@ -1,18 +1,24 @@
 """The causes of rule 4: a node gives a service up only if another node could do better, or may already have taken over.
 
 Faults that leave no node better off are no cause. A bad disk is one of them, and so are a dark link that every peer shares
-and a pause of all hosts.
+and a pause of all hosts. Each cause is the row of limits.md that has the function's name, and has its fence in fences/.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import inf
 
 from tests.checker.configuration import Role
-from tests.checker.deadlines import storms
-from tests.checker.facts import MONITOR_S, REJOIN_S, Facts, remembered
+from tests.checker.deadlines import MARGIN_S, REPAIR_S, storms
+from tests.checker.facts import JOIN_S, MONITOR_S, NOT_RUNNING, PROMOTED, REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Entry, Fault, Seen, times_of
+
+CauseToStop = Callable[[Facts, Role, str], Times]
+CauseToFence = Callable[[Facts, str], Times]
+CAUSES_TO_STOP: dict[str, CauseToStop] = {}
+CAUSES_TO_FENCE: dict[str, CauseToFence] = {}
 
 FENCING_S = 2.5
 """A fence agent may still be called this long after its target has returned, plus the configured delay."""
@@ -22,6 +28,141 @@ THIRD_VOTE_HOLD_S = 10
 """A node keeps qnetd's vote this long after it has lost the server: quorum.device.timeout of corosync-qdevice(8)."""
 
 
+def cause_to_stop(cause: CauseToStop) -> CauseToStop:
+    CAUSES_TO_STOP[cause.__name__.replace("_", " ")] = cause
+    return cause
+
+
+def cause_to_fence(cause: CauseToFence) -> CauseToFence:
+    CAUSES_TO_FENCE[cause.__name__.replace("_", " ")] = cause
+    return cause
+
+
+@remembered
+def causes_to_stop(facts: Facts, role: Role, node: str) -> dict[str, Times]:
+    """Return when each cause justified a stop of the role on the node."""
+    return {name: cause(facts, role, node) for name, cause in CAUSES_TO_STOP.items()}
+
+
+@remembered
+def causes_to_fence(facts: Facts, node: str) -> dict[str, Times]:
+    """Return when each cause justified a fencing of the node."""
+    late_s = FENCING_S + facts.configuration.fencing_delay_s + facts.configuration.lag_s
+    causes = {name: cause(facts, node).extended(late_s) for name, cause in CAUSES_TO_FENCE.items()}
+    # A watchdog that is no longer fed runs out later than a fence agent would have acted.
+    return {name: times | (times.extended(REJOIN_S) & facts.resets(node)) for name, times in causes.items()}
+
+
+# ---- causes to stop ----
+
+
+def _until_acted_on(facts: Facts, role: Role, node: str, cause: Times, unnoticed_s: float = 0) -> Times:
+    """Return the cause, and the time after it in which the cluster may still stop a copy for it, once.
+
+    A copy that started later is not meant, unless its start was already under way.
+    """
+    if not cause:
+        return NEVER
+    work = facts.work_for(role)
+    unable = work | facts.maybe_unmanaged(facts.related(role), node) | ~facts.in_quorum(node) | failing_fencings(facts)
+    meant = facts.copy_during(role, node, cause.extended(unnoticed_s + MARGIN_S + facts.configuration.lag_s, work))
+    ended = instants(facts.ready(role, node).ends) - cause.after(2 * INSTANT_S)
+    spent = between(ended.ends, cause.begins) - cause
+    return (cause.extended(unnoticed_s).extended(REJOIN_S, unable) & meant) - spent
+
+
+def _moves_with(facts: Facts, role: Role) -> frozenset[Role]:
+    """Return the roles whose trouble can stop this one. An instance of a clone stays when what depends on it leaves."""
+    return facts.related(role) if facts.configuration.roles[role] else facts.needs(role)
+
+
+def _addresses(facts: Facts, role: Role) -> list[Role]:
+    return list(filter(facts.is_address, _moves_with(facts, role)))
+
+
+def _copies(facts: Facts, role: Role, node: str) -> list[tuple[Role, str]]:
+    """Return the copies whose failure can stop the role on the node. A replica on another node is none of them."""
+    elsewhere = facts.related(role) if facts.configuration.roles[role] else facts.needs(role) - {Role(role.resource, True)}
+    remote = [(each, host) for each in elsewhere if facts.configuration.roles[each] for host in facts.nodes if host != node]
+    return [(each, node) for each in _moves_with(facts, role)] + remote
+
+
+@cause_to_stop
+def lost_node(facts: Facts, role: Role, node: str) -> Times:
+    has_address = any(map(facts.is_address, facts.related(role)))
+    return _until_acted_on(facts, role, node, lost(facts, node, 0 if has_address else facts.configuration.service_silence_s))
+
+
+@cause_to_stop
+def ban_or_shutdown(facts: Facts, role: Role, node: str) -> Times:
+    """A resource that is merely told to stop takes nothing with it that it needs."""
+    placed = facts.maybe_excluded(_moves_with(facts, role), node)
+    return _until_acted_on(facts, role, node, placed | facts.maybe_disabled(facts.needs(role), node))
+
+
+@cause_to_stop
+def requested_move(facts: Facts, role: Role, node: str) -> Times:
+    found = []
+    for each in _moves_with(facts, role):
+        peers = [peer for peer in facts.workers if peer != node]
+        targets = union(facts.in_quorum(peer) & facts.maybe(f"move {each} from {peer}", node, "off") for peer in peers)
+        found.append(facts.maybe(f"move {each} from {node}", node) & targets)
+    return _until_acted_on(facts, role, node, union(found))
+
+
+@cause_to_stop
+def dark_link(facts: Facts, role: Role, node: str) -> Times:
+    """An address without a link serves nobody, so its removal stops nothing."""
+    return facts.dark(role, node)
+
+
+@cause_to_stop
+def peer_reaches_the_clients(facts: Facts, role: Role, node: str) -> Times:
+    return _until_acted_on(facts, role, node, union(outdone(facts, each, node) for each in _addresses(facts, role)))
+
+
+@cause_to_stop
+def preferred_peer(facts: Facts, role: Role, node: str) -> Times:
+    return _until_acted_on(facts, role, node, union(outranked(facts, each, node) for each in _addresses(facts, role)))
+
+
+@cause_to_stop
+def crash(facts: Facts, role: Role, node: str) -> Times:
+    copies = _copies(facts, role, node)
+    crashes = union(facts.times(Fault.CRASH, node=host, subject=each.resource) & _had(facts, each, host) for each, host in copies)
+    return _until_acted_on(facts, role, node, crashes, MONITOR_S)
+
+
+@cause_to_stop
+def failed_call(facts: Facts, role: Role, node: str) -> Times:
+    """An agent that is only slow is no cause. A call must have failed, lied or timed out."""
+    found = []
+    for each, host in _copies(facts, role, node):
+        calls = facts.calls[each.resource, host]
+        failed = times_of([call for call in calls if call.exit_code not in (SUCCESS, PROMOTED, NOT_RUNNING)])
+        answers = instants(failed.touching(facts.times(Fault.BAD_AGENT, node=host, subject=each.resource)).ends)
+        lies = facts.found_stopped(each.resource, host) & facts.times(Fault.LYING_AGENT, node=host, subject=each.resource)
+        found.append(answers | lies if host == node else (answers | lies).touching(_had(facts, each, host).extended(INSTANT_S)))
+    return _until_acted_on(facts, role, node, union(found))
+
+
+@cause_to_stop
+def overloaded_monitor(facts: Facts, role: Role, node: str) -> Times:
+    timeouts = union(
+        _monitors_timed_out(facts, each, host) & _had(facts, each, host) for each, host in _copies(facts, role, node)
+    )
+    return _until_acted_on(facts, role, node, timeouts)
+
+
+@cause_to_stop
+def second_copy(facts: Facts, role: Role, node: str) -> Times:
+    """A monitor finds an address that somebody has added by hand, even if no other node has it."""
+    by_hand = union(facts.times(Fault.ADDED_BY_HAND, subject=each.resource) for each in _addresses(facts, role))
+    doubled = union(facts.doubled(each) & _had(facts, each, host) for each, host in _copies(facts, role, node))
+    return _until_acted_on(facts, role, node, doubled | by_hand.extended(MONITOR_S))
+
+
+@remembered
 def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
     """Return when, for all that the node could know, another one may have taken over.
 
@@ -33,7 +174,10 @@ def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
     # A peer keeps its membership while its manager restarts, so the node cannot get that peer's place meanwhile.
     restarts = union(_manager_restarts(facts, peer) for peer in facts.workers if peer != node)
     outside |= between((instants(restarts.begins) & outside.extended(INSTANT_S)).begins, restarts.ends)
-    gone = (facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1)) & outside
+    # A host that has been gone for long does not make a blip count.
+    departed = facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1)
+    news = union(facts.reboots(each).first(facts.configuration.timeout_s + REPAIR_S) for each in facts.nodes)
+    gone = departed & outside.touching(news | facts.times(Fault.SHUTDOWN).extended(1))
     return (facts.outlasting(outside, at_least_s) | gone) - facts.before_boot
 
 
@@ -77,25 +221,9 @@ def outranked(facts: Facts, address: Role, node: str) -> Times:
     for peer in (each for each in facts.workers if each != node):
         is_preferred = priorities.get(peer, 0) > priorities.get(node, 0) + configuration.stickiness.get(name, 0)
         better = ALWAYS if is_preferred else unfit(node).extended(MONITOR_S)
-        found.append((better & facts.engines.together(node, peer)) - unfit(peer).after(MONITOR_S))
+        banned = union(facts.surely(setting, node) for setting in bans(address, peer))
+        found.append((better & facts.engines.together(node, peer)) - unfit(peer).after(MONITOR_S) - banned)
     return union(found)
-
-
-@remembered
-def causes_to_stop(facts: Facts, roles: frozenset[Role], node: str) -> Times:
-    """Return when the cluster had a reason to stop any of these related roles on the node."""
-    addresses = list(filter(facts.is_address, roles))
-    causes = [lost(facts, node, 0 if addresses else facts.configuration.service_silence_s), facts.maybe_banned(roles, node)]
-    causes += [outdone(facts, address, node) | outranked(facts, address, node) for address in addresses]
-    for role in roles:
-        # A replica that crashes on another node is no reason to stop anything here.
-        sources = [node, *(each for each in facts.nodes if facts.configuration.roles[role])]
-        failures = [facts.times(Fault.CRASH, node=each, subject=role.resource) & _had(facts, role, each) for each in sources]
-        failures.append(facts.times(Fault.BAD_AGENT, Fault.ADDED_BY_HAND, subject=role.resource))
-        failures += [_monitors_timed_out(facts, role, each) for each in sources]
-        causes += [union(failures).extended(MONITOR_S), facts.doubled(role), facts.maybe(f"move {role} from {node}", node)]
-    unable = facts.at_work() | facts.maybe_unmanaged(roles, node) | ~facts.in_quorum(node) | facts.times(Fault.BAD_FENCE_DEVICE)
-    return union(causes).extended(REJOIN_S, unable)
 
 
 def _monitors_timed_out(facts: Facts, role: Role, node: str) -> Times:
@@ -112,7 +240,57 @@ def _had(facts: Facts, role: Role, node: str) -> Times:
     return facts.active(role, node).extended(INSTANT_S)
 
 
-def _abandoned(facts: Facts, node: str) -> Times:
+# ---- causes to fence ----
+
+
+@cause_to_fence
+def silent_node(facts: Facts, node: str) -> Times:
+    """Return when nodes with quorum had missed this one for longer than the tolerated silence.
+
+    They keep their quorum through a one-way blip between them, in which one of them still hears the other. Their count stands
+    still while they are stalled themselves.
+    """
+
+    def is_ridden_out(fault: Entry) -> bool:
+        # The engines count votes and silence, so a peer's manager or keeper may restart meanwhile.
+        is_harmless = fault.subject in ("manager", "keeper") or _is_one_way_blip(facts, fault)
+        return is_harmless and node not in (fault.node, fault.subject)
+
+    def is_stall_of_a_peer(fault: Entry) -> bool:
+        return fault.kind in (Fault.HUNG, Fault.FROZEN) and fault.node != node
+
+    engines = facts.without(is_ridden_out)
+    missed, missed_despite_stalls = _missed(engines, node), _missed(engines.without(is_stall_of_a_peer), node)
+    counted = missed_despite_stalls.bridged(1).after(facts.configuration.silence_s, missed_despite_stalls - missed)
+    return facts.outlasting(missed) | counted | (facts.outlasting(facts.unwell(node)) & missed)
+
+
+def _missed(facts: Facts, node: str) -> Times:
+    sides = (members for members in facts.partitions if node not in members)
+    return union(_may_fence(facts, members) - facts.together(node, *members) for members in sides)
+
+
+@cause_to_fence
+def self_fencing(facts: Facts, node: str) -> Times:
+    """A node that may have been given up must reset itself, even if no other node has quorum."""
+    resets = facts.resets(node)
+    return resets and resets & lost(facts, node).extended(REJOIN_S)
+
+
+@cause_to_fence
+def power_cut(facts: Facts, node: str) -> Times:
+    """A host without power has nothing left that a fencing could take."""
+    return facts.times(Fault.POWER_OFF, node=node)
+
+
+@cause_to_fence
+def failed_stop(facts: Facts, node: str) -> Times:
+    failures = union(facts.failures(role.resource, node, "stop") for role in facts.configuration.roles)
+    return between(failures.begins, facts.times(Fault.POWER_OFF, node=node).begins + facts.cleanups.ends)
+
+
+@cause_to_fence
+def abandoned_in_maintenance(facts: Facts, node: str) -> Times:
     """Return when a role was managed again that the node had left running, because it shut down in maintenance.
 
     No manager is left there, so only fencing can stop that role.
@@ -128,7 +306,8 @@ def _abandoned(facts: Facts, node: str) -> Times:
     return union(found)
 
 
-def _left_without_manager(facts: Facts, node: str) -> Times:
+@cause_to_fence
+def stopped_without_a_manager(facts: Facts, node: str) -> Times:
     """Return when the node had been stopped while no manager was there to stop its resources, or to report that.
 
     Its peers have no silence to wait out, because its engine has said that it leaves. Pacemaker fences such a node too.
@@ -137,7 +316,8 @@ def _left_without_manager(facts: Facts, node: str) -> Times:
     return between(facts.times(Seen.STOP_WITHOUT_MANAGER, node=node).begins, gone.ends) & gone
 
 
-def _missed_by_forced_quorum(facts: Facts, node: str) -> Times:
+@cause_to_fence
+def missed_by_forced_quorum(facts: Facts, node: str) -> Times:
     """Return when the node was away from a partition to which an administrator had given quorum during that absence."""
     found = []
     for command in facts.trace.entries(Seen.EXPECTED_VOTES):
@@ -178,29 +358,48 @@ def _is_one_way_blip(facts: Facts, fault: Entry) -> bool:
 
 
 def _may_fence(facts: Facts, members: tuple[str, ...]) -> Times:
-    """Return when these nodes may have had quorum. A tie-breaker gives it to half of the votes, rounded down (votequorum(5))."""
-    if facts.configuration.has_minority_quorum and len(members) == len(facts.nodes) // 2:
-        return facts.together(*members)
-    return facts.may_have_quorum(*members)
+    """Return when these nodes may have had quorum."""
+    return facts.may_have_quorum(*members) | _quorum_of_a_minority(facts, members)
 
 
-def causes_to_fence(facts: Facts, node: str) -> Times:
-    """Return when fencing the node was justified. Its silence counts only while the others have quorum without it.
+@remembered
+def _quorum_of_a_minority(facts: Facts, members: tuple[str, ...]) -> Times:
+    """Return when half of the nodes, rounded down, may have kept the quorum of a larger view (votequorum(5)).
 
-    They keep that quorum through a one-way blip between them, in which one of them still hears the other.
+    With a tie-breaker they must have its node, and must have lost fewer nodes at once than a majority. With last_man_standing
+    or allow_downscale they must be a majority of that view.
     """
-    others = [members for members in facts.partitions if node not in members]
+    configuration, half = facts.configuration, len(facts.nodes) // 2
+    if not configuration.has_minority_quorum or len(members) != half:
+        return NEVER
+    views = []
+    for view in (each for each in facts.partitions if set(each) > set(members)):
+        if configuration.tie_breaker:
+            keeps_quorum = view[0 if configuration.tie_breaker == "lowest" else -1] in members and len(view) <= 2 * half
+        else:
+            keeps_quorum = 2 * half > len(view)
+        if keeps_quorum:
+            views.append(_was_view(facts, view))
+    ends = facts.together(*facts.nodes).after(JOIN_S).begins
+    return (union(views) | between(union(views).ends, ends)) & facts.together(*members)
 
-    def is_ridden_out(fault: Entry) -> bool:
-        # The engines count votes and silence, so a peer's manager or keeper may restart meanwhile.
-        is_harmless = fault.subject in ("manager", "keeper") or _is_one_way_blip(facts, fault)
-        return is_harmless and node not in (fault.node, fault.subject)
 
-    engines = facts.without(is_ridden_out)
-    missed = union(_may_fence(engines, members) - engines.together(node, *members) for members in others)
-    power_cuts = facts.times(Fault.POWER_OFF, node=node)
-    failed_stops = union(facts.failures(role.resource, node, "stop") for role in facts.configuration.roles)
-    causes = facts.outlasting(missed) | facts.outlasting(facts.unwell(node)) | power_cuts
-    causes |= between(failed_stops.begins, power_cuts.begins) | _abandoned(facts, node)
-    causes |= _left_without_manager(facts, node) | _missed_by_forced_quorum(facts, node)
-    return causes.extended(FENCING_S + facts.configuration.fencing_delay_s + facts.configuration.lag_s)
+def _was_view(facts: Facts, members: tuple[str, ...]) -> Times:
+    """Return when these nodes were together, and every other node had left them or may have been declared down."""
+    times = facts.together(*members)
+    for outsider in set(facts.nodes) - set(members):
+        absent = ~facts.together(outsider, *members)
+        times &= facts.outlasting(absent) | absent.touching(facts.times(Fault.SHUTDOWN, node=outsider).extended(INSTANT_S))
+    return times
+
+
+@remembered
+def failing_fencings(facts: Facts) -> Times:
+    """Return when the fence device failed while a node was due for fencing, and had not been fenced yet."""
+    faults = facts.times(Fault.BAD_FENCE_DEVICE)
+    found = []
+    for node in facts.nodes if faults and facts.configuration.has_fencing else ():
+        due = union(causes_to_fence(facts, node).values())
+        pending = due - between(facts.fencings(node).ends, due.begins + facts.times(Fault.POWER_OFF, node=node).ends)
+        found.append(pending | facts.times(Seen.FENCING, node=node))
+    return faults & union(found)

@@ -13,6 +13,7 @@ from xml.etree.ElementTree import Element
 
 COLOCATED = "rsc", "with-rsc"
 DEFAULT_TIMEOUT = "20s"
+ACTION_LIMITS = "batch-limit", "node-action-limit", "migration-limit"
 
 
 class Role(NamedTuple):
@@ -74,12 +75,18 @@ class Configuration:
     serves_after_lone_boot: bool = False
     has_minority_quorum: bool = False
     """Whether last_man_standing, allow_downscale or a tie-breaker is set."""
+    tie_breaker: str = "lowest"
+    """Which node of the last quorate view wins a tie if `has_minority_quorum`: "lowest", "highest", or "" for none."""
+    has_action_limit: bool = False
+    """Whether the owner has limited the parallel operations, so that a resource may wait for an unrelated one."""
     watched_address: str = ""
     """The address for which the trace says which nodes the clients reach."""
     lag_s: float = 0
     """How much later than on an idle machine a daemon or a command may act. Virtual time has no lag."""
     transition_delay_s: float = 0
     """How long the owner wants each plan to wait."""
+    dc_deadtime_s: float = 20
+    """How long a node that starts waits for a missing peer."""
     roles: dict[Role, bool] = field(default_factory=dict)
     """Every role, and whether only one node may have it."""
     addresses: dict[str, str] = field(default_factory=dict)
@@ -112,6 +119,9 @@ class Configuration:
             self.serves_after_lone_boot = pair.get("value") == "serve"
         for pair in xml.iterfind(".//nvpair[@name='transition-delay']"):
             self.transition_delay_s = _seconds(pair.attrib["value"])
+        for pair in xml.iterfind(".//nvpair[@name='dc-deadtime']"):
+            self.dc_deadtime_s = _seconds(pair.attrib["value"])
+        self.has_action_limit |= any(pair.get("name") in ACTION_LIMITS for pair in xml.iter("nvpair"))
         created = [Setting(f"create {each.get('id')}", "on") for each in xml.iter("primitive") if each.get("class")]
         return [*created, *self._settings_in(xml)]
 

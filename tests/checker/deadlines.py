@@ -43,59 +43,92 @@ REPAIR_S = 2
 
 LINKS = Fault.NO_CARRIER, Fault.NO_SECOND_CARRIER
 CUTS = Fault.CUT, Fault.LAN_CUT, Fault.ONE_WAY
+STOPPING_NOTHING = Fault.BAD_FENCE_DEVICE, Fault.FORCED_QUORUM
+"""Faults that may delay a recovery, but make none necessary."""
 AFTERMATH = Fault.POWER_OFF, Fault.DEAD, Fault.NO_SECOND_CARRIER
 """The faults that a fencing or a shutdown brings with it."""
 
 
-def recovering(facts: Facts, role: Role, nodes: tuple[str, ...], news: Times) -> Times:
+def recovering(facts: Facts, role: Role, nodes: tuple[str, ...], news: Times, wrong: Times, stops: Times) -> Times:
     """Return when the cluster could still be reacting to something that concerned the role, or its copies on `nodes`.
 
-    Commands, trouble on a host of the role and further `news` start the clock. Other faults and repairs only postpone a
+    Commands about the role, trouble on its host and further `news` start the clock. Other faults and repairs only postpone a
     deadline that is running, so a bystander's fault never excuses an outage by itself. A host with a replica is a bystander.
+
+    The reaction is over once nothing is `wrong` and the trouble has ended, even if a storm goes on elsewhere. After that, only
+    one of the justified `stops` can resume it.
     """
-    roles, is_exclusive = facts.related(role), facts.configuration.roles
-    reacting = _after_faults_and_commands(facts, roles) | _until_due(facts, news, 0)
+    related, is_exclusive = facts.related(role), facts.configuration.roles
+    reacting = _after_faults_and_commands(facts, related) | until_due(facts, news, 0)
+    roles = related
     if is_exclusive[role]:
-        roles, nodes = frozenset(each for each in roles if is_exclusive[each]), facts.nodes
-    concerned = union(_in_trouble(facts, roles, node) for node in nodes) | facts.times(Seen.COMMAND) | news
-    return between((reacting & concerned).begins, reacting.ends)
+        roles, nodes = frozenset(each for each in related if is_exclusive[each]), facts.nodes
+    concerned = union(_in_trouble(facts, roles, node) for node in nodes) | times_of(_commands(facts, related)) | news
+    reacting = between((reacting & concerned).begins, reacting.ends)
+    fresh = (concerned.extended(REPAIR_S) | stops).extended(MARGIN_S + facts.configuration.lag_s, facts.work_for(role))
+    over = ~wrong - fresh
+    return reacting & between((reacting & (concerned | stops)).begins, over.begins)
 
 
 @remembered
 def _in_trouble(facts: Facts, roles: frozenset[Role], node: str) -> Times:
     """Return when the node had one of the roles, and also had a fault or lacked quorum."""
-    trouble = times_of([fault for fault in _faults(facts) if fault.node in (node, "") and fault.kind not in (*CUTS, *LINKS)])
+    faults = (fault for fault in _faults_for(facts, roles) if fault.node in (node, ""))
+    trouble = times_of([fault for fault in faults if fault.kind not in (*CUTS, *LINKS, *STOPPING_NOTHING)])
     trouble |= union(facts.dark(role, node) for role in roles) | facts.unreachable(node)
     trouble |= ~facts.in_quorum(node) | facts.awaits_vote(node)
     return (trouble & union(facts.active(role, node) for role in roles).extended(INSTANT_S)).extended(INSTANT_S)
 
 
+def _unrelated(facts: Facts, roles: frozenset[Role]) -> set[str]:
+    """Return the resources that nothing ties to these roles, not even the wish of an address to follow a clone."""
+    followed = facts.configuration.followed
+    roles |= {followed[role.resource] for role in roles if role.resource in followed}
+    return {role.resource for role in facts.configuration.roles} - {
+        each.resource for role in roles for each in facts.related(role)
+    }
+
+
+def _faults_for(facts: Facts, roles: frozenset[Role]) -> list[Entry]:
+    unrelated = _unrelated(facts, roles)
+    return [fault for fault in _faults(facts) if fault.subject not in unrelated]
+
+
+def _commands(facts: Facts, roles: frozenset[Role]) -> list[Entry]:
+    """Return the commands that may concern these roles. The creation of any resource may be the first that lets them start."""
+    unrelated = _unrelated(facts, roles)
+    commands = facts.trace.entries(Seen.COMMAND)
+    return [each for each in commands if each.subject.startswith("create ") or not unrelated & set(each.subject.split())]
+
+
 @remembered
 def _after_faults_and_commands(facts: Facts, roles: frozenset[Role]) -> Times:
-    commands = facts.trace.entries(Seen.COMMAND)
+    commands, faults = _commands(facts, roles), _faults_for(facts, roles)
     moments_s: dict[float, list[float]] = {0: [at_s for each in commands for at_s in (each.begin_s, each.end_s)]}
     if _waits_for_old_lease(facts, roles):  # While a host is missing, every start of such an address is a takeover.
         moments_s[failover_s(facts, roles)] = [
             each.end_s for each in commands if each.end_s not in facts.together(*facts.workers)
         ]
-    for fault in (each for each in _faults(facts) if each.kind is not Fault.CRASH):
+    for fault in (each for each in faults if each.kind is not Fault.CRASH):
         reaction_s = _reaction_s(facts, roles, fault)
         moments_s.setdefault(reaction_s, []).append(fault.begin_s)
         # If a link's return ends a silence too, the cut's own entry brings the time to rejoin.
         repair_s = _link_return_s(facts, roles, fault) if fault.kind in LINKS else REPAIR_S + reaction_s
         moments_s.setdefault(repair_s, []).append(fault.end_s)
-    found = [_until_due(facts, instants(moments), seconds) for seconds, moments in moments_s.items()]
-    return union(found) | _until_due(facts, facts.times(Fault.CRASH).extended(MONITOR_S), 0)
+    found = [until_due(facts, instants(moments), seconds) for seconds, moments in moments_s.items()]
+    crashes = [(each.begin_s, each.end_s + facts.monitor_interval_s(each.subject)) for each in faults if each.kind is Fault.CRASH]
+    return union(found) | until_due(facts, Times(crashes), 0)
 
 
 def _link_return_s(facts: Facts, roles: frozenset[Role], fault: Entry) -> float:
     """Return how long a standby whose link is back waits for the holder's, because a switch lights its ports in turn."""
     holders = [node for node in facts.nodes if node != fault.node]
-    dark = union(facts.active(role, node) & facts.dark(role, node) for role in roles for node in holders)
+    relit = [role for role in roles if fault.end_s in facts.dark(role, fault.node).ends and fault.node in facts.workers]
+    dark = union(facts.active(role, node) & facts.dark(role, node) for role in relit for node in holders)
     return facts.configuration.timeout_s if fault.end_s in dark else 0
 
 
-def _until_due(facts: Facts, news: Times, published_s: float) -> Times:
+def until_due(facts: Facts, news: Times, published_s: float) -> Times:
     """Return the time from each piece of news to its deadline, which is `published_s` away unless there is a storm."""
     # Any call may change the status, after which the next plan waits for transition-delay.
     waiting = facts.at_work().extended(facts.configuration.transition_delay_s)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable
 from functools import cached_property, wraps
-from itertools import combinations
+from itertools import combinations, pairwise
 from math import inf
 
 from tests.checker.configuration import Role
@@ -120,14 +120,42 @@ class Facts:
         return frozenset(found)
 
     @remembered
-    def at_work(self, node: str | None = None) -> Times:
-        """Return when an agent was running on the node, or on any node. No deadline counts that time.
+    def needs(self, role: Role) -> frozenset[Role]:
+        """Return the roles without which this one cannot run, including itself and the other role of its resource."""
+        configuration = self.configuration
+        ties = [(order.then, order.first) for order in configuration.orders] + list(configuration.colocations)
+        ties += [(Role(then), Role(first)) for names in configuration.members.values() for first, then in pairwise(names)]
+        found = {role}
+        while more := {needed for each, needed in ties if each in found and needed in configuration.roles} - found:
+            found |= more
+        return frozenset(found | {each for each in configuration.roles if each.resource == role.resource})
 
-        Routine monitors are left out. Nothing waits for them, and a few slow ones would suspend every deadline for ever.
-        """
+    def copy_during(self, role: Role, node: str, times: Times) -> Times:
+        """Return the whole life of each copy that the node had at one of these times, including the moment of its end."""
+        return self.active(role, node).extended(INSTANT_S).touching(times)
+
+    @remembered
+    def at_work(self, node: str | None = None) -> Times:
+        """Return when an agent was running on the node, or on any node. No deadline counts that time."""
+        return _time_taken([call for call in self._awaited_calls if node in (None, call.node)])
+
+    @remembered
+    def work_for(self, role: Role, node: str | None = None) -> Times:
+        """Return the part of `at_work` that the role has to wait for. That leaves out the agents of unrelated resources."""
+        if self.configuration.has_action_limit or role not in self.configuration.roles:
+            return self.at_work(node)
+        unrelated = {each.resource for each in self.configuration.roles.keys() - self.related(role)}
+        return _time_taken([call for call in self._awaited_calls if node in (None, call.node) and call.subject not in unrelated])
+
+    @cached_property
+    def _awaited_calls(self) -> list[Entry]:
+        """All calls except routine monitors. Nothing waits for those, and a few slow ones would suspend every deadline."""
         routine = {id(call) for calls in self.calls.values() for call in _routine_monitors(calls)}
-        calls = [call for call in self.trace.entries(Seen.CALL, Seen.FENCING, node=node) if id(call) not in routine]
-        return Times((call.begin_s, min(call.end_s, call.begin_s + CALL_S_MAX)) for call in calls)
+        return [call for call in self.trace.entries(Seen.CALL, Seen.FENCING) if id(call) not in routine]
+
+    def monitor_interval_s(self, resource: str) -> float:
+        """Return for how long a crash of the resource can go unnoticed."""
+        return min(self.configuration.monitor_intervals_s.get(resource, MONITOR_S), MONITOR_S)
 
     def _ends(self, role: Role, node: str, actions: tuple[str, ...], exit_code: int) -> list[float]:
         lies = self.times(Fault.LYING_AGENT, node=node, subject=role.resource) if "monitor" in actions else ()
@@ -163,6 +191,20 @@ class Facts:
 
     def reboots(self, node: str) -> Times:
         return self.times(Fault.POWER_OFF, Fault.SHUTDOWN, node=node)
+
+    def crashes(self, node: str, daemon: str) -> Times:
+        """Return when the daemon was dead, unless it had gone down with its host or had been stopped."""
+        dead = self.times(Fault.DEAD, node=node, subject=daemon)
+        return dead - dead.touching(self.before_boot | self.reboots(node).extended(INSTANT_S))
+
+    def resets(self, node: str) -> Times:
+        """Return the moments just before the node's watchdog reset it. Otherwise the power cut would be the reset's cause."""
+        return instants(at_s - 2 * INSTANT_S for at_s in self.times(Seen.WATCHDOG_RESET, node=node).begins)
+
+    def fencings(self, node: str) -> Times:
+        """Return the moments at which a fence agent reported its success against the node."""
+        calls = self.trace.entries(Seen.FENCING, node=node)
+        return instants(call.end_s for call in calls if call.exit_code in (None, SUCCESS) and call.end_s < inf)
 
     @cached_property
     def engines(self) -> Facts:
@@ -208,12 +250,12 @@ class Facts:
     def _rival(self, outsider: str, others: tuple[str, ...], members: tuple[str, ...]) -> Times:
         """Return when `outsider` and `others` could have had the quorum instead of `members`."""
         if not others:
-            return self.may_have_quorum(outsider) - self._waits_since_boot(outsider)
+            return self.may_have_quorum(outsider) - self.waits_since_boot(outsider)
         if others == (self.configuration.witness,):
             return self.together(outsider, *others) - self._keeps_witness(members[0], outsider)
         return self.together(outsider, *others)
 
-    def _waits_since_boot(self, node: str) -> Times:
+    def waits_since_boot(self, node: str) -> Times:
         """Return when the node had gone down beside its peers, and had not met them since. It then has no quorum by itself."""
         if not self.configuration.waits_for_all:
             return NEVER
@@ -295,18 +337,26 @@ class Facts:
         if action == "off":
             periods.append((-inf, min((self.arrival_s(each, node) for each in undoing), default=inf)))
         for command in (each for each in commands if each.action == action):
-            later = [each for each in undoing if self.arrival_s(command, each.node) <= each.begin_s]
+            later = [each for each in undoing if self._follows(each, command)]
             periods.append((command.begin_s, min((self.arrival_s(each, node) for each in later), default=inf)))
         return Times(periods)
 
-    def may_merge_undo(self, command: Entry) -> bool:
-        """Return True for a ban or standby without quorum that hits the other side, or if both sides have typed one."""
+    def _follows(self, later: Entry, command: Entry) -> bool:
+        """Return True if `later` surely took effect after `command`. A node applies its own commands in their order."""
+        if later.node == command.node:
+            return command.begin_s < later.begin_s
+        return self.arrival_s(command, later.node) <= later.begin_s
+
+    def may_merge_undo(self, command: Entry, role: Role) -> bool:
+        """Return True for a ban or standby without quorum that hits the other side, or if that side has banned the role too."""
         if not _is_exclusion(command) or command.begin_s in self.in_quorum(command.node):
             return False
         apart = {node: (~self.in_contact(command.node, node)).touching(times_of([command])) for node in self.nodes}
         apart[command.node] = NEVER
-        exclusions = filter(_is_exclusion, self.trace.entries(Seen.COMMAND))
-        return bool(apart[command.subject.split()[-1]]) or any(each.begin_s in apart[each.node] for each in exclusions)
+        target = command.subject.split()[-1]
+        others = {ban for each in self.related(role) for node in self.nodes if node != target for ban in bans(each, node)}
+        rivals = [each for each in self.trace.entries(Seen.COMMAND) if _is_exclusion(each) and each.subject in others]
+        return bool(apart[target]) or any(each.begin_s in apart[each.node] for each in rivals)
 
     def _may_have_acted(self, command: Entry) -> bool:
         """Return False only if no manager was there to hear the command. One that failed in another way may still take effect."""
@@ -325,16 +375,29 @@ class Facts:
             found.append(self.maybe(f"maintenance {peer}", node).touching(involved.extended(REJOIN_S)))
         return union(found)
 
-    @remembered
     def maybe_banned(self, roles: frozenset[Role], node: str) -> Times:
-        settings = {setting for role in roles for setting in bans(role, node)}
+        return self.maybe_excluded(roles, node) | self.maybe_disabled(roles, node)
+
+    @remembered
+    def maybe_excluded(self, roles: frozenset[Role], node: str) -> Times:
+        """Return when a ban, a standby, a failed check or a shutdown may have kept one of the roles off this node."""
+        settings = [f"standby {node}", *(f"ban {role} {node}" for role in roles)]
         failing = [self.sick(role, node) for role in roles if self.configuration.checked_addresses.get(role.resource)]
         banned = union(self.maybe(setting, node) for setting in settings) | union(failing).extended(MONITOR_S)
         return banned | self.times(Fault.SHUTDOWN, node=node)
 
+    @remembered
+    def maybe_disabled(self, roles: frozenset[Role], node: str) -> Times:
+        """Return when the node may have known that one of the roles was told to stop."""
+        return union(self.maybe(f"target-role {role.resource}", node) for role in roles)
+
     @cached_property
     def cleanups(self) -> Times:
         return times_of([command for command in self.trace.entries(Seen.COMMAND) if command.action == "cleanup"])
+
+
+def _time_taken(calls: list[Entry]) -> Times:
+    return Times((call.begin_s, min(call.end_s, call.begin_s + CALL_S_MAX)) for call in calls)
 
 
 def _routine_monitors(calls: list[Entry]) -> list[Entry]:

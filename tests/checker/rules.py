@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 from enum import Enum
+from functools import cached_property
 from itertools import combinations, pairwise, product
-from typing import NamedTuple
 
 from tests.checker.awaited_data import awaits_data
-from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_maintenance, lost, outranked, wins_fencing_race
+from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_maintenance, outranked, wins_fencing_race
 from tests.checker.configuration import Role
-from tests.checker.deadlines import MARGIN_S, failover_s, recovering
-from tests.checker.facts import MONITOR_S, REJOIN_S, SUCCESS, Facts, bans, remembered
+from tests.checker.deadlines import MARGIN_S, failover_s, recovering, storms
+from tests.checker.facts import JOIN_S, MONITOR_S, REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.service_data import has_data, last_to_run, outdated
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault, Seen
@@ -21,6 +22,8 @@ ROUTE_S = 3
 
 FENCING_PAUSE_S = 1.05
 """A fence agent that has failed is called again within this time."""
+
+NOT_CONFIGURED = "not configured yet"
 
 
 class Harm(Enum):
@@ -50,14 +53,36 @@ class Harm(Enum):
         self.rule, self.words = rule, words
 
 
-class Claim(NamedTuple):
-    """`harm` must not happen to `role` on `nodes` while the claim `applies`. The trace shows it at the times `seen`."""
+Gaps = dict[str, Times]
+"""When a rule is out of force, by reason. A moment with several reasons counts for the first."""
+
+
+@dataclass(frozen=True)
+class Claim:
+    """`harm` must not happen to `role` on `nodes`, except during the `gaps`. The trace shows it at the times `seen`."""
 
     harm: Harm
     role: Role
     nodes: tuple[str, ...]
     seen: Times
-    applies: Times = ALWAYS
+    gaps: Gaps = field(default_factory=dict)
+    needed: Role | None = None
+    """For a start that is out of order, the role that it had to wait for."""
+    reacting: Times = NEVER
+    """For a rule with a deadline, when that deadline was running."""
+
+    @cached_property
+    def applies(self) -> Times:
+        return ~union(self.gaps.values())
+
+
+def _on_every_node(gaps_by_node: list[Gaps]) -> Gaps:
+    """Return when every node had a gap. The reason is that of the node which came closest to having none."""
+    gaps, remaining = {}, [ALWAYS for _ in gaps_by_node]
+    for reason in gaps_by_node[0]:
+        remaining = [times - own[reason] for times, own in zip(remaining, gaps_by_node, strict=True)]
+        gaps[reason] = ~union(remaining)
+    return gaps
 
 
 def one_copy(facts: Facts) -> Iterator[Claim]:
@@ -101,7 +126,7 @@ def orders_hold(facts: Facts) -> Iterator[Claim]:
         missing = ~union(facts.ready(first, place) | facts.dark(first, place) for place in places)
         needed = union(facts.active(then, place) & facts.together(*{node, place}) for place in places)
         needed -= facts.maybe(f"maintenance {then.resource}", node)  # It holds up no stop under Pacemaker either.
-        yield Claim(Harm.EARLY_START, then, (node,), facts.starts(then, node) & missing)
+        yield Claim(Harm.EARLY_START, then, (node,), facts.starts(then, node) & missing, needed=first)
         yield Claim(Harm.EARLY_STOP, first, (node,), facts.stops(first, node) & missing & needed)
 
     for (resource, node), calls in list(facts.calls.items()):
@@ -124,11 +149,11 @@ def placement_holds(facts: Facts) -> Iterator[Claim]:
     """Rule 2: mandatory colocations and bans hold, once there has been time to act on them."""
     for (role, beside), node in product(sorted(facts.configuration.colocations), facts.nodes):
         apart = facts.ready(role, node) - facts.active(beside, node) - facts.dark(beside, node)
-        yield _after_deadline(facts, Claim(Harm.APART, role, (node,), apart, _may_act(facts, facts.related(role), node)))
+        yield _after_deadline(facts, Claim(Harm.APART, role, (node,), apart, _cannot_act(facts, facts.related(role), node)))
 
     for role, node in product(facts.configuration.roles, facts.nodes):
         banned = union(facts.surely(setting, node) for setting in bans(role, node))
-        claim = Claim(Harm.BANNED, role, (node,), facts.ready(role, node) & banned, _may_act(facts, facts.related(role), node))
+        claim = Claim(Harm.BANNED, role, (node,), facts.ready(role, node) & banned, _cannot_act(facts, facts.related(role), node))
         # As under Pacemaker, no plan is made during a fencing, which includes the pauses between its attempts.
         fencings = facts.times(Seen.FENCING).bridged(FENCING_PAUSE_S + facts.configuration.lag_s)
         yield _after_deadline(facts, claim, instants(banned.begins) | fencings.touching(instants(banned.begins)))
@@ -141,10 +166,24 @@ def service_returns(facts: Facts) -> Iterator[Claim]:
 
 def _after_deadline(facts: Facts, claim: Claim, news: Times = NEVER) -> Claim:
     """Return the claim without the times in which the cluster may still be reacting to a fault, a command or `news`."""
-    reacting = recovering(facts, claim.role, claim.nodes, news | instants(claim.applies.begins) | _handovers(facts, claim.role))
+    news |= instants(claim.applies.begins) | _handovers(facts, claim.role)
+    stops = union(_justified_stops(facts, role, node) for role in facts.related(claim.role) for node in facts.workers)
+    reacting = recovering(facts, claim.role, claim.nodes, news, claim.seen, stops)
     # The rule is in force while its published time runs, but not while storms or agents postpone the deadline.
     postponed = Times((begin_s, end_s - failover_s(facts, facts.related(claim.role))) for begin_s, end_s in reacting)
-    return claim._replace(seen=claim.seen - reacting, applies=claim.applies - postponed)
+    gaps = {
+        "agents are at work": postponed & facts.at_work(),
+        "a storm, while there is something to repair": postponed & storms(facts) & claim.seen,
+        "a storm that hits the resource or its host": postponed & storms(facts),
+        "a reaction is not due yet": postponed,
+    }
+    return replace(claim, seen=claim.seen - reacting, gaps=claim.gaps | gaps, reacting=reacting)
+
+
+@remembered
+def _justified_stops(facts: Facts, role: Role, node: str) -> Times:
+    stops = facts.stops(role, node)
+    return stops and stops & union(causes_to_stop(facts, role, node).values())
 
 
 def _handovers(facts: Facts, role: Role) -> Times:
@@ -161,35 +200,56 @@ def wanted_services(facts: Facts) -> Iterator[Claim]:
             idle = {node: facts.times(Fault.FROZEN, node=node) | facts.dark(role, node) for node in nodes}
             served = union(facts.ready(role, node) - idle[node] for node in nodes)
             served -= facts.times(Seen.UNANSWERED, subject=role.resource)
-            yield Claim(Harm.OUTAGE, role, nodes, ~served, union(_may_serve(facts, role, node) for node in nodes))
+            yield Claim(Harm.OUTAGE, role, nodes, ~served, _on_every_node([_cannot_serve(facts, role, node) for node in nodes]))
 
 
-def _may_serve(facts: Facts, role: Role, node: str) -> Times:
-    """Return when the node could have served. An address needs its link, but the services that follow it do not."""
+def _cannot_serve(facts: Facts, role: Role, node: str) -> Gaps:
+    """Return when the node could not have served. An address needs its link, but the services that follow it do not."""
     roles = facts.related(role)
-    times = _may_act(facts, roles, node) - facts.maybe_banned(roles, node) - awaits_data(facts, roles, node)
+    gaps = _cannot_act(facts, roles, node) | {"banned, stopped or in standby": facts.maybe_banned(roles, node)}
+    gaps["no node surely has the newest data"] = awaits_data(facts, roles, node)
     if creations := facts.times(Seen.COMMAND, subject=f"create {role.resource}"):
-        times &= between(creations.begins, ())
-    if not facts.is_address(role):
-        return times
-    # A node whose other link is dark is no better than a holder that lacks this one.
-    outdone = union(facts.dark(each, node) for each in roles) & union(facts.dark(role, each) for each in facts.nodes)
-    return times - outdone
+        gaps[NOT_CONFIGURED] |= ~between(creations.begins, ())
+    if facts.is_address(role):
+        # A node whose other link is dark is no better than a holder that lacks this one.
+        dark = union(facts.dark(each, node) for each in roles)
+        gaps["the link is dark"] = dark & union(facts.dark(role, each) for each in facts.nodes)
+    return gaps
 
 
 @remembered
-def _may_act(facts: Facts, roles: frozenset[Role], node: str) -> Times:
-    """Return when the node had quorum and a configuration, and these roles were managed."""
+def _cannot_act(facts: Facts, roles: frozenset[Role], node: str) -> Gaps:
+    """Return when the node lacked quorum or a configuration, or these roles were unmanaged."""
     quorate = facts.in_quorum(node)
     if facts.configuration.serves_alone and not facts.configuration.has_fencing:
         # Either side of a split carries on. If only one reaches the clients, it is up to that side to serve them.
         rival_reached = union(~facts.unreachable(peer) for peer in facts.nodes if peer != node)
         quorate |= facts.may_have_quorum(node) - facts.unreachable(node) - rival_reached
+    waiting = NEVER
     if facts.configuration.waits_for_all:
-        starts = facts.times(Fault.DEAD, node=node, subject="engine")
-        quorate &= between(facts.together(*facts.nodes).after(2).begins, starts.begins) | _need_not_wait(facts, roles, node)
+        starts = _starts_that_forget_quorum(facts, node)
+        waiting = ~between(facts.together(*facts.nodes).after(2).begins, starts.begins) - _need_not_wait(facts, roles, node)
     configured = between([command.end_s for command in facts.trace.entries(Seen.COMMAND) if command.exit_code == SUCCESS], ())
-    return (quorate & configured) - facts.maybe_unmanaged(roles, node)
+    return {
+        NOT_CONFIGURED: ~configured,
+        "hosts or their daemons are down": facts.unwell(node),
+        "no quorum": ~union(facts.may_have_quorum(*members) for members in facts.partitions if node in members),
+        "either side may have quorum": ~quorate,
+        "waiting for all nodes": waiting,
+        "maintenance": facts.maybe_unmanaged(roles, node),
+    }
+
+
+def _starts_that_forget_quorum(facts: Facts, node: str) -> Times:
+    """Return when the node's engine was dead. In a pair, an engine that is soon back takes its quorum from the keeper."""
+    dead, crashes = facts.times(Fault.DEAD, node=node, subject="engine"), facts.crashes(node, "engine")
+    if not facts.configuration.serves_alone:
+        return dead
+    slow = crashes.after(max(JOIN_S, facts.configuration.silence_s / 2))
+    after_other_faults = (facts.unwell(node) - crashes).extended(facts.configuration.timeout_s)
+    repeated = instants(crashes.ends).extended(facts.configuration.timeout_s)
+    keeper_out = facts.times(Fault.HUNG, Fault.DEAD, node=node, subject="keeper") | facts.times(Fault.FROZEN, node=node)
+    return dead - (crashes - crashes.touching(slow | after_other_faults | repeated | keeper_out))
 
 
 def _need_not_wait(facts: Facts, roles: frozenset[Role], node: str) -> Times:
@@ -197,7 +257,11 @@ def _need_not_wait(facts: Facts, roles: frozenset[Role], node: str) -> Times:
     if not (facts.configuration.serves_after_lone_boot and facts.configuration.serves_alone):
         return NEVER
     has_fenced_address = facts.configuration.has_fencing and any(map(facts.is_address, roles))
-    return last_to_run(facts, node) if has_fenced_address or any(has_data(facts, role) for role in roles) else ALWAYS
+    if not has_fenced_address and not any(has_data(facts, role) for role in roles):
+        return ALWAYS
+    # A host that has started such a service since its boot has ended its wait, whatever its reason was.
+    starts = union(facts.starts(role, node) for role in facts.configuration.roles if has_data(facts, role))
+    return last_to_run(facts, node) | between(starts.begins, facts.times(Fault.DEAD, node=node, subject="engine").begins)
 
 
 def clients_reach_the_service(facts: Facts) -> Iterator[Claim]:
@@ -208,21 +272,27 @@ def clients_reach_the_service(facts: Facts) -> Iterator[Claim]:
     offers = {node: _offers_service(facts, address, node) for node in facts.workers}
     reached = {node: facts.times(Seen.REACHED, node=node, subject=address.resource) for node in facts.workers}
     unserved = ~union(reached.values()) | union(reached[node] - offers[node] for node in facts.workers)
-    available = union(offers[node] & _may_have_clients(facts, address, node) for node in facts.workers)
+    obstacles = {
+        node: _cannot_have_clients(facts, address, node) | {"no such host runs the service (see rule 3)": ~offers[node]}
+        for node in facts.workers
+    }
+    gaps = _on_every_node(list(obstacles.values()))
+    available = ~union(gaps.values())
     route_s = ROUTE_S if address.resource in facts.configuration.routed_addresses else 0
     news = instants(unserved.begins + available.begins).extended(route_s)
-    yield _after_deadline(facts, Claim(Harm.MISDIRECTED, address, facts.workers, unserved, available), news)
+    yield _after_deadline(facts, Claim(Harm.MISDIRECTED, address, facts.workers, unserved, gaps), news)
 
     # A host that draws clients from a healthy holder has only the time that its own services need to start.
-    holders = union(
-        offers[node] & facts.active(address, node) & _may_have_clients(facts, address, node) for node in facts.workers
+    gaps = _on_every_node(
+        [obstacles[node] | {"no such host has the address": ~facts.active(address, node)} for node in obstacles]
     )
+    holders = ~union(gaps.values())
     drawn = []
     for node in facts.workers:
         unprepared = between(reached[node].begins, reached[node].ends + offers[node].begins) - offers[node]
         held_up = facts.at_work() | facts.unwell(node) | facts.times(Fault.BAD_DISK, Fault.OVERLOAD, Fault.BAD_AGENT, node=node)
         drawn.append((unprepared & holders).after(MARGIN_S + facts.configuration.lag_s, held_up))
-    yield Claim(Harm.DRAWN_AWAY, address, facts.workers, union(drawn), holders)
+    yield Claim(Harm.DRAWN_AWAY, address, facts.workers, union(drawn), gaps)
 
 
 def _offers_service(facts: Facts, address: Role, node: str) -> Times:
@@ -236,13 +306,14 @@ def _offers_service(facts: Facts, address: Role, node: str) -> Times:
     return ~union(~facts.ready(service, node) for service in services) - facts.sick(address, node)
 
 
-def _may_have_clients(facts: Facts, address: Role, node: str) -> Times:
-    """Return when the node was allowed the address, and could be reached. In a split pair, a side that serves may go on."""
-    roles, times = facts.related(address), _may_serve(facts, address, node)
+def _cannot_have_clients(facts: Facts, address: Role, node: str) -> Gaps:
+    """Return when the node was not allowed the address, or was out of reach. In a split pair, a side that serves may go on."""
+    roles, gaps = facts.related(address), _cannot_serve(facts, address, node)
     if facts.configuration.serves_alone and not facts.configuration.has_fencing:
         serving = union(facts.ready(role, node) for role in roles if facts.configuration.roles[role])
-        times |= (serving & facts.may_have_quorum(node)) - facts.maybe_banned(roles, node) - facts.maybe_unmanaged(roles, node)
-    return times - facts.unreachable(node)
+        goes_on = (serving & facts.may_have_quorum(node)) - facts.maybe_banned(roles, node) - facts.maybe_unmanaged(roles, node)
+        gaps = {reason: times - goes_on for reason, times in gaps.items()}
+    return gaps | {"clients are cut off": facts.unreachable(node)}
 
 
 def data_is_current(facts: Facts) -> Iterator[Claim]:
@@ -259,8 +330,12 @@ def route_follows(facts: Facts) -> Iterator[Claim]:
     """
     for role, node in product(map(Role, sorted(facts.configuration.routed_addresses)), facts.nodes):
         routed, doubled = facts.times(Seen.ROUTE, node=node, subject=role.resource), facts.doubled(role)
-        may_call = _may_act(facts, facts.related(role), node) - facts.dark(role, node) - doubled
-        yield Claim(Harm.MISROUTED, role, (node,), ((facts.ready(role, node) & may_call) - routed).after(ROUTE_S), may_call)
+        gaps = _cannot_act(facts, facts.related(role), node) | {
+            "the link is dark": facts.dark(role, node),
+            "two holders": doubled,
+        }
+        unrouted = facts.ready(role, node) - union(gaps.values()) - routed
+        yield Claim(Harm.MISROUTED, role, (node,), unrouted.after(ROUTE_S), gaps)
 
         has_lost_it = between((instants(routed.ends) & doubled).begins, doubled.ends)
         yield Claim(Harm.CONTESTED_ROUTE, role, (node,), instants(routed.begins) & has_lost_it)
@@ -269,9 +344,7 @@ def route_follows(facts: Facts) -> Iterator[Claim]:
 def nothing_without_cause(facts: Facts) -> Iterator[Claim]:
     """Rule 4: nothing healthy is stopped, moved or fenced without a cause, and nothing forbidden is started."""
     for role, node in product(facts.configuration.roles, facts.nodes):
-        # An address without a link serves nobody, so its removal stops nothing.
-        causes = causes_to_stop(facts, facts.related(role), node) | facts.dark(role, node)
-        yield Claim(Harm.NEEDLESS_STOP, role, (node,), facts.stops(role, node), ~causes)
+        yield Claim(Harm.NEEDLESS_STOP, role, (node,), facts.stops(role, node), causes_to_stop(facts, role, node))
 
         settings = bans(role, node) + [f"maintenance {owner}" for owner in ("cluster", node, role.resource)]
         forbidden = union(facts.surely(setting, node) for setting in settings)
@@ -283,12 +356,8 @@ def nothing_without_cause(facts: Facts) -> Iterator[Claim]:
         yield Claim(Harm.FORBIDDEN_START, role, (node,), facts.starts(role, node) & forbidden)
 
     for node in facts.nodes if facts.configuration.has_fencing else ():
-        causes = causes_to_fence(facts, node)
-        # A reset is judged just before it happens. Otherwise the power cut that it brings would be its cause.
-        resets = instants(at_s - 2 * INSTANT_S for at_s in facts.times(Seen.WATCHDOG_RESET, node=node).begins)
-        resets -= (causes | lost(facts, node)).extended(REJOIN_S)
-        fencings = instants(facts.times(Seen.FENCING, node=node).begins)
-        yield Claim(Harm.NEEDLESS_FENCING, Role("a host"), (node,), fencings | resets, ~causes)
+        fencings = instants(facts.times(Seen.FENCING, node=node).begins) | facts.resets(node)
+        yield Claim(Harm.NEEDLESS_FENCING, Role("a host"), (node,), fencings, causes_to_fence(facts, node))
         if winning := wins_fencing_race(facts, node):
             shots = [each for each in facts.trace.entries(Seen.FENCING, node=node) if each.exit_code in (None, SUCCESS)]
             yield Claim(

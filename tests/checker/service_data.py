@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from math import inf
+
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MARGIN_S, failover_s
 from tests.checker.facts import REJOIN_S, Facts, remembered
-from tests.checker.times import NEVER, Times, between, union
+from tests.checker.times import Times, between, union
 from tests.checker.trace import Fault, Seen
 
 RECORDING_S = 5
@@ -39,4 +41,13 @@ def last_to_run(facts: Facts, node: str) -> Times:
     trouble = facts.unreachable(node) | facts.times(Fault.BAD_DISK, Fault.LOST_DISK, Fault.CRASH, node=node)
     ran_alone = ((peer_off.after(REJOIN_S) & running) - trouble - facts.unwell(node)).after(RECORDING_S)
     ends = peer_off.ends + trouble.begins + facts.times(Seen.COMMAND).begins
-    return NEVER if facts.configuration.has_fencing else between(ran_alone.begins, ends)
+    if not facts.configuration.has_fencing:
+        return between(ran_alone.begins, ends)
+    # A host that has fenced its peer may do so again at its next boot, but not surely at the one after that.
+    downs_s = facts.times(Fault.DEAD, node=node, subject="engine").begins
+    since_fencing = between(facts.fencings(peer).ends, peer_off.ends)
+    found = []
+    for begin_s, end_s in since_fencing:
+        second_down_s = [*(at_s for at_s in downs_s if at_s > begin_s), inf, inf][1]
+        found.append(between(ran_alone.begins, ends) & Times([(begin_s, min(end_s, second_down_s))]))
+    return union(found)

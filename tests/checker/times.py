@@ -30,17 +30,35 @@ class Times:
     def __contains__(self, at_s: float) -> bool:
         return any(begin_s <= at_s < end_s for begin_s, end_s in self)
 
+    @classmethod
+    def _of_sorted(cls, periods: list[tuple[float, float]]) -> Times:
+        """Return a set of periods that already keep the invariant."""
+        times = cls()
+        times._periods = periods
+        return times
+
     def __invert__(self) -> Times:
-        return Times(zip([-inf, *self.ends], [*self.begins, inf], strict=True))
+        gaps = zip([-inf, *self.ends], [*self.begins, inf], strict=True)
+        return Times._of_sorted([(begin_s, end_s) for begin_s, end_s in gaps if begin_s < end_s])
 
     def __or__(self, other: Times) -> Times:
-        return Times([*self, *other]) if other else self
+        return Times(self._periods + other._periods) if self._periods and other._periods else self or other
 
     def __and__(self, other: Times) -> Times:
-        return ~(~self | ~other) if self and other else NEVER
+        ours, theirs, shared = self._periods, other._periods, []
+        our_index = their_index = 0
+        while our_index < len(ours) and their_index < len(theirs):
+            (our_begin_s, our_end_s), (their_begin_s, their_end_s) = ours[our_index], theirs[their_index]
+            if our_begin_s < their_end_s and their_begin_s < our_end_s:
+                shared.append((max(our_begin_s, their_begin_s), min(our_end_s, their_end_s)))
+            if our_end_s < their_end_s:
+                our_index += 1
+            else:
+                their_index += 1
+        return Times._of_sorted(shared)
 
     def __sub__(self, other: Times) -> Times:
-        return ~(~self | other) if self and other else self
+        return self & ~other if self._periods and other._periods else self
 
     @property
     def begins(self) -> list[float]:

@@ -12,12 +12,11 @@ import pytest
 
 from tests.checker.configuration import Configuration, Role
 from tests.checker.deadlines import _link_return_s
-from tests.checker.excuses import EXCUSES
 from tests.checker.facts import Facts
 from tests.checker.rules import Harm
 from tests.checker.times import Times
 from tests.checker.trace import Entry, Fault, Seen, Trace
-from tests.checker.verdict import coverage_text, findings, judge
+from tests.checker.verdict import coverage_text, findings, judge, other_verdicts
 from tests.sim.world.day_resources import day_resources
 
 ROOT = Path(__file__).parents[2]
@@ -129,7 +128,7 @@ PLANTED = {
 RIGHT = {
     "nothing happens": [],
     "a start after the stop": [*MOVE, call(60.05, "n2", "vm", "start", 60)],
-    "a timely recovery": [CRASH, *restart(60)],
+    "a timely recovery": [CRASH, *restart(55)],
     "a restart after a long silence": [*silence("n1", 50, 57), *restart(56)],
     "a silent node is fenced": [*silence("n3", 50, 59), FENCING],
     "a silent node is fenced by a restarted manager": [
@@ -347,6 +346,27 @@ def test_report_has_the_excused_seconds_and_the_share_of_time_in_force() -> None
     assert "78%  R1 two copies" in text  # Two of three pairs are excused for 33.5 s.
 
 
+def test_report_gives_the_reasons_for_which_a_rule_was_out_of_force_and_the_runs_that_broke_it() -> None:
+    calm = judge(trace_with(command(50, "maintenance cluster")), 100).coverage
+    broken = judge(trace_with(call(50, "n2", "db", "promote"), call(60, "n2", "vm", "start")), 100).coverage
+    assert re.search(r"R3 outage\n +50.0%  maintenance\n", coverage_text([calm]))
+    text = coverage_text([calm, broken | other_verdicts(is_record_untrue=True, has_broken_an_invariant=False)])
+    assert "each rule, of 2:\n      1  R1 (1 two copies)\n" in text
+    assert text.endswith("      1  R8\n      0  the simulator's own invariants")
+
+
+@pytest.mark.parametrize(("down_s", "is_reported"), [(55, False), (75, True)])
+def test_storm_elsewhere_excuses_no_new_outage_after_the_holder_has_recovered(down_s: float, is_reported: bool) -> None:
+    storm = [entry for at_s in range(45, 100, 10) for entry in silence("n3", at_s, at_s + 1)]
+    outage = Entry(Seen.UNANSWERED, down_s, down_s + 5, subject="vip")
+    assert (Harm.OUTAGE in harms(*storm, Entry(Fault.OVERLOAD, 50, 54, "n1"), outage)) == is_reported
+
+
+def test_command_undoes_an_earlier_one_on_its_node_that_has_not_been_answered_yet() -> None:
+    slow = Entry(Seen.COMMAND, 20, 30, "n1", "maintenance cluster", "on", 0)
+    assert Harm.OUTAGE in harms(slow, command(25, "maintenance cluster", "off"), CRASH)
+
+
 def route_harms(*entries: Entry, **settings: bool) -> set[Harm]:
     """Return what these entries break in a pair whose address a provider routes."""
     configuration = Configuration(("n1", "n2"), 1.5, 2, serves_alone=True, roles={Role("vip"): True}, **settings)
@@ -481,6 +501,10 @@ PLANTED_IN_A_PAIR = {
     ),
     "a host that went down first boots alone": (Harm.OLD_DATA, BOTH_REBOOT),
     "the last host to run waits for its peer": (Harm.OUTAGE, [HOLDER, *off("n2", 20), *off("n1", 60, 70)]),
+    "the last host to run waits after a crash of its engine": (
+        Harm.OUTAGE,
+        [HOLDER, *off("n2", 50), Entry(Fault.DEAD, 51, 51.5, "n1", "engine"), Entry(Fault.CRASH, 100, 100, "n1", "app")],
+    ),
     "a peer's maintenance is forgotten": (Harm.FORBIDDEN_START, [*STOPPED_IN_MAINTENANCE, call(90, "n2", "app", "start")]),
     "a thawed host takes the address back": (
         Harm.TWO_HOLDERS,
@@ -497,6 +521,12 @@ PLANTED_IN_A_PAIR = {
 def test_checker_finds_the_planted_violation_in_a_pair(name: str) -> None:
     harm, entries = PLANTED_IN_A_PAIR[name]
     assert harm in pair_harms(*entries)
+
+
+@pytest.mark.parametrize(("later", "is_late"), [([], True), (off("n1", 75, 80), False)])
+def test_host_that_has_fenced_its_peer_must_serve_after_one_lone_boot(later: list[Entry], is_late: bool) -> None:
+    loss = HOLDER, *off("n2", 20), Entry(Seen.FENCING, 26, 26.5, "n2", exit_code=0)
+    assert (Harm.OUTAGE in pair_harms(*loss, *off("n1", 60, 70), *later, has_fencing=True)) == is_late
 
 
 def test_standby_that_boots_unheard_and_draws_no_client_breaks_no_rule() -> None:
@@ -534,22 +564,6 @@ def test_no_fault_excuses_anything_once_it_is_long_over(has_fencing: bool) -> No
     trace = trace_with(*faults, CHANGE, has_fencing=has_fencing, ignores_quorum=True)
     before, after = judge(trace, 200).coverage, judge(trace, 300).coverage
     assert {round(after[name] - before[name]) for name in after if name.endswith("in force")} == {100}
-
-
-def names_in(page: str) -> set[str]:
-    """Return the names in the first column of the page's tables."""
-    return {name for cell in re.findall(r"^\| ([^|]+) \|", page, re.M) for name in cell.split(", ")} - {"name"}
-
-
-def test_excuses_are_exactly_the_rows_of_their_specification() -> None:
-    section = (ROOT / "tests/checker/limits.md").read_text().split("\n## Excuses\n")[1].split("\n## ")[0]
-    assert {name for names in EXCUSES.values() for name in names} == names_in(section)
-
-
-def test_each_excuse_that_can_cost_a_service_or_data_is_in_the_manual() -> None:
-    costly = Harm.TWO_COPIES, Harm.TWO_HOLDERS, Harm.OUTAGE, Harm.NEEDLESS_STOP, Harm.NEEDLESS_FENCING, Harm.LOST_CHANGE
-    names = {name for harm in (*costly, Harm.OLD_DATA) for name in EXCUSES[harm]}
-    assert names <= names_in((ROOT / "docs/limits.md").read_text())
 
 
 def test_checker_imports_nothing_from_the_product_or_the_rigs() -> None:

@@ -41,6 +41,7 @@ FENCING_RETRY_S = 1
 """A device that fails is tried once more after this pause, before the next level."""
 HARMLESS_LOSS_PER_MILLE = 150
 LAN_JITTER_US_MAX = 1_000
+TIE_BREAKERS = {"auto_tie_breaker": "lowest", "auto_tie_breaker_highest": "highest"}
 CALLS = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from", "monitor", "notify")
 
 
@@ -75,6 +76,7 @@ def promises_of(settings: ClusterSettings) -> Configuration:
         ignores_quorum=settings.policy in ("ignore", "freeze"),
         waits_for_all=(settings.wait_for_all or settings.two_node) and not settings.boots_alone,
         has_minority_quorum=settings.quorum_option not in ("", "expected_votes_tracking"),
+        tie_breaker=TIE_BREAKERS.get(settings.quorum_option, ""),
         watched_address=VIP if settings.clients or settings.has_routed_clients else "",
     )
 
