@@ -39,6 +39,8 @@ ANNOUNCED_S = 16.5
 """A holder announces its address every 15 s, and a second one that hears it has yielded 1.5 s later."""
 HUNG_MANAGER_S, REPLACEMENT_INTERVAL_S = 30, 600
 """A manager is replaced after it has hung for 30 s, but only once in ten minutes."""
+AWAITED_MANAGER_S = 7
+"""A manager for which the others wait after the loss of a node is replaced once it has hung for this long."""
 ROUTE_READ_S = 20
 """A holder asks its provider for the route this often."""
 ROUTE_RETRY_S = 4
@@ -677,13 +679,22 @@ def unseen_node(facts: Facts, claim: Claim) -> Times:
     return _waiting_alone(facts, claim, waits)
 
 
+def _until_replaced(facts: Facts, node: str) -> Times:
+    """Return the part of each hang of the node's manager in which its engine did not have to replace it yet."""
+    hangs, engines = facts.times(Fault.HUNG, node=node, subject="manager"), facts.engines
+    silences = [~engines.together(node, peer) & engines.in_quorum(node) for peer in facts.workers if peer != node]
+    losses = union(instants(each.after(facts.configuration.timeout_s + 1).begins) for each in silences)
+    overdue = between((losses & hangs).begins, hangs.ends) & hangs.after(AWAITED_MANAGER_S)
+    return hangs.first(HUNG_MANAGER_S) - overdue
+
+
 @excuses(*LATE)
 def slow_member(facts: Facts, claim: Claim) -> Times:
     hung, overloaded, slow_disks = [], [], []
     for node in facts.workers:
         # Nobody waits for a host that is no member, or for a write that fails at once.
         member = facts.engines.in_quorum(node)
-        hung.append(facts.times(Fault.HUNG, node=node, subject="manager").first(HUNG_MANAGER_S) & member)
+        hung.append(_until_replaced(facts, node) & member)
         overloaded.append(facts.times(Fault.OVERLOAD, node=node) & member)
         slow_disks.append(facts.times(Fault.BAD_DISK, node=node, subject="") & member)
     busy, writing = union(hung + overloaded), union(slow_disks)
@@ -730,7 +741,7 @@ def _until_fenced(facts: Facts) -> Times:
 
 @excuses(Harm.MISROUTED, Harm.MISDIRECTED)
 def route_on_a_dead_host(facts: Facts, claim: Claim) -> Times:
-    """Return when the route was still with a peer that had taken it during a split, and had then failed.
+    """Return when the route was still with a peer that had taken it during a split or a pause, and had then failed.
 
     A peer without power is an excuse only until the node has asked the provider again.
     """
@@ -739,39 +750,27 @@ def route_on_a_dead_host(facts: Facts, claim: Claim) -> Times:
     found = []
     for node, peer in (pair for pair in permutations(facts.workers, 2) if pair[0] in claim.nodes):
         alone, routed = facts.alone(node), facts.times(Seen.ROUTE, node=peer, subject=claim.role.resource)
-        since_taken = between((alone & routed & facts.doubled(claim.role)).begins, alone.ends)
+        paused = facts.times(Fault.FROZEN, Fault.HUNG, node=node).touching(facts.active(claim.role, node))
+        since_taken = between((alone & routed & (facts.doubled(claim.role) | paused)).begins, alone.ends)
         failed = facts.unwell(peer) | facts.unreachable(peer) | facts.sick(claim.role, peer) | ~facts.active(claim.role, peer)
         known_off = facts.times(Fault.POWER_OFF, node=peer).after(ROUTE_READ_S + ROUTE_S)
         found.append((since_taken & (routed & failed).extended(MARGIN_S)) - known_off)
     return _unfenced(facts, claim, union(found))
 
 
-def _taken_back_once(facts: Facts, claim: Claim, absences: Callable[[str], Times]) -> Times:
-    """Return the node's first move of the route after a peer, which went away beside it, has returned unheard and taken it."""
+@excuses(Harm.CONTESTED_ROUTE)
+def unheard_boot(facts: Facts, claim: Claim) -> Times:
+    """Return the node's first move of the route after a peer, which went down beside it, has booted unheard and taken it."""
     (node,), found = claim.nodes, []
     moves = instants(facts.times(Seen.ROUTE, node=node, subject=claim.role.resource).begins) & facts.doubled(claim.role)
-    for peer in (each for each in facts.workers if each != node):
+    for peer in (each for each in facts.workers if each != node and facts.configuration.serves_after_lone_boot):
         met = facts.engines.together(node, peer)
         taken = instants(facts.times(Seen.ROUTE, node=peer, subject=claim.role.resource).begins)
-        for period in between(absences(peer).touching(met.extended(INSTANT_S)).ends, met.begins):
+        for period in between(facts.reboots(peer).touching(met.extended(INSTANT_S)).ends, met.begins):
             unmet = Times([period])
             due = instants((taken & unmet).begins[:1]).extended(ROUTE_READ_S + ROUTE_S, facts.unwell(node))
             found += (moves & unmet & due).begins[:1]
     return instants(found)
-
-
-@excuses(Harm.CONTESTED_ROUTE)
-def unheard_boot(facts: Facts, claim: Claim) -> Times:
-    return _taken_back_once(facts, claim, facts.reboots) if facts.configuration.serves_after_lone_boot else NEVER
-
-
-@excuses(Harm.CONTESTED_ROUTE)
-def resumed_holder(facts: Facts, claim: Claim) -> Times:
-    def pauses(peer: str) -> Times:
-        paused = facts.times(Fault.FROZEN, node=peer) | facts.times(Fault.HUNG, node=peer, subject="keeper")
-        return paused.touching(facts.active(claim.role, peer)).touching(facts.outlasting(paused))
-
-    return _taken_back_once(facts, claim, pauses)
 
 
 # ---- data ----

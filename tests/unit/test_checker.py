@@ -416,14 +416,10 @@ def test_holder_may_take_the_route_back_once_from_a_peer_that_has_booted_unheard
     assert route_harms(*entries) == {Harm.CONTESTED_ROUTE}
 
 
-@pytest.mark.parametrize(
-    ("pause_s", "later_moves", "is_excused"), [(8, [], True), (8, [(64, "n1"), (66, "n2")], False), (1, [], False)]
-)
-def test_route_may_be_taken_back_once_from_a_holder_that_has_resumed(pause_s: float, later_moves: list, is_excused: bool) -> None:
+def test_holder_that_has_resumed_must_not_take_the_route_back() -> None:
     holder = Entry(Seen.ADDRESS, 2, 55, "n1", "vip"), Entry(Seen.ADDRESS, 59, node="n1", subject="vip")
-    moves = routes((52.5, "n2"), (60, "n1"), (62, "n2"), *later_moves, (81, "n1"))
-    found = route_harms(*holder, *SPLIT_PAIR[1:], Entry(Fault.FROZEN, 50, 50 + pause_s, "n1"), *moves)
-    assert (Harm.CONTESTED_ROUTE not in found) == is_excused
+    moves = routes((52.5, "n2"), (60, "n1"), (62, "n2"), (81, "n1"))
+    assert Harm.CONTESTED_ROUTE in route_harms(*holder, *SPLIT_PAIR[1:], Entry(Fault.FROZEN, 50, 58, "n1"), *moves)
 
 
 def test_hung_holder_keeps_a_routed_address_only_until_its_lease_ends() -> None:
