@@ -73,12 +73,16 @@ class Configuration:
     """Whether no-quorum-policy is ignore or freeze. Unlike with two_node, services then outlive a hung engine."""
     waits_for_all: bool = False
     serves_after_lone_boot: bool = False
+    may_start_on_old_data: bool = False
+    """Whether old-data is start, as in a cluster from Pacemaker."""
     has_minority_quorum: bool = False
     """Whether last_man_standing, allow_downscale or a tie-breaker is set."""
     tie_breaker: str = "lowest"
     """Which node of the last quorate view wins a tie if `has_minority_quorum`: "lowest", "highest", or "" for none."""
     has_action_limit: bool = False
     """Whether the owner has limited the parallel operations, so that a resource may wait for an unrelated one."""
+    has_failure_policy: bool = False
+    """Whether migration-threshold or on-fail is set, so that one resource's failure may move those that it needs."""
     watched_address: str = ""
     """The address for which the trace says which nodes the clients reach."""
     lag_s: float = 0
@@ -117,11 +121,13 @@ class Configuration:
         self._add_preferences(xml)
         for pair in xml.iterfind(".//nvpair[@name='lone-boot']"):
             self.serves_after_lone_boot = pair.get("value") == "serve"
+            self.may_start_on_old_data = not self.serves_after_lone_boot
         for pair in xml.iterfind(".//nvpair[@name='transition-delay']"):
             self.transition_delay_s = _seconds(pair.attrib["value"])
         for pair in xml.iterfind(".//nvpair[@name='dc-deadtime']"):
             self.dc_deadtime_s = _seconds(pair.attrib["value"])
         self.has_action_limit |= any(pair.get("name") in ACTION_LIMITS for pair in xml.iter("nvpair"))
+        self.has_failure_policy |= bool(xml.findall(".//nvpair[@name='migration-threshold']") or xml.findall(".//op[@on-fail]"))
         created = [Setting(f"create {each.get('id')}", "on") for each in xml.iter("primitive") if each.get("class")]
         return [*created, *self._settings_in(xml)]
 
@@ -192,6 +198,8 @@ class Configuration:
             name, action = pair.get("name"), "on" if pair.get("value") in ("on", "true", "Stopped") else "off"
             if name == "maintenance-mode":
                 yield Setting("maintenance cluster", action)
+            elif name == "#accept-old-data":
+                yield Setting("accept old data", "on")
             elif name in ("standby", "maintenance", "target-role"):
                 yield from (Setting(f"{name} {each}", action) for each in self.members.get(owner, [owner]))
         for ban in (each for each in xml.iter("rsc_location") if each.get("id", "").startswith("cli-ban-")):

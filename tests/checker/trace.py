@@ -29,7 +29,7 @@ class Fault(StrEnum):
     POOR_NETWORK = auto()  # Loss or jitter that the cluster must tolerate, but that may slow it down.
     OVERLOAD = auto()
     BAD_DISK = auto()  # "fails" if writes fail at once. Otherwise they are slow.
-    LOST_DISK = auto()
+    LOST_DISK = auto()  # "restored" if an older state has taken its place. Otherwise it is empty or damaged.
     CRASH = auto()  # The service that dies, or the address that somebody deletes.
     SICK = auto()  # The node's health checks fail.
     BAD_AGENT = auto()  # The resource.
@@ -57,6 +57,8 @@ class Seen(StrEnum):
     WATCHDOG_RESET = auto()
     EXPECTED_VOTES = auto()  # An administrator sets them on the node. The subject is their number.
     STOP_WITHOUT_MANAGER = auto()  # The cluster is stopped on the node while its manager is away after a crash.
+    KILLED_IN_SHUTDOWN = auto()  # The node's manager dies before it has finished its SHUTDOWN.
+    OLD_RELEASE = auto()  # The node runs a release before 0.9.0, which keeps no record of who has the newest data.
     NO_DISK_ACCESS = auto()  # Fencing keeps the node from the shared disk.
     CONFIRMED = auto()  # A user was told that the node has saved the change.
     READ = auto()  # The subject lists the changes that the node's configuration has, or reports as conflicts.

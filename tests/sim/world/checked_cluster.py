@@ -341,6 +341,18 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
             self.recorder.event(Seen.STOP_WITHOUT_MANAGER, node)
         super().stop(node)
 
+    def kill_manager(self, node: NodeId) -> None:
+        self._record_interrupted_shutdown(node)
+        super().kill_manager(node)
+
+    def kill_all(self, node: NodeId) -> None:
+        self._record_interrupted_shutdown(node)
+        super().kill_all(node)
+
+    def _record_interrupted_shutdown(self, node: NodeId) -> None:
+        if self.machines[node].is_stopping:
+            self.recorder.event(Seen.KILLED_IN_SHUTDOWN, node)
+
     def boot(self, node: NodeId) -> None:
         machine = self.machines[node]
         if not machine.is_frozen:
@@ -375,6 +387,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
     def restart_manager(self, node: NodeId, after_us: int) -> None:
         """Simulate `systemctl restart standfast`. The new manager is ready after `after_us`."""
         machine = self.machines[node]
+        self._record_interrupted_shutdown(node)
         machine.end(is_restart=True)
         self.at(after_us, lambda: machine.start() if machine.is_wanted else None)
 
@@ -422,7 +435,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         journal = self.machines[node].disk
         journal.durable = journal.backup if from_backup else b""
         self.checks.disk_replaced(node)
-        self.invariants.disk_replaced(node)
+        self.invariants.disk_replaced(node, from_backup=from_backup)
 
     def deliver_datagram(
         self, source: EngineHost, target: EngineHost, link: int, source_address: tuple[str, int], data: bytes

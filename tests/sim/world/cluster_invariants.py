@@ -317,13 +317,13 @@ class ClusterInvariants:
                 continue
             self._must(not other.node.controller.is_coordinator, machine, f"S7: it coordinates, and so does n{node}")
 
-    def disk_replaced(self, node: NodeId) -> None:
+    def disk_replaced(self, node: NodeId, *, from_backup: bool = False) -> None:
         """Record that the node's journal is gone, or was replaced by an old one.
 
         The guarantees assume that a synced write survives (docs/protocol.md). A change that was confirmed earlier may now be on
         too few disks, or on none. S5 still demands it of every agreement in which a node with a remaining copy takes part.
         """
-        self._world.recorder.event(Fault.LOST_DISK, node)
+        self._world.recorder.event(Fault.LOST_DISK, node, "restored" if from_backup else "")
         if not self._world.machines[node].disk.durable:
             self._nodes_that_met_peers.discard(node)
         saved = {each: _mark_names_on_disk(machine) for each, machine in self._world.machines.items()}

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from xml.etree import ElementTree
 
 from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.releases import DATA_RECORD_LEVEL
 from standfast.sim.cluster.network_segment import CLIENT_PING_INTERVAL_US
 from standfast.sim.cluster.simulated_kernel import DiskFault
 from standfast.sim.cluster.simulated_processes import FULL_CPU_PER_MILLE, AgentProcess
@@ -75,6 +76,7 @@ def promises_of(settings: ClusterSettings) -> Configuration:
         serves_alone=settings.two_node or settings.policy == "ignore",
         ignores_quorum=settings.policy in ("ignore", "freeze"),
         waits_for_all=(settings.wait_for_all or settings.two_node) and not settings.boots_alone,
+        may_start_on_old_data=True,
         has_minority_quorum=settings.quorum_option not in ("", "expected_votes_tracking"),
         tie_breaker=TIE_BREAKERS.get(settings.quorum_option, ""),
         watched_address=VIP if settings.clients or settings.has_routed_clients else "",
@@ -206,6 +208,7 @@ class TraceRecorder:
         yield Fault.DEAD, "engine", not host.is_up
         yield Fault.HUNG, "engine", host.is_up and host.is_paused and not machine.is_frozen
         yield Seen.REACHED, VIP, machine.id in self._reached_nodes
+        yield Seen.OLD_RELEASE, "", world.newest_level(machine.id) < DATA_RECORD_LEVEL
         yield Fault.SICK, "", machine.id in world.sick_hosts
         for name, process in () if machine.is_witness else (("manager", machine), ("keeper", machine.keeper)):
             yield Fault.DEAD, name, not process.is_running
