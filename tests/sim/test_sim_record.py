@@ -69,6 +69,9 @@ DAYS = {
     "restart of a manager in a routed split": f"{ROUTED_PAIR}; at 10s cut 1 2; at 14300ms restart-manager 1 1400; safety 20s",
     "stop of one of two holders in a split": f"""{PAIR} resources=vip+clone+check setup=init
         ; at 20s cut 1 2 until 37900ms mend 1 2; at 26300ms standby 2 2 on; safety 40s""",
+    "holder that loses the witness beside its successor": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+db
+        ; at 15s power 1 until 19500ms start 1; at 19s cut 1 2; at 19s cut 2 3 until 36568ms mend 2 3
+        ; at 36368ms cut 1 3; at 36368ms power 3 until 37533ms start 3; safety 46s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

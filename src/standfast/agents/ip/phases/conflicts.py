@@ -62,7 +62,7 @@ def on_majority_changed(step: Step, phase: Serving, split: MajorityChanged) -> S
     """Probe for a second holder if a split has ended in which this node was cut off. That is rare, so the address stays up."""
     place = phase.assignment.place
     assigned.on_majority_changed(step, phase, split)
-    phase.defence.is_split_unannounced = split.is_alone
+    phase.defence.is_split_unannounced = split.is_alone and split.may_serve  # Or it would only strand the clients.
     phase.defence.unanswering_holder = None
     if not split.is_alone and step.was_isolated(place):
         step.emit(SendAddressProbe(place.interface, place.ip))
