@@ -88,6 +88,22 @@ def test_manager_that_computes_for_five_seconds_during_a_takeover_is_not_killed(
     assert cluster.world.invariants.counts.holders in ([2], [3])
 
 
+def test_hung_manager_of_the_only_survivor_delays_its_takeover_by_seconds() -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=2, two_node=True, resources="vip+svc"))
+
+    cluster.play("pause 2 manager", 1_000, "power 1", 9_000)
+
+    assert cluster.running() == [2]
+
+
+@pytest.mark.parametrize("phase_ms", [0, 200, 400, 600, 800])
+def test_holder_keeps_qnetd_through_a_blip_of_five_seconds_that_its_peer_ends_later(phase_ms: int) -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=2, qnetd=True, resources="vip+svc"))
+    cluster.play(phase_ms, "port 1 blocks", "port 2 blocks", 4_990, "port 1 forwards")
+
+    assert_first_node_serves_alone(cluster, 5_000)
+
+
 def test_hung_manager_that_holds_up_nobody_is_left_alone() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
 

@@ -196,7 +196,10 @@ class NeutronQuorumDevice:
         self._timer: asyncio.TimerHandle | None = None
 
     def perform(self, effect: RequestThirdVote | ReleaseThirdVote) -> None:
-        self._step_lock_state_machine(PeerLost(effect.free_us) if isinstance(effect, RequestThirdVote) else PeerIsMember())
+        if isinstance(effect, RequestThirdVote):
+            self._step_lock_state_machine(PeerLost(effect.free_us))
+        elif not effect.is_keepalive:
+            self._step_lock_state_machine(PeerIsMember())
 
     def status(self) -> None:
         """Return None, because this quorum device, unlike a qnetd server, has no status of its own to display.

@@ -39,6 +39,8 @@ from standfast.sim.simulated_engine import EngineHost, SimulationWorld
 VOTE_HOLD_MS = 10_000
 TCP_RETRANSMIT_DELAY_US = 200 * US_PER_MS
 """How long the simulated TCP waits before it resends data that a network fault has blocked."""
+CLIENT_RETRANSMIT_DELAYS_US = tuple(ms * US_PER_MS for ms in (*[200] * 8, 450, 850, 1_700, 3_400, 6_800, 13_600))
+"""The same for each resend of a client's data, as under Linux with thin linear timeouts: the last ones at 2.9, 4.6 and 8 s."""
 CONNECT_TIMEOUT_US = 3 * US_PER_S
 TIMEOUT_CHECK_INTERVAL_US = 50 * US_PER_MS
 
@@ -53,6 +55,10 @@ class SimulatedConnection:
     up: deque[bytes | None] = field(default_factory=deque)
     down: deque[bytes | None] = field(default_factory=deque)
     is_closed_by_client: bool = False
+    resends: int = 0
+    """How often the client has resent its oldest data."""
+    resend_us: int = 0
+    """When the client resends next. Later data waits until then."""
 
 
 class SimulatedQuorumDevice:
@@ -104,6 +110,8 @@ class SimulatedQuorumDevice:
                 alone, effect.free_us, self._is_serving(host.id), effect.peer_acked_us, self._has_dark_link(host.id)
             )
             self._deliver_to_client(host.id, host.life, loss)
+        elif effect.is_keepalive:
+            self._deliver_to_client(host.id, host.life, qnetd.PeerHeard())
         else:
             together = Membership(ring, effect.nodes, effect.nodes)
             self._deliver_to_client(host.id, host.life, qnetd.PeerPresent(together, effect.lease_us))
@@ -191,9 +199,15 @@ class SimulatedQuorumDevice:
         self._world.at(2 * self.delay_us, arrive)
 
     def _deliver_next_data_to_server(self, connection: SimulatedConnection) -> None:
-        if self.cuts.get(connection.node):
-            self._world.at(TCP_RETRANSMIT_DELAY_US, lambda: self._deliver_next_data_to_server(connection))
+        now_us = self._world.now_us
+        if self.cuts.get(connection.node) and now_us >= connection.resend_us:
+            last = len(CLIENT_RETRANSMIT_DELAYS_US) - 1
+            connection.resend_us = now_us + CLIENT_RETRANSMIT_DELAYS_US[min(connection.resends, last)]
+            connection.resends += 1
+        if now_us < connection.resend_us:
+            self._world.at(connection.resend_us - now_us, lambda: self._deliver_next_data_to_server(connection))
             return
+        connection.resends = 0
         data = connection.up.popleft()
         if self.server is None or connection.number not in self._open:
             return

@@ -76,6 +76,11 @@ class PeerPresent:
 
 
 @dataclass(frozen=True, slots=True)
+class PeerHeard:
+    """Event: a heartbeat of the other node has just arrived, so the network works."""
+
+
+@dataclass(frozen=True, slots=True)
 class PeerLost:
     """Event: the other node of the pair has dropped out of the membership.
 
@@ -117,7 +122,7 @@ class ConnectionLost:
     remedy: str = ""
 
 
-ClientInput = PeerPresent | PeerLost | Connected | TlsEstablished | BytesReceived | ConnectionLost | TimerFired
+ClientInput = PeerPresent | PeerHeard | PeerLost | Connected | TlsEstablished | BytesReceived | ConnectionLost | TimerFired
 
 # ---- effects ---------------------------------------------------------------------------------------------------------
 
@@ -237,6 +242,8 @@ class QnetdClient:
             case PeerPresent(view, lease_us):
                 self._lease_us = lease_us
                 self._on_peer_present(view)
+            case PeerHeard() if self._session is not None:
+                self._session.on_network_proven(self._now_us)
             case PeerLost():
                 self._on_peer_lost(event)
             case Connected():

@@ -43,6 +43,12 @@ ECHO_INTERVAL_WHILE_AWAITING_VOTE_US = 150 * US_PER_MS
 
 During that wait, each reply lets the node keep its resources only a little longer, so replies must be frequent.
 """
+UNPROVEN_ECHO_DELAY_US = 1_200 * US_PER_MS
+"""How long after `Session.on_network_proven` an echo request is sent although the network may be down.
+
+TCP resends a lost request for the last useful time after 4.6 s (runtime/engine/qnetd_connection.py). Proofs are at most 0.625 s
+apart, so that is more than 5 s into a blip. It is also 5.8 s after the previous request, before the server drops this client.
+"""
 SERVER_SILENCE_TIMEOUT_US = 4 * US_PER_S
 """Reconnect if the server has not answered for this long. `Session.ride_out` can lengthen the wait."""
 PENDING_REQUESTS_MAX = 32
@@ -255,6 +261,15 @@ class Session:
         sent_us = max((self.answered_us or 0, *self._pending_requests.values()))
         if sent_us < at_us:
             self._echo_us = min(self._echo_us, at_us)
+
+    def on_network_proven(self, now_us: int) -> None:
+        """Send an echo request now, because a packet of the peer has just arrived, and put the next one off.
+
+        A request that is sent in the first moments of a long blip would use up TCP's resends before the blip has ended.
+        """
+        if self.stage is HandshakeStage.UP and len(self._pending_requests) < PENDING_REQUESTS_MAX // 4:
+            self._echo_us = now_us + UNPROVEN_ECHO_DELAY_US
+            self._send(now_us, messages.encode_echo_request(self._next_sequence_number()))
 
     def on_timer(self, now_us: int, *, is_urgent: bool) -> None:
         """Send an echo request to qnetd if one is due, and raise `SessionFailed` if the server has not answered in time.

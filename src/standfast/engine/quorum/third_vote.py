@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from standfast.base.assumptions import SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
+from standfast.base.assumptions import BLIP_US_MAX, SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
 from standfast.base.effects import QuorumDeviceAnswer
-from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import Quorum, View, ViewId
 from standfast.engine.engine_effects import ReleaseThirdVote, RequestThirdVote, StepOutput
 from standfast.engine.quorum.votequorum import VoteQuorum
@@ -21,6 +21,9 @@ QDEVICE_DECISION_TIMEOUT_US = 21 * US_PER_S
 The value allows for corosync-qnetd 3.0.0, which may need two checks, 10 s apart, to notice a dead node (qnetd-dpd-timer.c).
 That server does not tell its clients about this delay. Later versions take 1.5 s, unless dpd_interval_coefficient is changed.
 """
+
+KEEPALIVE_INTERVAL_US = 500 * US_PER_MS
+"""How often the quorum device's client is told that the peer has just been heard (`Session.on_network_proven`)."""
 
 _NO_ANSWER = QuorumDeviceAnswer(0, 0, "")
 _PENDING_ANSWER = QuorumDeviceAnswer(0, 0, "waiting for the third vote")
@@ -79,6 +82,7 @@ class QuorumDeviceVoteRequester:
         self._has_vote = False
         self._is_peer_present = False
         self._peer_acked_us = 0
+        self._next_keepalive_us = 0
         self._free_us: int | None = None
         self._held_back_until_us: int | None = None
         self._view: ViewId | None = None
@@ -133,6 +137,10 @@ class QuorumDeviceVoteRequester:
     def on_heartbeat_acknowledged(self, sent_us: int) -> None:
         """Record that the peer was in this node's view when it acknowledged the heartbeat that was sent at `sent_us`."""
         self._peer_acked_us = max(self._peer_acked_us, sent_us)
+        rides_out_blips = self._quorum.has_quorum_device and self._is_peer_present and self._lease_us > BLIP_US_MAX
+        if rides_out_blips and self._view is not None and sent_us >= self._next_keepalive_us:
+            self._next_keepalive_us = sent_us + KEEPALIVE_INTERVAL_US
+            self._output.add_effect(ReleaseThirdVote(self._view, self._quorum.nodes, self._lease_us, is_keepalive=True))
 
     def on_lease_changed(self, lease_us: int) -> None:
         """Tell the quorum device how long the membership lease now lasts, so that it waits about as long for a silent node."""

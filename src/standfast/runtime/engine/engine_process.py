@@ -381,7 +381,8 @@ class EngineProcessRunner:
             request = structs.replace(request, serving=self._engine.serving)
         # A reload of corosync.conf may be adding a quorum device that is not connected yet.
         # Keep the latest vote request, so that `_open_quorum_device` can send it to the new device.
-        self._last_device_request = request
+        if isinstance(request, RequestThirdVote) or not request.is_keepalive:
+            self._last_device_request = request
         if self._third_vote is not None:
             self._third_vote.perform(request)
 

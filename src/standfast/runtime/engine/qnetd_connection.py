@@ -84,6 +84,8 @@ class QnetdConnection:
             state = effect.serving
             alone = Membership(ring, (self._identity.node,), effect.nodes)
             event = qnetd.PeerLost(alone, effect.free_us, state.is_serving, effect.peer_acked_us, state.has_dark_link)
+        elif effect.is_keepalive:
+            event = qnetd.PeerHeard()
         else:
             event = qnetd.PeerPresent(Membership(ring, effect.nodes, effect.nodes), effect.lease_us)
         self._loop.call_soon(self._step_protocol_client, event)
@@ -200,7 +202,7 @@ class QnetdConnection:
 
 
 def _resend_sooner(connection: socket.socket) -> None:
-    """Make TCP resend lost data after 2.9 and 4.6 s instead of 3.3 and 6.7 s, so that the connection outlives a blip of 4 s.
+    """Make TCP resend lost data after 2.9 and 4.6 s instead of 3.3 and 6.7 s, so that the connection outlives a blip of 5 s.
 
     See Documentation/networking/tcp-thin.rst in Linux. That option has no effect under BBR, and every kernel has Reno.
     """
