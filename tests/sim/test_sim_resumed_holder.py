@@ -18,7 +18,7 @@ def route_since(cluster: Cluster, since_s: float) -> list[str]:
     return [entry.node for entry in cluster.world.recorder.trace.entries(Seen.ROUTE) if entry.end_s > since_s]
 
 
-@pytest.mark.parametrize(("pause", "resume"), [("freeze 1", "thaw 1"), ("pause 1", "resume 1")])
+@pytest.mark.parametrize(("pause", "resume"), [("freeze 1", "thaw 1"), ("pause 1", "resume 1"), ("pause 1 engine", "resume 1")])
 def test_resumed_holder_leaves_the_route_with_an_unheard_successor(pause: str, resume: str) -> None:
     cluster = Cluster(1, QUIET, ROUTED_PAIR)
 
