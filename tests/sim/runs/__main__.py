@@ -38,6 +38,7 @@ from tests.checker.verdict import coverage_text
 from tests.sim.runs import engine_run, exhaustive_search
 from tests.sim.runs.choose_configuration import choose_varied_plan
 from tests.sim.runs.choose_day import choose_day, choose_rented_day
+from tests.sim.runs.choose_deadline_faults import with_deadline_fault, with_deadline_incidents
 from tests.sim.runs.choose_faults import choose_plan
 from tests.sim.runs.choose_owners_day import choose_owners_day
 from tests.sim.runs.exhaustive_progress import BadTally, search_cluster
@@ -83,11 +84,11 @@ def plan_of(seed: int, *, is_basic: bool) -> RunPlan:
     """Return a storm of faults for an odd seed, and an ordinary bad day for an even one. A basic plan is always a storm."""
     if is_basic:
         return choose_plan(seed)
+    if seed % 2:
+        return with_deadline_fault(choose_varied_plan(seed))
     if seed % RENTED_EVERY == FIRST_RENTED_SEED:
-        return choose_rented_day(seed)
-    if seed % RENTED_EVERY in OWNERS_DAYS:
-        return choose_owners_day(seed)
-    return choose_varied_plan(seed) if seed % 2 else choose_day(seed)
+        return with_deadline_incidents(choose_rented_day(seed))
+    return with_deadline_incidents(choose_owners_day(seed) if seed % RENTED_EVERY in OWNERS_DAYS else choose_day(seed))
 
 
 def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: bool = False) -> SeedResult:

@@ -2,6 +2,7 @@
 
     start N.. | stop N.. | power N.. | kill N.. | kill-engine N | kill-manager N | kill-keeper N     processes and power
     restart-engine N MS                 kill -9 of the engine, which runs again after MS
+    crash-manager N MS                  kill -9 of the manager, which runs again after MS
     restart-manager N MS                `systemctl restart standfast`, which takes MS
     upgrade N                           the current release replaces that of `old_level`, and the daemons restart
     sick N | cure N                     its health checks fail, and pass again
@@ -18,6 +19,7 @@
     cut A B [link L] | cut A -> B | mend A B | mend | isolate N | rejoin N      links between nodes; clients have ports from 100
     filter A B                          a firewall drops the cluster's packets between them, until `mend A B`. ARP passes
     lan-cut A B | lan-mend A B | carrier N on [PORT_MS]|off             the segment alone, the cable
+    replug N MS                         its carrier is back at once, but its switch port forwards only after MS
     network KEY=VALUE..                 delay, jitter, loss, duplication, corruption on all links
     disk N none|full|fsync|eio|read-only|slow | disk N stalls MS    each fsync takes so long, and blocks its caller
     flip-byte N                         a byte of its journal changes
@@ -138,6 +140,7 @@ class FaultCommands:
             "thaw": lambda words: world.thaw(_node(words[0]), clock_stood="stood" in words),
             "restart-engine": lambda words: world.restart_engine(_node(words[0]), int(words[1]) * US_PER_MS),
             "restart-manager": lambda words: world.restart_manager(_node(words[0]), int(words[1]) * US_PER_MS),
+            "crash-manager": self._crash_manager,
             "stall": self._stall,
             "busy": self._busy,
             "resources": lambda words: world.people.add_resources(_node(words[0]), int(words[1])),
@@ -152,6 +155,7 @@ class FaultCommands:
             "lan-cut": lambda words: self._lan(words, is_cut=True),
             "lan-mend": lambda words: self._lan(words, is_cut=False),
             "carrier": self._carrier,
+            "replug": self._replug,
             "network": self._conditions,
             "disk": self._disk,
             "agent": self._agent,
@@ -206,6 +210,11 @@ class FaultCommands:
         return RELEASED_NAMES.get(verb, verb) in {**self._each, **self._verbs}
 
     # ---- time -------------------------------------------------------------------------------------------------------
+
+    def _crash_manager(self, words: list[str]) -> None:
+        machine = self.world.machines[_node(words[0])]
+        machine.end()
+        self.world.at(int(words[1]) * US_PER_MS, lambda: machine.start() if machine.is_wanted else None)
 
     def _stall(self, words: list[str]) -> None:
         node = _node(words[0])
@@ -332,6 +341,10 @@ class FaultCommands:
         elif words[1] == "on" and not kernel.interfaces[0].is_forwarded:
             port_ms = int(words[2]) if len(words) > 2 else 0
             kernel.plug_in_cable(port_ms, lambda: self._wires(node, self._mend_if_plugged_in))
+
+    def _replug(self, words: list[str]) -> None:
+        self._carrier([words[0], "off"])
+        self._carrier([words[0], "on", words[1]])
 
     def _mend_if_plugged_in(self, source: NodeId, target: NodeId, link: int) -> None:
         if all(self.world.machines[node].kernel.interfaces[0].is_forwarded for node in (source, target)):
