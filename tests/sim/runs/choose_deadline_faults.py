@@ -12,7 +12,7 @@ from standfast.sim.seeded_random import SeededRandom
 from tests.sim.runs import product_deadlines as deadlines
 from tests.sim.runs.choose_day import Day
 from tests.sim.runs.choose_faults import CONFIGURED_MS
-from tests.sim.runs.product_deadlines import DC_DEADTIME_MS, Side, Strike, choose_deadline, choose_length_ms, choose_strike
+from tests.sim.runs.product_deadlines import DC_DEADTIME_MS, Side, Strike, choose_deadline, choose_strike
 from tests.sim.runs.run_plan import RunPlan
 
 INCIDENTS = 2
@@ -49,9 +49,10 @@ class _DeadlineDay(Day):
         settings = self._settings
         has_data = settings.has("app") or settings.has("db")
         has_third_vote = settings.witness or settings.qnetd
-        incidents = [self._single_fault, self._ever_longer_faults] * 2 + [self._two_faults] * 3 + [self._boot_loop]
+        incidents = [self._single_fault] * 2 + [self._two_faults] * 3 + [self._boot_loop]
+        incidents += [self._ever_longer_faults] * (12 if settings.watchdog else 2)  # Few clusters have a watchdog.
         incidents += [self._fault_while_peer_is_away] * (10 if has_third_vote else 3)
-        incidents += [self._lone_boots_of_stale_host] * (4 if has_data and settings.nodes == 2 else 1)
+        incidents += [self._lone_boots_of_stale_host] * (8 if has_data and settings.nodes == 2 else 1)
         self._add_one_of(incidents)
 
     def _strike(self, after_ms: int, strike: Strike, node: str, for_ms: int) -> None:
@@ -106,7 +107,7 @@ class _DeadlineDay(Day):
         down_ms, off_ms = 0, alone_ms + chance.between(*OFF_MS)
         for _ in range(chance.choice((2, 2, 3))):
             self._strike(down_ms, chance.choice(ways_down), "A", off_ms)
-            down_ms += off_ms + choose_length_ms(chance, DC_DEADTIME_MS)
+            down_ms += off_ms + chance.between(*chance.choice(list(Side)).range_ms(DC_DEADTIME_MS))
             off_ms = chance.between(*OFF_MS)
         for node in self._nodes[1:]:
             self._strike(alone_ms, chance.choice(ways_down), node, down_ms - alone_ms)
