@@ -61,8 +61,7 @@ def add_mariadb(hosts: Machines) -> None:
         host.run("sed -i /pam_systemd/s/^/#/ /etc/pam.d/runuser-l")
         host.run("mysql && mysqladmin shutdown", stdin=databases.MARIADB_SQL.encode())
     hosts[1].run(f"crm script run mariadb id=mariadb password=secret virtual-ip:ip={ADDRESS}")
-    asks = "show status like 'Rpl_semi_sync_master_clients'"
-    wait_until("the replica follows", lambda: MARIADB.ask(hosts, ADDRESS, asks).split()[1:] == ["1"])
+    wait_until("the replica may take over", lambda: re.search(r"master-mariadb\s*: 1\s", hosts[1].run("crm_mon -1A")))
 
 
 @dataclass(frozen=True)

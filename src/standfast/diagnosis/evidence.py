@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from standfast.base.agent_names import HEALTH_CHECK_AGENT
+from standfast.base.database_records import DATA_STATUS_SUFFIX, DISCONNECTED
 from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX, READINESS_ATTRIBUTE, REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.base.quoting import quoted
 from standfast.clouds.routed_addresses import RouteReport, routed_addresses
@@ -417,10 +418,12 @@ class TakeoverEvidence:
 
     def _is_replica_lagging(self, rsc: Resource, node: Node) -> bool:
         """Return True if the attributes that the database's agent sets show that the replica on the node lacks data."""
+        if rsc.agent[2] == "redis":
+            return False  # Its readiness test says this more precisely.
         if node.attrs.get(rsc.xml_id + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX) == "0":
             return True
-        if rsc.agent[2] == "pgsql":
-            return node.attrs.get(f"{rsc.xml_id}-data-status") == "DISCONNECT"
+        if node.attrs.get(rsc.xml_id + DATA_STATUS_SUFFIX) == DISCONNECTED:
+            return True
         if rsc.agent[2] == "drbd" and "adjust_master_score" not in rsc_params(self.cluster, rsc, node):
             score = node.attrs.get(f"master-{rsc.xml_id}", "")
             return score.isdecimal() and int(score) < _DRBD_IN_SYNC_SCORE

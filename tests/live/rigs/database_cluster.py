@@ -150,7 +150,10 @@ class DatabaseCluster:
     def repair(self, name: str) -> None:
         """Repair a lost host's database as an administrator would, and wait until the cluster has settled."""
         wait_until("both hosts are online", self.stack.is_settled, BACK_S, 0.1)
-        self.database.repair(self.host(name), self.primary())
+        if not (isinstance(self.stack, Standfast) and self.database.can_be_rebuilt):
+            self.database.repair(self.host(name), self.primary())
+        elif "crm database rebuild" in self.host(name).type("crm wait; crm doctor", check=False):
+            self.host(name).type("crm database rebuild --yes")
         self.settle()
 
     def take_part(self) -> None:

@@ -41,6 +41,8 @@ class Database:
     stack: type[Standfast] = Standfast
     monitor_s = 5.0
     """The interval of the primary's monitor."""
+    can_be_rebuilt = False
+    """True if `crm database rebuild` works for this database."""
     may_lose = 0
     """How many acknowledged writes may be lost with a host. Asynchronous replication loses the writes that are in transit."""
 
@@ -55,7 +57,7 @@ class Database:
         raise NotImplementedError
 
     def repair(self, host: Host, primary: str) -> None:
-        """Do the manual repair of a host that was lost as the primary. Do nothing if the agent repairs the host itself."""
+        """Repair a lost primary by hand, as under Pacemaker. Do nothing if the agent repairs the host itself."""
 
     def release(self, host: Host) -> None:
         """Do the manual step that the former primary needs after a planned switchover under Pacemaker."""
@@ -109,6 +111,7 @@ class PostgreSQL(Database):
     process = "postgres"
     package = "postgresql"
     monitor_s = 3.0
+    can_be_rebuilt = True
 
     def __init__(self, mode: str = "sync") -> None:
         self.mode = mode
@@ -169,6 +172,7 @@ class MariaDB(Database):
     program = "mariadbd"
     process = "mariadbd"
     package = "mariadb-server"
+    can_be_rebuilt = True
     script = f"mariadb id=mariadb password=secret virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
@@ -187,10 +191,12 @@ class MariaDB(Database):
         return [*_MYSQL, "select number from app.t"]
 
     def is_replicating(self, lab: Lab) -> bool:
-        """Return True if a replica confirms the primary's writes and has applied all of them.
+        """Return True if a replica confirms the primary's writes, has applied all of them, and may be promoted.
 
-        The agent promotes a replica without waiting until its relay log is applied.
+        Under Pacemaker, the agent promotes a replica without waiting until its relay log is applied.
         """
+        if "-INFINITY" in next(iter(lab.hosts.values())).type("crm_mon -1A", check=False):
+            return False
         said = _said(lab, [*_MYSQL, "show status like 'Rpl_semi_sync_master_%'"])
         is_confirmed = "Rpl_semi_sync_master_clients\t1" in said and "Rpl_semi_sync_master_status\tON" in said
         threads = [host.type("mysql -e 'show processlist'", check=False) for host in lab.hosts.values()]
@@ -203,6 +209,7 @@ class Galera(MariaDB):
     name = "galera"
     program = "galera_recovery"
     package = "galera-4 mariadb-server rsync"
+    can_be_rebuilt = False
     names = live_faults.NAMES
     stack = live_faults.ThreeHosts
     script = f"galera id=galera nodes={','.join(names)} virtual-ip:ip={ADDRESS}"

@@ -38,7 +38,7 @@ from standfast.shell.databases.database_status import (
     wait_for_status,
 )
 from standfast.shell.databases.host_preparation import describe_settings, server_host, write_settings
-from standfast.shell.databases.server_host import COMMAND_TIMEOUT_S, ServerHost
+from standfast.shell.databases.server_host import COMMAND_TIMEOUT_S, ServerHost, run
 from standfast.shell.editing.node_attributes import NodeAttributes
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def rebuild_replica(session: CommandContext, database: Database, *, is_agreed: b
         host.release_server()
         _require_same_primary(session, database, primary)
         if host.data.exists():
-            host.data.rename(aside)
+            run(["mv", "-T", host.data, aside])  # Unlike rename(2), this also works on a container's overlay file system.
             session.output.write(f"The old data is in {aside}. Delete it once you are sure that you need nothing from it.")
         folder.rename(host.data)
         sync_folder(host.data.parent)
