@@ -1,0 +1,105 @@
+"""Beside a witness, a host that has missed data waits, says for whom, and serves once its owner accepts the loss."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from standfast.lab import lab_network
+from standfast.lab.cluster_stacks import online
+from standfast.lab.lab_network import VIP, Host, Lab, wait_until
+from tests.live.rigs import earlier_release
+from tests.live.rigs.durations import holds_for
+
+pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.timeout(400)]
+
+BACK_S = 60.0
+CONFIGURATION = """
+primitive db ocf:pacemaker:Stateful op monitor interval=2s role=Promoted op monitor interval=3s role=Unpromoted
+clone db-clone db meta promotable=true
+primitive app ocf:pacemaker:Dummy op monitor interval=10s
+colocation ip-with-primary inf: ha-vip db-clone:Promoted
+"""
+
+
+@pytest.fixture
+def lab() -> Iterator[Lab]:
+    if not lab_network.is_possible():
+        pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
+    with Lab(["node-1", "node-2", "third"]) as made:
+        yield made
+
+
+def set_up(lab: Lab) -> tuple[Host, Host]:
+    """Create the cluster, and return the host of the primary and that of the replica."""
+    one, two, third = lab.hosts.values()
+    two.type("crm cluster join", stdin=one.type(f"crm cluster init --vip {VIP}/24 --yes").split()[-1])
+    third.type("crm cluster join", stdin=one.type("crm cluster invite --witness").split()[-1])
+    one.type("crm -w configure load update -", stdin=CONFIGURATION)
+    wait_until("a primary has the address", lambda: primary_of(one) and lab.holders() == [primary_of(one)], BACK_S)
+    return (one, two) if primary_of(one) == one.name else (two, one)
+
+
+def primary_of(asked: Host) -> str:
+    lines = asked.type("crm_resource --locate -r db-clone", check=False).splitlines()
+    return next((line.split()[-2] for line in lines if line.endswith(("Promoted", "Master"))), "")
+
+
+def current_nodes(asked: Host) -> str:
+    return asked.type("cibadmin -Q --xpath \"//copies[@id='db']\"", check=False).partition('current="')[2].partition('"')[0]
+
+
+def boot_replica_that_has_missed_data(lab: Lab, primary: Host, replica: Host) -> None:
+    wait_until("both are current", lambda: current_nodes(primary) == "node-1 node-2", BACK_S)
+    lab.cut_power(replica.name)
+    wait_until("the primary serves alone", lambda: current_nodes(primary) == primary.name, BACK_S)
+    lab.cut_power(primary.name)
+    lab.restore_power(replica.name)
+    replica.type("crm cluster start")
+    cause = f"{replica.name} has missed what {primary.name} served"
+    wait_until("the status names the awaited host", lambda: cause in replica.type("crm status", check=False), BACK_S)
+    holds_for("nothing serves", 3, lambda: not primary_of(replica) and not replica.holds(VIP))
+
+
+def test_replica_that_was_off_waits_until_its_old_data_is_accepted(lab: Lab) -> None:
+    primary, replica = set_up(lab)
+    boot_replica_that_has_missed_data(lab, primary, replica)
+    override = f"crm node accept-old-data {replica.name}"
+    for command in ("crm status", "crm doctor", "crm resource why db-clone", "crm resource why app", "crm resource why ha-vip"):
+        said = replica.type(command, check=False)
+        print(f"# {command}\n{said}")
+        assert override in " ".join(said.split())
+
+    print(replica.type(f"crm -w node accept-old-data {replica.name}"))
+    wait_until("the replica serves", lambda: primary_of(replica) == replica.name and replica.holds(VIP), BACK_S)
+    assert f"is running on: {replica.name}" in replica.type("crm resource status app")
+    lab.restore_power(primary.name)
+    primary.type("crm cluster start")
+    wait_until("the old primary follows", lambda: current_nodes(replica) == "node-1 node-2", BACK_S)
+    assert primary_of(replica) == replica.name
+
+
+@pytest.mark.parametrize(
+    ("commit", "first"), [(earlier_release.EIGHTH, 2), (earlier_release.EIGHTH, 0), (earlier_release.SEVENTH, 1)]
+)
+def test_rolling_upgrade_makes_the_cluster_safe_whichever_host_goes_first(
+    lab: Lab, commit: str, first: int, tmp_path: Path
+) -> None:
+    hosts, older = list(lab.hosts.values()), earlier_release.install(commit, tmp_path)
+    for host in hosts:
+        host.path = older
+    set_up(lab)
+    for host in hosts[first:] + hosts[:first]:
+        host.type("crm cluster stop")
+        host.path = lab_network.path_of_commands()
+        host.type("crm cluster start")
+        wait_until("the mixed cluster is whole", lambda: online(hosts[0]) == ["node-1", "node-2"], BACK_S)
+        wait_until(
+            "the witness votes", lambda: "Total votes:      3" in hosts[0].type("corosync-quorumtool -s", check=False), BACK_S
+        )
+        hosts[0].type("crm cluster wait-for-startup")
+        wait_until("it serves", lambda: lab.holders() == [primary_of(hosts[0])], BACK_S)
+    primary = lab.hosts[primary_of(hosts[0])]
+    boot_replica_that_has_missed_data(lab, primary, hosts[1] if primary is hosts[0] else hosts[0])
