@@ -129,7 +129,7 @@ def test_failure_prediction_warns_that_a_replica_with_a_negative_score_cannot_ta
 
 def test_failure_prediction_warns_of_data_loss_when_the_replica_lags() -> None:
     proof = proved(cluster(DB + UNFENCED, alpha={"master-db": "10"}, beta={"master-db": "5", "db-follows": "0"}))
-    assert proof.harmful_faults(HOST)[0].sentence() == "If alpha fails, db loses data: its replica on beta is behind"
+    assert proof.harmful_faults(HOST)[0].sentence() == "If alpha fails, db loses data: its replica on beta is not in sync"
 
 
 def test_failure_prediction_warns_that_an_uncleared_failure_prevents_failover() -> None:

@@ -18,6 +18,12 @@ IN_SYNC = "STREAMING|SYNC"
 DISCONNECTED = "DISCONNECT"
 """The data status of a server that may lack acknowledged writes."""
 
+UNVERIFIED_SUFFIX = "-unverified"
+"""Ends the name of a permanent node attribute, which says that MariaDB's servers may differ although their GTIDs agree.
+
+Up to release 0.8.0 the agent controlled the replication, and could skip rows. It does not matter which node has the attribute.
+"""
+
 PGSQL_PARAMETER_DEFAULTS = {
     "tmpdir": "/var/lib/pgsql/tmp",
     "pgdata": "/var/lib/pgsql/data",

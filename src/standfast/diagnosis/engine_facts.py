@@ -14,7 +14,10 @@ DEFAULT_KEY_FILE = "/etc/corosync/authkey"
 
 
 class EnginePeer(NamedTuple):
-    """A node of corosync.conf. `links` has the address of each link, and whether it is up."""
+    """A node of corosync.conf. `links` has the address of each link, and whether it is up.
+
+    `level` is the newest protocol level that the node's release knows, or 0 if that is unknown.
+    """
 
     node: int
     name: str = ""
@@ -22,6 +25,7 @@ class EnginePeer(NamedTuple):
     links: Sequence[tuple[str, bool]] = ()
     probation_ms: int = 0
     is_witness: bool = False
+    level: int = 0
 
     @property
     def first_address(self) -> str:

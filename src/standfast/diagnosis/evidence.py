@@ -269,7 +269,7 @@ class TakeoverEvidence:
     def _collect_obstacles(self, rsc: Resource, node: Node) -> list[Finding]:
         found = [*self._drill_failure_obstacles(rsc, node), *self._route_obstacles(rsc, node)]
         if rsc.role == Role.PROMOTED and node not in rsc.active_nodes and self._is_replica_lagging(rsc, node):
-            text = f"its replica on {node.name} is behind"
+            text = f"its replica on {node.name} is not in sync"  # A former primary may be ahead, and not behind.
             remedy = f"bring its server on {node.name} back; crm doctor then says whether it needs a new copy"
             found.append(obstacle(Impact.WOULD_LOSE_DATA, ProblemCode.REPLICA_BEHIND, text, remedy))
         faults = (*self._failed_health_check_faults(rsc, node), *self._readiness_faults(rsc, node), *self._edits(rsc, node))
@@ -422,8 +422,8 @@ class TakeoverEvidence:
             return False  # Its readiness test says this more precisely.
         if node.attrs.get(rsc.xml_id + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX) == "0":
             return True
-        if node.attrs.get(rsc.xml_id + DATA_STATUS_SUFFIX) == DISCONNECTED:
-            return True
+        if rsc.agent[2] == "pgsql":
+            return node.attrs.get(rsc.xml_id + DATA_STATUS_SUFFIX) == DISCONNECTED
         if rsc.agent[2] == "drbd" and "adjust_master_score" not in rsc_params(self.cluster, rsc, node):
             score = node.attrs.get(f"master-{rsc.xml_id}", "")
             return score.isdecimal() and int(score) < _DRBD_IN_SYNC_SCORE

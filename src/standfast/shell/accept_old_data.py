@@ -17,13 +17,13 @@ from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.why_and_what_if import current_scheduler_input
 
 
-def accept_old_data(session: CommandContext, name: str, only: Sequence[str]) -> bool:
+def accept_old_data(session: CommandContext, name: str, only: Sequence[str], *, is_agreed: bool) -> bool:
     """Let the node called `name` serve what waits there, or just the resources in `only`. Return False if the user declines."""
     waiting = _waiting_resources(session, name, only)
     lines = [f"{each.id}: what {english_list(each.awaited) or 'its last node'} served without {name}" for each in waiting]
     session.output.write("\n  ".join([f"{name} will serve with the data that it has. This gives up:", *lines]))
     session.output.write("A node that returns may have its newer data overwritten. Save that data before it starts the cluster.")
-    if session.output.is_interactive and not session.options.is_forced and not session.output.ask("Give that data up"):
+    if session.output.is_interactive and not is_agreed and not session.output.ask("Give that data up"):
         session.output.info("nothing was changed")
         return False
     return session.run_and_wait(lambda: _accept(session, name, waiting), shows_progress=True)

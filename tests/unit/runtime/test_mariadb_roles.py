@@ -211,6 +211,24 @@ def test_replica_rates_itself_beside_a_primary_with_an_earlier_release() -> None
     assert pair.promotable() == ["n2"]
 
 
+@pytest.mark.parametrize("is_promoted", [False, True], ids=["the primary runs on", "the replica is promoted"])
+def test_only_servers_that_an_earlier_release_has_replicated_are_marked_as_unverified(*, is_promoted: bool) -> None:
+    def is_marked() -> bool:
+        return any("db-unverified" in values for values in pair.attributes.values())
+
+    pair = Pair()
+    pair.monitor("n1")
+    assert not is_marked()
+    for node in pair.servers:
+        del pair.attributes[node]["db-data-status"]
+    if is_promoted:
+        pair.crash("n1")
+        pair.roles("n2").promote(1)
+    else:
+        pair.monitor("n1")
+    assert is_marked()
+
+
 @pytest.mark.parametrize("names", [("n1", "n2"), ("n1", "n2", "n3")])
 def test_every_promoted_server_has_every_acknowledged_row(names: tuple[str, ...]) -> None:
     promotions = 0

@@ -42,6 +42,12 @@ def test_nothing_changes_if_the_user_says_no() -> None:
     assert (len(shell.questions), values(shell, ACCEPT_OLD_DATA_ATTRIBUTE)) == (1, [])
 
 
+def test_yes_skips_the_question() -> None:
+    shell = shell_on_b(answers=("n",))
+    assert shell.run("node", "accept-old-data", "b", "--yes")[0]
+    assert not shell.questions
+
+
 @pytest.mark.parametrize("copies", [BOTH_WAIT, DataCopies()], ids=["the cluster forbids it too", "only the agent forbids it"])
 def test_record_of_the_agent_is_overridden_too(copies: DataCopies) -> None:
     shell = shell_on_b(copies, statuses=("LATEST", "DISCONNECT"))

@@ -13,13 +13,16 @@ from lxml import etree
 
 from standfast.base.api_message import ApiMessage
 from standfast.base.cluster_status import ObservedClusterState
+from standfast.base.configuration_reader import LocalTime
 from standfast.base.report import Refused, error
 from standfast.cib.cib_document import Cib
+from standfast.cib.data_copies import DataCopies, NamedCopies
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.what_if import simulate_until_settled
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
+from standfast.scheduler.old_data import guarded_resources
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan
 from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.shell.databases import first_primary, mariadb_host, rebuild, switchover
@@ -176,6 +179,22 @@ def test_rebuild_sets_the_old_data_aside_and_leaves_no_constraint(host: Host) ->
     assert manager.constraints() == ["pg-on-its-nodes"]
 
 
+def test_doctor_doubts_copies_from_an_earlier_release_until_the_replica_is_rebuilt(host: Host) -> None:
+    shell, manager = pair()
+    assert shell.run("node", "attribute", TWO, "set", "pg-unverified", "1")[0]
+    assert "the servers of pg may differ" in manager.advice()
+    assert f"crm node attribute {TWO} delete pg-unverified. Otherwise log in to {ONE}, then: crm database" in manager.advice()
+    assert shell.run("database", "rebuild", "--yes")[0]
+    assert manager.advice() == ""
+
+
+@pytest.mark.parametrize("script", [SCRIPT, ("mariadb", "id=pg", "password=x", SCRIPT[-1]), ("redis", "id=pg", SCRIPT[-1])])
+def test_database_of_a_script_is_guarded_even_in_a_cluster_from_pacemaker(script: tuple[str, ...]) -> None:
+    shell, manager = empty_cluster()
+    assert shell.run("script", "run", *script)[0]
+    assert [each.id for each in guarded_resources(manager.cib.root, LocalTime(NOW_S))] == ["pg"]
+
+
 def _fail_copy() -> None:
     raise Refused(error("database.program", "pg_basebackup failed"))
 
@@ -225,6 +244,15 @@ def test_switchover_to_a_replica_that_is_not_in_sync_is_refused(monkeypatch: pyt
     assert "no replica of pg is in sync" in shell.run("database", "switchover", "--yes")[2]
     assert manager.roles()[TWO] == "Promoted"
     assert manager.advice().endswith(f"if this persists, log in to {ONE}, then: crm database rebuild pg)")
+
+
+def test_replica_that_the_cluster_does_not_list_as_current_is_not_in_sync(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(switchover, "SYNC_WAIT_S", 0)
+    shell, manager = pair()
+    root = manager.question().root
+    root.find("status").append(etree.fromstring(DataCopies({"pg": NamedCopies((TWO,), TWO)}).xml()))
+    manager.store(root)
+    assert "no replica of pg is in sync" in shell.run("database", "switchover", "--yes")[2]
 
 
 @pytest.mark.parametrize(("score", "reason"), [("inf", "keep it where it is"), ("5000", "would move it back at once")])

@@ -417,6 +417,12 @@ def test_cluster_upgrade_names_the_nodes_that_still_need_upgrading(monkeypatch: 
     assert json.loads(upgrade(monkeypatch, answer, {}, "json")[1])["nodes"][2]["state"] == "away"
 
 
+def test_cluster_upgrade_names_a_witness_that_still_needs_upgrading(monkeypatch: pytest.MonkeyPatch) -> None:
+    answer = releases(("one", 1, "9.0.0", 99), ("two", 2, "9.0.0", 99), level=6)
+    witness = {"node": 3, "name": "third", "member": True, "is_witness": True, "level": 6}
+    assert "third (the witness)" in upgrade(monkeypatch, answer, {"peers": [witness]})[1]
+
+
 @pytest.mark.parametrize(("other", "is_mixed"), [("0.5.0.dev0+g11111111", False), ("0.5.0.dev0+g22222222", True)])
 def test_cluster_upgrade_detects_different_builds_at_the_same_protocol_level(
     monkeypatch: pytest.MonkeyPatch, other: str, is_mixed: bool

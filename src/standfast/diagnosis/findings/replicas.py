@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from standfast.base.cluster_status import ResourceStatus
-from standfast.base.database_records import awaited_copy_constraint_id, rebuild_command
+from standfast.base.database_records import UNVERIFIED_SUFFIX, awaited_copy_constraint_id, rebuild_command
 from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
+from standfast.base.quoting import quoted
 from standfast.compat.status_text_resources import (
     all_primitives,
 )
@@ -45,6 +46,8 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
             remedy = REDIS_LINK_REMEDY if clone.children[0].agent.endswith(":redis") else REPLICATION_LAG_REMEDY
             advice = _rebuild_advice(facts, name, behind) or Advice(remedy)
             yield Finding("replica.behind", state, advice, resource=clone.id)
+        elif waiting and (marked := [node for node in attributes if name + UNVERIFIED_SUFFIX in attributes[node]]):
+            yield _unverified_replicas(clone.id, name, sorted(node for _, node in waiting), marked[0])
 
 
 def can_take_over(replica: ResourceStatus, attributes: Mapping[str, str]) -> bool:
@@ -68,6 +71,13 @@ def _no_replica_in_sync(facts: Facts, clone_id: str, name: str, nodes: Sequence[
             RECOPY_REPLICA_DATA_REMEDY, no_command="a new copy deletes the data there, and only you know whether it is needed"
         )
     return Finding("replica.distrusted", "no replica could take over", advice, cause, resource=clone_id)
+
+
+def _unverified_replicas(clone_id: str, name: str, replicas: Sequence[str], marked_node: str) -> Finding:
+    dismissal = f"crm node attribute {quoted(marked_node)} delete {quoted(name + UNVERIFIED_SUFFIX)}"
+    first = f"if you have compared the servers and they agree, run {dismissal}. Otherwise log in to {english_list(replicas)}"
+    state, cause = f"the servers of {name} may differ", "their replication could skip rows before release 0.9.0"
+    return Finding("replica.unverified", state, Advice(first, (rebuild_command(name),)), cause, resource=clone_id)
 
 
 def _rebuild_advice(facts: Facts, name: str, nodes: Sequence[str]) -> Advice | None:

@@ -18,7 +18,14 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 from xml.etree import ElementTree
 
-from standfast.base.database_records import DATA_STATUS_SUFFIX, DISCONNECTED, IN_SYNC, LATEST, MYSQL_PARAMETER_DEFAULTS
+from standfast.base.database_records import (
+    DATA_STATUS_SUFFIX,
+    DISCONNECTED,
+    IN_SYNC,
+    LATEST,
+    MYSQL_PARAMETER_DEFAULTS,
+    UNVERIFIED_SUFFIX,
+)
 from standfast.base.report import Refused
 from standfast.client.daemon_connection import Connection
 from standfast.host.mariadb_client import QueryFailed, has_reached
@@ -114,6 +121,11 @@ class Records:
         self._write("--type", "crm_config", "--name", f"{self._resource}_REPL_INFO", "-s", "mysql_replication", "-v", value)
         self.last_primary = node
 
+    def mark_if_inherited(self, node: str) -> None:
+        """Mark the copies as unverified if the agent has promoted a server before. Call this before the first data status."""
+        if self.last_primary and not any(each.status for each in self.nodes.values()):
+            self._set_attribute(node, "forever", self._resource + UNVERIFIED_SUFFIX, "1")
+
     def _set_attribute(self, node: str, lifetime: str, name: str, value: str) -> None:
         self._write("-N", node, "-l", lifetime, "--name", name, *(("-v", value) if value else ("-D",)))
 
@@ -154,6 +166,7 @@ class MariadbRoles:
             records.set_score(self._node, NO_PROMOTION)
             raise QueryFailed(f"it may lack rows that {records.last_primary or 'another server'} has acknowledged")
         self._server.apply_relay_log(timeout_s)
+        records.mark_if_inherited(self._node)
         records.set_last_primary(self._node, self._server.binlog_position())
         self._disqualify(self._other_servers())
         records.set_status(self._node, LATEST)
@@ -203,6 +216,7 @@ class MariadbRoles:
         if records.last_primary not in (self._node, "") or not self.has_newest_data:
             self.withdraw()  # Another server was promoted meanwhile, or this one was started outside the cluster.
             return
+        records.mark_if_inherited(self._node)
         records.set_status(self._node, LATEST)
         records.set_score(self._node, PRIMARY_SCORE)
         records.set_follows(self._node, follows=True)

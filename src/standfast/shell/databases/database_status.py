@@ -12,6 +12,7 @@ from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE
 from standfast.base.primitive_settings import meta_attributes_of, parameters_of
 from standfast.base.report import Refused, error
+from standfast.cib.data_copies import DataCopies, read_data_copies
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.status_text_resources import all_primitives
 from standfast.crm_language.configuration import Configuration
@@ -87,12 +88,14 @@ def read_status(session: CommandContext, database: Database) -> DatabaseStatus:
     healthy = [(each, node) for each in servers if not each.failed for node in each.nodes if node in online]
     promoted = [node for each in servers if each.role in PROMOTED_ROLE_NAMES for node in each.nodes]
     replicas = [(each, node) for each, node in healthy if each.role == "Unpromoted" and not each.pending]
+    ready = sorted(node for each, node in replicas if can_take_over(each, online[node]))
+    copies = read_data_copies(session.cluster.cib()) if ready else DataCopies()
     return DatabaseStatus(
         situation,
         status["local_node"],
         primary=next((node for _, node in healthy if promoted == [node]), ""),
         running=frozenset(node for each in servers for node in each.nodes),
-        ready_replicas=tuple(sorted(node for each, node in replicas if can_take_over(each, online[node]))),
+        ready_replicas=tuple(node for node in ready if copies.is_current(database.id, node)),
         is_managed=all(each.managed for each in servers),
         failures=frozenset(each for each in situation.failures if each.resource.partition(":")[0] == database.id),
     )

@@ -23,7 +23,13 @@ from typing import TYPE_CHECKING
 from lxml import etree
 
 from standfast.base.cib_values import INFINITY
-from standfast.base.database_records import DATA_STATUS_SUFFIX, DISCONNECTED, LATEST, awaited_copy_constraint_id
+from standfast.base.database_records import (
+    DATA_STATUS_SUFFIX,
+    DISCONNECTED,
+    LATEST,
+    UNVERIFIED_SUFFIX,
+    awaited_copy_constraint_id,
+)
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.crm_language.configuration import Configuration
@@ -88,6 +94,7 @@ def rebuild_replica(session: CommandContext, database: Database, *, is_agreed: b
         folder.rename(host.data)
         sync_folder(host.data.parent)
         host.forget_old_data()
+    _end_doubt_about_copies(session, database)
     return _start_replica(session, database, node)
 
 
@@ -177,6 +184,12 @@ def _stop_local_server(session: CommandContext, database: Database, node: str) -
     if not session.cluster.wait(COMMAND_TIMEOUT_S) or node in read_status(session, database).running:
         raise Refused(error("database.running", f"{database.id} has not stopped on {node}", "", "crm doctor"))
     NodeAttributes(session.cluster, "nodes").put([node], database.id + DATA_STATUS_SUFFIX, DISCONNECTED)
+
+
+def _end_doubt_about_copies(session: CommandContext, database: Database) -> None:
+    mark = database.id + UNVERIFIED_SUFFIX
+    marked = [node.name for node in read_status(session, database).situation.nodes if mark in dict(node.attributes)]
+    NodeAttributes(session.cluster, "nodes").remove(marked, mark)
 
 
 def _start_replica(session: CommandContext, database: Database, node: str) -> bool:

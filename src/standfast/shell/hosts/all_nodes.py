@@ -17,6 +17,7 @@ from standfast.base.unknown_names import no_such_node
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.corosync_conf_edit import set_value
+from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.other_nodes import (
     copy_file_to_nodes,
@@ -130,7 +131,8 @@ def show_releases(session: CommandContext) -> bool:
     engine = engine_status()
     nodes = [_NodeRelease(each, engine) for each in answer["nodes"]]
     level = int(engine.get("level") or answer["level"])
-    reports = tuple(_rolling_upgrade_reports(nodes, level))
+    old_witnesses = [peer.name for peer in EngineFacts.from_json(engine).witnesses if peer.level < NEWEST_PROTOCOL_LEVEL]
+    reports = tuple(_rolling_upgrade_reports(nodes, old_witnesses, level))
     if session.options.wants_json:
         rows = [{"node": node.name, "release": node.release, "level": node.level, "state": node.state(level)} for node in nodes]
         said = [{**report._asdict(), "severity": report.severity.value} for report in reports]
@@ -170,7 +172,7 @@ class _NodeRelease:
         return "refused" if 0 < self._engine_level < level else "away"
 
 
-def _rolling_upgrade_reports(nodes: list[_NodeRelease], level: int) -> Iterator[Report]:
+def _rolling_upgrade_reports(nodes: list[_NodeRelease], old_witnesses: list[str], level: int) -> Iterator[Report]:
     refused = [node.name for node in nodes if node.state(level) == "refused"]
     if refused:
         what = f"{', '.join(refused)}: refused, because the release there does not know level {level}"
@@ -180,6 +182,7 @@ def _rolling_upgrade_reports(nodes: list[_NodeRelease], level: int) -> Iterator[
     if len(releases) > 1:
         yield notice("upgrade.mixed", "the nodes run different versions", ", ".join(releases), "upgrade the older nodes")
     older = [f"{node.name} ({node.release or 'away'})" for node in nodes if node.level < NEWEST_PROTOCOL_LEVEL]
+    older += [f"{name} (the witness)" for name in old_witnesses]
     speaks = f"the cluster speaks level {level}"
     if level >= NEWEST_PROTOCOL_LEVEL:
         yield notice("upgrade.done", f"{speaks}, the newest that this release knows")

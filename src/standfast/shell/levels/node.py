@@ -162,7 +162,7 @@ class NodeLevel(Level):
         return True
 
     @command(
-        "accept-old-data NODE [RESOURCE...]",
+        "accept-old-data NODE [RESOURCE...] [--yes]",
         "let a node serve although it has missed data, which is then lost",
         completes=("node", "resource"),
         destructive=True,
@@ -174,9 +174,11 @@ class NodeLevel(Level):
         """
         from standfast.shell.accept_old_data import accept_old_data
 
-        if not call.words:
-            raise usage_error("accept-old-data NODE [RESOURCE...]")
-        return accept_old_data(self.session, require_node_name(self.cluster.configuration(), call.words[0]), call.words[1:])
+        words, is_agreed = split_flags(call.words, "--yes", "-y")
+        if not words:
+            raise usage_error("accept-old-data NODE [RESOURCE...] [--yes]")
+        node = require_node_name(self.cluster.configuration(), words[0])
+        return accept_old_data(self.session, node, words[1:], is_agreed=is_agreed or self.session.options.is_forced)
 
     @command("server [NODE...]", "show a node's address: the server of a remote node, otherwise its name", completes=("node",))
     def do_server(self, call: CommandCall) -> bool:

@@ -26,7 +26,7 @@ include:
         value: "{{id}}-ip"
 # Standfast controls the replication itself (runtime/agents/mariadb_roles.py). It recognises this script's servers by binary,
 # max_slave_lag and reader_attribute. A node with an earlier release leaves the replication to the agent, which needs them too.
-# A start includes the recovery after a crash. Where the last primary's is cut off, another is promoted, and what that had missed is lost.
+# The timeout of a start allows for the recovery after a crash.
 # mariadbd, not mysqld_safe: that would start a dead server again unseen, and its replica would follow it only after a minute.
 actions:
   - include: virtual-ip
@@ -44,7 +44,7 @@ actions:
         op monitor interval=10s timeout=30s OCF_CHECK_LEVEL=10
         op monitor role=Promoted interval=5s timeout=30s
       clone {{id}}-clone {{id}}
-        meta promotable=true notify=true interleave=true
+        meta promotable=true notify=true interleave=true old-data=wait
       {{#nodes}}location {{id}}-on-its-nodes {{id}}-clone rule -inf: {{nodes:others}}{{/nodes}}
       colocation {{id}}-ip-with-primary inf: {{virtual-ip:id}} {{id}}-clone:Promoted
       order {{id}}-primary-first Mandatory: {{id}}-clone:promote {{virtual-ip:id}}:start

@@ -53,7 +53,7 @@ actions:
         op monitor interval=4s timeout=60s on-fail=restart
         op monitor role=Promoted interval=3s timeout=60s on-fail=restart
       clone {{id}}-clone {{id}}
-        meta promotable=true notify=true interleave=true
+        meta promotable=true notify=true interleave=true old-data=wait
       {{#nodes}}location {{id}}-on-its-nodes {{id}}-clone rule -inf: {{nodes:others}}{{/nodes}}
       colocation {{id}}-ip-with-primary inf: {{virtual-ip:id}} {{id}}-clone:Promoted
       order {{id}}-primary-first 0: {{id}}-clone:promote {{virtual-ip:id}}:start symmetrical=false

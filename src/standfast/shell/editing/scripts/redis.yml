@@ -29,7 +29,7 @@ actions:
         op monitor interval=10s timeout=60s
         op monitor role=Promoted interval=5s timeout=60s
       clone {{id}}-clone {{id}}
-        meta promotable=true notify=true interleave=true
+        meta promotable=true notify=true interleave=true old-data=wait
       {{#nodes}}location {{id}}-on-its-nodes {{id}}-clone rule -inf: {{nodes:others}}{{/nodes}}
       colocation {{id}}-ip-with-primary inf: {{virtual-ip:id}} {{id}}-clone:Promoted
       order {{id}}-primary-first Mandatory: {{id}}-clone:promote {{virtual-ip:id}}:start
