@@ -8,6 +8,7 @@ import time
 
 from standfast.lab.cluster_stacks import Stack, Standfast
 from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
+from tests.live.rigs.clean_stop import stop_nodes
 from tests.live.rigs.databases import ADDRESS, Database, Writer
 
 START_S = 260.0
@@ -19,13 +20,16 @@ BACK_S = 180.0
 class DatabaseCluster:
     """A running cluster, configured by the database's crm script, with a client that writes. Use it as a context manager."""
 
-    def __init__(self, database: Database, kind: type[Stack] | None = None) -> None:
+    def __init__(self, database: Database, kind: type[Stack] | None = None, *, release: str = "") -> None:
+        """`release` is the PATH of an earlier release, with which the hosts begin."""
         self.database = database
         self._cut = ""
         self._ends = contextlib.ExitStack()
         self.lab = self._ends.enter_context(Lab(list(database.names)))
         try:
             self.stack = (kind or database.stack)(self.lab)
+            for host in self.lab.hosts.values():
+                host.path = release or host.path
             self.stack.prepare()
             database.prepare(list(self.lab.hosts.values()))
             self.stack.boot()
@@ -54,6 +58,15 @@ class DatabaseCluster:
         ours = f"export PATH='{path_of_commands()}' CIB_file=/run/made.xml; cibadmin --empty > $CIB_file"
         self.host().type(f"{ours}; crm -F script run {self.database.script}; crm configure show > /run/made.crm")
         self.host().type("grep -vE '^(node|property)' /run/made.crm > /run/load.crm; crm -F configure load update /run/load.crm")
+
+    def upgrade(self, *names: str) -> None:
+        """Stop the cluster on the named hosts, and start it there with this checkout."""
+        hosts = [self.host(name) for name in names]
+        stop_nodes(*hosts)
+        for host in hosts:
+            host.path = path_of_commands()
+            self.stack.boot_host(host)
+        wait_until("all hosts are online", self.stack.is_settled, BACK_S, 0.1)
 
     def primary(self) -> str:
         """Wait until exactly one host has the address, and return its name."""

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from standfast.lab.lab_network import is_possible
+from tests.live.rigs import earlier_release
 from tests.live.rigs.database_cluster import DatabaseCluster
 from tests.live.rigs.databases import DATABASES
 
@@ -45,6 +48,39 @@ def test_disconnected_replica_resumes_replication_by_itself(name: str) -> None:
         for for_s in (3, 25, 8):
             cluster.cut_replica(for_s)
             assert cluster.primary() == primary
+        assert cluster.writer.lost() == []
+
+
+@pytest.mark.parametrize(("name", "is_rolling"), [("postgresql", False), ("mariadb", False), ("mariadb", True)])
+def test_pair_of_the_last_release_can_switch_over_and_drill_after_the_upgrade(
+    name: str, tmp_path: Path, *, is_rolling: bool
+) -> None:
+    """Unless the upgrade is rolling, the servers run on, as they do when the packages are upgraded."""
+    database = DATABASES[name]
+    if why := database.missing():
+        pytest.skip(why)
+    with DatabaseCluster(database, release=earlier_release.install(earlier_release.EIGHTH, tmp_path)) as cluster:
+        cluster.settle()
+        replica, primary = sorted(cluster.lab.hosts, key=cluster.primary().__eq__)
+        if is_rolling:
+            for node in (replica, primary):
+                cluster.upgrade(node)
+                cluster.settle()
+        else:
+            cluster.host().type("crm --wait maintenance on")
+            cluster.upgrade(replica, primary)
+            cluster.host().type("crm cluster wait-for-startup; crm --wait maintenance off")
+            cluster.settle()
+
+        replica, primary = sorted(cluster.lab.hosts, key=cluster.primary().__eq__)
+        assert ("the servers of mariadb may differ" in cluster.host().type("crm doctor", check=False)) == (name == "mariadb")
+        if name == "mariadb":
+            cluster.host(replica).type("crm database rebuild --yes")
+        assert len(cluster.host().type("crm database switchover --yes").splitlines()) <= 3
+        assert cluster.primary() == replica
+        cluster.host().type(f"crm drill {name}-clone --yes")
+        assert cluster.host().type("crm doctor").startswith("OK")
+        assert not cluster.host().type("cibadmin -Q | grep -E 'fail-count|switchover-|cli-' || true").strip()
         assert cluster.writer.lost() == []
 
 
