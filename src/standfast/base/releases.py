@@ -25,8 +25,6 @@ NEWEST_PROTOCOL_LEVEL = 7
 # Every behaviour that depends on the level. An entry goes, with the code for older nodes, once no supported node can be below it.
 DATA_RECORD_LEVEL = 7  # The cluster records who has missed nothing, and a witness keeps a note of it (base/data_record.py).
 CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. Release 0.7.0 sends level 3 while a manager is away.
-REACH_PROTOCOL_LEVEL = 6  # Every coordinator moves an address off a dark link.
-LONG_LEASE_PROTOCOL_LEVEL = 6  # A takeover waits for the default lease of an address, and not only for its reserve.
 ASKED_CHECKS_LEVEL = 7  # A node says in `#stage-CHECK` how a check fares with a service that runs once.
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0"}

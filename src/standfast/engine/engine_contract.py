@@ -214,10 +214,7 @@ class CongestionChanged(Struct, frozen=True):
 
 
 class EngineReportLogged(Struct, frozen=True):
-    """Event: a line of the engine's log, for the cluster history.
-
-    The event is sent only if the manager set `AttachManager.wants_reports`.
-    """
+    """Event: a line of the engine's log, for the cluster history."""
 
     report: Report
 
@@ -226,8 +223,8 @@ class NodesDeclaredLost(Struct, frozen=True):
     """Event: `nodes` have been missing from the view for long enough that they may be fenced.
 
     Other missing nodes may still return at any moment. `cut_off` is the reason why this host itself is isolated, or "" if it
-    is not. An isolated host leaves fencing to the other nodes. The event is sent only if the client set
-    `AttachManager.wants_lost`. With a provider that never sends it, the manager fences every missing node.
+    is not. An isolated host leaves fencing to the other nodes. With a provider that never sends this event, the manager
+    fences every missing node.
 
     `is_link_proven` is True if `cut_off` holds only because the switch port might still block, but a neighbour has answered and
     the peers have stayed silent. The host may then start services. It still does not fence, because a peer's port may block.
@@ -247,7 +244,7 @@ class StepDownTerms(Struct, frozen=True):
     - `restart_us` is how long the peers leave a new engine to connect. It can only lengthen the manager's own grace period,
       which applies if `wait_us` is 0.
 
-    The event is sent when any of these changes, and only if the client set `AttachManager.wants_step_down`.
+    The event is sent when any of these changes.
     """
 
     wait_us: int = 0
@@ -276,9 +273,8 @@ ClientEvent = (
 class AttachManager(Struct, frozen=True):
     """Request: register the manager with the engine, which replies with the current view (ViewInstalled).
 
-    In that reply, all members count as having just joined. `wants_reports`, `wants_lost` and `wants_step_down` subscribe to the
-    events EngineReportLogged, NodesDeclaredLost and StepDownTerms. They are optional because a manager of an earlier
-    release, which may run briefly during an upgrade, does not know these events.
+    In that reply, all members count as having just joined. `wants_reports`, `wants_lost` and `wants_step_down` are for the
+    engines of 0.7.0 and 0.8.0, which leave out EngineReportLogged, NodesDeclaredLost and StepDownTerms unless these are True.
 
     With `accepts_fewer_confirmations`, the embedded engine omits most MembershipConfirmed events while nothing else happens.
     Only a client that does not act on `until_us` may set it.

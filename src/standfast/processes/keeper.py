@@ -67,8 +67,6 @@ class AddressKeeper:
         self._is_allowed_without_quorum = False
         self._is_split_possible = False
         self._has_manager = False
-        self._manager_prepares_takeovers = False
-        self._manager_wants_link_state = False
         self._link_state = ip.ClusterLinkState()
         self._link_answered_us = 0
         self._addresses_known_us = 0
@@ -192,7 +190,7 @@ class AddressKeeper:
         self._pass_event_to_failover_ips(now_us, ip.PeerSuspected(membership.has_suspects, membership.suspicion_us), out)
         is_pair_failing = (membership.may_lose_peer or membership.has_suspects) and membership.member_count == 2
         is_worth_preparing = membership.has_witness or self._ips.is_takeover_worth_preparing
-        if is_pair_failing and self._manager_prepares_takeovers and is_worth_preparing:
+        if is_pair_failing and self._has_manager and is_worth_preparing:
             out.append(ip.TakeoverExpected(self._suspicion))
 
     def _may_hold_addresses(self, now_us: int) -> bool:
@@ -227,8 +225,6 @@ class AddressKeeper:
         self._is_allowed_without_quorum = settings.is_allowed
         if settings.unmanaged is not None:
             self._pass_event_to_failover_ips(now_us, ip.UnmanagedResourcesChanged(settings.unmanaged), out)
-        if settings.level is not None:
-            self._pass_event_to_failover_ips(now_us, ip.ProtocolLevelChanged(settings.level), out)
         if settings.groups is not None:
             self._pass_event_to_failover_ips(now_us, ip.ColocatedAddressGroupsChanged(settings.groups), out)
             self._pass_event_to_failover_ips(now_us, ip.RoutedResourcesChanged(settings.routed_by_agents), out)
@@ -239,8 +235,6 @@ class AddressKeeper:
         if self._has_manager:
             self._on_manager_lost(now_us, out)
         self._has_manager = True
-        self._manager_prepares_takeovers = event.prepares_takeovers
-        self._manager_wants_link_state = event.wants_link_state
         self._link_state = replace(self._link_state, dark_links=None)
         self._addresses_known_us = now_us + ADDRESSES_KNOWN_AFTER_US
         # If the same manager process reconnects, send it the notifications that it missed.
@@ -258,12 +252,12 @@ class AddressKeeper:
         if isinstance(event, ip.NetworkChanged | ip.ReachabilitySurveyDone):
             self._link_answered_us = self._ips.cluster_link_answered_us
             self._link_state = replace(self._link_state, is_network_empty=self._ips.is_network_empty(now_us))
-        if self._link_state is not before and self._link_state != before and self._has_manager and self._manager_wants_link_state:
+        if self._link_state is not before and self._link_state != before and self._has_manager:
             # The manager must know of a dark link before the answer to a probe lets the scheduler choose this node.
             out.insert(0 if isinstance(event, ip.RunIpOperation) else len(out), self._link_state)
 
     def _on_manager_lost(self, now_us: int, out: list[KeeperEffect]) -> None:
-        self._has_manager = self._manager_prepares_takeovers = False
+        self._has_manager = False
         self._prepared_addresses = ()
         for run in tuple(self._runs):
             self._pass_event_to_failover_ips(now_us, CancelNativeOperation(run, "the manager that asked for it is gone"), out)

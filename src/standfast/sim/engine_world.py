@@ -169,7 +169,7 @@ class EngineWorld:
             self.at(50 * US_PER_MS, lambda: self.attach(node))
         elif host.is_up and not host.is_attached:
             host.is_attached = True
-            self.give(node, Requested(AttachManager(wants_lost=True, wants_step_down=True)))
+            self.give(node, Requested(AttachManager()))
 
     def detach(self, node: NodeId, *, is_restart: bool = False) -> None:
         """Notify the engine that its manager has disconnected. `is_restart` marks a planned restart."""

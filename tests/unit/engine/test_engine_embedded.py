@@ -414,7 +414,7 @@ def pair_with_idle_manager(*, accepts_fewer_confirmations):
     class Pair(CheckedEngines):
         def give(self, node, event):
             if isinstance(event, Requested) and isinstance(event.request, AttachManager):
-                event = Requested(AttachManager(wants_lost=True, accepts_fewer_confirmations=accepts_fewer_confirmations))
+                event = Requested(AttachManager(accepts_fewer_confirmations=accepts_fewer_confirmations))
             super().give(node, event)
 
     world = Pair(5, 2)

@@ -21,7 +21,7 @@ RETURN_US_MAX = 15 * US_PER_S
 class LostNodeRig:
     """A LostNodeTracker with two peers. Its link checks report `fault`, which is empty for healthy links."""
 
-    def __init__(self, *, is_wanted: bool = True) -> None:
+    def __init__(self, *, has_manager: bool = True) -> None:
         self.output = StepOutput()
         self.output.has_client = True
         self.peers: Mapping[NodeId, Peer] = {node: Peer(node, EngineTimeouts()) for node in (P, Q)}
@@ -32,7 +32,8 @@ class LostNodeRig:
         for node in (P, Q):
             self.hear(node, 1)
         self.watch.update_missing_nodes(0, (P, Q), (P, Q))
-        self.watch.on_manager_attached(self.output, is_wanted=is_wanted)
+        if has_manager:
+            self.watch.on_manager_attached(self.output)
 
     def hear(self, node: NodeId, now_us: int) -> None:
         self.peers[node].on_event(now_us, PeerEvent.HEARD)
@@ -160,8 +161,8 @@ def test_wait_to_declare_a_peer_lost_is_skipped_by_a_clean_leave_and_extended_by
     assert rig.told(61 * US_PER_S - 1) == []
 
 
-def test_manager_of_an_older_release_is_not_notified_of_lost_nodes() -> None:
-    rig = LostNodeRig(is_wanted=False)
+def test_engine_that_never_had_a_manager_declares_no_node_lost() -> None:
+    rig = LostNodeRig(has_manager=False)
     rig.lose(US_PER_S, P)
     assert rig.watch.next_deadline_us(rig.peers) is None
     assert rig.told(60 * US_PER_S) == []

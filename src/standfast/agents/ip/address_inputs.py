@@ -28,7 +28,6 @@ class AddressStepContext(Struct, frozen=True):
 
     - `is_group_cut_off` says whether another address in the given resource's group has lost its network on this node.
     - `does_group_reach_clients` says whether another address in that group has a working link on this node.
-    - `is_reach_used` is False while some node is too old to place addresses by their links (reach.py).
     - `is_split_recent` is True while the cluster may be split, and for DUPLICATE_SEARCH_AFTER_SPLIT_US afterwards.
     - `address_count` is the number of failover IPs that this node knows of.
     """
@@ -43,7 +42,6 @@ class AddressStepContext(Struct, frozen=True):
     unmanaged: frozenset[str]
     is_group_cut_off: Callable[[str], bool]
     does_group_reach_clients: Callable[[str], bool]
-    is_reach_used: bool
     is_split_recent: bool
     address_count: int
     routed_by_agents: frozenset[str]

@@ -16,7 +16,6 @@ from standfast.agents.ip.ipaddr2_parameters import LEASE_S_DEFAULT, Parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import lease_expiry_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.releases import LONG_LEASE_PROTOCOL_LEVEL
 
 NEVER_US = 1 << 62
 
@@ -63,12 +62,10 @@ EXPIRY_LATENESS_IMPLYING_STALL_US = 300 * US_PER_MS
 class LeaseTerms(NamedTuple):
     """The cluster-wide values from which an address's lifetime is computed, together with the address's parameters.
 
-    `grace_s` is the extra lifetime in a cluster with a long failure timeout (see MayHoldAddressesUntil). `level` is the cluster's
-    protocol level, or None if it is unknown.
+    `grace_s` is the extra lifetime in a cluster with a long failure timeout (see MayHoldAddressesUntil).
     """
 
     grace_s: int = 0
-    level: int | None = None
     is_patient: bool = False
 
     def overhang_us(self, parameters: Parameters) -> int | None:
@@ -90,8 +87,6 @@ class LeaseTerms(NamedTuple):
 
     def lifetime_s(self, parameters: Parameters) -> int:
         """Return the lifetime that this node gives the address in the kernel, or 0 for an unlimited one."""
-        if parameters.lease_s is None and (self.level or 0) < LONG_LEASE_PROTOCOL_LEVEL:
-            return RESERVE_S + self.grace_s
         return 0 if parameters.lease_s == 0 else self.lease_s(parameters) + self.grace_s
 
     def period_us(self, parameters: Parameters) -> int:

@@ -56,23 +56,18 @@ class Admission(Enum):
 def must_let_go(context: AddressStepContext, resource: str, place: AddressPlacement, parameters: Parameters) -> ExitReason | None:
     """Return the interface fault that forces this node to remove the address, or None if the address may stay.
 
-    A lost carrier normally lets the address stay. It forces the removal if `is_link_fault_a_failure` is True, or if another node
+    A lost carrier normally lets the address stay. It forces the removal if the user has asked for that, or if another node
     could take over unnoticed during a split. A successor probes for every address of a group, so this node notices a takeover as
     long as one address of the group has a working link.
     """
     fault = places.interface_unusable_reason(place, parameters, context.network)
     if fault is None or context.links.is_carrier_awaited(place.interface):
         return None
-    if is_link_fault_a_failure(context, parameters) or not places.is_link_dark(place, parameters, context.network):
+    if parameters.fails_without_link or not places.is_link_dark(place, parameters, context.network):
         return fault
     if context.isolation.is_split_possible and not context.does_group_reach_clients(resource):
         return fault
     return None
-
-
-def is_link_fault_a_failure(context: AddressStepContext, parameters: Parameters) -> bool:
-    """Return True if only a failed operation can move the address off a faulty link, or if the user has asked for one."""
-    return parameters.fails_without_link or not context.is_reach_used
 
 
 def may_add(

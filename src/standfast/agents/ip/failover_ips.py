@@ -62,7 +62,6 @@ from standfast.agents.ip.ip_effects import (
     PeersChanged,
     PeerSuspected,
     PersistHeldAddress,
-    ProtocolLevelChanged,
     ReachabilitySurveyDone,
     ReadNetworkState,
     RenewAddresses,
@@ -87,7 +86,6 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.lost_memberships import LostMemberships
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
-from standfast.base.releases import REACH_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused, Report, Severity, error, notice, warning
 
 REMEMBERED_IP_RESOURCES_MAX = 2 * FAILOVER_IPS_MAX
@@ -107,13 +105,7 @@ the address again as soon as it is removed.
 _IPADDR2_RC_OF_START: dict[type[Refused], int] = {places.NetworkMissing: Rc.UNKNOWN_ERROR, MalformedAddress: Rc.NOT_INSTALLED}
 """The exit codes that resource-agents' own tests of IPaddr2 (ocft) expect, where the keeper's differ."""
 
-_SettingsEvent = (
-    UnmanagedResourcesChanged
-    | ColocatedAddressGroupsChanged
-    | ProtocolLevelChanged
-    | RoutedResourcesChanged
-    | HostInterfacesChanged
-)
+_SettingsEvent = UnmanagedResourcesChanged | ColocatedAddressGroupsChanged | RoutedResourcesChanged | HostInterfacesChanged
 _IsolationEvent = (
     PeersChanged | MajorityChanged | SurveyBegun | ReachabilitySurveyDone | ClientOverheard | FramesMissed | OneWayCutChanged
 )
@@ -146,7 +138,6 @@ class FailoverIps:
         self._lost_memberships: LostMemberships | None = None
         self._split_recent_until_us = 0
         self._unmanaged: frozenset[str] = frozenset()
-        self._level: int | None = None
         self._routed_by_agents: frozenset[str] = frozenset()
         self._table = AddressTable()
         self.renewals = self._table.renewals
@@ -268,7 +259,7 @@ class FailoverIps:
         """Renew the leases that are due. An address that is simply held needs nothing else, unless the terms have changed."""
         self._links.on_membership_confirmed(event)
         before = self._lifetime_inputs
-        self._terms = LeaseTerms(math.ceil(event.grace_us / US_PER_S), self._level, event.patience_us > 0)
+        self._terms = LeaseTerms(math.ceil(event.grace_us / US_PER_S), event.patience_us > 0)
         self._lifetime_inputs = self._terms, self._isolation.peers, self._routed_by_agents
         self._lost_memberships = event.lost_memberships
         machines, held = self._table.by_resource.values(), self._table.simply_held
@@ -284,8 +275,6 @@ class FailoverIps:
                 self._on_unmanaged_resources_changed(event)
             case ColocatedAddressGroupsChanged(groups):
                 self.reach.on_groups_changed(groups)
-            case ProtocolLevelChanged(level):
-                self._level = level
             case RoutedResourcesChanged(resources):
                 self._routed_by_agents = frozenset(resources)
             case HostInterfacesChanged(resources):
@@ -540,7 +529,6 @@ class FailoverIps:
             self._unmanaged,
             self.reach.has_group_lost_a_network,
             self.reach.does_group_reach_clients,
-            is_reach_used=self._level is None or self._level >= REACH_PROTOCOL_LEVEL,
             is_split_recent=self._isolation.is_split_possible or self._now_us < self._split_recent_until_us,
             address_count=len(self._configured),
             routed_by_agents=self._routed_by_agents,

@@ -345,13 +345,6 @@ class ColocatedAddressGroupsChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class ProtocolLevelChanged:
-    """From now on, `level` is the highest protocol level that all nodes support (base/releases.py)."""
-
-    level: int
-
-
-@dataclass(frozen=True, slots=True)
 class FramesMissed:
     """Event: this host has dropped ARP or neighbour discovery frames on the interface, or is behind in reading them.
 
@@ -408,11 +401,7 @@ class ManagerConnected:
     `is_new` is True if the manager has just started. It must then ask about each held failover IP within two minutes, or the
     keeper removes that IP.
 
-    The other fields say which messages the manager understands, because earlier releases lack them:
-
-    - `wants_reports`: LateLeaseRenewalCount and EngineReportLogged.
-    - `prepares_takeovers`: TakeoverExpected.
-    - `wants_link_state`: ClusterLinkState.
+    The other fields are for the keepers of 0.7.0 and 0.8.0, which leave out some messages unless these are True.
     """
 
     is_new: bool
@@ -689,7 +678,6 @@ IpInput = (
     | ColocatedAddressGroupsChanged
     | RoutedResourcesChanged
     | HostInterfacesChanged
-    | ProtocolLevelChanged
     | AddressesRevoked
     | RestartAddressAnnouncements
     | NodeJoined
@@ -709,8 +697,8 @@ class KeeperClusterSettings:
     - `is_allowed` is True if no-quorum-policy lets resources keep running without quorum.
     - `unmanaged` lists the resources that the cluster must leave alone.
     - Each of `groups` lists failover IPs that must run on the same node.
-    - `level` is the highest protocol level that all nodes support. It is None if the manager does not know it yet, and 0 if the
-      manager is of an earlier release.
+    - `level` is the highest protocol level that all nodes support, or None if the manager does not know it yet. Only the keepers
+      of 0.7.0 and 0.8.0 read it.
     - `routed_by_agents` lists the failover IPs for which a resource agent tells a provider.
     - `on_host_interfaces` lists the failover IPs with the meta attribute `host-interface`.
 

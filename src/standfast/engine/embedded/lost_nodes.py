@@ -61,7 +61,8 @@ class LostNodeTracker:
         self._expected: set[NodeId] = set()
         """The nodes that have been members, and have not left gracefully since."""
         self._lost: tuple[NodeId, ...] = ()
-        self._is_wanted = False
+        self._has_had_manager = False
+        """False until the first manager connects, and so always on a witness. Nobody needs to know of lost nodes before."""
         self._last_reported: NodesDeclaredLost | None = None
         self._next_check_us = 0
         self._settled_us = 0
@@ -79,13 +80,9 @@ class LostNodeTracker:
     def lost_members(self) -> tuple[NodeId, ...]:
         return tuple(node for node in self._missing_us if node in self._expected)
 
-    def on_manager_attached(self, output: StepOutput, *, is_wanted: bool) -> None:
-        """Tell a manager that has just connected which nodes may be fenced.
-
-        `is_wanted` is False for a manager of an earlier release that does not know this event (NodesDeclaredLost). Nothing is
-        sent to such a manager.
-        """
-        self._is_wanted = is_wanted
+    def on_manager_attached(self, output: StepOutput) -> None:
+        """Tell a manager that has just connected which nodes may be fenced."""
+        self._has_had_manager = True
         self._last_reported = None
         self._notify_manager(output)
 
@@ -178,7 +175,7 @@ class LostNodeTracker:
         self._left[node] = None
 
     def next_deadline_us(self, peers: Mapping[NodeId, Peer]) -> int | None:
-        if not self._is_wanted or not self._missing_us:
+        if not self._has_had_manager or not self._missing_us:
             return None
         times = []
         for node in self._missing_us:
@@ -194,7 +191,7 @@ class LostNodeTracker:
 
         If no peer is reachable, this host may be the isolated one, so check its own links first.
         """
-        if not self._is_wanted:
+        if not self._has_had_manager:
             return
         heard_nobody, self._hears_nobody = self._hears_nobody, _hears_nobody(now_us, peers)
         if heard_nobody and not self._hears_nobody:
@@ -265,7 +262,7 @@ class LostNodeTracker:
 
     def _notify_manager(self, output: StepOutput) -> None:
         news = NodesDeclaredLost(self._lost, self.cut_off, bool(self.cut_off) and self._is_link_proven)
-        if self._is_wanted and news != self._last_reported:
+        if self._has_had_manager and news != self._last_reported:
             self._last_reported = news
             output.notify_client(news)
 

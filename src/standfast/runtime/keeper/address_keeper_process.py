@@ -104,7 +104,7 @@ class AddressKeeperProcessRunner:
         self._reported_late_renewals: int | None = None
         """How many times a failover IP's lifetime was renewed late, as last reported to the manager.
 
-        It is None unless a connected manager has subscribed to this counter and to log reports.
+        It is None while no manager is connected.
         """
         self._engine: asyncio.StreamWriter | None = None
         self._engine_wants_serving_state = False
@@ -177,7 +177,7 @@ class AddressKeeperProcessRunner:
             with contextlib.suppress(OSError):  # /run is in memory, so this write does not block.
                 (self._run_dir / ROUTES_WITH_SOURCE_IP_FILE).write_bytes(msgspec.json.encode(self._routes))
         if isinstance(event, ManagerConnected):
-            self._reported_late_renewals = -1 if event.wants_reports else None
+            self._reported_late_renewals = -1
         elif isinstance(event, ManagerLost):
             self._reported_late_renewals = None
         if self._reported_late_renewals not in (None, self._keeper.late_renewals) and self._manager is not None:

@@ -26,7 +26,6 @@ from standfast.agents.ip.ip_effects import (
     NetworkChanged,
     NetworkState,
     PersistHeldAddress,
-    ProtocolLevelChanged,
     PutAddress,
     ReachabilitySurveyDone,
     ReadNetworkState,
@@ -44,7 +43,6 @@ from standfast.agents.ip.ip_effects import (
 from standfast.base import exit_reasons
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
-from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport
 
 MS, S = 1_000, 1_000_000
@@ -67,7 +65,6 @@ class FailoverIpRig:
 
     def __init__(self, *, confirming: bool = True) -> None:
         self.ips = FailoverIps(PEERS)
-        self.ips.step(0, ProtocolLevelChanged(NEWEST_PROTOCOL_LEVEL))
         self.cut = False  # no frame passes, though the carrier stays
         self.living: dict[str, bytes] = {}  # the neighbours that answer, as IP to MAC
         self.quiet: set[str] = set()  # these neighbours answer only if a survey names them

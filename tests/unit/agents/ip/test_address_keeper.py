@@ -92,7 +92,11 @@ def test_node_removes_the_address_at_once_if_its_peers_formed_a_membership_witho
     assert not host.has_address
 
 
-def test_late_lease_renewals_are_counted(host: Host) -> None:
+def test_late_lease_renewals_are_counted() -> None:
+    host = Host()
+    host.run(2 * S)
+    host.give(ip.ManagerConnected(is_new=True))
+    host.give(ip.RunIpOperation(1, "vip", "start", (*SEED, ("lease", "2")), 20_000, handover=True, probe=False))
     host.run(10 * S)
     assert host.keeper.late_renewals == 0
     for _ in range(3):

@@ -7,14 +7,13 @@ from itertools import pairwise
 
 import pytest
 
-from standfast.agents.ip.ip_effects import MayHoldAddressesUntil, ProtocolLevelChanged, RoutedResourcesChanged
+from standfast.agents.ip.ip_effects import MayHoldAddressesUntil, RoutedResourcesChanged
 from standfast.base.lost_memberships import LostMemberships
 from tests.unit.agents.ip.ip_rig import MS, SEED, STATICS, FailoverIpRig, S
 
 
-def holder(level: int, lease: str = "") -> FailoverIpRig:
+def holder(lease: str = "") -> FailoverIpRig:
     rig = FailoverIpRig()
-    rig.give(ProtocolLevelChanged(level))
     rig.started((*SEED, ("lease", lease)) if lease else SEED).confirming = False
     return rig
 
@@ -25,22 +24,20 @@ def confirm(rig: FailoverIpRig, grace_s: int, membership_us: int = 1_750 * MS) -
 
 
 @pytest.mark.parametrize(
-    ("level", "lease", "grace_s", "lifetime_s", "pause_ms"),
+    ("lease", "grace_s", "lifetime_s", "pause_ms"),
     [
-        (6, "", 0, 5, 3000),
-        (6, "", 1, 5, 3000),
-        (6, "", 2, 5, 2600),  # The grace changes the pause, but not the lifetime.
-        (6, "", 5, 8, 2600),
-        (6, "", 30, 33, 2600),
-        (5, "", 0, 2, 375),  # An earlier release waits only this long before it takes over.
-        (5, "", 5, 7, 1600),
-        (6, "2", 0, 2, 375),
-        (6, "5", 5, 10, 3000),
-        (5, "20", 0, 20, 9000),
+        ("", 0, 5, 3000),
+        ("", 1, 5, 3000),
+        ("", 2, 5, 2600),  # The grace changes the pause, but not the lifetime.
+        ("", 5, 8, 2600),
+        ("", 30, 33, 2600),
+        ("2", 0, 2, 375),
+        ("5", 5, 10, 3000),
+        ("20", 0, 20, 9000),
     ],
 )
-def test_lifetime_and_pause_between_renewals(level: int, lease: str, grace_s: int, lifetime_s: int, pause_ms: int) -> None:
-    rig = holder(level, lease)
+def test_lifetime_and_pause_between_renewals(lease: str, grace_s: int, lifetime_s: int, pause_ms: int) -> None:
+    rig = holder(lease)
     ends_us = set()
     for _ in range(60):
         confirm(rig, grace_s)
@@ -53,7 +50,7 @@ def test_lifetime_and_pause_between_renewals(level: int, lease: str, grace_s: in
 @pytest.mark.parametrize("grace_s", [0, 1, 3, 5, 30])
 @pytest.mark.parametrize("confirmations", range(1, 10))
 def test_address_lasts_exactly_as_long_as_the_last_confirmation(grace_s: int, confirmations: int) -> None:
-    rig = holder(6)
+    rig = holder()
     for _ in range(confirmations):
         rig.run(375 * MS)
         confirm(rig, grace_s)
@@ -64,17 +61,10 @@ def test_address_lasts_exactly_as_long_as_the_last_confirmation(grace_s: int, co
 
 
 def test_long_membership_lease_does_not_renew_the_address_without_confirmations() -> None:
-    rig = holder(6)
+    rig = holder()
     confirm(rig, 0, membership_us=20 * S)
     rig.run(5 * S)
     assert "ip.suspended" in rig.told
-
-
-def test_lifetime_is_shortened_at_once_when_an_earlier_release_joins() -> None:
-    rig = holder(6)
-    rig.give(ProtocolLevelChanged(5))
-    confirm(rig, 0)
-    assert list(rig.up.values()) == [rig.now + 2 * S]
 
 
 def confirm_patiently(rig: FailoverIpRig, lost: LostMemberships | None = None) -> None:
@@ -85,7 +75,6 @@ def confirm_patiently(rig: FailoverIpRig, lost: LostMemberships | None = None) -
 def starting_on_loopback(lease: str = "") -> FailoverIpRig:
     rig = FailoverIpRig()
     rig.link = replace(rig.link, mac=bytes(6))
-    rig.give(ProtocolLevelChanged(6))
     rig.run(2 * S)
     rig.confirming = False
     confirm_patiently(rig)

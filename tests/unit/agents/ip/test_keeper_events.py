@@ -70,7 +70,7 @@ def test_manager_is_asked_to_prepare_a_takeover_only_in_a_two_node_cluster(
 ) -> None:
     monkeypatch.setattr(FailoverIps, "is_takeover_worth_preparing", True)
     keeper = AddressKeeper((), ())
-    keeper.step(1, ip.ManagerConnected(is_new=True, prepares_takeovers=True))
+    keeper.step(1, ip.ManagerConnected(is_new=True))
 
     effects = keeper.step(2, ConfirmedMembership(member_count=member_count, has_suspects=True))
 

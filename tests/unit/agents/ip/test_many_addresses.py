@@ -77,10 +77,8 @@ class Node:
         self.ips.check(end_us)
 
 
-def restarted_holder(size, level=None, lease=()):
+def restarted_holder(size, lease=()):
     node = Node(map(address, range(size)))
-    if level is not None:
-        node.give(ip.ProtocolLevelChanged(level))
     for number in range(size):
         node.give(ip.AdoptAddress(f"ip{number}", (*parameters(number), *lease)))
     node.join().report_network()
@@ -99,7 +97,7 @@ def standby_whose_peer_is_declared_down(size):
 
 @pytest.mark.slow
 def test_restarted_keeper_adopts_the_largest_number_of_addresses_and_renews_them_in_short_steps():
-    node = restarted_holder(FAILOVER_IPS_MAX)
+    node = restarted_holder(FAILOVER_IPS_MAX, lease=(("lease", "2"),))
     node.run(400 * MS)
     node.confirm()
     node.run(MS)
@@ -108,14 +106,15 @@ def test_restarted_keeper_adopts_the_largest_number_of_addresses_and_renews_them
 
 def test_first_renewal_after_a_takeover_is_one_batch():
     node = standby_whose_peer_is_declared_down(20)
-    node.run(400 * MS)
-    assert [len(effect.puts) for effect in node.confirm() if isinstance(effect, ip.RenewAddresses)] == [20]
+    for _ in range(10):
+        node.run(400 * MS)
+        node.confirm()
+    assert [size for _, size in node.renewals] == [20]
 
 
 @pytest.mark.parametrize(("lease", "period_us"), [((), 3 * S), ((("lease", "10"),), 4 * S)])
 def test_addresses_that_came_at_different_times_are_renewed_together(lease, period_us):
     node = Node(map(address, range(4)))
-    node.give(ip.ProtocolLevelChanged(6))
     node.join()
     for number in range(30):
         if number < 4:
@@ -131,7 +130,7 @@ def test_addresses_that_came_at_different_times_are_renewed_together(lease, peri
 @pytest.mark.parametrize("grace_us", [0, S])
 def test_slow_kernel_renews_every_address_although_confirmations_arrive_during_the_round(lease, grace_us):
     size = 3 * RENEWALS_PER_STEP_MAX
-    node = restarted_holder(size, level=6, lease=lease)
+    node = restarted_holder(size, lease=lease)
     for _ in range(20):
         node.give(ip.MayHoldAddressesUntil(node.now_us + 1_750 * MS, grace_us))
         node.now_us += 375 * MS  # One batch takes until the next confirmation.
@@ -140,7 +139,7 @@ def test_slow_kernel_renews_every_address_although_confirmations_arrive_during_t
 
 
 def test_confirmation_between_two_renewals_looks_at_no_address(monkeypatch):
-    node = restarted_holder(20, level=6)
+    node = restarted_holder(20)
     node.run(400 * MS)
     monkeypatch.delattr(FailoverIp, "is_simply_held")
     monkeypatch.delattr(Lease, "period_us")

@@ -14,7 +14,6 @@ from standfast.agents.ip.ip_effects import (
     ColocatedAddressGroupsChanged,
     Interface,
     MajorityChanged,
-    ProtocolLevelChanged,
     Route,
     RunIpOperation,
 )
@@ -99,14 +98,6 @@ def test_start_on_a_dark_link_succeeds_and_probes_when_the_carrier_returns():
     rig.set_link(carrier=True)
     rig.run(50 * MS)
     assert "ip.claimed" in rig.told
-
-
-def test_dark_link_is_a_failure_while_an_older_release_may_coordinate():
-    rig = node().started()
-    rig.give(ProtocolLevelChanged(5))
-    rig.set_link(carrier=False)
-    rig.run(6 * S)
-    assert (rig.is_up, [change.rc for change in rig.changed]) == (False, [Rc.NOT_RUNNING])
 
 
 @pytest.mark.parametrize(

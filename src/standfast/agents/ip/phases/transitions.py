@@ -6,7 +6,7 @@ from standfast.agents.ip import address_place as places
 from standfast.agents.ip.address_inputs import RawParameters
 from standfast.agents.ip.address_lease import Lease
 from standfast.agents.ip.address_place import AddressPlacement, effect_to_remove_address
-from standfast.agents.ip.admission import is_link_fault_a_failure, lease_overhang_us
+from standfast.agents.ip.admission import lease_overhang_us
 from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
 from standfast.agents.ip.ip_effects import (
     DropAddress,
@@ -106,9 +106,9 @@ def put_with_lease(step: Step, assignment: Assignment, before_us: int) -> Lease:
 def let_go(step: Step, phase: Assigned, fault: ExitReason) -> Phase:
     """Take the address off an interface that cannot serve it, and suspend it.
 
-    Report a failure instead if `is_link_fault_a_failure` says so, except during a possible split.
+    Report a failure instead if the user has asked for one, except during a possible split.
     """
-    if is_link_fault_a_failure(step.context, phase.assignment.parameters) and not step.isolation.is_split_possible:
+    if phase.assignment.parameters.fails_without_link and not step.isolation.is_split_possible:
         return give_up(step, phase, fault, Rc.NOT_INSTALLED)
     return suspend(step, phase, fault)
 
