@@ -85,12 +85,12 @@ def restarted_holder(size, lease=()):
     return node
 
 
-def standby_whose_peer_is_declared_down(size):
+def standby_whose_peer_is_declared_down(size, lease=()):
     node = Node().join()
     for number in range(size):
         node.operate("monitor", number, probe=True)
     node.give(ip.MajorityChanged(is_alone=True))
-    node.give(ip.PeerDeclaredDown(tuple(ip.AddressReadyForTakeover(f"ip{n}", parameters(n)) for n in range(size))))
+    node.give(ip.PeerDeclaredDown(tuple(ip.AddressReadyForTakeover(f"ip{n}", (*parameters(n), *lease)) for n in range(size))))
     node.give(ip.PeerSuspected(is_suspect=False))
     return node
 
@@ -105,11 +105,9 @@ def test_restarted_keeper_adopts_the_largest_number_of_addresses_and_renews_them
 
 
 def test_first_renewal_after_a_takeover_is_one_batch():
-    node = standby_whose_peer_is_declared_down(20)
-    for _ in range(10):
-        node.run(400 * MS)
-        node.confirm()
-    assert [size for _, size in node.renewals] == [20]
+    node = standby_whose_peer_is_declared_down(20, lease=(("lease", "2"),))
+    node.run(400 * MS)
+    assert [len(effect.puts) for effect in node.confirm() if isinstance(effect, ip.RenewAddresses)] == [20]
 
 
 @pytest.mark.parametrize(("lease", "period_us"), [((), 3 * S), ((("lease", "10"),), 4 * S)])
