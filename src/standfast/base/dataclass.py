@@ -1,9 +1,8 @@
-"""A `dataclass` decorator that defines classes faster than the standard one, and in half the memory.
+"""A `dataclass` decorator that defines classes faster than the standard one.
 
 Every command defines dozens of dataclasses at startup. Up to Python 3.12, the standard library compiles each method of each
-class separately, six for a frozen class. That took a quarter of the run time of `crm_simulate`. A manager defines 800 classes,
-and never uses most of them. So this decorator compiles each method on first use. A frozen class sets its slots through their
-descriptors, which is three times as fast as `object.__setattr__`.
+class separately, six for a frozen class. That took a quarter of the run time of `crm_simulate`. This decorator compiles only the
+constructor. A frozen class sets its slots through their descriptors, which is three times as fast as `object.__setattr__`.
 
 The result is a standard dataclass for `fields`, `replace`, `asdict`, `match`, msgspec and the type checker. Classes without
 slots, `kw_only`, `InitVar` and `unsafe_hash` are not supported.
@@ -12,12 +11,13 @@ slots, `kw_only`, `InitVar` and `unsafe_hash` are not supported.
 from __future__ import annotations
 
 import dataclasses
+import operator
 import sys
 from collections.abc import Callable
 from reprlib import recursive_repr
 from typing import TYPE_CHECKING, Any
 
-__all__ = ["compile_all_constructors", "dataclass"]
+__all__ = ["dataclass"]
 
 if TYPE_CHECKING:
     from dataclasses import dataclass
@@ -32,35 +32,7 @@ else:
 
 Method = Callable[..., Any]
 _NO_ARGUMENT = object()
-_COMPARISON_OPERATORS = {"__eq__": "==", "__lt__": "<", "__le__": "<=", "__gt__": ">", "__ge__": ">="}
-
-
-class _LazyMethod:
-    """A descriptor that compiles a method of a class when it is first looked up, and puts the method in its own place."""
-
-    __slots__ = ("_cls", "_name")
-
-    def __init__(self, cls: type, name: str) -> None:
-        self._cls = cls
-        self._name = name
-
-    def __get__(self, instance: object, owner: type | None = None) -> Any:
-        if self._name == "__init__":
-            method = _compile_init(self._cls)
-        elif self._name == "__hash__":
-            method = _compile_hash(self._cls)
-        else:
-            method = _compile_comparison(self._cls, self._name)
-        setattr(self._cls, self._name, method)
-        return method.__get__(instance, owner)
-
-
-def compile_all_constructors() -> None:
-    """Compile `__init__` of the dataclasses in all our loaded modules now, so that a forked daemon need not wait for that."""
-    modules = [module for name, module in sys.modules.items() if name.startswith("standfast.")]
-    for cls in [value for module in modules for value in vars(module).values() if isinstance(value, type)]:
-        if isinstance(method := vars(cls).get("__init__"), _LazyMethod):
-            method.__get__(None, cls)
+_ORDERINGS = {"__lt__": operator.lt, "__le__": operator.le, "__gt__": operator.gt, "__ge__": operator.ge}
 
 
 def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
@@ -70,11 +42,15 @@ def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
     cls = dataclasses.dataclass(init=False, repr=False, eq=False, slots=True)(cls)
     if "__weakref__" in vars(cls):
         del cls.__weakref__  # type: ignore[attr-defined]  # Before Python 3.11.4, it keeps the replaced class alive (gh-102069).
-    methods: dict[str, object] = {"__init__": _LazyMethod(cls, "__init__"), "__repr__": _repr}
+    methods: dict[str, object] = {"__repr__": _repr}
+    if "__init__" not in own:
+        methods["__init__"] = _compile_init(cls, is_frozen=frozen)
+    compared = _values_getter([field.name for field in dataclasses.fields(cls) if field.compare])
     if eq:
-        methods |= {"__eq__": _LazyMethod(cls, "__eq__"), "__hash__": _LazyMethod(cls, "__hash__") if frozen else None}
+        methods["__eq__"] = _comparison(operator.eq, compared)
+        methods["__hash__"] = (lambda self: hash(compared(self))) if frozen else None
     if order:
-        methods |= {name: _LazyMethod(cls, name) for name in _COMPARISON_OPERATORS if name != "__eq__"}
+        methods |= {name: _comparison(compare, compared) for name, compare in _ORDERINGS.items()}
     if frozen:
         methods |= _FROZEN
     for name, method in methods.items():
@@ -83,10 +59,9 @@ def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
     return cls
 
 
-def _compile_init(cls: type) -> Method:
+def _compile_init(cls: type, *, is_frozen: bool) -> Method:
     """Compile `__init__` with the globals of the class's module, so that its annotations can be resolved."""
     fields = dataclasses.fields(cls)
-    is_frozen = vars(cls).get("__setattr__") is _refuse_frozen_assignment
     names: dict[str, Any] = {"_nobody": _NO_ARGUMENT}
     arguments, lines = ["self"], []
     for field in fields:
@@ -128,23 +103,25 @@ def _compile_method(cls: type, name: str, arguments: list[str], lines: list[str]
     return method
 
 
-def _compile_comparison(cls: type, name: str) -> Method:
-    """Compile a method such as `__eq__`, which compares objects of the same class field by field."""
-    lines = [
-        "if other.__class__ is self.__class__:",
-        f" return {_compared_fields_text(cls, 'self')} {_COMPARISON_OPERATORS[name]} {_compared_fields_text(cls, 'other')}",
-        "return NotImplemented",
-    ]
-    return _compile_method(cls, name, ["self", "other"], lines, {})
+def _values_getter(names: list[str]) -> Callable[[object], tuple[object, ...]]:
+    """Return a function that gives the values of these attributes of an object, always as a tuple."""
+    if len(names) > 1:
+        return operator.attrgetter(*names)
+    if names:
+        get_only_value = operator.attrgetter(*names)
+        return lambda record: (get_only_value(record),)
+    return lambda _: ()
 
 
-def _compile_hash(cls: type) -> Method:
-    return _compile_method(cls, "__hash__", ["self"], [f"return hash({_compared_fields_text(cls, 'self')})"], {})
+def _comparison(compare: Callable[[Any, Any], bool], values_of: Callable[[object], tuple[object, ...]]) -> Method:
+    """Return a method such as `__eq__`, which compares objects of the same class field by field."""
 
+    def method(self: object, other: object) -> Any:
+        if other.__class__ is not self.__class__:
+            return NotImplemented
+        return compare(values_of(self), values_of(other))
 
-def _compared_fields_text(cls: type, variable: str) -> str:
-    """Return the source of a tuple with the compared fields of the object in `variable`."""
-    return "(" + "".join(f"{variable}.{field.name}, " for field in dataclasses.fields(cls) if field.compare) + ")"
+    return method
 
 
 @recursive_repr()

@@ -24,7 +24,6 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 
-from standfast.base.dataclass import compile_all_constructors
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, Report, error
 from standfast.cli.option_parser import option, parse_options
@@ -163,10 +162,6 @@ def _run_supervised(name: str, run: Callable[[StartupConfig], int], start: Start
     if name == "engine" and start.config.own.engine != "embedded":
         return follow(start)
 
-    def prepare() -> None:
-        load(start)
-        compile_all_constructors()
-
     def live() -> int:
         # The supervisor does not restart a daemon that exits with code 0.
         # The address keeper must always be restarted, so its exit code 0 is turned into 1.
@@ -176,7 +171,7 @@ def _run_supervised(name: str, run: Callable[[StartupConfig], int], start: Start
     child = Child(
         name,
         live,
-        prepare,
+        partial(load, start),
         outlives_s=ORPHANED_DAEMON_LIFETIME_S,
         final_exit_codes=(0, KEEPER_IDLE_EXIT_CODE, EXIT_NO_RESTART),
         steady_s=steady_s,
@@ -189,7 +184,6 @@ def _run_supervised(name: str, run: Callable[[StartupConfig], int], start: Start
 def _import_all_daemons(startup: StartupConfig) -> None:
     _import_keeper_and_manager(startup)
     _import_engine(startup)
-    compile_all_constructors()
 
 
 def _import_keeper_and_manager(startup: StartupConfig) -> None:

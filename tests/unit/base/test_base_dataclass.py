@@ -147,14 +147,3 @@ def test_field_with_init_false_gets_its_default_and_is_not_a_constructor_paramet
     assert list(inspect.signature(made).parameters) == ["title"]
     assert dataclasses.astuple(made("votes")) == (3, [], "votes")
     assert made().names is not made().names
-
-
-def test_constructors_of_loaded_modules_can_be_compiled_before_their_first_use(monkeypatch: pytest.MonkeyPatch) -> None:
-    @ours(frozen=True, slots=True)
-    class Unused:
-        size: int
-
-    monkeypatch.setattr(room, "Unused", Unused, raising=False)
-    assert not inspect.isfunction(vars(Unused)["__init__"])
-    room.compile_all_constructors()
-    assert inspect.isfunction(vars(Unused)["__init__"])
