@@ -82,6 +82,7 @@ LACKS = (
     package("BIRD", r"BIRD", "bird2"),
     package("dnsmasq", r"dnsmasq", "dnsmasq-base busybox"),
     package("fuser or modprobe", r"fuser|modprobe", "psmisc kmod"),
+    package("drbdadm", r"drbd-utils", "drbd-utils"),
     package("pgrep", r"pgrep", "procps"),
     package("corosync-qnetd", r"qnetd|pk12util", "corosync-qnetd corosync-qdevice libnss3-tools"),
     package(

@@ -55,6 +55,11 @@ def is_replicated_postgresql(agent_type: str, parameters: Mapping[str, str]) -> 
     return agent_type == "pgsql" and parameters.get("rep_mode") in ("sync", "async")
 
 
+def promotable_pgsql_statuses(parameters: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the data statuses with which the pgsql agent lets a server become the primary. A new server has none."""
+    return ("", LATEST, IN_SYNC, *(["STREAMING|ASYNC"] if parameters.get("rep_mode") == "async" else []))
+
+
 def is_scripted_mariadb(agent_type: str, resource_id: str, parameters: Mapping[str, str]) -> bool:
     """Return True for a server that `crm script run mariadb` has configured, in any release.
 

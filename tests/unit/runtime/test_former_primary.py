@@ -59,12 +59,13 @@ class Host:
         for name, text in (("system", system), ("history", history), ("is_replica", "on" if is_replica else "off")):
             (self.folder / host / name).write_text(text)
 
-    def start(self, action: str = "start", interval_ms: int = 0) -> str:
+    def start(self, action: str = "start", interval_ms: int = 0, **more: str) -> str:
         files = {"tmpdir": "", "pgdata": "", "pgctl": "pg_ctl", "psql": "psql"}
         parameters = {name: str(self.folder / file) for name, file in files.items()}
         parameters |= {"pgdba": getpass.getuser(), "master_ip": ADDRESS, "node_list": "n1 n2", "CRM_meta_on_node": "N1"}
-        parameters |= {"rep_mode": "sync", "CRM_meta_interval": str(interval_ms)}
-        environment = (("HA_RSCTMP", str(self.folder)), *((f"OCF_RESKEY_{name}", value) for name, value in parameters.items()))
+        parameters |= {"rep_mode": "sync", "CRM_meta_interval": str(interval_ms)} | more
+        folders = ("HA_RSCTMP", str(self.folder)), ("HA_SBIN_DIR", str(self.folder))
+        environment = (*folders, *((f"OCF_RESKEY_{name}", value) for name, value in parameters.items()))
         effect = with_database_workarounds(RunAgent(1, (self.agent, action), environment))
         assert effect.environment == environment
         return subprocess.run(effect.argv, env=dict(environment), capture_output=True, text=True, check=True).stdout.strip()
@@ -138,6 +139,37 @@ def test_former_primary_starts_only_if_the_timeline_histories_match(host: Host, 
     if own is not None:
         (host.folder / "pg_wal/00000002.history").write_text(own)
     assert host.start() == said
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("mode", "replica", "said"),
+    [
+        ("sync", "DISCONNECT", "start"),
+        ("sync", "STREAMING|ASYNC", "start"),
+        ("sync", "CATCHUP|ASYNC", "start"),
+        ("sync", "STREAMING|SYNC", "refused"),
+        ("sync", "", "refused"),
+        ("async", "STREAMING|ASYNC", "refused"),
+    ],
+)
+def test_killed_primary_starts_if_the_agent_would_promote_no_other(host: Host, mode: str, replica: str, said: str) -> None:
+    host.ended("in production", "0/3000028")
+    host.program("crm_attribute", f"case $4 in n1) echo LATEST ;; *) echo '{replica}' ;; esac")
+    assert host.start(rep_mode=mode) == said
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("primary", "current", "successor", "said"),
+    [("N1", "N1 n2", "", "start"), ("N1", "N1 n2", "n2", "refused"), ("n2", "N1 n2", "", "refused"), ("N1", "n2", "", "refused")],
+)
+def test_crashed_primary_starts_if_the_cluster_knows_of_no_successor(
+    host: Host, primary: str, current: str, successor: str, said: str
+) -> None:
+    host.ended("in production", "0/3000028")
+    host.program("cibadmin", f"""echo '<copies id="pg" primary="{primary}" current="{current}"/>'""")
+    assert host.start(CRM_meta_notify_promote_uname=successor) == said
 
 
 def test_pgsql_lock_file_check_is_skipped_for_monitors_and_for_other_agents(host: Host) -> None:

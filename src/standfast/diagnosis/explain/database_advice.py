@@ -14,6 +14,7 @@ from standfast.base.database_records import (
     PGSQL_PARAMETER_DEFAULTS,
     is_replicated_postgresql,
     is_scripted_mariadb,
+    promotable_pgsql_statuses,
     rebuild_command,
 )
 from standfast.base.exit_reasons import is_refusal_of_former_primary
@@ -51,10 +52,9 @@ def why_database_waits(cluster: Cluster, rsc: Resource, nodes: Sequence[Node]) -
     """Return why no server on `nodes` has a promotion score, or None if `rsc` is no database that records who has its data."""
     if not can_be_rebuilt(rsc.xml):
         return None
-    is_async = parameters_of(rsc.xml).get("rep_mode") == "async"
     is_postgresql = rsc.agent[2] == "pgsql"
     # PostgreSQL's servers compare their logs. A MariaDB replica has dropped its relay log if it has lost its score.
-    fit = ("", LATEST, IN_SYNC, *(["STREAMING|ASYNC"] if is_async else [])) if is_postgresql else (LATEST,)
+    fit = promotable_pgsql_statuses(parameters_of(rsc.xml)) if is_postgresql else (LATEST,)
     if any(_data_status(rsc, node) in fit for node in nodes):
         return starting_cause(rsc)
     names = sorted(node.name for node in nodes)

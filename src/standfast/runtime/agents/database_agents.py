@@ -39,6 +39,9 @@ def _helper_command(agent_type: str, action: str, environment: Mapping[str, str]
         return (sys.executable, "-m", former_primary.__name__) if former_primary.is_needed(action, environment) else ()
     if "CRM_meta_promoted_max" not in parameters and "CRM_meta_master_max" not in parameters:
         return ()
+    is_promotion_planned = bool(parameters.get("CRM_meta_notify_promote_uname", "").strip())
+    if agent_type == "redis" and action == "notify" and notification(parameters) == "post-demote" and is_promotion_planned:
+        return _NOTHING  # The agent would pause the old primary for 2 s more. It connects the replicas after the promotion.
     if agent_type == "redis" and redis_link.is_needed(action, parameters):
         return (sys.executable, "-m", redis_link.__name__)
     if is_scripted_mariadb(agent_type, resource_id(environment), parameters) and action in mariadb_roles.ACTIONS:

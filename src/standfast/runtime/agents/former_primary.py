@@ -13,8 +13,8 @@ the servers can prove that no such rows exist:
     or a replica:     is on timeline T and has received WAL beyond L
 
 Before a start, this module therefore queries the other servers, and removes the lock file if the proof holds. It also removes
-the file if the cluster's records say that no other server can have taken over, as after a crash without a replica. See
-IDENTIFY_SYSTEM and TIMELINE_HISTORY under "Streaming Replication Protocol" in PostgreSQL's manual.
+the file if the cluster's records say that no other server has taken over, as after a crash without a replica or of both hosts.
+See IDENTIFY_SYSTEM and TIMELINE_HISTORY under "Streaming Replication Protocol" in PostgreSQL's manual.
 """
 
 from __future__ import annotations
@@ -28,9 +28,16 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
+from xml.etree import ElementTree
 
 from standfast.base.cib_values import is_true
-from standfast.base.database_records import DATA_STATUS_SUFFIX, DISCONNECTED, LATEST, PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
+from standfast.base.database_records import (
+    DATA_STATUS_SUFFIX,
+    LATEST,
+    PGSQL_LOCK_FILE,
+    PGSQL_PARAMETER_DEFAULTS,
+    promotable_pgsql_statuses,
+)
 from standfast.host.postgresql_login import split_password
 from standfast.runtime.agents.helper_environment import (
     PARAMETER_PREFIX,
@@ -143,6 +150,8 @@ def main(agent: str, action: str, environment: Mapping[str, str]) -> None:
         note.touch()
     elif action == "notify":
         _write_checkpoint(parameters)
+    elif action == "start" and _is_still_the_primary(environment):
+        _unlock(environment, "no other server has been promoted since this one")
     elif action == "start":
         _unlock_if_safe(environment)
     elif is_demoted and action != "stop" and not is_probe:
@@ -173,17 +182,38 @@ def _waiting_pg_ctl(action: str, parameters: Mapping[str, str]) -> str:
 def _unlock_if_safe(environment: Mapping[str, str]) -> None:
     """Remove PGSQL.lock if another server has all of this server's data."""
     parameters = _pgsql_parameters(environment)
-    lock = _lock_file_path(parameters)
-    if not lock.exists():
+    if not _lock_file_path(parameters).exists():
         return
     if _has_only_complete_copy(environment):
-        lock.unlink(missing_ok=True)
-        syslog.syslog(f"{resource_id(environment)}: {lock} is removed: no other server has all of this host's data")
+        _unlock(environment, "no other server has all of this host's data")
         return
     old = _read_clean_shutdown_state(parameters)
     if old is not None and _does_another_server_have_all_wal(parameters, old):
+        _unlock(environment, "another server has all of this host's data")
+
+
+def _unlock(environment: Mapping[str, str], reason: str) -> None:
+    lock = _lock_file_path(_pgsql_parameters(environment))
+    if lock.exists():
         lock.unlink(missing_ok=True)
-        syslog.syslog(f"{resource_id(environment)}: {lock} is removed: another server has all of this host's data")
+        syslog.syslog(f"{resource_id(environment)}: {lock} is removed: {reason}")
+
+
+def _is_still_the_primary(environment: Mapping[str, str]) -> bool:
+    """Return True if the cluster is sure that this node was promoted last (cib/data_copies.py), and plans no successor.
+
+    The server then has all the WAL that exists. If a replica is promoted after all, this server may be unable to follow it.
+    A planned successor must not wait for this server's crash recovery.
+    """
+    parameters = _pgsql_parameters(environment)
+    if other_notified_nodes(parameters, "master", "promote"):
+        return False
+    path = f"/cib/status/data_copies[not(@doubt)]/copies[@id='{resource_id(environment)}']"
+    if not (xml := _ask_cluster(environment, "cibadmin", "--query", "--xpath", path)):
+        return False
+    copies = ElementTree.fromstring(xml)  # noqa: S314 - our own manager wrote it
+    own = parameters.get("CRM_meta_on_node", "")
+    return copies.get("primary") == own and own in copies.get("current", "").split()
 
 
 def _has_only_complete_copy(environment: Mapping[str, str]) -> bool:
@@ -193,13 +223,21 @@ def _has_only_complete_copy(environment: Mapping[str, str]) -> bool:
         return False
     own = parameters.get("CRM_meta_on_node", "").lower()
     nodes = parameters.get("node_list", "").lower().split()
-    return own in nodes and all(_data_status(environment, node) == (LATEST if node == own else DISCONNECTED) for node in nodes)
+    if own not in nodes or _data_status(environment, own) != LATEST:
+        return False
+    promotable = promotable_pgsql_statuses(parameters)
+    return all(_data_status(environment, node) not in promotable for node in nodes if node != own)
 
 
 def _data_status(environment: Mapping[str, str], node: str) -> str:
     """Return a node's data status, or "" if the cluster does not say."""
-    tool = f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute"
-    command = [tool, "-l", "forever", "-N", node, "-n", resource_id(environment) + DATA_STATUS_SUFFIX, "-G", "-q"]
+    name = resource_id(environment) + DATA_STATUS_SUFFIX
+    return _ask_cluster(environment, "crm_attribute", "-l", "forever", "-N", node, "-n", name, "-G", "-q")
+
+
+def _ask_cluster(environment: Mapping[str, str], tool: str, *arguments: str) -> str:
+    """Return the output of one of the cluster's tools, or "" if it fails."""
+    command = [f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/{tool}", *arguments]
     try:
         return subprocess.run(command, capture_output=True, text=True, check=True, timeout=COMMAND_TIMEOUT_S).stdout.strip()
     except (OSError, subprocess.SubprocessError):
