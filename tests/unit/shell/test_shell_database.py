@@ -191,7 +191,9 @@ def test_doctor_doubts_copies_from_an_earlier_release_until_the_replica_is_rebui
 @pytest.mark.parametrize("script", [SCRIPT, ("mariadb", "id=pg", "password=x", SCRIPT[-1]), ("redis", "id=pg", SCRIPT[-1])])
 def test_database_of_a_script_is_guarded_even_in_a_cluster_from_pacemaker(script: tuple[str, ...]) -> None:
     shell, manager = empty_cluster()
-    assert shell.run("script", "run", *script)[0]
+    is_good, _, said = shell.run("script", "run", *script)
+    assert is_good
+    assert "old-data" not in said
     assert [each.id for each in guarded_resources(manager.cib.root, LocalTime(NOW_S))] == ["pg"]
 
 
