@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.health_ties import check_followed_by, is_tie_to_clone
+from standfast.base.node_attributes import CHECK_STAGE_ATTRIBUTE_PREFIX, CheckStage
 from standfast.base.report import notice
 from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Resource, Variant, primitives
 from standfast.scheduler.service_health import has_healthy_instance, placed_with
@@ -36,6 +37,11 @@ class _Pin:
         constraints = (constraint for rule in rules if rule is not None for constraint in rule.iterancestors("rsc_location"))
         self.checks = set(filter(None, map(check_followed_by, constraints)))
 
+    @property
+    def has_service_fled(self) -> bool:
+        """Whether a service that runs once has left the pinned node for its check. A return would only restart it once more."""
+        return any(self.node.attrs.get(CHECK_STAGE_ATTRIBUTE_PREFIX + check) == CheckStage.LEFT for check in self.checks)
+
     def faults_on(self, node: Node) -> list[str]:
         faults = [f"{clone.id} does not run" for clone in self.clones if not has_healthy_instance(clone, node)]
         return sorted(faults + [f"{check} does not pass" for check in self.checks if node.attrs.get(check) != "1"])
@@ -46,7 +52,8 @@ def yielding_pins(cluster: Cluster) -> list[LocationScores]:
     found = []
     for pin in _pins_to_unhealthy_nodes(cluster):
         faults = pin.faults_on(pin.node)
-        if any(len(pin.faults_on(node)) < len(faults) for node in cluster.nodes if node.is_available()):
+        is_worse = any(len(pin.faults_on(node)) < len(faults) for node in cluster.nodes if node.is_available())
+        if is_worse or pin.has_service_fled:
             name = pin.location.rsc.id
             what = f"the move of {name} to {pin.node.name} is suspended"
             remedy = f"it applies again after the repair; to end it: crm resource clear {name}"
