@@ -145,6 +145,9 @@ class Listing(CheckedEngines):
         view = engine.status(self.now_us).view
         return () if view is None else view.members
 
+    def needing_a_reload(self) -> list[NodeId]:
+        return [node for node, host in self.hosts.items() if host.engine is not None and host.engine.needs_members_to_reload]
+
     def load(self, *nodes: int) -> None:
         """Make each of `nodes` broadcast a message every 20 ms for two seconds."""
         for step in range(100):

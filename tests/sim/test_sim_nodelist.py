@@ -111,6 +111,28 @@ def test_adding_a_node_is_rejected_if_the_online_nodes_would_lose_quorum() -> No
     assert world.quorum(3).expected_votes == 2
 
 
+@pytest.mark.parametrize("rebooted", [1, 2])
+def test_node_that_boots_with_a_refused_nodelist_needs_a_reload_only_once_the_new_node_runs(rebooted: int) -> None:
+    world = Listing(4, 1, 2, 3)
+    world.kill(NodeId(3), power=True)
+    world.run(US_PER_S)
+    with pytest.raises(Refused, match="crm cluster remove node3"):
+        world.change(1, 1, 2, 3, 4, is_by_hand=True)
+    world.leave(NodeId(rebooted))
+    world.run(US_PER_S)
+    world.join(rebooted)
+    world.run(2 * US_PER_S)
+    assert (world.members(rebooted), world.quorum(rebooted).quorate, world.needing_a_reload()) == ((1, 2), False, [])
+
+    world.join(4)
+    world.run(2 * US_PER_S)
+    assert world.needing_a_reload() == [rebooted]
+    world.change(rebooted, 1, 2, 3, 4, is_by_hand=True)
+    world.run(3 * US_PER_S)
+    assert [(world.members(node), world.quorum(node).quorate) for node in (1, 2, 4)] == [((1, 2, 4), True)] * 3
+    assert world.needing_a_reload() == []
+
+
 @pytest.mark.parametrize(("count", "left"), [(3, (1,)), (5, (2, 4))])
 def test_survivors_regain_quorum_when_the_lost_nodes_are_removed(count: int, left: tuple[int, ...]) -> None:
     world = Listing(4, *range(1, count + 1))
@@ -295,7 +317,7 @@ def test_hand_edited_nodelist_is_applied_live_only_if_it_differs_by_one_node() -
     world.change(1, 1, 2, 4, 5, is_by_hand=True)
     world.run(US_PER_S)
     assert [(ended.is_applied, ended.is_relisted) for _, ended in world.ended] == [(True, False)] * 2
-    assert world.ended[0][1].obstacle == "more than one node is added, removed or replaced"
+    assert world.ended[0][1].obstacle.startswith("more than one node is added, removed or replaced: ")
     assert world.quorum(1).expected_votes == 3
 
 

@@ -177,7 +177,7 @@ def with_node_added(
             text, f"{section}.nodeid", str(WITNESS_NODE_ID if next_id < WITNESS_NODE_ID else next_id + WITNESS_NODE_ID)
         )
         text = set_value(text, f"{section}.witness", "yes")
-    elif _has_explicit_node_ids(text) or ":" in address:
+    elif has_explicit_node_ids(text) or ":" in address:
         text = set_value(text, f"{section}.nodeid", str(next_id))
     return _adjust_quorum_settings(text, config, nodes=1, votes=1)
 
@@ -212,7 +212,7 @@ def with_replaced_node(
         return text  # The replacement is the same host after a reinstallation, so the nodelist does not change.
     for link, place in places:
         text = set_value(text, f"nodelist.node[{node.position}].ring{link}_addr", place)
-    if not _has_explicit_node_ids(text):
+    if not has_explicit_node_ids(text):
         text = set_value(text, f"nodelist.node[{node.position}].nodeid", str(node.id))
     return set_value(text, f"nodelist.node[{node.position}].name", name)
 
@@ -228,6 +228,17 @@ def without_node(text: str, config: ClusterConfig, name: str) -> str:
     lines = text.split("\n")
     text = "\n".join(lines[: section.line - 1] + lines[section.end_line :])
     return _adjust_quorum_settings(text, config, nodes=-1, votes=-node.votes)
+
+
+def node_section_text(text: str, node: NodeConfig) -> str:
+    section = _node_sections(text)[node.position]
+    return "\n".join(text.split("\n")[section.line - 1 : section.end_line])
+
+
+def with_node_section(text: str, config: ClusterConfig, section: str, votes: int) -> str:
+    """Return `text` with a whole `node` section, whose node has this many votes, at the end of the nodelist."""
+    lines, end = text.split("\n"), _node_sections(text)[-1].end_line
+    return _adjust_quorum_settings("\n".join([*lines[:end], section, *lines[end:]]), config, nodes=1, votes=votes)
 
 
 def find_node(config: ClusterConfig, name: str) -> NodeConfig:
@@ -272,7 +283,7 @@ def _node_sections(text: str) -> list[Section]:
     return parse_section_tree(text, "corosync.conf")[0].sections("nodelist", "node")
 
 
-def _has_explicit_node_ids(text: str) -> bool:
+def has_explicit_node_ids(text: str) -> bool:
     return any(item.key == "nodeid" for node in _node_sections(text) for item in node.pairs())
 
 
@@ -465,3 +476,9 @@ def changed_setting_names(
 
     live = tuple(filter(is_live, names))
     return live, tuple(name for name in names if name not in live)
+
+
+def format_key_names(names: Sequence[str]) -> str:
+    """Format the changed keys for a message. All keys of an added or removed node are collapsed into one entry."""
+    nodes = [name.rpartition(".")[0] for name in names if name.endswith(".id")]
+    return ", ".join(dict.fromkeys(name.rpartition(".")[0] if name.rpartition(".")[0] in nodes else name for name in names))

@@ -18,7 +18,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.base.status_reply import StatusReply
 from standfast.client.daemon_connection import engine_status
-from standfast.client.local_files import STATE_DIR, is_disk_full
+from standfast.client.local_files import STATE_DIR, is_disk_full, selected_cib_file
 from standfast.compat.corosync_text import qdevice_summary_line
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_check import check
@@ -40,6 +40,7 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.configuration_faults import verifiable_part
 from standfast.shell.hosts.declaration_checks import declaration_findings
 from standfast.shell.hosts.keepalived_checks import keepalived_findings
+from standfast.shell.hosts.next_boot_checks import lowered_votes_findings, units_not_enabled, unloaded_conf_findings
 from standfast.shell.hosts.secret_checks import secret_findings
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_reports_with_unit_faults
@@ -89,6 +90,15 @@ def _lone_boot(host: HostFacts) -> Iterator[Report]:
             yield report
 
 
+def _next_boot(host: HostFacts) -> Iterator[Finding | Report]:
+    if host.is_for_drill or selected_cib_file():
+        return
+    yield from units_not_enabled()
+    if host.engine.get("port"):  # Only the embedded engine has one.
+        yield from lowered_votes_findings(host.engine)
+        yield from unloaded_conf_findings(host.engine, host.status["local_node"])
+
+
 def _systemd_units(host: HostFacts) -> Iterator[Finding | Report]:
     """Yield the faults of the configured units. A drill skips them, because none keeps a service from moving."""
     for each in () if host.is_for_drill else configured_unit_findings(host.session.cluster.cib()):
@@ -103,6 +113,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: network_reports(host.configuration.root, _link_ports()),
     _authkey_permissions,
     _lone_boot,
+    _next_boot,
     _systemd_units,
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),

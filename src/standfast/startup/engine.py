@@ -164,7 +164,7 @@ def _build_engine_host(
         log.report,
         reloading,
         JoinServerIo(files, source, keys, reloading.own_addresses, log.report, startup.paths.run_dir),
-        MemberConfigFetcher(source),
+        MemberConfigFetcher(source, reloading.unloaded_changes),
         log.reopen,
         local_host.group_id(local_host.ADMIN_GROUP),
         lambda config: _quorum_device_factory(replace(startup, config=config)),

@@ -27,6 +27,7 @@ from standfast.base.bounded_queue import QueueFull
 from standfast.base.byte_reader import Malformed, Reader, Writer
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.engine.embedded.engine_status import peer_display_names
@@ -407,7 +408,9 @@ def why_nodelist_cannot_apply(
     changed = [node for node in staying if old[node] != new[node]]
     replaced = [node for node in changed if node not in members]
     if len(new) - len(staying) + len(removed) + len(replaced) > 1:
-        return "more than one node is added, removed or replaced"
+        quoted_names = " ".join(quoted(old[node].name or str(node)) for node in removed)
+        way = f"first run crm cluster remove {quoted_names}" if removed else "change one at a time"
+        return f"more than one node is added, removed or replaced: {way}"
     links = {_which_links_have_an_address(node) for node in (*old.values(), *new.values()) if not node.is_witness}
     if any(old[node].is_witness != new[node].is_witness for node in changed):
         return "a node would become a witness, or cease to be one: remove it, and let it join again"

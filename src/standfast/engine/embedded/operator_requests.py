@@ -199,7 +199,7 @@ class OperatorRequestHandler:
             refusal = f"it could not be confirmed, because that requires all nodes, and {self._absent_node_names} is offline"
         if refusal:
             raise Refused(error("reload.refused", "nothing is changed", refusal))
-        is_relisting = changes_nodelist_or_quorum(self.config, event.draft)
+        is_relisting = changes_nodelist_or_quorum(self.config, event.draft) or self._quorum.has_member_with_shorter_nodelist
         self._reload.request(now_us, event.draft, event.text, is_relisting=is_relisting, confirm_s=event.confirm_s)
 
     def run_delivered_commands(self, now_us: int) -> None:

@@ -23,6 +23,7 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from standfast.base.ids import US_PER_MS, NodeId
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error, node_name_or_id, notice, warning
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.engine_protocols import ConfirmedMembership
@@ -253,6 +254,18 @@ class VoteQuorum:
         return self._barrier <= total < self._rules.expected_votes
 
     @property
+    def has_member_with_shorter_nodelist(self) -> bool:
+        """Return True if this node lacks quorum, beside a member whose nodelist has fewer votes than this node's."""
+        return not self._quorate and any(
+            votes < self._rules.expected_votes for votes in self._expected_by_members_without_quorum()
+        )
+
+    def _expected_by_members_without_quorum(self) -> list[int]:
+        """Return the expected votes of each member, if none has brought quorum into this view. Otherwise all share one value."""
+        announced = [entry.announcement for entry in self._member_nodes() if entry.announcement is not None]
+        return [] if any(each.is_quorate for each in announced) else [each.expected_votes for each in announced]
+
+    @property
     def nodes(self) -> tuple[NodeId, ...]:
         """Return the ids of the configured nodes."""
         return tuple(self._configured)
@@ -467,9 +480,16 @@ class VoteQuorum:
             return refused.reports[0]
         if after.quorate or not self._quorate:
             return None
+        if after.expected_votes in self._expected_by_members_without_quorum():
+            return None  # A member has booted with this nodelist, and has no quorum until the others admit the new node.
         what = f"this partition would lose its quorum: it has {after.votes} votes, and {after.votes_needed} would be needed"
         is_pair = len(votes_by_node) == 2
-        remedy = "set quorum.two_node: 1" if is_pair else "start the offline nodes first, or remove them from the cluster"
+        offline = [self._names.get(node) or str(node) for node in self._configured if not self._is_member(node)]
+        remedy = f"start the offline nodes first, or remove them: crm cluster remove {' '.join(map(quoted, offline))}"
+        if not offline:
+            remedy = "add one node at a time, and start each before you add the next"
+        if is_pair:
+            remedy = "set quorum.two_node: 1"
         return error("quorum.list", what, remedy=remedy)
 
     def apply_nodelist(

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -27,6 +27,7 @@ from standfast.config.corosync_conf_edit import (
     can_restart_one_node_at_a_time,
     changed_setting_names,
     config_after_reload,
+    format_key_names,
     setting_digests,
 )
 from standfast.config.known_keys import cmap_keys, describe_changed_keys
@@ -59,6 +60,9 @@ from standfast.runtime.engine.state_files import StateFiles
 
 REFUSAL_REASONS_SHOWN_MAX = 3
 CHANGED_KEYS_SHOWN_MAX = 12
+MEMBER_RELOAD_CHECK_INTERVAL_S = 5.0
+MEMBER_RELOAD_RETRY_S = 30.0
+"""How long a node without quorum waits before it repeats a reload that has not helped. Each attempt is logged."""
 
 RESTART_ALL_NODES_REMEDY = (
     "do not restart one node alone, because it would lose the others. Run `crm configure property maintenance-mode=true`, "
@@ -282,6 +286,33 @@ class ConfigReloader:
         nodes, _ = self._source.settings(config)
         return tuple(address for node in nodes if node.id == self._node for address in node.addresses if address is not None)
 
+    async def unloaded_changes(self) -> ApiMessage:
+        """Return how the file on disk differs from the configuration in effect, or an empty dict if it does not."""
+        await self._files.wait_for_queued_writes()
+        try:
+            config = await asyncio.to_thread(self._source.load, "")
+        except Refused as refused:
+            return {"fault": refused.reports[0].as_one_line()}
+        live, later = changed_setting_names(self.config, config)
+        if not live and not later:
+            return {}
+        votes = [(node.id, node.votes) for node in config.nodelist]
+        is_rolling = can_restart_one_node_at_a_time(self.config, config)
+        return {"fault": "", "live": live, "later": later, "is_rolling": is_rolling, "votes": votes}
+
+    async def reload_members_when_needed(self, is_needed: Callable[[], bool], step: EngineInputHandler) -> None:
+        """Ask all members to load their corosync.conf whenever `is_needed` says that quorum depends on it. Run until cancelled.
+
+        A reload that adds a node is refused if it would cost the quorum. If a member then boots with the new file, it has no
+        quorum anyway, and the others would never admit the new node that could restore it. The reload has its usual
+        safeguards. It succeeds only if all members have the file with which this node already runs.
+        """
+        while True:
+            await asyncio.sleep(MEMBER_RELOAD_CHECK_INTERVAL_S)
+            if is_needed() and not await self.unloaded_changes():
+                self.change("", step, lambda _outcome: None, user="a node without quorum")
+                await asyncio.sleep(MEMBER_RELOAD_RETRY_S)
+
     def on_reload_request(self, caller: Caller, request: ApiMessage, step: EngineInputHandler, send_reply: ReplySender) -> None:
         """Handle a tool's request to reload corosync.conf or, if the request has `text`, to replace it on all members.
 
@@ -478,16 +509,16 @@ class ConfigReloader:
             return (notice("config.unchanged", "the file matches the running configuration"),)
         reports = list(config.notices)
         if live:
-            reports.append(notice("config.reloaded", f"applied on all members: {_format_key_names(live)}"))
+            reports.append(notice("config.reloaded", f"applied on all members: {format_key_names(live)}"))
         if later:
             remedy = "restart standfast-engine, one node at a time"
             if not can_restart_one_node_at_a_time(self.config, config):
                 remedy = RESTART_ALL_NODES_REMEDY
             if "standfast.engine" in later:
                 remedy = "change it on all nodes at once, in maintenance mode: docs/engines.md, Switch to another engine"
-            what = f"not applied until a restart: {_format_key_names(later)}"
+            what = f"not applied until a restart: {format_key_names(later)}"
             if reload_result.obstacle:
-                what = f"not applied yet: {_format_key_names(later)}"
+                what = f"not applied yet: {format_key_names(later)}"
                 remedy = f"correct that, and run corosync-cfgtool -R again. A restart applies the file too: {remedy}"
             reports.append(warning("config.restart-needed", what, reload_result.obstacle, remedy))
         return tuple(reports)
@@ -502,12 +533,6 @@ def _failed_outcome(*reports: Report) -> ReloadOutcome:
     return ReloadOutcome(is_applied=False, reports=reports)
 
 
-def _format_key_names(names: tuple[str, ...]) -> str:
-    """Format the changed keys for a message. All keys of an added or removed node are collapsed into one entry."""
-    nodes = [name.rpartition(".")[0] for name in names if name.endswith(".id")]
-    return ", ".join(dict.fromkeys(name.rpartition(".")[0] if name.rpartition(".")[0] in nodes else name for name in names))
-
-
 FETCH_RETRY_INTERVAL_S = 0.3
 FETCH_ATTEMPTS_MAX = 10
 
@@ -518,8 +543,9 @@ class MemberConfigFetcher:
     The files travel in the engine's own datagrams, so SSH is not needed. Replies are collected only for pending requests.
     """
 
-    def __init__(self, source: CorosyncConfFile) -> None:
+    def __init__(self, source: CorosyncConfFile, unloaded_changes: Callable[[], Awaitable[ApiMessage]]) -> None:
         self._source = source
+        self._unloaded_changes = unloaded_changes
         self._open: dict[int, dict[NodeId, PeerFileReceived]] = {}
         self._count = 0
         self._tasks = BackgroundTasks()
@@ -559,7 +585,10 @@ class MemberConfigFetcher:
 
         found = [came.get(node) or PeerFileReceived(number, node, "", "it has not answered") for node in peers]
         files = [{"node": each.node, "text": each.text, "fault": each.fault} for each in found]
-        send_reply(caller.connection, success(request, files=files))
+        reply = success(request, files=files)
+        if unloaded := await self._unloaded_changes():
+            reply["unloaded"] = unloaded
+        send_reply(caller.connection, reply)
 
     def perform(self, effect: ReadConfFileForPeer | PeerFileReceived, step: EngineInputHandler) -> None:
         if isinstance(effect, ReadConfFileForPeer):

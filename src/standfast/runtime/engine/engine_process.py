@@ -210,9 +210,13 @@ class EngineProcessRunner:
         ring = await _listen_on_unix_socket(self._ring_path, self._serve_manager)
         membership = await _listen_on_unix_socket(self._membership_path, self._serve_address_keeper)
         await self._tools.start()
+        member_reloads = loop.create_task(
+            self._reloading.reload_members_when_needed(lambda: self._engine.needs_members_to_reload, self._step_engine)
+        )
         try:
             halt = await self._halted
         finally:
+            member_reloads.cancel()
             watch.close()
             ring.close()
             membership.close()

@@ -4,6 +4,8 @@ A running node is removed in four steps: its resources move away, it leaves, cor
 The second step cannot be undone, so everything that could refuse a later step is checked before the first. An interrupted
 removal is completed by running the command again.
 
+If corosync.conf was edited and not loaded, the node is removed from the loaded nodelist. The file's new nodes are then added.
+
 With `--force`, a host removes itself. If it runs, it asks another node over ssh to do that. If it is stopped, it only forgets
 the cluster, and the other nodes still list it. As in crmsh, each removed host is made to forget the cluster, if ssh reaches it.
 """
@@ -17,12 +19,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from standfast.base.quoting import quoted
-from standfast.base.report import Refused, error
+from standfast.base.report import Refused, error, warning
 from standfast.base.status_reply import ResourceJson
 from standfast.client.daemon_connection import Connection, engine_status
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import ClusterConfig, NodeConfig
-from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_node, without_node
+from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_node, with_node_section, without_node
+from standfast.config.unloaded_nodelist import LoadedConf, UnloadedNode, with_loaded_nodelist
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.hosts import cluster_members
@@ -37,11 +40,12 @@ _REMOVED_CONFIG_FILE = f"{CONFIG_FILE}.removed"
 
 
 class _Removal(NamedTuple):
-    """A node that may be removed. `conf_after` is the text of corosync.conf without it."""
+    """A node that may be removed. `conf_after` is the text of corosync.conf without it, and without the `unloaded` nodes."""
 
     node: NodeConfig
     name: str
     conf_after: str
+    unloaded: tuple[UnloadedNode, ...] = ()
 
 
 def remove_nodes(session: CommandContext, names: Sequence[str], *, is_agreed: bool, is_forced: bool) -> bool:
@@ -62,8 +66,14 @@ def remove_nodes(session: CommandContext, names: Sequence[str], *, is_agreed: bo
     return all(_remove_node(session, name, is_agreed=is_agreed) for name in listed)
 
 
+def _loaded_conf() -> LoadedConf:
+    """Return corosync.conf with the nodelist that the running engine has."""
+    engine = engine_status()
+    return with_loaded_nodelist(read_corosync_conf(), engine["peers"] if engine.get("port") else (), parse_conf_without_dns)
+
+
 def _is_only_node(name: str) -> bool:
-    config = parse_conf_without_dns(read_corosync_conf())
+    config = parse_conf_without_dns(_loaded_conf().text)
     return config.own.engine == "embedded" and len(config.nodelist) == 1 and _is_this_host(name)
 
 
@@ -122,7 +132,7 @@ def _forget_cluster(session: CommandContext) -> bool:
 
 def _is_removal_unfinished(session: CommandContext, name: str) -> bool:
     """Return True if an interrupted removal left the node in the CIB after deleting it from the nodelist."""
-    config = parse_conf_without_dns(read_corosync_conf())
+    config = parse_conf_without_dns(_loaded_conf().text)
     listed = {word for node in config.nodelist for word in (node.name, str(node.id))}
     with contextlib.suppress(Refused):
         for node in session.cluster.status()["situation"]["nodes"]:
@@ -133,7 +143,9 @@ def _is_removal_unfinished(session: CommandContext, name: str) -> bool:
 
 def _plan_removal(session: CommandContext, name: str) -> _Removal:
     """Find the node `name` in corosync.conf. Raise Refused if this host cannot remove it."""
-    text = read_corosync_conf()
+    text, unloaded = _loaded_conf()
+    for new in (each for each in unloaded if each.name == name):
+        text = with_node_section(text, parse_conf_without_dns(text), new.section, new.votes)
     config = parse_conf_without_dns(text)
     if config.own.engine != "embedded":
         why = f"{config.own.engine} is the cluster layer, and has a nodelist of its own"
@@ -145,7 +157,9 @@ def _plan_removal(session: CommandContext, name: str) -> _Removal:
         if not is_engine_running():
             remedy = f"run it on another node; if all are stopped for good: crm --force cluster remove {quoted(name)}"
         raise Refused(error("cluster.remove-self", f"{name} is this host, and cannot remove itself", "", remedy))
-    removal = _Removal(node, name, without_node(text, config, str(node.id)))
+    removal = _Removal(
+        node, name, without_node(text, config, str(node.id)), tuple(each for each in unloaded if each.name != name)
+    )
     # The last step needs the manager, so this also fails early if it does not run.
     if unmanaged := [str(each["id"]) for each in _resources_on(session, name) if not each["managed"]]:
         why = f"{', '.join(unmanaged)} would keep running there, unmanaged or in maintenance, and could then start a second time"
@@ -177,6 +191,7 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
             return False
         _expel_node(session, removal)
     replace_corosync_conf_on_members(session, removal.conf_after)
+    _add_unloaded_nodes(session, removal)
     if is_witness or not is_in_cib:
         _report_removal(session, removal.name)
         return True
@@ -185,6 +200,21 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
     if not _run_on_removed_host(removal, command):
         session.output.info(f"{removal.name} may still start the cluster's services when it boots. Run there: {command}")
     return True
+
+
+def _add_unloaded_nodes(session: CommandContext, removal: _Removal) -> None:
+    """Add the nodes that only the file had, one at a time. One that cannot be added yet does not undo the removal."""
+    text = removal.conf_after
+    for node in removal.unloaded:
+        with_node = with_node_section(text, parse_conf_without_dns(text), node.section, node.votes)
+        try:
+            replace_corosync_conf_on_members(session, with_node)
+        except Refused as refused:
+            what = f"{node.name} was only in corosync.conf, and is not added"
+            session.output.say(warning("cluster.not-added", what, refused.reports[0].why, "add it with: crm cluster invite"))
+        else:
+            text = with_node
+            session.output.write(f"{node.name}, which was only in corosync.conf, is now a node of this cluster.")
 
 
 def _run_on_removed_host(removal: _Removal, command: str) -> bool:
@@ -208,6 +238,8 @@ def _refuse_if_rest_cannot_finish(removal: _Removal) -> None:
     text = read_corosync_conf()
     if obstacle := _obstacle_to_removal(engine_status(), removal.node, parse_conf_without_dns(removal.conf_after)):
         raise Refused(error("cluster.not-removable", f"{removal.name} cannot be removed now", *obstacle))
+    if _loaded_conf().text != text:
+        return
     # Installing the present text changes nothing, but fails as the real change would: on a full disk, or on files that differ.
     with Connection("engine") as engine:
         engine.call("engine.change", text=text, confirm_s=0)

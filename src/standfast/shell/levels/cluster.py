@@ -82,6 +82,7 @@ class ClusterLevel(Level):
             return self._run_on_nodes("start", call)
         from standfast.host.host_interfaces import local_link_problems
         from standfast.shell.health_checks import state_directory_disk_faults
+        from standfast.shell.hosts.next_boot_checks import units_not_enabled
 
         refuse_if_remote_daemon_runs(Path(RUN_DIR))
         if not node_services.hung_manager_pid():  # A hung manager would never finish stopping.
@@ -93,7 +94,7 @@ class ClusterLevel(Level):
             self.output.info("The cluster stack already started on this node")
         else:
             self._control_systemd_units("start", systemd_units())
-        self.output.print_reports((*state_directory_disk_faults(), *local_link_problems()))
+        self.output.print_reports((*state_directory_disk_faults(), *local_link_problems(), *units_not_enabled()))
         return True
 
     @command(
