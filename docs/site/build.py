@@ -59,6 +59,7 @@ MENU = {
         "docs/nodes.md",
         "docs/backup.md",
         "docs/secrets.md",
+        "docs/certificates.md",
         "docs/monitoring.md",
         MESSAGES,
         "CHANGELOG.md",

@@ -25,6 +25,7 @@ from tests.packages import (
     try_migration,
     try_packages,
     try_pcs,
+    try_procedures,
     try_rpm,
     try_services,
 )
@@ -44,6 +45,10 @@ PARTS = {
     "keepalived": try_keepalived.try_keepalived,
     **{name: partial(try_keepalived_twins.try_twins, site) for name, site in try_keepalived_twins.SITES_BY_PART.items()},
     "service": try_first_service.try_first_service,
+    **{name: partial(try_procedures.try_procedures, steps) for name, steps in try_procedures.STEPS_BY_PART.items()},
+    "upgrade-night": try_procedures.try_upgrade_and_downgrade,
+    "migration-night": try_migration.try_nights,
+    "keepalived-night": try_keepalived.try_nights,
     "units": try_services.try_unit_shapes,
     **{name: partial(try_services.try_services, services) for name, services in try_services.SERVICES_BY_PART.items()},
     "scripts": partial(try_services.try_services, (try_services.NGINX, try_services.HAPROXY), has_own_scripts=True),

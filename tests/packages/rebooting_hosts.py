@@ -22,16 +22,21 @@ WantedBy=sysinit.target
 """
 
 
-def shut_down(host: SystemdHost) -> None:
+def wait_for_card_at_boot(host: SystemdHost) -> None:
+    """Prepare the host for `boot`. Call this before its power is cut."""
     host.write("/etc/systemd/system/wait-for-card.service", WAIT_FOR_CARD_UNIT)
     host.must("systemctl enable wait-for-card")
+
+
+def shut_down(host: SystemdHost) -> None:
+    wait_for_card_at_boot(host)
     host.type("systemctl poweroff", check=False)
     wait_until(f"{host.name} is off", lambda: not Path(f"/proc/{host.pid}/ns/net").exists(), UP_S, 0.2)
     host.do("stop")
 
 
 def boot(lab: SystemdLab, host: SystemdHost) -> None:
-    """Boot a host that `shut_down` has switched off. Its services start once its card has its address."""
+    """Boot a host that is off. Its services start once its card has its address."""
 
     def has_systemd() -> bool:
         with contextlib.suppress(RuntimeError):

@@ -48,6 +48,11 @@ SET_UP_SCRIPTS = {
     "guest": "apt-get install netplan.io udev dnsmasq-base ntpsec; systemctl disable ntpsec",
     "keepalived": "apt-get install keepalived psmisc",
     "nginx": "apt-get install nginx",
+    "procedures": """
+        apt-get install nginx certbot pebble openssl etcd-server corosync-qnetd libnss3-tools openssh-server keepalived psmisc
+        systemctl disable nginx etcd corosync-qnetd ssh keepalived
+        apt-get install --download-only corosync corosync-qdevice libcpg4 libquorum5 libvotequorum8 libcmap4 libcfg7
+        rm -f /etc/systemd/system/timers.target.wants/*""",
     "services": """
         apt-get install nginx haproxy bind9 unbound chrony redis-server postgresql postfix mosquitto rpcbind
         apt-get install curl bind9-dnsutils mosquitto-clients swaks

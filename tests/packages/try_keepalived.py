@@ -13,6 +13,7 @@ from pathlib import Path
 from standfast.lab import engine_clusters
 from standfast.lab.lab_network import VIP, wait_until
 from tests.packages import systems
+from tests.packages.procedure_site import Site
 from tests.packages.systemd_hosts import UP_S, SystemdLab, documented, play
 from tests.packages.systems import say
 
@@ -100,7 +101,21 @@ class Keepalived:
 
         self.holder.must("systemctl stop keepalived")
         wait_until("keepalived fails over", lambda: self.lab.holders() == [self.standby.name], 10, 0.2)
+        self.holder.must("systemctl start keepalived")
         return ""
+
+    def night(self) -> str:
+        """a client is served after a reboot of all hosts, and after a power cut of the holder"""
+        site = Site(self.lab)
+        site.has_cluster = self.holder.type("systemctl is-active standfast", check=False) == "active\n"
+        for host in self.lab.nodes:
+            site.publish_name(host)
+            host.must("systemctl enable --now nginx")
+        wrong = site.night()
+        self.probe = self.lab.probe()
+        wait_until("the preferred host has the address", lambda: self.lab.holders() == [self.holder.name], UP_S, 0.2)
+        self.probe.wait_steady(UP_S)
+        return wrong
 
     def _faults_since(self, since_s: float, gap_s_max: float) -> str:
         time.sleep(8)  # This is longer than an address's lease, and longer than keepalived's election.
@@ -117,3 +132,9 @@ def try_keepalived(release: str) -> int:
     with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "keepalived")) as lab:
         steps = Keepalived(lab, systems.packages_for(release))
         return play((steps.start_keepalived, steps.migrate, steps.roll_back))
+
+
+def try_nights(release: str) -> int:
+    with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "procedures")) as lab:
+        steps = Keepalived(lab, systems.packages_for(release))
+        return play((steps.start_keepalived, steps.migrate, steps.night, steps.roll_back, steps.night))

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from standfast.lab import engine_clusters
 from standfast.lab.lab_network import CLIENT_IP, VIP, wait_until
 from tests.packages import systems
+from tests.packages.procedure_site import Site, on_each
 from tests.packages.systemd_hosts import UP_S, SystemdHost, SystemdLab, documented, play
 from tests.packages.systems import say
 
@@ -110,7 +111,7 @@ class Migration:
     """The steps of the migration test. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, lab: SystemdLab, release: str) -> None:
-        self.hosts = lab.nodes
+        self.lab, self.hosts = lab, lab.nodes
         self.probe = lab.probe()
         self.wrong = ""
         for host in self.hosts:
@@ -222,6 +223,13 @@ class Migration:
         self.hosts[1].must("crm configure show | grep resource-stickiness=77")
         return self.wrong
 
+    def night(self) -> str:
+        """a client is served after a reboot of all hosts, and after a power cut of the holder"""
+        on_each(self.hosts, Site.publish_name)
+        wrong = Site(self.lab).night()
+        self.probe = self.lab.probe()
+        return wrong
+
     def undo_on_one_node(self) -> str:
         """the active node moves alone, gives up waiting with 124, and returns with --back: no gap, and no service restarts"""
         holder, _ = self._holder_and_other()
@@ -332,6 +340,12 @@ def try_migration(release: str) -> int:
         steps = Migration(lab, release)
         moves = (steps.move, steps.clean_up_pacemaker, steps.stop_engine, steps.move_back, steps.stop_engine)
         return play((steps.start_pacemaker, steps.check_without_key, steps.check, *moves))
+
+
+def try_nights(release: str) -> int:
+    with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "pacemaker")) as lab:
+        steps = Migration(lab, release)
+        return play((steps.start_pacemaker, steps.check, steps.move, steps.night, steps.move_back, steps.night))
 
 
 def try_memory(release: str) -> int:
