@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from standfast.base.cib_values import INFINITY
 from standfast.base.health_ties import check_followed_by, is_tie_to_clone
 from standfast.base.node_attributes import CHECK_STAGE_ATTRIBUTE_PREFIX, CheckStage
+from standfast.base.quoting import quoted
 from standfast.base.report import notice
 from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Resource, Variant, primitives
 from standfast.scheduler.service_health import has_healthy_instance, placed_with
@@ -56,7 +57,7 @@ def yielding_pins(cluster: Cluster) -> list[LocationScores]:
         if is_worse or pin.has_service_fled:
             name = pin.location.rsc.id
             what = f"the move of {name} to {pin.node.name} is suspended"
-            remedy = f"it applies again after the repair; to end it: crm resource clear {name}"
+            remedy = f"it applies again after the repair; to end it: crm resource clear {quoted(name)}"
             cluster.add_report(notice(MOVE_YIELDS_CODE, what, f"{faults[0]} there", remedy, where=name))
             found.append(pin.location)
     return found
