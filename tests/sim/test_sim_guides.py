@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from itertools import product
 from pathlib import Path
 from unittest import mock
 
 import pytest
 
 from tests.repeats import repeats
-from tests.sim.guides.choices import Case, all_pairs, pairs_in, pairwise_cases
+from tests.sim.guides.choices import COMMANDS, FAULTS, Case, all_pairs, pairs_in, pairwise_cases
+from tests.sim.guides.incidents import guide_incident
 from tests.sim.guides.story import Story
+from tests.sim.world.checked_cluster import ClusterSettings
 
 pytestmark = pytest.mark.slow
 
@@ -24,6 +27,13 @@ MENDS = {
 
 def test_cases_cover_every_pair_of_choices() -> None:
     assert {pair for case in pairwise_cases() for pair in pairs_in(case)} == all_pairs()
+
+
+def test_seeds_can_draw_every_command_and_fault_of_the_list() -> None:
+    settings = ClusterSettings(setup="init", resources="vip+app+check")
+    for command, fault in product(COMMANDS, FAULTS):
+        incident = guide_incident(Case("", command=command, fault=fault), settings, 0)
+        assert len(incident) > (2 if command == "none" else 3), "the cast, the command and the cleanup alone are no incident"
 
 
 @pytest.mark.parametrize("case", repeats([[case] for case in pairwise_cases()], quick=2), ids=lambda row: row[0].name)

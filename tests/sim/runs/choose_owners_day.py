@@ -12,7 +12,9 @@ from standfast.engine.embedded.engine_settings import timeouts_from_config
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 from standfast.startup.quorum_section import quorum_settings
-from tests.sim.runs.choose_day import FROZEN, SILENT, UNPLUGGED, Day
+from tests.sim.guides.choices import Case, draw_case
+from tests.sim.guides.incidents import guide_incident
+from tests.sim.runs.choose_day import CALM_MS, FROZEN, SILENT, UNPLUGGED, Day
 from tests.sim.runs.run_plan import RunPlan
 from tests.sim.world.checked_cluster import ClusterSettings
 from tests.sim.world.routing_provider import Api
@@ -32,6 +34,8 @@ REROUTE_MS = 200
 """The witness hears neither node for this long. The checker takes what happens in one moment for a single fault."""
 TAKEOVER_MS = (12_000, 25_000)
 """Long enough for another host to take over and serve."""
+GUIDE_SEEDS = 300
+"""Days per 1,000 that end with a command and a fault from the guides' list."""
 
 
 def choose_owners_day(seed: int) -> RunPlan:
@@ -43,6 +47,9 @@ def choose_owners_day(seed: int) -> RunPlan:
         day.add_upgrade()
     for _ in range(1 if settings.old_level else chance.between(2, 3)):
         day.add_incident()
+    guide_chance = SeededRandom(seed, "guide")
+    if settings.setup != "import" and guide_chance.happens(GUIDE_SEEDS):
+        day.add_guide_incident(draw_case(guide_chance))
     nodes = tuple(NodeId(number + 1) for number in range(settings.nodes))
     faults = tuple(sorted(day.faults, key=lambda fault: fault.at_ms))
     return RunPlan(seed, settings, NetworkConditions(), faults, nodes, (), day.now_ms)
@@ -110,6 +117,10 @@ class _OwnersDay(Day):
             fault = chance.choice([api for api in Api if api is not Api.WORKS])
             self._add(chance.below(4_000) - 2_000, f"provider {fault}", chance.between(3_000, 30_000), "provider works")
         self._add_one_of(incidents)
+
+    def add_guide_incident(self, case: Case) -> None:
+        self.faults += guide_incident(case, self._settings, self.now_ms)
+        self.now_ms = self.faults[-1].at_ms + CALM_MS
 
     def add_upgrade(self) -> None:
         self._add_one_of([self._rolling_upgrade])
