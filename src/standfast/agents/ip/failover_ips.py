@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from itertools import islice
 from types import UnionType
 
@@ -76,6 +77,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.agents.ip.ipaddr2_parameters import MalformedAddress, Parameters, parse, parse_ip_only
 from standfast.agents.ip.isolation_check import SURVEY_TIMEOUT_MS, IsolationCheck, ReachabilityResult
+from standfast.agents.ip.loopback_copies import has_loopback_copy, without_loopback_copies
 from standfast.agents.ip.lost_routes import LostRoutes, routes_to_restore
 from standfast.agents.ip.phases.phase_types import Adding, Held, Leased, Removing, Serving, Stopped, Suspended
 from standfast.agents.ip.reach import ClientReach
@@ -127,7 +129,9 @@ class FailoverIps:
         self._handovers = DirectHandovers()
         self._lost_routes = LostRoutes()
         self._down_interfaces = DownInterfaces(self._isolation)
-        self._network = NetworkState()
+        self._kernel_network = NetworkState()
+        self._network = self._kernel_network
+        """The kernel's state without the host's own copies of failover IPs (loopback_copies.py)."""
         self._is_network_known = False
         self._is_carrier_overdue = False
         self._now_us = 0
@@ -242,7 +246,8 @@ class FailoverIps:
             case _ if isinstance(event, _SettingsEvent):
                 self._on_settings_changed(event)
             case NetworkChanged():
-                self._on_network_changed(event)
+                self._kernel_network = event.state
+                self._on_network_changed(replace(event, state=without_loopback_copies(event.state, self._configured)))
             case ArpOrNdpFrameReceived():
                 self._effects += self._early_probes.on_frame(event)
                 self._deliver_to_address(event.ip, event)
@@ -665,6 +670,8 @@ class FailoverIps:
         if previous is not None and previous[0] != resource:
             self.reach.forget(previous[0])
         self._configured[ip] = (resource, parameters)
+        if previous != (resource, parameters):
+            self._hide_loopback_copies(parameters)
         if len(self._configured) > REMEMBERED_IP_RESOURCES_MAX:
             oldest_ip = next(iter(self._configured))
             self.reach.forget(self._configured.pop(oldest_ip)[0])
@@ -672,6 +679,10 @@ class FailoverIps:
         if previous is None:
             self._handovers.set_address_count(len(self._configured))
             self._listen_for_clients(ip, parameters)
+
+    def _hide_loopback_copies(self, new_parameters: Parameters) -> None:
+        if self._network is not self._kernel_network or has_loopback_copy(new_parameters, self._kernel_network):
+            self._network = without_loopback_copies(self._kernel_network, self._configured)
 
     def _on_operation(self, operation: RunIpOperation, parameters: Parameters) -> None:
         """Run the operation on a failover IP. Raise Refused if no interface of this host is suitable for the address."""

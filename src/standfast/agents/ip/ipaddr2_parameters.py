@@ -26,8 +26,17 @@ LEASE_S_MAX = 60
 LVS_IPV6_ADDRLABEL_DEFAULT = 99
 CACHED_ADDRESSES_MAX = 4096  # Every monitor operation repeats the parameters, so the parsed form is cached.
 
-ROUTE_PROTOCOLS = {"kernel": 2, "boot": 3, "static": 4, "ra": 9, "zebra": 11, "bird": 12, "dhcp": 16, "keepalived": 18}
-"""The names that ip-route(8) has for the usual makers of connected routes. Any other is given by its number."""
+ROUTE_PROTOCOLS = {
+    "unspec": 0, "redirect": 1, "kernel": 2, "boot": 3, "static": 4, "gated": 8, "ra": 9, "mrt": 10, "zebra": 11, "bird": 12,
+    "dnrouted": 13, "xorp": 14, "ntk": 15, "dhcp": 16, "keepalived": 18, "babel": 42, "openr": 99, "bgp": 186, "isis": 187,
+    "ospf": 188, "rip": 189, "eigrp": 192,
+}  # fmt: skip
+"""The names in iproute2's rt_protos. Any other protocol is given by its number."""
+
+_PARAMETERS_OF_ANY_AGENT = ("crm_feature_set", "OCF_CHECK_LEVEL", "trace_ra", "trace_dir")
+"""The cluster, an operation or `crm resource trace` may give these to any agent, whatever its meta-data lists."""
+_RETIRED_PARAMETERS = ("arp_mac", "table")
+"""Earlier releases of the shell agent had these. They are still accepted, but not listed."""
 
 _TRUE_SPELLINGS = ("1", "yes", "true", "on", "ja", "y", "t")
 _FALSE_SPELLINGS = ("0", "no", "false", "off", "n", "f")
@@ -84,8 +93,8 @@ class Parameters:
 def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
     """Return the validated parameters, or raise Refused with one report for each error.
 
-    The exit code is OCF_ERR_CONFIGURED, because the parameters are wrong on every node. The names that the cluster adds
-    (`CRM_meta_*`, `crm_feature_set`) are ignored.
+    The exit code is OCF_ERR_CONFIGURED, because the parameters are wrong on every node. The names that any agent may
+    get, such as `CRM_meta_*`, are ignored.
     """
     given = {name: value.strip() for name, value in parameters if value.strip() and not _is_cluster_meta_parameter(name)}
     faults: list[Refused] = []
@@ -103,7 +112,7 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
         if len(value) > PARAMETER_VALUE_CHARS_MAX:
             faults.append(_parameter_error(name, f"{len(value)} characters", f"at most {PARAMETER_VALUE_CHARS_MAX}"))
         elif name not in _PARSERS:
-            remedy = did_you_mean(name, _PARSERS, "crm ra info IPaddr2 lists them all")
+            remedy = did_you_mean(name, PARAMETER_NAMES, "crm ra info IPaddr2 lists them all")
             faults.append(_parameter_error(name[:64], "is not a parameter of IPaddr2", remedy))
     values = {
         name: read(name, parser) for name, parser in _PARSERS.items() if len(given.get(name, "")) <= PARAMETER_VALUE_CHARS_MAX
@@ -135,7 +144,7 @@ def parse_ip_only(parameters: tuple[tuple[str, str], ...]) -> Address | None:
 
 
 def _is_cluster_meta_parameter(name: str) -> bool:
-    return name.startswith("CRM_meta_") or name == "crm_feature_set"
+    return name.startswith("CRM_meta_") or name in _PARAMETERS_OF_ANY_AGENT
 
 
 def _build_parameters(values: dict[str, object | None]) -> Parameters:
@@ -151,6 +160,9 @@ def _build_parameters(values: dict[str, object | None]) -> Parameters:
     label = nic_label or str(values["iflabel"] or "")
     if ip.is_link_local and ip.version == 6 and not nic:
         raise _parameter_error("nic", f"is missing, and {ip} is link-local", "say which interface, such as nic=eth0")
+
+    if values["table"] not in (None, "main") and (not nic or prefix is None):
+        raise _parameter_error("table", f"is `{values['table']}`, but only main is searched", "set nic= and cidr_netmask=")
 
     broadcast = str(values["broadcast"] or "")
     if ip.version == 6 and broadcast:
@@ -246,7 +258,7 @@ def _parse_route_protocol(name: str, text: str) -> int:
         return ROUTE_PROTOCOLS[text]
     if re.fullmatch(r"\d{1,3}", text, re.ASCII) and int(text) <= 255:
         return int(text)
-    raise _parameter_error(name, f"is `{text}`", f"{', '.join(ROUTE_PROTOCOLS)}, or the number that `ip -N route` shows")
+    raise _parameter_error(name, f"is `{text}`", "a name that `ip route` shows after proto, or the number of `ip -N route`")
 
 
 def _parse_text(_name: str, text: str) -> str:
@@ -339,7 +351,8 @@ _PARSERS: dict[str, Callable[[str, str], object]] = {
     "tickle_connections": _parse_boolean,
     "routed_by": _parse_text,
     "api_token": _parse_text,  # Only the cloud worker reads the token, from the secret's file.
+    **dict.fromkeys(_RETIRED_PARAMETERS, _parse_text),
 }
 
-PARAMETER_NAMES = tuple(_PARSERS)
-"""All known parameter names, including the rejected ones. metadata.xml lists the accepted ones."""
+PARAMETER_NAMES = tuple(name for name in _PARSERS if name not in _RETIRED_PARAMETERS)
+"""All current parameter names, including the rejected ones. metadata.xml lists the accepted ones."""

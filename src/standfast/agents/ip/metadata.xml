@@ -45,7 +45,7 @@ prefix. IPv4 only.</longdesc>
 <content type="string" default=""/>
 </parameter>
 <parameter name="proto">
-<longdesc lang="en">Searches only the connected routes of this protocol for the interface: kernel, boot, static, ra, zebra, bird, dhcp, keepalived or a number.</longdesc>
+<longdesc lang="en">Searches only the connected routes of this protocol for the interface: a name that ip route shows, such as kernel, or a number.</longdesc>
 <shortdesc lang="en">Protocol of the routes to search</shortdesc>
 <content type="string" default=""/>
 </parameter>
