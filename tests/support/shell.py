@@ -91,11 +91,16 @@ class Shell:
 
     def tool(self, line: str, node: str = "n1") -> None:
         """Run one of Pacemaker's tools as if on `node`. It must succeed."""
+        code, printed = self.tool_answer(line, node)
+        assert code == 0, f"{line}: {code}: {printed}"
+
+    def tool_answer(self, line: str, node: str = "n1") -> tuple[int, str]:
+        """Run one of Pacemaker's tools as if on `node`, and return its exit code and its standard output."""
         tool, *words = shlex.split(line)
         connection, printed = _Link(self._cluster, node), io.StringIO()
         with mock.patch.object(manager_client, "Connection", return_value=connection), contextlib.redirect_stdout(printed):
             code = import_module(f"standfast.tools.pacemaker.{tool}").main(words)
-        assert code == 0, f"{line}: {code}: {printed.getvalue()}"
+        return code, printed.getvalue()
 
     def doctor(self, node: str) -> dict[str, Any]:
         found: dict[str, Any] = json.loads(self.crm(node, "doctor", "-o", "json")[2])

@@ -76,6 +76,13 @@ def node_for_agents_attributes() -> str:
     return host or os.environ.get(AGENT_NODE_NAME_ENV_VAR, "")
 
 
+def node_meant_by(node: str) -> str:
+    """Return the node that the value of --node means. An agent may also call its own node `localhost` or `auto`."""
+    if node.lower() in {"", "localhost", "auto"}:
+        return node_for_agents_attributes() or node
+    return node
+
+
 def attribute_location(manager: ManagerClient, section: str, node: str, is_utilization: bool = False) -> AttributeSetLocation:
     """Return where in the CIB the attributes of `section` are stored. Raise Refused if the section is unknown.
 
@@ -89,7 +96,7 @@ def attribute_location(manager: ManagerClient, section: str, node: str, is_utili
         # That section does exist in the CIB, but only crm_ticket handles it.
         exit_code = EXIT_NO_SUCH_OBJECT if section == "tickets" else EXIT_USAGE
         raise refusal("attribute.section", what, "", remedy, exit_code=exit_code)
-    name = node or node_for_agents_attributes()
+    name = node_meant_by(node)
     name, node_id = manager.resolve_node(name) if name else manager.local_node()
     if section == "nodes":
         return permanent_attribute_location(node_id, is_utilization=is_utilization)

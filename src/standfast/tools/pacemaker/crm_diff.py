@@ -134,6 +134,8 @@ def _create_patch(original: Element, changed: Element, *, is_cib: bool, no_versi
             value = original.get(counter)
             if value is not None:
                 changed.set(counter, value)
+    if is_cib and etree.tostring(original, method="c14n") == etree.tostring(changed, method="c14n"):
+        return None  # Only the order of attributes differs, which means nothing in a CIB.
     patchset = make_patchset_between_elements(original, changed, with_digest=is_cib)
     if patchset is not None and no_version:
         for version in patchset.findall("version"):

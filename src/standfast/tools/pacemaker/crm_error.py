@@ -41,7 +41,9 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
             code = int(word)
         except ValueError:
             raise refusal("crm_error.number", f"{word!r} is not a number", exit_code=EXIT_USAGE) from None
-        name, text = known.get(code, ("CRM_EX_UNKNOWN", "Unknown exit status") if "exit" in options else ("Unknown", "Error"))
+        name, text = known.get(
+            code, ("CRM_EX_UNKNOWN", "Unknown exit status") if _is_about_exit_codes(options) else ("Unknown", "Error")
+        )
         line = f"{name} - {text}" if with_names else text
         output.item(line, "result-code", code=str(code), name=name if with_names else None, description=text)
     return 0
@@ -105,9 +107,13 @@ Each code shares its message with the newer pcmk_rc_* code of the same name.
 """
 
 
+def _is_about_exit_codes(options: ParsedOptions) -> bool:
+    return options.last(("exit", "rc")) == "exit"
+
+
 def _selected_error_codes(options: ParsedOptions) -> list[tuple[int, str, str]]:
     """Return (number, name, message) for each code of the kind that the options select."""
-    if "exit" in options:
+    if _is_about_exit_codes(options):
         return [(code, f"CRM_EX_{name}", exit_code_description(code)) for code, name in EXIT_NAMES.items()]
     system = [(0, "pcmk_rc_ok", "OK"), *((code, name, os.strerror(code)) for code, name in sorted(errno.errorcode.items()))]
     if "rc" in options:

@@ -31,6 +31,8 @@ from standfast.tools.pacemaker.crm_resource_request import (
 if TYPE_CHECKING:
     from standfast.cli.manager_client import Operation
 
+WAIT_CALL_S_MAX = 3600.0
+"""A longer --timeout takes several calls, because the manager limits the time that one call may wait."""
 _FAILED_OP_ATTRIBUTES = {
     "crm_feature_set": "3.16.1",
     "rc-code": "1",
@@ -176,12 +178,18 @@ class TemporaryStopOperations(NamedTuple):
 def restart(invocation: CrmResourceInvocation) -> int:
     """Stop a resource and its dependents, then start them again. The temporary configuration change is always undone.
 
+    A clone is restarted on one node by a ban. Anything else would move instead, and so gets the target role Stopped.
+
     Raise Refused with exit code 105 if the resource is not running, 75 if it is unmanaged, and 124 on timeout.
     """
     resource, node = invocation.resource(may_be_instance=False), invocation.node()
     top = next(top for top in invocation.cluster_state.resources if resource in flatten_resources((top,)))
-    resource = top if top.kind in {"clone", "bundle"} else resource
-    if not active_node_names(resource) or node not in {"", *active_node_names(resource)}:
+    is_by_ban = bool(node) and top.kind in {"clone", "bundle"}
+    if is_by_ban or top.kind == "bundle" or (top.kind == "clone" and resource in top.children):
+        resource = top
+    instances = [each for each in flatten_resources((top,)) if strip_clone_suffix(each.id) == strip_clone_suffix(resource.id)]
+    active_on = {where for each in instances for where in active_node_names(each)}
+    if not active_on or node not in {"", *active_on}:
         where = f"on {node}" if node else "anywhere"
         what = f"{invocation.name} is not running {where} and so cannot be restarted"
         raise refusal("crm_resource.not-running", what, exit_code=EXIT_NO_SUCH_OBJECT)
@@ -191,18 +199,15 @@ def restart(invocation: CrmResourceInvocation) -> int:
 
     until = time.monotonic() + invocation.wait_s
     before = _active_resource_node_pairs(invocation.cluster_state.resources)
-    stop = (
-        _temporary_ban_operations(resource, node)
-        if node and resource is top and top.kind != "primitive"
-        else _temporary_stop_operations(invocation, resource)
-    )
+    name = strip_clone_suffix(resource.id)
+    stop = _temporary_ban_operations(resource, node) if is_by_ban else _temporary_stop_operations(invocation, name)
     invocation.manager.apply(*stop.begin)
     try:
         is_stable = _wait_until_idle(invocation, until)
         stopped = before - _active_resource_node_pairs(_refetch_resource_status(invocation))
-        invocation.output.say_unless_quiet("Stopped:\n" + "".join(f" * {name}\n" for name, _ in sorted(stopped)))
-        now = next((item for item in flatten_resources(invocation.cluster_state.resources) if item.id == resource.id), resource)
-        left = [where for where in active_node_names(now) if node in {"", where}]
+        invocation.output.say_unless_quiet("Stopped:\n" + "".join(f" * {each}\n" for each, _ in sorted(stopped)))
+        now = (each for each in flatten_resources(invocation.cluster_state.resources) if strip_clone_suffix(each.id) == name)
+        left = [where for each in now for where in active_node_names(each) if node in {"", where}]
     finally:
         invocation.manager.apply(*stop.end)
 
@@ -238,8 +243,12 @@ def _active_resource_node_pairs(resources: Sequence[ResourceStatus]) -> set[tupl
 
 
 def _wait_until_idle(invocation: CrmResourceInvocation, deadline_s: float) -> bool:
-    left_s = deadline_s - time.monotonic()
-    return left_s > 0 and bool(invocation.manager.call("wait", timeout_s=left_s).get("stable"))
+    while (left_s := deadline_s - time.monotonic()) > 0:
+        if invocation.manager.call("wait", timeout_s=min(left_s, WAIT_CALL_S_MAX)).get("stable"):
+            return True
+        if left_s <= WAIT_CALL_S_MAX:
+            break
+    return False
 
 
 def _temporary_ban_operations(resource: ResourceStatus, node: str) -> TemporaryStopOperations:
@@ -251,21 +260,21 @@ def _temporary_ban_operations(resource: ResourceStatus, node: str) -> TemporaryS
     )
 
 
-def _temporary_stop_operations(invocation: CrmResourceInvocation, resource: ResourceStatus) -> TemporaryStopOperations:
+def _temporary_stop_operations(invocation: CrmResourceInvocation, resource_id: str) -> TemporaryStopOperations:
     """Return the CIB operations that temporarily set target-role=Stopped on a resource, and those that undo it.
 
     If a member of a group or clone has its own target-role, the operations change that one too.
     """
     element = next(
-        item for item in invocation.cluster.root.iterfind("configuration/resources//*") if item.get("id") == resource.id
+        item for item in invocation.cluster.root.iterfind("configuration/resources//*") if item.get("id") == resource_id
     )
     pairs = [pair for pair in element.iter("nvpair") if pair.get("name") == "target-role"]
     begin = [_build_target_role_change(pair, "Stopped") for pair in pairs]
     end = [_build_target_role_change(pair, str(pair.get("value"))) for pair in pairs]
     if not any(pair.getparent() is not None and pair.getparent().getparent() is element for pair in pairs):  # type: ignore[union-attr]
-        place = f"{resource.id}-meta_attributes"
+        place = f"{resource_id}-meta_attributes"
         made = {"id": f"{place}-target-role", "name": "target-role", "value": "Stopped"}
-        levels = ((str(element.tag), {"id": resource.id}), ("meta_attributes", {"id": place}), ("nvpair", made))
+        levels = ((str(element.tag), {"id": resource_id}), ("meta_attributes", {"id": place}), ("nvpair", made))
         begin.append(make_modify_operation("resources", nested_xml(*levels)))
         sets = f"/cib/configuration/resources//meta_attributes[@id={xpath_literal(place)}]"
         end += [
