@@ -35,6 +35,7 @@ TESTS = {
     "test_lease_parameter_sets_the_lifetime_of_the_address_in_the_kernel": "lease",
     "test_health_check_parameters_decide_whether_its_failover_ip_stays_up": "check fall rise timeout",
     "test_init_fail_holds_back_only_a_host_without_an_address": "init_fail",
+    "test_success_after_sigterm_counts_only_with_a_grace": "grace",
     "test_check_with_a_user_drops_root_before_it_runs_the_command": "user",
     "test_health_check_sets_its_attribute_and_does_not_fail_on_the_http_status_listed_in_elsewhere": "name elsewhere",
     "test_path_variables_move_the_files_of_the_daemons_and_the_tools_follow": (

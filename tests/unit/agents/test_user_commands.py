@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import subprocess
 import uuid
+from pathlib import Path
 
 import pytest
 
@@ -49,3 +50,11 @@ def test_success_after_sigterm_counts_only_with_a_grace(code: int, grace_ms: int
 def test_command_that_ends_in_time_keeps_its_exit_code(command: str, expected: int) -> None:
     call = limited_shell_call(command, "", 60_000)
     assert subprocess.call(call.argv, env=dict(call.environment)) == expected
+
+
+def test_script_without_an_interpreter_line_gets_its_arguments_and_the_name_of_its_link(tmp_path: Path) -> None:
+    (tmp_path / "script").write_text('echo "${0##*/}" "$@"\n')
+    (tmp_path / "script").chmod(0o755)
+    (tmp_path / "link").symlink_to("script")
+    call = shell_call(f"{tmp_path}/link INSTANCE web MASTER 100", "")
+    assert subprocess.check_output(call.argv, env=dict(call.environment), text=True) == "link INSTANCE web MASTER 100\n"

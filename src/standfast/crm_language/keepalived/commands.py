@@ -11,7 +11,7 @@ import re
 import shlex
 
 _WORD_PART_PATTERN = re.compile(
-    r"""\\(?:x(?P<hex>[0-9A-Fa-f]+)|(?P<octal>[0-7]{1,3})|c(?P<control>.)|(?P<escaped>.))|(?P<plain>.)""", re.DOTALL
+    r"""\\(?:x(?P<hex>[0-9A-Fa-f]{1,2})|(?P<octal>[0-7]{1,3})|c(?P<control>.)|(?P<escaped>.))|(?P<plain>.)""", re.DOTALL
 )
 _NAMED_ESCAPES = {"a": "\a", "b": "\b", "E": "\x1b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 _SHELL_SYNTAX_PATTERN = re.compile(r"\d?[|&;<>].*|.*;|.*(?:\$[({\w]|`).*", re.DOTALL)
@@ -44,7 +44,7 @@ def split_words(text: str) -> list[str]:
 
 def _unescape_match(escape: re.Match[str]) -> str:
     if escape["hex"] is not None:
-        return chr(int(escape["hex"][-2:], 16))
+        return chr(int(escape["hex"], 16))
     if escape["octal"] is not None:
         return chr(int(escape["octal"], 8) & 0xFF)
     if escape["control"] is not None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from standfast.base.configuration_reader import LocalTime
-from standfast.base.report import Severity
+from standfast.base.report import Refused, Severity
 from standfast.crm_language.keepalived import syntax
 from standfast.crm_language.keepalived.remainder import conf_without_vrrp
 from standfast.scheduler.settings import Settings
@@ -158,3 +159,108 @@ def test_folder_variable_names_the_folder_of_the_original_and_not_of_a_copy(path
 def test_remaining_keepalived_syncs_connections_under_the_same_id(settings: str, line: str, kept: str) -> None:
     file = syntax.parse(settings + instance("virtual_router_id 51", line) + BALANCER, "conf", "lily", lambda *_: (), [])
     assert conf_without_vrrp(file) == f"global_defs {{\n    lvs_sync_daemon {kept}\n}}\nvirtual_server 192.0.2.100 80 {{\n}}\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        ("script \"/bin/a  'b  c'\"", ["script /bin/a  'b  c'"]),
+        ('script "/bin/cat\\x20file"', ["script /bin/cat file"]),
+        ("$NONE=\n$NONE @lily priority 5\n$NONE @rose priority 6", ["priority 5"]),
+        ("  @lily nopreempt\n\t@^lily debug", ["nopreempt"]),
+        ("$A=$A\npriority $A\nstate $UNKNOWN", ["priority $A", "state $UNKNOWN"]),
+        ("$IN= \\\na \\\nb\n$OUT=$IN \\\nc\n$OUT", ["a", "b", "c"]),
+        ("~LST({A, B}, {1}) x${A}y${B}z", ["x1yz"]),
+        ("$LONG=x\nfile ${LONG}/tail", ["file x/tail"]),
+    ],
+)
+def test_lines_that_keepalived_once_misread_are_read_as_it_does_now(text: str, lines: list[str]) -> None:
+    assert lines_of(text) == lines
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        "virtual_ipaddress\n{\n192.0.2.1\n}",
+        "virtual_ipaddress { 192.0.2.1\n}",
+        "virtual_ipaddress{192.0.2.1}",
+        "virtual_ipaddress {\n@lily 192.0.2.1\n@rose 192.0.2.2\n}",
+        "virtual_ipaddress {\n@lily include\taddresses\n}",
+        "#" * 5000 + "\nvirtual_ipaddress {\n192.0.2.1\n}",
+    ],
+    ids=range(6),
+)
+def test_list_may_have_its_braces_anywhere_and_hold_conditions_and_includes(block: str) -> None:
+    file = syntax.parse(block, "conf", "lily", lambda *_: [("addresses", "192.0.2.1")], [])
+    assert [entry.text for entry in file.entries("virtual_ipaddress")] == ["192.0.2.1"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        instance()[:-2],
+        instance() + "}",
+        instance() + instance(),
+        instance() + "vrrp_sync_group {\ngroup { web }\n}",
+        instance(address="default"),
+        instance(address="192.0.2.1/24x"),
+        instance("~SEQ(N, 3 debug $N", address="${N}"),
+    ],
+    ids=range(7),
+)
+def test_file_that_keepalived_rejects_is_refused(text: str) -> None:
+    with pytest.raises(Refused, match=r"lily\.conf:\d+"):
+        imported(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "name", "values"),
+    [
+        (instance("virtual_ipaddress_excluded { 192.0.2.7 }").replace("eth0", "eth5"), "nic", ["eth5", "eth5"]),
+        ("global_defs { default_interface eth3 }\n" + instance().replace("interface eth0", ""), "nic", ["eth3"]),
+        (instance(address="2001:db8::5/64"), "ip", ["2001:db8::5"]),
+        (instance(address="192.0.2.1/24 brd -"), "broadcast", ["-"]),
+        (instance(address="192.0.2.1/24 noprefixroute"), "noprefixroute", ["true"]),
+        (instance("virtual_routes { default6 via fe80::1 dev eth0 }"), "routes", ["::/0 via fe80::1 dev eth0"]),
+        (instance("nopreempt", "priority 255", "notify /bin/tell"), "resource-stickiness", ["500"]),
+        (instance("preempt_delay 5x", "notify /bin/tell"), "preempt_delay", []),
+        (script("a", "rise 2x", "fall -1") + instance("track_script { a }"), "rise", []),
+        (script("a", "interval 0") + instance("track_script { a }"), "timeout", ["1s"]),
+        (script("a", "user nobody adm") + instance("track_script { a }"), "user", ["nobody:adm"]),
+        (script("a") + instance(), "check", []),
+        ("vrrp_script a {\ninterval 2\n}\n" + instance("track_script { a }"), "check", []),
+        ('vrrp_script a { script "</dev/tcp/127.0.0.1/22" }\n' + instance("track_script { a }"), "check", ["127.0.0.1:22"]),
+        ('vrrp_script a { script "test -e /run/ok" }\n' + instance("track_script { a }"), "check", ["test -e /run/ok"]),
+        (instance("notify_master \"'/bin/my script' 'a b' c\""), "notify_master", ["'/bin/my script' 'a b' c"]),
+        (instance() + "vrrp_sync_group one {\ngroup { web }\nnotify_stop /bin/end\n}", "notify_stop", ["/bin/end"]),
+    ],
+    ids=range(17),
+)
+def test_setting_that_keepalived_once_mishandled_is_imported_as_it_is_meant(text: str, name: str, values: list[str]) -> None:
+    assert imported(text).values(name) == values
+
+
+def test_instance_keeps_all_of_more_addresses_than_an_advert_can_carry() -> None:
+    addresses = [f"10.0.{number // 200}.{number % 200 + 1}" for number in range(260)]
+    assert re.findall(r" ip=(\S+)", imported(instance(address="\n".join(addresses))).text) == addresses
+
+
+@pytest.mark.parametrize(
+    ("in_member", "in_group", "rules"),
+    [
+        ("track_script { a }", "", ["-inf: a eq 0"]),
+        ("track_script { a weight -20 }", "", []),
+        ("", "track_script { a weight -20 }", ["-20000: a eq 0"]),
+        ("track_script { a weight 0 reverse }", "track_script { a weight 0 reverse }", ["-inf: a eq 1"]),
+        ("track_interface { eth1 weight -20 }", "", ["-inf: eth1-carrier eq 0"]),
+        ("track_interface { eth1 }", "track_interface { eth1 }", ["-inf: eth1-carrier eq 0"]),
+    ],
+)
+def test_sync_group_counts_each_check_once_and_only_its_own_weights(in_member: str, in_group: str, rules: list[str]) -> None:
+    members = instance(in_member) + instance(name="db", address="192.0.2.7")
+    text = imported(script("a") + members + f"vrrp_sync_group both {{\ngroup {{ web db }}\n{in_group}\n}}").text
+    assert re.findall(r"^location \S+ both rule (.* eq .*)", text, re.MULTILINE) == rules
+
+
+def test_address_owner_ignores_a_weighted_script() -> None:
+    assert imported(script("a", "weight -20") + instance("priority 255", "track_script { a }")).values("check") == []
