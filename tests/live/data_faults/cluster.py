@@ -19,8 +19,8 @@ from tests.live.data_faults.waits import Waits
 from tests.live.rigs.databases import ADDRESS
 
 NAMES = ("test-node-1", "test-node-2", "test-node-3")
-START_S = 300.0
-"""How long a new database may take to serve. RabbitMQ's three servers start one after another."""
+START_S = 600.0
+"""How long a new database may take to serve. RabbitMQ's three servers start one after another, in up to 200 s each."""
 LAG_S = 1.5
 """How far a replica may lag behind and still count as following."""
 

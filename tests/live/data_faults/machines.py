@@ -219,10 +219,10 @@ class Site:
             with open(folder / f"{machine.name}.journal", "w") as journal:
                 read = ["chroot", machine.root, "journalctl", "-D", "/var/log/journal", "-o", "short-precise"]
                 subprocess.run(read, stdout=journal, stderr=subprocess.STDOUT, check=False)
-            for server in ("postgresql", "mysql", "redis", "rabbitmq"):
-                for log in (machine.root / "var/log" / server).glob("*.log"):
+            for pattern in ("postgresql/*.log", "mysql/*.log", "mysqld.log", "redis/*.log", "rabbitmq/*.log"):
+                for log in (machine.root / "var/log").glob(pattern):
                     if log.stat().st_size:
-                        shutil.copy(log, folder / f"{machine.name}.{server}.{log.name}")
+                        shutil.copy(log, folder / f"{machine.name}.{log.name}")
 
     def _do(self, change: Callable[..., object], *arguments: object) -> None:
         self._hands.submit(change, *arguments).result()

@@ -18,15 +18,17 @@ from tests.live.data_faults.product import Product
 from tests.live.data_faults.verdict import Evidence, Result, Verdict, disagreement, judge
 from tests.live.data_faults.waits import Waits
 
-SERVED_S = 50.0
-"""How long a step waits for service. It exceeds a lone node's boot, its wait for the other node, and a promotion."""
+SERVED_S = 30.0
+"""How long a step waits for service. It exceeds the longest silence, a fencing and a promotion."""
+SERVED_AFTER_BOOT_S = 50.0
+"""The same after a boot. It exceeds a lone node's wait for the other node, its server's start and a promotion."""
 DEFAULT_SILENCE_S = 5.4
 """How long a cluster with a database rides out a silent host. A write within that time does not show that it has reacted."""
 SHUTDOWN_S = 150.0
 """How long the owner waits for a host to shut down before cutting its power."""
 CATCH_UP_S = 30.0
 """How long the replicas may take to apply the last writes at the end."""
-STARVED_SLOWDOWN = 8.0
+STARVED_SLOWDOWN = 5.0
 """A machine is starved if computing takes this many times as long as it would with a processor to itself."""
 
 
@@ -100,23 +102,25 @@ class _Player:
     def play(self, history: History) -> Evidence:
         self._silence_s = max(DEFAULT_SILENCE_S, history.silence_ms / 1000)
         stuck = ""
+        limit_s = SERVED_S
         for step in history.steps:
             if step.fact == Fact.WHOLE and (stuck := self._make_whole()):
                 break
             if step.fact == Fact.SERVED:
-                self._wait_for_service()
+                self._wait_for_service(limit_s)
             self._waits.sleep(step.delay_s)
             self._act(step)
+            limit_s = SERVED_AFTER_BOOT_S if step.action == Action.BOOT else SERVED_S
         return self._collect_evidence(stuck or self._make_whole())
 
     def _have_commands_ended(self) -> bool:
         return not any(command.is_alive() for command in self._commands) and not any(host.is_on for host in self._shutting_down)
 
-    def _wait_for_service(self) -> None:
-        self._waits.happens_within(SERVED_S, self._have_commands_ended)
+    def _wait_for_service(self, limit_s: float) -> None:
+        self._waits.happens_within(SERVED_AFTER_BOOT_S, self._have_commands_ended)
         since_s = max([time.monotonic(), *(at_s + self._silence_s for at_s in self._failures_s)])
-        is_served = self._waits.happens_within(SERVED_S, lambda: self._cluster.has_served(since_s))
-        self._log("a write is acknowledged" if is_served else f"no write was acknowledged for {SERVED_S:.0f} s")
+        is_served = self._waits.happens_within(limit_s, lambda: self._cluster.has_served(since_s))
+        self._log("a write is acknowledged" if is_served else f"no write was acknowledged for {limit_s:.0f} s")
 
     def _make_whole(self) -> str:
         """Let the owner make the cluster whole, and assign the roles anew. Return the problem that remains, or ""."""
