@@ -24,13 +24,14 @@ include:
         value: "{{id}}-ip"
 # A start includes the recovery after a crash, which begins anew when it is cut off. A promotion includes a full copy if the
 # server's data is old.
+# Debian 12 creates no /var/log/mysql, and mysqld_safe does not start without the folder of its log.
 actions:
   - include: virtual-ip
   - cib: |
       primitive {{id}} ocf:heartbeat:galera
         params wsrep_cluster_address="gcomm://{{nodes:list}}"
         binary=/usr/bin/mysqld_safe config=/etc/mysql/my.cnf datadir={{data}} user=mysql
-        pid=/run/mysqld/mysqld.pid socket=/run/mysqld/mysqld.sock log=/var/log/mysql/error.log
+        pid=/run/mysqld/mysqld.pid socket=/run/mysqld/mysqld.sock log=/var/log/mysqld.log
         op start timeout=900s interval=0s
         op stop timeout=300s interval=0s
         op promote timeout=300s interval=0s
