@@ -118,13 +118,18 @@ class Cluster:
 
     def problem(self, since_s: float) -> str:
         """Return why the database is not whole, or "" if writes that were sent after `since_s` have reached every server."""
-        now_s = time.monotonic()
-        settled = [write.value for write in self.writes() if write.sent_s > since_s and write.acknowledged_s < now_s - LAG_S]
-        if not settled or not self.has_served(now_s - 2 * LAG_S) or not self.primary():
+        if not self.has_served(max(since_s, time.monotonic() - 2 * LAG_S)) or not self.primary():
             return "no write is acknowledged"
+        while not (settled := self._settled_values(since_s)):
+            self.waits.sleep(0.1)  # The writes have only just resumed.
         if not self.clients[0].has_current_replicas(self.address()):
             return "the primary reports no current replica"
         return disagreement(self.stored(), up_to=max(settled))
+
+    def _settled_values(self, since_s: float) -> list[int]:
+        """Return the values that were sent after `since_s`, and have had the time to reach a replica."""
+        until_s = time.monotonic() - LAG_S
+        return [write.value for write in self.writes() if write.sent_s > since_s and write.acknowledged_s < until_s]
 
     def _form_cluster(self) -> None:
         """Follow docs/getting-started.md, and then docs/third-vote.md or docs/fencing.md."""
