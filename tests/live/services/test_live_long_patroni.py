@@ -1,15 +1,14 @@
-"""A failover IP follows Patroni's leader through database faults. If vip-manager is installed, it is measured for comparison."""
+"""A failover IP follows Patroni's leader through database faults."""
 
 from __future__ import annotations
 
-import signal
 import time
 
 import pytest
 
-from standfast.lab.lab_network import is_possible, path_of_commands, wait_until
+from standfast.lab.lab_network import is_possible, path_of_commands
 from tests.live.rigs import patroni_pair as patroni
-from tests.live.rigs.durations import holds_for
+from tests.live.rigs.patroni_story import HICCUP_S, Story, live_through
 
 pytestmark = [
     pytest.mark.live,
@@ -26,66 +25,6 @@ BEHIND_S = 0.9 + LOST_SYN_S
 
 It covers the leader check, which runs every 0.5 s, the move of the address on a busy host, and one lost SYN.
 """
-HICCUP_S, OUTAGE_S = 8, 30
-"""The lengths of a short and a long etcd outage. Patroni tolerates 10 s (retry_timeout)."""
-
-
-class Story:
-    """Applies faults to a Patroni pair one after another, and records and prints the outage of each."""
-
-    def __init__(self, pair: patroni.PatroniPair) -> None:
-        self.pair = pair
-        self.behind: dict[str, float] = {}
-        self.gaps: dict[str, float] = {}
-
-    def happens(self, what: str) -> None:
-        pair = self.pair
-        leader, replica = pair.settle()
-        assert pair.writer is not None
-        holds_for("the client writes undisturbed", 2)
-        since_s = time.monotonic()
-        match what:
-            case "power":
-                pair.lab.cut_power(leader.name)
-            case "freeze":
-                leader.signal_all(signal.SIGSTOP)
-            case "kill -9 of Patroni":
-                pair.kill_patroni(leader)
-            case "switchover":
-                pair.switch_over(leader, replica)
-        self.behind[what] = -pair.until_led_by(replica, since_s) + pair.writer.until_written(replica, since_s)
-        wait_until("the client writes", lambda: pair.writer is None or pair.writer.is_steady(), 60, 0.1)
-        self._told(what, since_s)
-        if what == "power":
-            pair.power_on(leader)
-        elif what == "freeze":
-            leader.signal_all(signal.SIGCONT)
-        elif what == "kill -9 of Patroni":
-            pair.run_patroni(leader)
-
-    def etcd_is_away(self, span_s: int) -> None:
-        self.pair.settle()
-        etcd, since_s = self.pair.lab.others[patroni.ETCD], time.monotonic()
-        etcd.signal_all(signal.SIGSTOP, "etcd")
-        holds_for("etcd is frozen", span_s)
-        etcd.signal_all(signal.SIGCONT, "etcd")
-        holds_for("etcd runs again", 5)
-        self.pair.settle()
-        self._told(f"etcd away for {span_s} s", since_s)
-
-    def _told(self, what: str, since_s: float) -> None:
-        assert self.pair.writer is not None
-        self.gaps[what] = self.pair.writer.gap_s(since_s)
-        behind = f", {self.behind[what]:.2f} s after Patroni's choice" if what in self.behind else ""
-        two_s = self.pair.watch.two_holders_s(since_s)
-        print(f"{what}: no write for {self.gaps[what]:.1f} s{behind}; two holders {two_s:.2f} s", flush=True)
-
-
-def live_through(story: Story) -> None:
-    for what in ("switchover", "kill -9 of Patroni", "power", "freeze"):
-        story.happens(what)
-    story.etcd_is_away(HICCUP_S)
-    story.etcd_is_away(OUTAGE_S)
 
 
 @pytest.mark.timed
@@ -99,15 +38,6 @@ def test_database_accepts_writes_as_soon_as_patroni_has_elected_a_leader() -> No
         assert story.gaps["kill -9 of Patroni"] < 1 + LOST_SYN_S
         assert story.gaps["switchover"] < 4
         assert story.gaps[f"etcd away for {HICCUP_S} s"] < 0.5, "the address stays while Patroni bears it"
-
-
-@pytest.mark.skipif(not patroni.VIP_MANAGER, reason="vip-manager not found: apt-get install vip-manager")
-def test_vip_manager_baseline_yields_an_outage_time_for_each_patroni_fault() -> None:
-    """The outages under vip-manager are for comparison with those under Standfast."""
-    with patroni.VipManagerPair() as pair:
-        story = Story(pair)
-        live_through(story)
-        assert len(story.gaps) == 6
 
 
 AGENT = "crm configure alert patroni {path}/standfast-alert-patroni attributes resource=ha-vip config={conf} patroni={patroni}"
