@@ -5,22 +5,15 @@ from __future__ import annotations
 from lxml.etree import _Element as Element
 
 from standfast.base.input_limits import (
-    ENVIRONMENT_BYTES_MAX,
     FAILOVER_IPS_MAX,
     IPV6_FAILOVER_IPS_MAX,
     LONG_LEASE_S_MIN,
-    PARAMETER_VALUE_BYTES_MAX,
-    PARAMETERS_MAX,
     SHORT_LEASE_IPV6_FAILOVER_IPS_MAX,
-    format_size,
 )
 from standfast.base.primitive_settings import parameters_of, uses_builtin_ipaddr2
+from standfast.base.runnable_definitions import largest_values, problem_of_sizes
 from standfast.cib.change_format import Change
 from standfast.cib.refusal import CibExitCode, refused
-
-_OWN_VARIABLES_MAX = 64
-_OWN_VARIABLES_BYTES_MAX = 32 * 1024
-"""The room that a resource's parameters must leave in an agent's environment for the cluster's own variables."""
 
 _LARGE_RESOURCES_XPATH = "configuration/resources//*[instance_attributes/nvpair[position() = 200 or string-length(@value) > 200]]"
 """Preselects the few resources that are large enough to be measured."""
@@ -65,12 +58,5 @@ def _check_ipv6_addresses(primitives: list[Element]) -> None:
 
 def _exceeded_parameter_limit(owner: Element) -> str:
     """Return which limit would make every operation of the resource fail, or "" if there is none."""
-    for pair in owner.iterfind("instance_attributes/nvpair"):
-        if len(pair.get("value", "").encode()) > PARAMETER_VALUE_BYTES_MAX:
-            return f"{pair.get('name')} is longer than the limit of {format_size(PARAMETER_VALUE_BYTES_MAX)}"
-    sizes = [len(f"OCF_RESKEY_{name}={value} ".encode()) for name, value in parameters_of(owner).items()]
-    if len(sizes) + _OWN_VARIABLES_MAX > PARAMETERS_MAX:
-        return f"with the cluster's own variables, they exceed the limit of {PARAMETERS_MAX:,} parameters"
-    if sum(sizes) + _OWN_VARIABLES_BYTES_MAX > ENVIRONMENT_BYTES_MAX:
-        return f"with the cluster's own variables, they exceed the limit of {format_size(ENVIRONMENT_BYTES_MAX)}"
-    return ""
+    own = ((pair.get("name", ""), pair.get("value", "")) for pair in owner.iterfind("instance_attributes/nvpair"))
+    return problem_of_sizes(largest_values((*own, *parameters_of(owner).items())))

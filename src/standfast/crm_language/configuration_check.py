@@ -40,6 +40,7 @@ from standfast.base.quoting import quoted
 from standfast.base.renamed_options import NEW_OPTION_NAME_BY_OLD
 from standfast.base.report import Refused, Report, error, warning
 from standfast.base.routed_by import API_TOKEN_PARAMETER, ROUTED_BY_PARAMETER
+from standfast.base.runnable_definitions import problem_of_primitive
 from standfast.base.secret_uses import obstacle_to_secret
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.base.unknown_names import did_you_mean, nearest_word
@@ -56,6 +57,7 @@ from standfast.crm_language.configuration import (
 )
 from standfast.crm_language.health_check_slips import health_check_slips
 from standfast.crm_language.option_names import check_meta_attributes, check_operations, check_property_or_defaults_set
+from standfast.crm_language.remote_fencing_check import remote_nodes_without_device_warnings
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.fencing.fencing_delay import random_fencing_delay_ms
 from standfast.fencing.fencing_devices import can_fence
@@ -280,6 +282,9 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: AgentMet
         yield from _check_ip_is_not_a_host_address(context, item, element)
     if needs_dlm(item.element):
         yield _dlm_unsupported_report(item)
+    if problem := problem_of_primitive(item.element):
+        yield error("crm.unrunnable", f"{item.ident} cannot be run", problem, "correct its definition")
+        return
     metadata = agents(kind, provider, agent_type)
     name = ":".join(part for part in (kind, provider, agent_type) if part)
     if metadata is None:
@@ -294,6 +299,10 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: AgentMet
     given = parameters_of(element)
     references = element.find("instance_attributes[@id-ref]") is not None or element.find(".//nvpair[@id-ref]") is not None
     yield from _check_secrets(item, given)
+    if metadata.is_overdue:
+        why = f"{name} is installed, but did not print its meta-data in time"
+        yield warning("crm.slow-agent", f"{item.ident}: its parameters were not checked", why, "check again later: crm verify")
+        return
     if given.get("ip") and not references and uses_builtin_ipaddr2(item.element):
         try:
             ipaddr2_parameters.parse(tuple(given.items()))
@@ -552,10 +561,10 @@ def _disks_needing_fencing(context: CheckContext) -> dict[str, str]:
 
 
 def _check_fencing(context: CheckContext) -> Iterator[Report]:
-    """Warn about two fencing mistakes.
+    """Warn about three fencing mistakes.
 
     With fencing enabled (the default) but no device, no resource ever starts. With fencing disabled, partitioned hosts both
-    mount a shared disk.
+    mount a shared disk. A watchdog covers no remote node.
     """
     options: dict[str, str] = {}
     disks = _disks_needing_fencing(context)
@@ -568,8 +577,11 @@ def _check_fencing(context: CheckContext) -> Iterator[Report]:
             is_device = element is not None and element.get("class") == "stonith"
             has_device, has_resource = has_device or is_device, has_resource or not is_device
 
-    has_device |= any(options.get(f"{name}-watchdog-timeout", "0") != "0" for name in ("stonith", "fencing"))
+    has_watchdog = any(options.get(f"{name}-watchdog-timeout", "0") != "0" for name in ("stonith", "fencing"))
+    has_device |= has_watchdog
     is_on = option_value(context.configuration.root, "fencing-enabled") == "true"
+    if has_watchdog and is_on:
+        yield from remote_nodes_without_device_warnings(context.configuration.root)
     if disks and not is_on:
         yield warning(
             "crm.unfenced-disk",

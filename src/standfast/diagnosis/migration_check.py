@@ -21,6 +21,7 @@ from standfast.base.primitive_settings import agent_of, fencing_devices, paramet
 from standfast.base.quoting import quoted
 from standfast.base.renamed_options import NEW_OPTION_NAME_BY_OLD
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
+from standfast.base.runnable_definitions import problem_of_primitive
 from standfast.cib.element_lookup import option_value_in_section
 from standfast.compat.sbd_times import watchdog_timeout_s
 from standfast.config.cluster_config import ClusterConfig
@@ -80,8 +81,10 @@ def check_migration_to_standfast(facts: MigrationCheckInput) -> list[Report]:
         *_pacemaker_agent_findings(facts),
         *_sbd_findings(facts),
     ]
-    faults = [_as_blocking_finding(report) for report in verify_cib(facts.cib, facts.now_s).errors]
-    if faults:
+    errors = verify_cib(facts.cib, facts.now_s).errors
+    if errors:
+        is_named = any(report.code in ("migrate.agent-class", "migrate.definition") for report in found)
+        faults = [_as_blocking_finding(each) for each in errors if not (is_named and each.code == "scheduler.unrunnable")]
         # Do not run the scheduler on an invalid configuration, because it would only repeat these errors.
         return [*found, *faults]
     return [*found, *_cluster_state_findings(facts), *_history_findings(facts, is_carried_over=True)]
@@ -155,7 +158,8 @@ def _settings_new_in_0_7(facts: MigrationCheckInput) -> Iterator[Report]:
 
 
 def _as_blocking_finding(report: Report) -> Report:
-    return error("migrate.configuration", "Standfast rejects the configuration", report.what, report.remedy or "crm_verify -LV")
+    why = f"{report.what}: {report.why}" if report.code == "scheduler.unrunnable" else report.what
+    return error("migrate.configuration", "Standfast rejects the configuration", why, report.remedy or "crm_verify -LV")
 
 
 def _etcd_engine_findings(facts: MigrationCheckInput) -> Iterator[Report]:
@@ -279,6 +283,8 @@ def _unusable_agent_findings(facts: MigrationCheckInput, primitive: Element) -> 
     if standard not in tuple(AgentClass):
         why = f"Standfast runs the classes {', '.join(AgentClass)}"
         yield error("migrate.agent-class", f"{name} uses {agent}", why, f"replace {name} with an OCF agent or a systemd unit")
+    elif problem := problem_of_primitive(primitive):
+        yield error("migrate.definition", f"Standfast cannot run {name}", problem, f"crm configure edit {quoted(name)}")
     elif uses_builtin_ipaddr2(primitive):
         yield from _ipaddr2_parameter_findings(name, primitive)
     elif facts.has_agent(standard, provider, agent_type):

@@ -1,7 +1,6 @@
 """Builds the command line and the environment of an agent, or the name of its systemd unit.
 
-Agents inherit nothing from the daemon's environment. Names must match a fixed grammar so that the configuration cannot point
-to an arbitrary path. Otherwise anyone who can write the CIB would be root on every node.
+Agents inherit nothing from the daemon's environment. base/runnable_definitions.py says which names are allowed.
 """
 
 from __future__ import annotations
@@ -9,6 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
+from standfast.base import runnable_definitions
 from standfast.base.agent_names import effective_fence_agent, full_unit_name, translate_glue_plugin_parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.input_limits import ENVIRONMENT_BYTES_MAX, PARAMETER_VALUE_BYTES_MAX, PARAMETERS_MAX
@@ -18,12 +18,8 @@ from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import printable_line
 from standfast.executor.exit_status import EXIT_REASON_PREFIX, LOG_TO_STDERR_ENV_VARIABLE, Outcome, is_filesystem_write_test
 
-_AGENT_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}", re.ASCII)
 _FENCE_AGENT_NAME_PATTERN = re.compile(r"fence_[A-Za-z0-9_.+-]{1,121}", re.ASCII)
 _PARAMS_HIDDEN_FROM_FENCE_AGENTS = ("action", "priority", "provides", "stonith-timeout")
-_UNIT_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@\\+-]{0,254}", re.ASCII)
-_PARAMETER_NAME_PATTERN = re.compile(r"[A-Za-z_][A-Za-z0-9_.:-]{0,127}", re.ASCII)
-_RESOURCE_NAME_PATTERN = re.compile(r"\w[\w.:-]{0,254}")
 _ACTION_NAME_PATTERN = re.compile(r"[a-z][a-z_-]{0,63}", re.ASCII)
 
 _SYSTEMD_VERB_BY_ACTION = {"start": "start", "stop": "stop", "monitor": "status", "status": "status", "restart": "restart"}
@@ -81,8 +77,8 @@ class SystemdUnitInvocation:
 
 def build_agent_invocation(request: OperationRequest, settings: Settings) -> ProcessInvocation | SystemdUnitInvocation:
     """Return the process or systemd job that performs the operation. Raise Refused if a name or value is not allowed."""
-    _check_name("resource", _RESOURCE_NAME_PATTERN, request.resource, request.resource)
-    _check_name("action", _ACTION_NAME_PATTERN, request.action, request.resource)
+    _refuse_name(runnable_definitions.problem_of_resource_name(request.resource), request.resource)
+    _refuse_name(runnable_definitions.problem_of_name("action", _ACTION_NAME_PATTERN, request.action), request.resource)
     agent = request.agent
     if agent.standard is AgentClass.OCF:
         return ProcessInvocation((agent_path(agent, settings), request.action), ocf_environment(request, settings))
@@ -96,18 +92,16 @@ def build_agent_invocation(request: OperationRequest, settings: Settings) -> Pro
 
 def agent_path(agent: Agent, settings: Settings) -> str:
     """Return the path of an OCF, LSB or service agent. Raise Refused if its name is not allowed."""
-    where = str(agent)
-    _check_name("agent", _AGENT_NAME_PATTERN, agent.type, where)
+    _refuse_name(runnable_definitions.problem_of_agent(*agent.parts), str(agent))
     if agent.standard is not AgentClass.OCF:
-        return f"{settings.init_dir}/{agent.type}"
-    _check_name("provider", _AGENT_NAME_PATTERN, agent.provider, where)
+        return agent.type if runnable_definitions.is_full_path(agent.type) else f"{settings.init_dir}/{agent.type}"
     return f"{settings.ocf_root}/resource.d/{agent.provider}/{agent.type}"
 
 
 def fence_agent_path(agent: Agent, settings: Settings) -> str:
     """Return the path of a fence agent. Raise Refused if its name is not allowed."""
     name = effective_fence_agent(agent.type)
-    _check_name("agent", _FENCE_AGENT_NAME_PATTERN, name, str(agent))
+    _refuse_name(runnable_definitions.problem_of_name("agent", _FENCE_AGENT_NAME_PATTERN, name), str(agent))
     return dict(settings.own_fence_agents).get(name) or f"{settings.fence_dir}/{name}"
 
 
@@ -131,7 +125,7 @@ def fence_agent_stdin(request: OperationRequest) -> bytes:
 def systemd_unit_invocation(request: OperationRequest) -> SystemdUnitInvocation:
     """Return the systemd unit and verb for the operation. Raise Refused for an invalid unit name or an unsupported action."""
     name = request.agent.type
-    _check_name("unit", _UNIT_NAME_PATTERN, name, str(request.agent))
+    _refuse_name(runnable_definitions.problem_of_agent(AgentClass.SYSTEMD, "", name), str(request.agent))
     verb = _SYSTEMD_VERB_BY_ACTION.get(request.action)
     if verb is None:
         what = f"Action {request.action} not implemented for systemd resources"
@@ -141,6 +135,8 @@ def systemd_unit_invocation(request: OperationRequest) -> SystemdUnitInvocation:
 
 def package_hint(agent: Agent) -> str:
     """Return advice on which package to install for a missing agent."""
+    if runnable_definitions.is_full_path(agent.type):
+        return "copy the script to this node, or correct its path"
     if agent.standard is AgentClass.OCF and agent.provider in _AGENT_PACKAGE_HINTS:
         return f"install the package {_AGENT_PACKAGE_HINTS[agent.provider]} on this node"
     return "install the package that ships it on this node, or correct the agent's name"
@@ -222,15 +218,14 @@ def ocf_environment(request: OperationRequest, settings: Settings) -> tuple[tupl
     return tuple(sorted(values.items()))
 
 
-def _check_name(kind: str, pattern: re.Pattern[str], name: str, where: str) -> None:
-    if pattern.fullmatch(name) is None:
-        what = f"the {kind} name {name[:80]!r} is not allowed"
-        why = "letters, digits and a few symbols only, and no path"
-        raise Refused(error("executor.name", what, why, "correct the name in the configuration", where[:80]))
+def _refuse_name(problem: str, where: str) -> None:
+    """Raise Refused unless `problem` is empty."""
+    if problem:
+        raise Refused(error("executor.name", problem, "", "correct the name in the configuration", where[:80]))
 
 
 def _check_parameter(resource: str, name: str, value: str) -> None:
-    _check_name("parameter", _PARAMETER_NAME_PATTERN, name, resource)
+    _refuse_name(runnable_definitions.problem_of_variable_name(name), resource)
     try:
         length = len(value.encode())
     except UnicodeEncodeError as bad:

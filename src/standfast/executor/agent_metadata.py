@@ -74,6 +74,8 @@ class AgentMetadata:
     longdesc: str = ""
     parameters: tuple[Parameter, ...] = ()
     actions: tuple[Action, ...] = ()
+    is_overdue: bool = False
+    """True if the agent is installed but has not answered in time, so that its parameters and actions are unknown."""
 
     def parameter(self, name: str) -> Parameter | None:
         return next((p for p in self.parameters if p.name == name), None)

@@ -84,6 +84,7 @@ from standfast.executor.started_resources import (
     MetadataCache,
     StartedFenceDevices,
     StartParameterCache,
+    StoppedResources,
 )
 
 QUEUED_OPERATIONS_PER_RESOURCE_MAX = 64
@@ -145,6 +146,7 @@ class Executor:
         self._devices = StartedFenceDevices()
         self._agents = metadata or MetadataCache(0)
         self._started = StartParameterCache(RESOURCES_MAX)
+        self._stopped = StoppedResources(RESOURCES_MAX)
         self._secrets = SecretsAwaited()
         self._armed_us: int | None = None
         self._stalled_us = -1
@@ -249,7 +251,7 @@ class Executor:
                 self._on_timer(due_resources)
 
     def _enqueue(self, request: OperationRequest) -> None:
-        request = self._started.with_ip_agent_used_at_start(request)
+        request = self._started.with_agent_used_at_start(request)
         job = QueuedOperation(
             request,
             self._allocate_call_id(),
@@ -337,7 +339,9 @@ class Executor:
         if run is None or run.job is None:
             return  # The executor no longer waits for this operation, for example because a stop has superseded it.
         self._release_finished_run(run)
-        self._report_run_outcome(run, Outcome(event.status, event.rc, printable_line(event.reason), event.reason_codes))
+        was_launched = event.status is not OpStatus.NOT_INSTALLED  # The daemon of a remote node reports a missing agent so.
+        outcome = Outcome(event.status, event.rc, printable_line(event.reason), event.reason_codes, was_launched)
+        self._report_run_outcome(run, outcome)
 
     def _on_native_resource_changed(self, event: NativeResourceStateChanged) -> None:
         queue = self._queues.get(event.resource)
@@ -650,11 +654,13 @@ class Executor:
         """Report the outcome of an operation, unless it will be retried. Queue a recurring or retried operation again."""
         job = run.pending_job
         request = job.request
+        outcome = self._stopped.amended(request, outcome)
         is_first = job.unanswered_us is None
         again_us = monitor_retry_time_us(self._now_us, run, job, outcome)
         if again_us is not None and is_first:
             self._log(notice("executor.unanswered", f"{run.key} got no answer and is being retried", outcome.reason))
         self._devices.on_result(request, outcome.rc)
+        self._agents.on_result(request)
         if outcome.status is OpStatus.DONE:
             self._started.on_result(request, outcome.rc)
         run.job = None

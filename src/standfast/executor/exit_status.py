@@ -35,12 +35,16 @@ _LSB_STATUS: dict[int, Rc] = {
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The status and exit code of a finished resource operation. `reason` is one line of explanation, or "" if there is none."""
+    """The status and exit code of a finished resource operation. `reason` is one line of explanation, or "" if there is none.
+
+    `was_launched` is False if the agent could not even be started, so that the operation has changed nothing.
+    """
 
     status: OpStatus
     rc: int
     reason: str = ""
     reason_codes: tuple[ReasonCode, ...] = ()
+    was_launched: bool = True
 
 
 def describe_exit_code(rc: int) -> str:
@@ -65,7 +69,9 @@ def lsb_to_ocf_exit_code(action: str, rc: int) -> int:
 def outcome_of_exit(standard: AgentClass, action: str, exited: AgentExited) -> Outcome:
     """Return the outcome of an agent process or systemd job that ended before its timeout."""
     if exited.rc is None:
-        return Outcome(*_FAULTS.get(exited.fault, (OpStatus.ERROR, Rc.UNKNOWN_ERROR)), printable_line(exited.failure))
+        status, code = _FAULTS.get(exited.fault, (OpStatus.ERROR, Rc.UNKNOWN_ERROR))
+        is_unusable = exited.fault in (NoExitCodeReason.MISSING, NoExitCodeReason.DENIED) and standard is not AgentClass.SYSTEMD
+        return Outcome(status, code, printable_line(exited.failure), was_launched=not is_unusable)
     if exited.rc < 0:
         return Outcome(
             OpStatus.ERROR, Rc.UNKNOWN_ERROR, f"Resource agent interrupted by {_signal_description(-exited.rc)} signal"
@@ -113,7 +119,7 @@ def outcome_of_refused_operation(report: Report) -> Outcome:
     Such an operation would fail on any other node too.
     """
     rc = Rc.UNIMPLEMENT_FEATURE if report.code == "executor.action" else Rc.NOT_CONFIGURED
-    return Outcome(OpStatus.ERROR, rc, printable_line(report.as_one_line()))
+    return Outcome(OpStatus.ERROR, rc, printable_line(report.as_one_line()), was_launched=False)
 
 
 def _signal_description(signal_number: int) -> str:

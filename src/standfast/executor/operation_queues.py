@@ -11,6 +11,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc, RunId, RunOwner
+from standfast.base.runnable_definitions import is_full_path
 from standfast.executor.exit_status import Outcome
 
 
@@ -119,8 +120,9 @@ class JobExecution:
 
     def lacks_init_script(self, event: AgentExited) -> bool:
         """Return True if a resource of class `service` has no init script, and must therefore be run as a systemd unit."""
-        is_service = self.job is not None and self.job.request.agent.standard is AgentClass.SERVICE
-        return is_service and self.kind is ExecutionMethod.AGENT and event.rc is None and event.fault is NoExitCodeReason.MISSING
+        agent = self.pending_job.request.agent
+        may_be_unit = agent.standard is AgentClass.SERVICE and not is_full_path(agent.type)
+        return may_be_unit and self.kind is ExecutionMethod.AGENT and event.rc is None and event.fault is NoExitCodeReason.MISSING
 
 
 @dataclass(slots=True, eq=False)

@@ -1,4 +1,4 @@
-"""The executor's caches: the parameters of started resources, the started fencing devices, and agents' meta-data."""
+"""The executor's caches: started resources and their parameters, stopped resources, started fence devices, and meta-data."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _ACTIONS_WHOSE_PARAMETERS_ARE_CACHED = frozenset({"start", "monitor", "status", 
 
 
 class StartParameterCache:
-    """Remembers the parameters that each resource was started with, so that its stop operation can use the same ones.
+    """Remembers the agent and the parameters that each resource was started with, so that its stop can use the same ones.
 
     The configuration may change while the resource runs. A stop with the new parameters could then unmount the wrong mount
-    point, and a deleted resource would have no parameters at all. Pacemaker keeps the same cache (construct_op and
-    update_history_cache in controld_execd.c).
+    point, a new agent would not know the old service, and a deleted resource would have no parameters at all. Pacemaker keeps
+    the same cache (construct_op and update_history_cache in controld_execd.c).
 
     A restarted manager learns the parameters from monitors. Invariant: at most `limit` resources are stored, and none
     of them is stopped.
@@ -28,17 +28,19 @@ class StartParameterCache:
         self._limit = limit
         self._known: dict[str, OperationRequest] = {}
 
-    def with_ip_agent_used_at_start(self, request: OperationRequest) -> OperationRequest:
-        """Return `request`, changed to use the same implementation of IPaddr2 that started the failover IP.
+    def with_agent_used_at_start(self, request: OperationRequest) -> OperationRequest:
+        """Return `request`, changed to use the agent that started the resource if it is a stop or a demotion.
 
-        The meta-attribute `native` selects either the built-in agent or the shell agent, and may change while the IP is up. If
-        the shell agent then removed an IP that the built-in agent holds, the built-in agent would add it again. A change of
-        `native` therefore takes effect only at the next start.
+        Every operation of a failover IP keeps the implementation of IPaddr2 that started it. The meta-attribute `native` selects
+        either the built-in agent or the shell agent, and may change while the IP is up. If the shell agent then removed an IP
+        that the built-in agent holds, the built-in agent would add it again.
         """
         known = self._known.get(request.resource)
-        if known is None or request.action == "start" or not request.agent.parts == known.agent.parts == FAILOVER_IP:
+        if known is None or request.action == "start":
             return request
-        return replace(request, native=known.native)
+        if request.agent != known.agent and request.action in ("demote", "stop"):
+            return replace(request, agent=known.agent, native=known.native, parameters=known.parameters)
+        return replace(request, native=known.native) if request.agent.parts == known.agent.parts == FAILOVER_IP else request
 
     def with_start_parameters(self, request: OperationRequest) -> OperationRequest:
         """Return the request to run. For a stop, its parameters are replaced by those that the resource was started with."""
@@ -59,6 +61,42 @@ class StartParameterCache:
                 self._known.setdefault(request.resource, request)
             else:
                 self._known[request.resource] = request
+
+
+class StoppedResources:
+    """Tracks the resources that cannot be running on this node, so that an unusable agent does not get the node fenced.
+
+    An agent is unusable if it is missing, is not executable or is refused. Its probe or start then fails, and a stop follows
+    that would fail too. That stop succeeds if the resource was last seen stopped, and no agent has been launched for it since.
+    A resource that this node has never seen running counts as stopped if its probe cannot be launched, as Pacemaker assumes for
+    a missing agent.
+    """
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._stopped: set[str] = set()
+        self._maybe_running: set[str] = set()
+
+    def amended(self, request: OperationRequest, outcome: Outcome) -> Outcome:
+        """Note what `outcome` shows about the resource. Return it, or a success for a stop that has nothing to stop."""
+        resource = request.resource
+        if not outcome.was_launched:
+            if request.is_probe and resource not in self._maybe_running:
+                self._add(self._stopped, resource)
+            is_needless = request.action == "stop" and resource in self._stopped
+            return Outcome(OpStatus.DONE, Rc.OK) if is_needless else outcome
+        stopped_rc = Rc.OK if request.action == "stop" else Rc.NOT_RUNNING if request.is_probe else None
+        if (outcome.status, outcome.rc) == (OpStatus.DONE, stopped_rc):
+            self._maybe_running.discard(resource)
+            self._add(self._stopped, resource)
+        elif request.action != "notify" and (request.action, outcome.rc) != ("monitor", Rc.NOT_RUNNING):
+            self._stopped.discard(resource)
+            self._add(self._maybe_running, resource)
+        return outcome
+
+    def _add(self, resources: set[str], resource: str) -> None:
+        if len(resources) < self._limit:
+            resources.add(resource)
 
 
 class StartedFenceDevices:
@@ -109,12 +147,13 @@ class MetadataCache:
 
     Pacemaker fetches the meta-data before an operation (crm_op_needs_metadata), which delays that operation. Standfast fetches
     it afterwards, once an operation has shown that the agent's service runs on this node. A failed fetch is repeated after the
-    next such operation.
+    next such operation. A stop marks the meta-data as stale, because an agent is usually upgraded between a stop and a start.
     """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._known: dict[Agent, AgentMetadata] = {}
+        self._stale: set[Agent] = set()
 
     def needs_fetch(self, request: OperationRequest, outcome: Outcome) -> bool:
         """Return True if this operation found its resource running, and the OCF agent's meta-data is not cached yet.
@@ -127,10 +166,15 @@ class MetadataCache:
         return runs and self.lacks(request.agent)
 
     def lacks(self, agent: Agent) -> bool:
-        """Return True if the agent's meta-data is not cached, and there is room for it."""
-        return agent not in self._known and len(self._known) < self._limit
+        """Return True if the agent's meta-data is stale, or is not cached and there is room for it."""
+        return agent in self._stale or (agent not in self._known and len(self._known) < self._limit)
+
+    def on_result(self, request: OperationRequest) -> None:
+        if request.action == "stop" and request.agent in self._known:
+            self._stale.add(request.agent)
 
     def on_metadata(self, agent: Agent, event: AgentExited) -> None:
+        self._stale.discard(agent)
         try:
             self._known[agent] = parse(event.stdout)
         except Malformed:

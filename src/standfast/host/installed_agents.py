@@ -27,13 +27,15 @@ from standfast.base.cib_values import escape_xml
 from standfast.base.dataclass import dataclass
 from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused, error
+from standfast.base.runnable_definitions import is_full_path
 from standfast.executor import agent_environment
 
 if TYPE_CHECKING:
     from standfast.executor.agent_metadata import AgentMetadata
 
-AGENT_METADATA_TIMEOUT_S = 10.0
-"""The default timeout for an agent's meta-data action. Most agents recommend 5 s."""
+AGENT_METADATA_TIMEOUT_S = 30.0
+"""The default timeout for an agent's meta-data action, as in Pacemaker. A busy host needs more than the recommended 5 s."""
+
 
 METADATA_BYTES_MAX = 1024 * 1024
 _AGENT_FILE_READ_BYTES_MAX = 64 * 1024
@@ -156,6 +158,9 @@ def metadata(
                 return _read_package_file("standfast.fencing", "external_sbd.xml")
             environment = agent_environment.base_environment(agent_environment.Settings(os.uname().nodename))
             return _run_agent_for_output(agent, (path, "-o", "metadata"), dict(environment), deadline_s)
+        case AgentClass.LSB | AgentClass.SERVICE if is_full_path(agent.type):
+            folder, _, name = agent.type.rpartition("/")
+            return _init_script_metadata(agent, _find_agent_file(agent, (folder,), name))
         case AgentClass.LSB:
             return _init_script_metadata(agent, _find_agent_file(agent, (places.init_dir,), agent.type))
         case AgentClass.SYSTEMD:

@@ -10,6 +10,7 @@ Numbers are in the sender's byte order, which the first word reveals.
 
 from __future__ import annotations
 
+import re
 import struct
 from enum import Enum, auto
 
@@ -30,6 +31,7 @@ CLIENT_NAME = "standfast"
 
 
 NOTIFY_ONLY_REQUESTER_OPTION = 2
+_XML_ATTRIBUTE_NAME = re.compile(r"(?!xmlns)[A-Za-z_][A-Za-z0-9_.-]*")
 _OP_STATUS_BY_NUMBER = {int(status): status for status in OpStatus}
 
 
@@ -97,7 +99,12 @@ def build_exec_request(request_id: int, run_id: int, request: OperationRequest) 
     message = _build_lrmd_request("lrmd_rsc_exec", request_id, about, options=NOTIFY_ONLY_REQUESTER_OPTION)
     meta = {f"CRM_meta_{name}": value for name, value in request.meta}
     values = {"crm_feature_set": FEATURE_SET, **dict(request.parameters), **meta}
-    message[0][0].append(build_xml_element("attributes", **values))
+    attributes = etree.SubElement(message[0][0], "attributes")
+    for name, value in values.items():
+        if _XML_ATTRIBUTE_NAME.fullmatch(name):
+            attributes.set(name, value)
+        else:  # Pacemaker reads such a parameter from an element (xml2list).
+            etree.SubElement(attributes, "param", name=name, value=value)
     return message
 
 

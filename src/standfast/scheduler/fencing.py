@@ -83,7 +83,7 @@ def _create_shutdown_action(cluster: Cluster, node: Node) -> Op:
     for op in reversed(cluster.actions):
         if op.node is not node or op.task != "stop" or op.rsc is None or op.rsc.maintenance or node.maintenance:
             continue
-        if op.rsc.managed or op.rsc.blocked:
+        if op.rsc.managed or (op.rsc.blocked and not op.rsc.unrunnable):
             op.flags &= ~OPTIONAL
             add_ordering(cluster, op, down, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
     down.meta["op_no_wait"] = "true"

@@ -27,11 +27,16 @@ def providers(agent_type: str) -> tuple[str, ...]:
 
 @functools.cache
 def cached_metadata(standard: str, provider: str, agent_type: str) -> AgentMetadata | None:
-    """Return an agent's metadata, or None if the agent is not installed or prints no metadata."""
+    """Return an agent's metadata, or None if the agent is not installed or prints no metadata.
+
+    An installed agent that does not answer in time gets empty metadata, which is marked as overdue.
+    """
     try:
         return require_metadata(standard, provider, agent_type)
-    except Refused:
-        return None
+    except Refused as refused:
+        from standfast.executor import agent_metadata
+
+        return agent_metadata.AgentMetadata(agent_type, is_overdue=True) if refused.reports[0].code == "agents.slow" else None
 
 
 def require_metadata(standard: str, provider: str, agent_type: str) -> AgentMetadata:

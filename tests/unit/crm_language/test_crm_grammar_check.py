@@ -27,6 +27,8 @@ KNOWN = {
     ("ocf", "heartbeat", "IPaddr2"): IPADDR2,
     ("ocf", "heartbeat", "Dummy"): AgentMetadata("Dummy", parameters=(Parameter("fake"),), actions=(Action("start", "60s"),)),
     ("ocf", "linbit", "drbd"): AgentMetadata("drbd", actions=(Action("promote", "90s"), Action("demote", "90s"))),
+    ("ocf", "site", "Slow"): AgentMetadata("Slow", is_overdue=True),
+    ("ocf", "pacemaker", "remote"): AgentMetadata("remote"),
     ("stonith", "", "fence_sbd"): AgentMetadata("fence_sbd", parameters=(Parameter("devices", required=True),)),
     ("stonith", "", "fence_x"): AgentMetadata("fence_x", parameters=(Parameter("port", required=True), Parameter("login"))),
 }
@@ -63,6 +65,7 @@ GOOD = "primitive v IPaddr2 params ip=1.2.3.4 op monitor interval=10s timeout=20
         (GOOD + " op jump interval=3s", "warning v: action jump is not in the agent's meta-data"),
         (GOOD + " op monitr interval=3s", "error v: action monitr is not in the agent's meta-data (did you mean monitor?)"),
         ("primitive v Nosuch", "error v: no such resource agent ocf:heartbeat:Nosuch"),
+        ("primitive v lsb:../ctl", "error v cannot be run: the agent name '../ctl' is not allowed"),
         (
             GOOD + "\nprimitive w IPaddr2 params ip=1.2.3.4",
             'error Resources v,w violate uniqueness for parameter "ip": "1.2.3.4"',
@@ -188,3 +191,15 @@ def test_two_nodes_that_ignore_quorum_get_a_split_brain_warning_even_without_the
     text = f'<crm_config><cluster_property_set id="o">{options}</cluster_property_set></crm_config><nodes>{members}</nodes>'
     risk = split_brain_warning(etree.fromstring(f"<cib><configuration>{text}</configuration></cib>"), is_two_node=False)
     assert (risk is not None and "no-quorum-policy=stop" in risk.remedy) == is_told
+
+
+def test_agent_whose_meta_data_is_slow_is_not_missing_and_its_parameters_are_not_unknown() -> None:
+    (only,) = said("primitive v ocf:site:Slow params port=1 op monitor interval=10s")
+    assert only.startswith("warning v: its parameters were not checked")
+
+
+@pytest.mark.parametrize(("hosts", "is_warned"), [("", True), ("node1", True), ("far", False)])
+def test_remote_node_that_only_a_watchdog_could_fence_gets_a_warning(hosts: str, is_warned: bool) -> None:
+    device = f"primitive s stonith:fence_x params pcmk_host_list={hosts}" if hosts else ""
+    lines = said(f"primitive far ocf:pacemaker:remote\n{device}", "property stonith-watchdog-timeout=10s\n")
+    assert any("nothing can fence the remote node far" in line for line in lines) == is_warned

@@ -119,9 +119,13 @@ def exited(
         (
             AgentClass.OCF,
             exited(None, failure="gone", fault=NoExitCodeReason.MISSING),
-            Outcome(OpStatus.NOT_INSTALLED, 5, "gone"),
+            Outcome(OpStatus.NOT_INSTALLED, 5, "gone", was_launched=False),
         ),
-        (AgentClass.OCF, exited(None, failure="no", fault=NoExitCodeReason.DENIED), Outcome(OpStatus.ERROR, 4, "no")),
+        (
+            AgentClass.OCF,
+            exited(None, failure="no", fault=NoExitCodeReason.DENIED),
+            Outcome(OpStatus.ERROR, 4, "no", was_launched=False),
+        ),
         (AgentClass.SYSTEMD, exited(None, failure="t", fault=NoExitCodeReason.TIMED_OUT), Outcome(OpStatus.TIMEOUT, 1, "t")),
         (AgentClass.SYSTEMD, exited(None, failure="u", fault=NoExitCodeReason.UNSUPPORTED), Outcome(OpStatus.ERROR, 3, "u")),
         (AgentClass.OCF, exited(None, failure="o", fault=NoExitCodeReason.OTHER), Outcome(OpStatus.ERROR, 1, "o")),

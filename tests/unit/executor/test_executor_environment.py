@@ -112,7 +112,7 @@ BAD = ["", "..", "../x", "a/b", "a b", "a\nb", "-rf", ".hidden", "a;b", "$(x)", 
 
 
 @pytest.mark.parametrize("name", BAD)
-@pytest.mark.parametrize("part", ["provider", "type", "lsb", "systemd", "action", "parameter", "meta"])
+@pytest.mark.parametrize("part", ["provider", "type", "lsb", "systemd", "action"])
 def test_invalid_agent_name_is_refused_and_quoted_in_the_error(part: str, name: str) -> None:
     if part in ("lsb",) and name == "x" * 200:
         name *= 2
@@ -124,13 +124,24 @@ def test_invalid_agent_name_is_refused_and_quoted_in_the_error(part: str, name: 
         "lsb": asked(Agent(AgentClass.LSB, "", name)),
         "systemd": asked(Agent(AgentClass.SYSTEMD, "", name)),
         "action": asked(action=name),
-        "parameter": asked(parameters=((name, "v"),)),
-        "meta": asked(meta=((name, "v"),)),
     }[part]
     with pytest.raises(Refused) as refused:
         build_agent_invocation(request, HERE)
     assert refused.value.reports[0].code == "executor.name"
     assert repr(name[:80]) in refused.value.reports[0].what
+
+
+@pytest.mark.parametrize("name", ["", "a=b", "a\nb", "a\0b", "x" * 300])
+def test_name_that_no_environment_variable_can_have_is_refused(name: str) -> None:
+    for request in (asked(parameters=((name, "v"),)), asked(meta=((name, "v"),))):
+        with pytest.raises(Refused) as refused:
+            build_agent_invocation(request, HERE)
+        assert repr(name[:80]) in refused.value.reports[0].what
+
+
+@pytest.mark.parametrize("name", ["2nd", "owner team", "a/b", "é"])
+def test_unusual_parameter_name_reaches_the_agent_as_in_pacemaker(name: str) -> None:
+    assert dict(process(asked(parameters=((name, "v"),))).environment)[f"OCF_RESKEY_{name}"] == "v"
 
 
 @pytest.mark.parametrize("name", ["", "a/b", "a b", "../x", "-x"])
@@ -181,14 +192,17 @@ def test_hint_for_a_missing_agent_names_a_package_to_install() -> None:
 
 
 @given(st.text(max_size=20), st.text(max_size=20), st.text(max_size=20), st.text(max_size=20), st.sampled_from(list(AgentClass)))
-def test_any_agent_name_resolves_inside_the_agent_directories_or_is_refused(
+def test_any_agent_name_but_a_full_path_resolves_inside_the_agent_directories_or_is_refused(
     provider: str, kind: str, name: str, value: str, standard: AgentClass
 ) -> None:
     try:
         made = build_agent_invocation(asked(Agent(standard, provider, kind), parameters=((name, value),)), HERE)
     except Refused:
         return
-    if isinstance(made, ProcessInvocation):
+    if standard in (AgentClass.LSB, AgentClass.SERVICE) and kind.startswith("/"):
+        assert isinstance(made, ProcessInvocation)
+        assert made.argv[0] == kind
+    elif isinstance(made, ProcessInvocation):
         folder, _, file = made.argv[0].rpartition("/")
         assert folder == "/etc/init.d" or folder == f"/usr/lib/ocf/resource.d/{provider}"
         assert file == kind

@@ -446,7 +446,7 @@ FAULTS = """
     > 50 exited 3 rc=-11
     = d_start_0: Error (Resource agent interrupted by Segmentation fault signal) call 3 10+0ms
     > 60 perform ../../etc start
-    = ../../etc_start_0: Error (../../etc: the resource name '../../etc' is not allowed: letters, digits and a few symbols only, and no path (correct the name in the configuration)) call 4
+    = ../../etc_start_0: Error (../../etc: the resource name '../../etc' is not allowed (correct the name in the configuration)) call 4
     > 70 perform w promote agent=stonith:fence_x
     = w_promote_0: Error (fencing devices do not support promote) call 5
 """  # noqa: E501 - a sentence that a person reads is one line

@@ -87,6 +87,7 @@ def test_migration_warns_of_faster_failure_detection_only_if_the_cluster_will_be
         (primitive("stonith:external/ipmi"), "migrate.no-fence-agent"),
         (primitive("stonith:fence_absent"), "migrate.no-fence-agent"),
         (primitive("nagios:check_tcp"), "migrate.agent-class"),
+        (primitive("systemd:my app"), "migrate.definition"),
         (primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", lvs_support="true"), "migrate.address"),
     ],
 )

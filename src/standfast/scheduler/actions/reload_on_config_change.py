@@ -54,6 +54,8 @@ def _handle_resource_config_changes(
         return
 
     active = node in rsc.active_nodes
+    if active and rsc.unrunnable:
+        return
     if is_exchanged:
         trigger_unfencing(cluster, rsc, node, "Device definition changed")
         if active:

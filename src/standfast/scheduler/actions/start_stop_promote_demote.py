@@ -104,6 +104,11 @@ def _schedule_role_change(cluster: Cluster, rsc: Resource, role: Role, wanted: R
     return following
 
 
+def _is_blocked_by_failure(rsc: Resource) -> bool:
+    """Return True if the resource is blocked and its dependents must stop. One that is only unrunnable still serves them."""
+    return rsc.blocked and not rsc.unrunnable
+
+
 def _schedule_restart(cluster: Cluster, rsc: Resource, current: Node | None, need_stop: bool, need_promote: bool) -> None:
     """Create the actions that restart a resource: down to Stopped, and back up to its current role.
 
@@ -114,7 +119,7 @@ def _schedule_restart(cluster: Cluster, rsc: Resource, current: Node | None, nee
     role = rsc.role
     while role != Role.STOPPED:
         role = _schedule_role_change(cluster, rsc, role, Role.STOPPED, current, optional=not need_stop)
-    while rsc.role <= rsc.next_role and role != rsc.role and not rsc.blocked:
+    while rsc.role <= rsc.next_role and role != rsc.role and not _is_blocked_by_failure(rsc):
         promotes = need_promote and role > Role.STOPPED
         role = _schedule_role_change(cluster, rsc, role, rsc.role, rsc.assigned, optional=not (need_stop or promotes))
     rsc.restarting = False
@@ -150,7 +155,7 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
         if rsc.failed:
             need_stop = need_stop or rsc.stop_if_failed
             need_promote = not rsc.stop_if_failed and rsc.next_role == Role.PROMOTED
-        elif rsc.blocked:
+        elif _is_blocked_by_failure(rsc):
             need_stop = True
         elif rsc.role > Role.STARTED and current is not None and rsc.assigned is not None:
             start = get_or_create_action(cluster, rsc, "start", rsc.assigned, optional=True)

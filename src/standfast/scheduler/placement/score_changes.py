@@ -21,6 +21,7 @@ SCORE_REASON_TEMPLATES = {
     "__stop_fail__": "a stop of {rsc} failed on {node}",
     "__action_migration_auto__": "an operation of {rsc} failed on {node} and its on-fail says to leave",
     "__removed_do_not_run__": "{rsc} is no longer configured",
+    "unrunnable": "the definition of {rsc} cannot be run",
     "hard-error": "an operation of {rsc} failed on {node} in a way that a retry there can't cure",
     "fatal-error": "an operation of {rsc} failed in a way that a retry can't cure anywhere",
     "masked-probe-failure": "{rsc} is not installed or not configured on {node}",

@@ -25,6 +25,7 @@ from standfast.scheduler.unpack.unpack_nodes import (
     unmanage_unsupported_remote_resource,
     unpack_remote_nodes,
 )
+from standfast.scheduler.unpack.unrunnable_resources import set_aside_if_unrunnable
 
 VARIANT_BY_XML_TAG = {
     "primitive": Variant.PRIMITIVE,
@@ -114,6 +115,9 @@ def unpack_resource(
         allow_on_all_nodes(cluster, rsc)
     elif rsc.connection and "container" in rsc.meta:
         add_location_score(cluster, rsc, None, 0, "remote_connection_default")
+
+    if variant == Variant.PRIMITIVE:
+        set_aside_if_unrunnable(cluster, rsc)
 
     if xml is not element:
         refs = cluster.templates.setdefault(element.get("template") or "", [])

@@ -29,6 +29,7 @@ from standfast.scheduler.unpack.unpack_nodes import (
     read_remote_state,
 )
 from standfast.scheduler.unpack.unpack_resources import create_clone_instance, target_role, unpack_resource
+from standfast.scheduler.unpack.unrunnable_resources import block_active_unrunnable_resources
 
 
 def unpack_ticket_states(cluster: Cluster) -> None:
@@ -60,6 +61,7 @@ def unpack_status(cluster: Cluster) -> None:
     while _unpack_histories_of_ready_nodes(cluster, states, plain, everything=False):
         pass
     _unpack_histories_of_ready_nodes(cluster, states, plain, everything=cluster.fencing_enabled)
+    block_active_unrunnable_resources(cluster)
     for container in reversed(cluster.stop_needed):
         node = current_node(container)
         if node is not None:
