@@ -3,6 +3,9 @@
 A job has these stages: fetch the agent's meta-data (once per agent), check that the device can fence the target (dynamic-list
 or status), wait for the delay, and run the action. The job succeeds only if the agent does.
 
+If the agent's `list` fails, the last list that this node got from the device applies. Without one, `status` is asked instead,
+unless pcmk_host_check forbids that. These questions have their own timeouts, and take no time from the action.
+
 After an `off`, the status is checked if the agent supports that. The agent's exit code is its contract, so a device that still
 reports the target as on only causes a warning. With pcmk_off_verify=true, that report fails the job.
 
@@ -102,8 +105,7 @@ def agent_stdin(parameters: ParameterPairs, action: str, extra_parameters: Param
 
     Raise Refused if a parameter contains a line break.
     """
-    given = dict(parameters)
-    out = {"action": given.get(f"pcmk_{action}_action", action), **dict(extra_parameters)}
+    out = {"action": fencing_devices.agent_action(parameters, action), **dict(extra_parameters)}
     for name, value in parameters:
         if (
             name != "action"
@@ -143,6 +145,9 @@ def target_port_name(job: FencingJob) -> str:
 
 JOBS_MAX = 256
 JOB_RESULTS_KEPT_MAX = 256
+HOST_LISTS_KEPT_MAX = 256
+QUERY_TIMEOUT_MS = 20_000
+"""The default timeout of the agent's meta-data, and of a `status` that follows a failed `list` or an `off`."""
 SIGTERM_GRACE_US = 1_000_000
 RETRY_PAUSE_US = 1_000_000
 MONITOR_WAIT_PERCENT_MAX = 20
@@ -182,6 +187,8 @@ class FencingJobStage(Enum):
 
 
 CANCELLABLE_STAGES = frozenset({FencingJobStage.QUEUED, FencingJobStage.ABILITIES, FencingJobStage.CHECK, FencingJobStage.DELAY})
+SESSIONLESS_STAGES = frozenset({FencingJobStage.QUEUED, FencingJobStage.DELAY})
+"""The stages that do not count against pcmk_action_limit. A job queues again after its delay, so it holds up no other job."""
 
 
 @dataclass(slots=True)
@@ -190,7 +197,8 @@ class _ActiveJob:
 
     - `run` is the id of the job's current agent process, if any, and `limit_us` is that process's deadline.
     - `wake_us` is when the current delay or other wait ends.
-    - `check_action` is the agent action that checks whether the device can fence the target: `list`, `status`, or "" if none.
+    - `action` is the job's action, or `off` if the agent cannot reboot. `timeout_ms` is the timeout of that action.
+    - `checks` are the agent's actions that can still show whether the device can fence the target, the current one first.
     - `listed` is the target's port as the device spells it, because some agents are case-sensitive.
     - `last_failure` says why the previous attempt failed. It becomes the job's result if the cluster refuses a retry.
     - `may_retry` is False if the job was cancelled while an attempt was running.
@@ -206,9 +214,11 @@ class _ActiveJob:
     proofs: int = 0
     stage_began_us: int = 0
     action: str = ""
-    check_action: str = ""
+    timeout_ms: int = 0
+    checks: tuple[str, ...] = ()
     listed: str = ""
     last_failure: str = ""
+    is_delay_over: bool = False
     may_retry: bool = True
     killed: bool = False
 
@@ -249,6 +259,8 @@ class FencingJobRunner:
         self._kill_us: dict[RunId, int] = {}
         """The time at which to send SIGKILL to each agent process that has not exited after SIGTERM, by run id."""
         self._abilities: dict[str, AgentCapabilities] = {}
+        self._host_lists: dict[tuple[str, ParameterPairs], tuple[str, ...]] = {}
+        """The last answer to `list`, by the device's agent and parameters."""
         self._done: dict[str, FencingJobResult] = {}
         self._next_run = 1
         self._secrets = SecretsAwaited()
@@ -309,7 +321,8 @@ class FencingJobRunner:
         delay = self._total_fencing_delay_ms(job)
         wait_ms = job.timeout_ms * MONITOR_WAIT_PERCENT_MAX // 100 if self._is_monitor_running(job.device) else 0
         wake_us = self._now_us + wait_ms * 1000
-        self._works[job.id] = _ActiveJob(job, wake_us + (job.timeout_ms + delay) * 1000, wake_us=wake_us, action=job.action)
+        deadline_us = wake_us + (job.timeout_ms + delay) * 1000
+        self._works[job.id] = _ActiveJob(job, deadline_us, wake_us=wake_us, action=job.action, timeout_ms=job.timeout_ms)
 
     def _cancel_further_attempts(self, active_job: _ActiveJob, reason: str) -> None:
         """Make sure that the job begins no further attempt to fence its target.
@@ -328,7 +341,7 @@ class FencingJobRunner:
             active_job.may_retry = False
 
     def _start_queued_jobs(self) -> None:
-        busy = Counter(work.job.device for work in self._works.values() if work.stage is not FencingJobStage.QUEUED)
+        busy = Counter(work.job.device for work in self._works.values() if work.stage not in SESSIONLESS_STAGES)
         for work in list(self._works.values()):
             if work.stage is not FencingJobStage.QUEUED:
                 continue
@@ -342,17 +355,23 @@ class FencingJobRunner:
             if self._is_monitor_running(device) and self._now_us < work.wake_us:
                 free_sessions -= 1
             if free_sessions > 0:
-                busy[device] += 1
                 work.deadline_us -= max(0, work.wake_us - self._now_us)  # Give back the unused part of the wait.
-                self._fetch_agent_metadata(work)
+                if work.is_delay_over:
+                    self._request_approval(work)
+                else:
+                    self._fetch_agent_metadata(work)
+                busy[device] += work.stage not in SESSIONLESS_STAGES
 
     def _fetch_agent_metadata(self, active_job: _ActiveJob) -> None:
-        if active_job.job.agent == fencing_devices.WATCHDOG_AGENT:
+        job = active_job.job
+        if fencing_devices.covers_target(job.parameters, job.target) is False:
+            self._finish_job(active_job, ok=False, reason=f"{job.device} does not fence {job.target} from this node", unfit=True)
+        elif active_job.job.agent == fencing_devices.WATCHDOG_AGENT:
             self._wait_for_watchdog(active_job)
         elif active_job.job.agent in self._abilities:
             self._check_device_can_fence(active_job)
         else:
-            self._launch_agent(active_job, FencingJobStage.ABILITIES, "metadata")
+            self._launch_agent(active_job, FencingJobStage.ABILITIES, "metadata", _query_timeout_ms(job, "metadata"))
 
     def _wait_for_watchdog(self, active_job: _ActiveJob) -> None:
         """Fence a node by waiting until its own watchdog must have reset it.
@@ -385,11 +404,29 @@ class FencingJobRunner:
             self._finish_job(active_job, ok=False, reason=reason)
             return
 
-        active_job.check_action = fencing_devices.host_check_action(active_job.job.parameters, able.actions)
-        if active_job.check_action:
-            self._launch_agent(active_job, FencingJobStage.CHECK, active_job.check_action)
+        if active_job.job.action == "reboot" and "reboot" not in able.actions:
+            self._turn_off_instead_of_reboot(active_job)
+        active_job.checks = fencing_devices.host_check_actions(active_job.job.parameters, able.actions)
+        if active_job.checks:
+            job = active_job.job
+            self._launch_host_check(
+                active_job, fencing_devices.host_check_timeout_ms(job.parameters, active_job.checks[0], job.timeout_ms)
+            )
         else:
             self._start_fencing_delay(active_job)
+
+    def _turn_off_instead_of_reboot(self, active_job: _ActiveJob) -> None:
+        job = active_job.job
+        active_job.action = "off"
+        active_job.timeout_ms = fencing_devices.action_timeout_ms(job.parameters, "off", job.timeout_ms)
+        active_job.deadline_us += (active_job.timeout_ms - job.timeout_ms) * 1000
+
+    def _launch_host_check(self, active_job: _ActiveJob, timeout_ms: int) -> None:
+        active_job.deadline_us += timeout_ms * 1000  # `_end_host_check` takes back what the check has not used.
+        self._launch_agent(active_job, FencingJobStage.CHECK, active_job.checks[0], timeout_ms)
+
+    def _end_host_check(self, active_job: _ActiveJob) -> None:
+        active_job.deadline_us -= max(0, active_job.limit_us - self._now_us)
 
     def _start_fencing_delay(self, active_job: _ActiveJob) -> None:
         delay = self._total_fencing_delay_ms(active_job.job)
@@ -418,20 +455,18 @@ class FencingJobRunner:
             self._run_fencing_action(active_job)
 
     def _run_fencing_action(self, active_job: _ActiveJob) -> None:
-        if active_job.job.action == "reboot" and "reboot" not in self._agent_capabilities(active_job).actions:
-            active_job.action = "off"
         if not active_job.tries:
             active_job.stage_began_us = self._now_us
         active_job.tries += 1
-        self._launch_agent(active_job, FencingJobStage.ACT, active_job.action)
+        self._launch_agent(active_job, FencingJobStage.ACT, active_job.action, active_job.timeout_ms)
 
     def _verify_target_is_off(self, active_job: _ActiveJob) -> None:
         active_job.proofs += 1
-        self._launch_agent(active_job, FencingJobStage.PROOF, "status")
+        self._launch_agent(active_job, FencingJobStage.PROOF, "status", _query_timeout_ms(active_job.job, "status"))
 
     # ---- processes -----------------------------------------------------------------------------------------------
 
-    def _launch_agent(self, active_job: _ActiveJob, stage: FencingJobStage, action: str) -> None:
+    def _launch_agent(self, active_job: _ActiveJob, stage: FencingJobStage, action: str, timeout_ms: int) -> None:
         try:
             argv = (fence_agent_path(active_job.job.agent, self._sbin, self._own),)
             if stage is FencingJobStage.ABILITIES:
@@ -448,10 +483,7 @@ class FencingJobRunner:
         active_job.stage = stage
         active_job.run = RunId(RunOwner.FENCING, self._next_run)
         self._next_run += 1
-        limit_ms = active_job.job.timeout_ms
-        if stage is not FencingJobStage.ACT:
-            limit_ms = fencing_devices.action_timeout_ms(active_job.job.parameters, action, 20_000)
-        active_job.limit_us = min(self._now_us + limit_ms * 1000, active_job.deadline_us)
+        active_job.limit_us = min(self._now_us + timeout_ms * 1000, active_job.deadline_us)
         self._out.append(RunAgent(active_job.run, argv, self._environment, data, secrets_of=active_job.job.device))
 
     def _on_agent_exited(self, event: AgentExited) -> None:
@@ -484,33 +516,58 @@ class FencingJobRunner:
                     )
                 )
             )
-            able = AgentCapabilities()
-        self._abilities[active_job.job.agent] = able
-        if active_job.job.only_if_automatic:
+        else:
+            self._abilities[active_job.job.agent] = able  # After a failure, the next job asks again.
+        if active_job.job.only_if_automatic and able is not None:
             active_job.stage = FencingJobStage.QUEUED  # The job has not waited for its turn yet.
         else:
             self._check_device_can_fence(active_job)
 
     def _on_host_check_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
-        names: tuple[str, ...] = ()
-        if active_job.check_action == "list":
-            names = fencing_devices.parse_host_list(event.stdout.decode(errors="replace")) if event.rc == 0 else ()
-            wanted = target_port_name(active_job.job).lower()
-            active_job.listed = next((name for name in names if name.lower() == wanted), "")
-            is_fit = bool(active_job.listed)
-        else:
-            is_fit = event.rc in (POWER_ON_EXIT_CODE, POWER_OFF_EXIT_CODE)
-        if is_fit:
+        self._end_host_check(active_job)
+        job = active_job.job
+        if active_job.checks[0] == "list" and event.rc == 0:
+            self._on_host_list(active_job, fencing_devices.parse_host_list(event.stdout.decode(errors="replace")))
+        elif active_job.checks[0] == "status" and event.rc in (POWER_ON_EXIT_CODE, POWER_OFF_EXIT_CODE):
             self._start_fencing_delay(active_job)
         else:
-            why = _agent_failure_reason(event) if event.rc != 0 else _explain_target_not_in_host_list(active_job.job, names)
-            self._finish_job(
-                active_job, ok=False, reason=f"{active_job.job.device} does not fence {active_job.job.target} ({why})", unfit=True
-            )
+            self._on_host_check_failed(active_job, _does_not_fence_reason(job, _agent_failure_reason(event)))
+
+    def _on_host_list(self, active_job: _ActiveJob, hosts: tuple[str, ...]) -> None:
+        job = active_job.job
+        if not hosts:  # Agents such as fence_sbd list nothing if they cannot reach their device.
+            reason = _does_not_fence_reason(job, "its list is empty: it may not reach its disk, switch or server")
+            self._finish_job(active_job, ok=False, reason=reason, unfit=job.action == "on")
+            return
+        self._host_lists[job.agent, job.parameters] = hosts
+        while len(self._host_lists) > HOST_LISTS_KEPT_MAX:
+            del self._host_lists[next(iter(self._host_lists))]
+        active_job.listed = _listed_port(job, hosts)
+        if active_job.listed:
+            self._start_fencing_delay(active_job)
+        else:
+            reason = _does_not_fence_reason(job, f"its list does not include {target_port_name(job)}")
+            self._finish_job(active_job, ok=False, reason=reason, unfit=True)
+
+    def _on_host_check_failed(self, active_job: _ActiveJob, reason: str) -> None:
+        """Fall back on the device's last list, or on its status. Otherwise fail, so that another node is asked.
+
+        An `on` skips the device instead, because unfencing needs every device that does not count as unfit.
+        """
+        job = active_job.job
+        failed, active_job.checks = active_job.checks[0], active_job.checks[1:]
+        if failed == "list":
+            active_job.listed = _listed_port(job, self._host_lists.get((job.agent, job.parameters), ()))
+        if active_job.listed:
+            self._start_fencing_delay(active_job)
+        elif active_job.checks:
+            self._launch_host_check(active_job, _query_timeout_ms(job, active_job.checks[0]))
+        else:
+            self._finish_job(active_job, ok=False, reason=reason, unfit=job.action == "on")
 
     def _on_action_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
         if event.rc == 0:
-            done = dict(active_job.job.parameters).get(f"pcmk_{active_job.action}_action", active_job.action)
+            done = fencing_devices.agent_action(active_job.job.parameters, active_job.action)
             if done == "off" and "status" in self._agent_capabilities(active_job).actions:
                 self._verify_target_is_off(active_job)
             else:
@@ -518,7 +575,7 @@ class FencingJobRunner:
             return
         reason = _agent_failure_reason(event)
         spent = self._now_us - active_job.stage_began_us
-        may_retry = active_job.may_retry and event.rc is not None and spent < active_job.job.timeout_ms * 700
+        may_retry = active_job.may_retry and event.rc is not None and spent < active_job.timeout_ms * 700
         if may_retry and active_job.tries < fencing_devices.action_attempts_max(active_job.job.parameters, active_job.action):
             what = f"{active_job.job.device} failed to {active_job.action} {active_job.job.target}; retrying"
             self._out.append(LogReport(warning("fencing.retry", what, reason)))
@@ -566,7 +623,8 @@ class FencingJobRunner:
             if self._now_us >= work.deadline_us or (work.run and self._now_us >= work.limit_us):
                 self._fail_job_with_timeout(work)
             elif work.stage is FencingJobStage.DELAY and self._now_us >= work.wake_us:
-                self._request_approval(work)
+                work.stage = FencingJobStage.QUEUED
+                work.is_delay_over = True
             elif work.stage is FencingJobStage.RESET and self._now_us >= work.wake_us:
                 self._finish_job(work, ok=True)
             elif work.stage is FencingJobStage.PAUSE and self._now_us >= work.wake_us:
@@ -584,7 +642,7 @@ class FencingJobRunner:
         within = (self._now_us - active_job.stage_began_us) // 1000
         questions = {
             FencingJobStage.ABILITIES: "its meta-data",
-            FencingJobStage.CHECK: "its host list" if active_job.check_action == "list" else "its status",
+            FencingJobStage.CHECK: "its host list" if active_job.checks[:1] == ("list",) else "its status",
             FencingJobStage.PROOF: "its status",
         }
         doing = questions.get(stage, active_job.action)
@@ -593,7 +651,10 @@ class FencingJobRunner:
             if stage is FencingJobStage.ACT
             else failure_reasons.agent_query_timeout_reason(doing)
         )
-        self._finish_job(active_job, ok=False, reason=reason)
+        if stage is FencingJobStage.CHECK and self._now_us < active_job.deadline_us:
+            self._on_host_check_failed(active_job, reason)
+        else:
+            self._finish_job(active_job, ok=False, reason=reason)
 
     def _terminate_agent(self, active_job: _ActiveJob) -> None:
         if active_job.run:
@@ -648,16 +709,21 @@ class FencingJobRunner:
             assert work.run not in self._kill_us, f"the process of {name} was given up"
         assert len(self._works) <= JOBS_MAX
         assert len(self._done) <= JOB_RESULTS_KEPT_MAX
+        assert len(self._host_lists) <= HOST_LISTS_KEPT_MAX
 
 
-def _explain_target_not_in_host_list(job: FencingJob, listed_hosts: tuple[str, ...]) -> str:
-    """Return a message that says why the job's target is not among `listed_hosts`, the hosts that the fence agent has listed.
+def _query_timeout_ms(job: FencingJob, action: str) -> int:
+    return fencing_devices.action_timeout_ms(job.parameters, action, QUERY_TIMEOUT_MS)
 
-    An empty list gets its own message, because agents such as `fence_sbd` return one if they cannot reach their device.
-    """
-    if listed_hosts:
-        return f"its list does not include {target_port_name(job)}"
-    return "its list is empty: it may not reach its disk, switch or server"
+
+def _listed_port(job: FencingJob, listed_hosts: tuple[str, ...]) -> str:
+    """Return the target's port as the agent's `list` spells it, or "" if the list lacks it."""
+    wanted = target_port_name(job).lower()
+    return next((name for name in listed_hosts if name.lower() == wanted), "")
+
+
+def _does_not_fence_reason(job: FencingJob, why: str) -> str:
+    return f"{job.device} does not fence {job.target} ({why})"
 
 
 def _agent_failure_reason(event: AgentExited) -> str:

@@ -16,30 +16,59 @@ HOST_LIST_ENTRIES_MAX = 4096
 DEFAULT_ACTION_ATTEMPTS = 2
 FENCING_ANSWER_TIMEOUT_S = 900
 """How long a command waits for a fencing result. The coordinator gives up by itself once each level has had its time."""
+HOST_CHECK_TIMEOUT_MS_MIN = 20_000
+"""The default time for an agent's `list` or `status` is that of the fencing action, but at least this much."""
+_AGENT_ACTION_BY_HOST_CHECK = {"static-list": "", "none": "", "dynamic-list": "list", "status": "status"}
 
 
 def can_fence(device: FenceDevice, target: str) -> bool | None:
-    """Return whether the device can fence the target according to its configuration, or None if its agent must be asked."""
-    given = dict(device.parameters)
-    listed = parse_host_list(given.get("pcmk_host_list", ""))
-    names = (*listed, *parse_host_map(given.get("pcmk_host_map", "")))
-    check = given.get("pcmk_host_check", "").lower()
-    if not check and names:
-        check = "static-list"
+    """Return whether the device can fence the target according to its configuration, or None if its agent must be asked.
+
+    If rules give the device other parameters on some nodes, the most favourable answer counts.
+    """
+    answers = {covers_target(parameters, target) for parameters in parameter_sets(device)}
+    return next(answer for answer in (True, None, False) if answer in answers)
+
+
+def parameter_sets(device: FenceDevice) -> set[ParameterPairs]:
+    """Return the device's parameters on each node that may run it, or its general ones if there is no such node."""
+    return {device.parameters_on(node) for node in device.nodes} if device.special else {device.parameters}
+
+
+def covers_target(parameters: ParameterPairs, target: str) -> bool | None:
+    """Return whether a device with these parameters can fence the target, or None if its agent must be asked."""
+    check = _configured_host_check(parameters)
     if check == "static-list":
-        return is_host_in_list(target, names)
+        return is_host_in_list(target, _configured_hosts(parameters))
     if check == "none":
         return True
     return None
 
 
-def host_check_action(parameters: ParameterPairs, agent_actions: Collection[str]) -> str:
-    """Return the agent's action that shows whether the device can fence a node: `list`, `status`, or "" if none is needed."""
+def host_check_actions(parameters: ParameterPairs, agent_actions: Collection[str]) -> tuple[str, ...]:
+    """Return the agent's actions that show whether the device can fence a node. The second one stands in if the first fails."""
+    if check := _configured_host_check(parameters):
+        action = _AGENT_ACTION_BY_HOST_CHECK[check]
+        return (action,) if action else ()
+    return tuple(action for action in ("list", "status") if action in agent_actions)
+
+
+def host_check_timeout_ms(parameters: ParameterPairs, action: str, fencing_timeout_ms: int) -> int:
+    """Return the timeout of the agent's `list` or `status`, which precedes a fencing action with `fencing_timeout_ms`."""
+    return action_timeout_ms(parameters, action, max(fencing_timeout_ms, HOST_CHECK_TIMEOUT_MS_MIN))
+
+
+def _configured_host_check(parameters: ParameterPairs) -> str:
+    """Return pcmk_host_check. If it is unset or invalid, return `static-list` for a device that names hosts, and otherwise ""."""
+    check = dict(parameters).get("pcmk_host_check", "").lower()
+    if check in _AGENT_ACTION_BY_HOST_CHECK:
+        return check
+    return "static-list" if _configured_hosts(parameters) else ""
+
+
+def _configured_hosts(parameters: ParameterPairs) -> tuple[str, ...]:
     given = dict(parameters)
-    check = given.get("pcmk_host_check", "").lower()
-    if check or given.get("pcmk_host_list") or given.get("pcmk_host_map"):
-        return {"dynamic-list": "list", "status": "status"}.get(check, "")
-    return next((action for action in ("list", "status") if action in agent_actions), "")
+    return (*parse_host_list(given.get("pcmk_host_list", "")), *parse_host_map(given.get("pcmk_host_map", "")))
 
 
 def usable_devices(configuration: FencingConfiguration, target: str) -> tuple[FenceDevice, ...]:
@@ -98,6 +127,16 @@ def host_map_value(host: str, text: str) -> str | None:
 
 def _unescape(text: str) -> str:
     return re.sub(r"\\(.)", r"\1", text)
+
+
+def agent_action(parameters: ParameterPairs, action: str) -> str:
+    """Return the action that the agent gets in place of `action` (pcmk_ACTION_action).
+
+    Up to Pacemaker 2.1, the parameter `action=off` is another way to write pcmk_reboot_action=off.
+    """
+    given = dict(parameters)
+    default = "off" if action == "reboot" and given.get("action") == "off" else action
+    return given.get(f"pcmk_{action}_action", default)
 
 
 def action_timeout_ms(parameters: ParameterPairs, action: str, default_ms: int) -> int:

@@ -52,7 +52,7 @@ class FencingJob:
 class FencingJobResult:
     """The result of a fencing job.
 
-    - `unfit`: the device cannot fence the target, or lacks the action.
+    - `unfit`: the device has answered that it cannot fence the target, or it lacks the action.
     - `recalled`: the job was cancelled before the device acted.
     - `unfences`: the device cuts off access, for example to a disk, and restores it only after the target has rejoined.
     """

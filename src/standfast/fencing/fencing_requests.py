@@ -3,6 +3,10 @@
 A target can have several ways to be fenced, such as fencing levels, which are tried in order. Each way consists of device
 actions that must all succeed. A job is the attempt of one node to run one such action. If the job fails, the next node tries.
 
+The other ways go first if the device has used up its timeout, or has answered that it cannot fence the target. The nodes that
+have not tried that device get their turn last. A device that hangs on every node therefore cannot starve the next level, and
+one node's broken path to a device cannot prevent the fencing.
+
 As in Pacemaker, each device waits for its own delay (pcmk_delay_base and pcmk_delay_max) at whichever level it is. The delay
 of the request itself (priority-fencing-delay) passes only once. Unfencing ends with every other device whose agent marks `on`
 as automatic, because each of those may have cut off the target.
@@ -20,13 +24,13 @@ device has begun is never interrupted, but it is not retried if it fails. An adm
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import field
+from dataclasses import field, replace
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
-from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
+from standfast.base.fencing_configuration import FencingConfiguration, ParameterPairs
 from standfast.base.report import LogReport, Report, notice, warning
-from standfast.fencing import failure_reasons, fencing_devices, fencing_topology
+from standfast.fencing import failure_reasons, fencing_delay, fencing_devices, fencing_topology
 from standfast.fencing.fencing_effects import (
     AssignFencingJob,
     CancelFencingJob,
@@ -59,7 +63,9 @@ class _FencingRequestState:
     """The progress of one request to fence a node.
 
     - `alternatives` are the ways to fence the target that are left, the current one first. Each is a list of device actions.
+    - `postponed` are ways that some nodes have not tried. They become the `alternatives` of the last round (`is_last_round`).
     - `step` is the index of the current device action, and `nodes` lists the nodes that have not tried to run it yet.
+    - `asks_nodes_until_us` is when the current device action has used up its timeout.
     - `delay_ms` is the request's own delay until a job has waited for it, and then 0. A value of -1 disables all delays.
     - `succeeded_devices` lists the devices that have done their action, at any level.
     - `is_completing_unfencing` is set once only the devices with automatic unfencing are left.
@@ -72,8 +78,10 @@ class _FencingRequestState:
     want: FenceRequested
     who: list[str]
     alternatives: list[tuple[DeviceAndAction, ...]]
-    deadline_us: int
+    postponed: list[tuple[DeviceAndAction, ...]] = field(default_factory=list)
+    is_last_round: bool = False
     step: int = 0
+    asks_nodes_until_us: int = 0
     nodes: list[str] = field(default_factory=list)
     node: str = ""
     job: FencingJob | None = None
@@ -98,7 +106,7 @@ class Requests:
 
     Invariants (`check`):
     - There is at most one request per target.
-    - A request has exactly one job in progress, and ends by its deadline.
+    - A request has exactly one job in progress, which has a deadline. A way to fence is postponed at most once.
     - A request is cancelled only if nobody but the scheduler asked for it and no device has acted on its target.
     """
 
@@ -132,7 +140,7 @@ class Requests:
                 self._on_node_confirmed_down(target)
 
         self._run_timers()
-        times = [min(r.deadline_us, r.answer_by_us) for r in self._requests.values()]
+        times = [r.answer_by_us for r in self._requests.values()]
         if times:
             self._out.append(SetTimer(min(times)))
         out = tuple(self._out)
@@ -192,11 +200,8 @@ class Requests:
             )
             return
 
-        steps_ms = self._time_for_steps_ms([step for chain in alternatives for step in chain], fence_request)
-        deadline_us = self._now_us + (steps_ms + fence_request.delay_ms + JOB_RESULT_TIMEOUT_MARGIN_MS) * 1000
-        request = _FencingRequestState(
-            name, fence_request, [fence_request.who], list(alternatives), deadline_us, may_lapse=fence_request.may_lapse
-        )
+        request = _FencingRequestState(name, fence_request, [fence_request.who], list(alternatives))
+        request.may_lapse = fence_request.may_lapse
         request.delay_ms = fence_request.delay_ms
         request.was_away = fence_request.target not in self._present
         self._requests[fence_request.target] = request
@@ -285,18 +290,17 @@ class Requests:
 
     def _run_timers(self) -> None:
         for request in list(self._requests.values()):
-            if self._now_us >= request.deadline_us:
-                self._finish_request(
-                    request, ok=False, reason="; ".join((*request.reasons[-3:], failure_reasons.REQUEST_TIMEOUT_REASON))
-                )
-            elif self._now_us >= request.answer_by_us:
-                self._on_device_action_failed(request, f"{request.node} did not answer in time")
+            if self._now_us >= request.answer_by_us:
+                reason = f"{request.node} did not answer in time: {failure_reasons.REQUEST_TIMEOUT_REASON}"
+                self._on_device_action_failed(request, reason)
 
     # ---- progress of a request -----------------------------------------------------------------------------------
 
     def _begin_device_action(self, request: _FencingRequestState) -> None:
         device, action = request.alternatives[0][request.step]
-        if action == "on" and request.want.action == "reboot" and (device.unfences or device.id in request.took_access):
+        stays_off = fencing_devices.agent_action(device.parameters, "reboot") == "off"
+        waits_for_rejoin = device.unfences or device.id in request.took_access
+        if action == "on" and request.want.action == "reboot" and (stays_off or waits_for_rejoin):
             self._on_device_action_done(request)
             return
         others = [name for name in device.nodes if name in self._present and name != request.want.target]
@@ -309,6 +313,7 @@ class Requests:
             request.nodes = others
         else:
             request.nodes = itself
+        request.asks_nodes_until_us = self._now_us + self._action_timeout_ms(device.parameters, action, request.want) * 1000
         self._assign_device_action_to_node(request)
 
     def _assign_device_action_to_node(self, request: _FencingRequestState) -> None:
@@ -324,7 +329,7 @@ class Requests:
         node = request.nodes.pop(0)
         name = f"{request.id}.{self._entropy[:8]}-{self._count}"
         parameters = device.parameters_on(node)
-        timeout_ms = self._device_action_timeout_ms((device, action), request.want)
+        timeout_ms = self._action_timeout_ms(parameters, action, request.want)
         job = FencingJob(
             name,
             device.id,
@@ -340,16 +345,11 @@ class Requests:
         self._send_job(request, node, job)
 
     def _send_job(self, request: _FencingRequestState, node: str, job: FencingJob) -> None:
-        device, _ = request.alternatives[0][request.step]
         request.node = node
         request.job = job
-        patience_ms = (
-            job.timeout_ms * 12 // 10
-            + max(0, job.delay_ms)
-            + self._longest_fencing_delay_ms(device)
-            + JOB_RESULT_TIMEOUT_MARGIN_MS
-        )
         request.assigned_us = self._now_us
+        request.asks_nodes_until_us += _longest_delay_ms(job) * 1000  # Each node waits for the delay anew.
+        patience_ms = _longest_delay_ms(job) + _longest_work_ms(job) * 12 // 10 + JOB_RESULT_TIMEOUT_MARGIN_MS
         request.answer_by_us = self._now_us + patience_ms * 1000
         self._out.append(AssignFencingJob(node, job))
 
@@ -363,7 +363,7 @@ class Requests:
             request.alternatives = [steps]
             request.step = 0
             request.is_completing_unfencing = True
-            request.deadline_us += self._time_for_steps_ms(steps, request.want) * 1000
+            request.postponed.clear()
             self._begin_device_action(request)
         else:
             self._finish_request(request, ok=True)
@@ -380,23 +380,40 @@ class Requests:
         if request.is_cancelling:
             self._finish_request(request, ok=False, reason=reason, lapsed=True)
             return
-        request.reasons.append(reason)
+        if not (unfit and request.is_last_round):  # A repeated "cannot" would push out the failure of the right device.
+            request.reasons.append(reason)
         _, action = request.alternatives[0][request.step]
-        if action == "on" and unfit:
+        is_unfencing = request.want.action == "on" and not request.is_completing_unfencing
+        if unfit and is_unfencing and request.nodes:
+            self._assign_device_action_to_node(request)
+        elif action == "on" and unfit:
             self._on_device_action_done(request)
         elif action == "on" and request.want.action == "reboot":
             what = f"{request.want.target} is off and could not be turned on again"
             self._out.append(LogReport(warning("fencing.not-on", what, reason)))
             self._on_device_action_done(request)
-        elif request.nodes and not unfit:
+        elif request.nodes and self._now_us < request.asks_nodes_until_us and (request.is_last_round or not unfit):
             self._assign_device_action_to_node(request)
         else:
+            self._postpone_untried_nodes(request)
             self._try_next_fencing_alternative(request)
+
+    @staticmethod
+    def _postpone_untried_nodes(request: _FencingRequestState) -> None:
+        """Keep the current way to fence for the last round, with only the nodes that have not tried its failed device."""
+        if request.nodes and not request.is_last_round:
+            steps = list(request.alternatives[0])
+            device, action = steps[request.step]
+            steps[request.step] = (replace(device, nodes=tuple(request.nodes)), action)
+            request.postponed.append(tuple(steps))
 
     def _try_next_fencing_alternative(self, request: _FencingRequestState) -> None:
         del request.alternatives[0]
         request.step = 0
         request.is_done = False
+        if not request.alternatives:
+            request.alternatives, request.postponed = request.postponed, []
+            request.is_last_round = True
         if request.alternatives:
             self._begin_device_action(request)
         else:
@@ -410,38 +427,32 @@ class Requests:
         delegate = request.node if ok else ""
         self._out.append(FencingOperationEnded(request.id, request.want, who, ok, delegate, reason, lapsed=lapsed))
 
-    def _time_for_steps_ms(self, steps: Collection[DeviceAndAction], fence_request: FenceRequested) -> int:
-        """Return the time allowed for the device actions. Each node that tries a device waits for its delay anew."""
-        timeouts_ms = sum(self._device_action_timeout_ms(step, fence_request) for step in steps)
-        delays_ms = sum(self._longest_fencing_delay_ms(device) * len(device.nodes) for device, action in steps if action != "on")
-        return timeouts_ms * 12 // 10 + delays_ms
-
-    def _device_action_timeout_ms(self, step: DeviceAndAction, fence_request: FenceRequested) -> int:
-        device, action = step
-        return fencing_devices.action_timeout_ms(
-            device.parameters, action, fence_request.timeout_ms or self.configuration.timeout_ms
-        )
-
-    @staticmethod
-    def _longest_fencing_delay_ms(device: FenceDevice) -> int:
-        given = dict(device.parameters)
-        base = [
-            fencing_devices.parse_duration_ms(text, 0) for text in (given.get("pcmk_delay_base"), given.get("pcmk_delay_max"))
-        ]
-        mapped = [
-            fencing_devices.parse_duration_ms(t, 0)
-            for t in fencing_devices.parse_host_map(given.get("pcmk_delay_base", "")).values()
-        ]
-        return max(*base, *mapped, 0)
+    def _action_timeout_ms(self, parameters: ParameterPairs, action: str, fence_request: FenceRequested) -> int:
+        return fencing_devices.action_timeout_ms(parameters, action, fence_request.timeout_ms or self.configuration.timeout_ms)
 
     def check(self) -> None:
         for target, request in self._requests.items():
             assert target == request.want.target, target
             assert request.job is not None, f"nothing is under way for {target}"
             assert request.alternatives, f"nothing is left to try for {target}"
+            assert not (request.is_last_round and request.postponed), f"the fencing of {target} would never end"
             assert not request.is_cancelling or (request.may_lapse and request.step == 0), f"{target} was hit, or meant by people"
         assert len(self._requests) <= REQUESTS_MAX
         self.ordered.check()
+
+
+def _longest_delay_ms(job: FencingJob) -> int:
+    if job.delay_ms < 0 or job.action == "on":
+        return 0
+    return job.delay_ms + fencing_delay.fencing_delay_range_ms(job.parameters, job.target)[1]
+
+
+def _longest_work_ms(job: FencingJob) -> int:
+    """Return how long the job's agent may take. Only the job's node knows which actions the agent has, so assume the worst."""
+    checks = fencing_devices.host_check_actions(job.parameters, ("list", "status"))
+    checks_ms = sum(fencing_devices.host_check_timeout_ms(job.parameters, check, job.timeout_ms) for check in checks)
+    off_ms = fencing_devices.action_timeout_ms(job.parameters, "off", 0) if job.action == "reboot" else 0
+    return checks_ms + max(job.timeout_ms, off_ms)
 
 
 def no_device_warning(target: str) -> Report:
@@ -449,7 +460,7 @@ def no_device_warning(target: str) -> Report:
     return warning(
         "fencing.no-device",
         f"no device is configured that fences {target}",
-        "it is in no pcmk_host_list and has no fencing level",
+        "it is in no pcmk_host_list, or each of its fencing levels has a device that does not cover it",
         "stonith_admin --list " + target + " lists the devices; if you know that it is down: crm node clearstate " + target,
     )
 

@@ -6,7 +6,7 @@ import re
 
 from standfast.base.fencing_configuration import FenceDevice, FenceLevel, FencingConfiguration
 from standfast.base.posix_regex import compile_posix_regex
-from standfast.fencing.fencing_devices import WATCHDOG_AGENT, usable_devices
+from standfast.fencing.fencing_devices import WATCHDOG_AGENT, can_fence, usable_devices
 
 FENCING_ALTERNATIVES_MAX = 64
 TARGET_PATTERN_CHARS_MAX = 512
@@ -23,6 +23,9 @@ def fencing_alternatives(
     If a level has several devices, a reboot turns them all off and then all on (Pacemaker's remapping), because a host with
     two power supplies is off only when both are. Unfencing uses all devices that support it, because a host with two paths to
     its disks needs both.
+
+    A level is left out if one of its devices is missing or does not cover the target. The board of another host would turn that
+    host off, and the wait for a watchdog that the target lacks would prove nothing.
     """
     if action == "on" and (unfencing := [device for device in usable_devices(configuration, target) if device.unfences]):
         return (tuple((device, action) for device in unfencing),)
@@ -36,7 +39,7 @@ def fencing_alternatives(
         others = [device for device in usable_devices(configuration, target) if device.agent != WATCHDOG_AGENT]
         return (*(((device, action),) for device in others[:FENCING_ALTERNATIVES_MAX]), *last)
 
-    by_id = {device.id: device for device in configuration.devices}
+    by_id = {device.id: device for device in configuration.devices if can_fence(device, target) is not False}
     out = []
     for level in levels:
         devices = [by_id[name] for name in level.devices if name in by_id]

@@ -120,7 +120,7 @@ def test_unfencing_fails_if_the_agent_has_no_on_action_or_must_run_on_another_no
     )
     bench = Bench(metadata=(0, here))
     bench.feed(RunFencingJob(job("on")))
-    bench.feed(RunFencingJob(replace(job("on", number=2), target="N2")))
+    bench.feed(RunFencingJob(replace(job("on", number=2, pcmk_host_list="n2"), target="N2")))
     assert [(ran.ok, ran.reason) for ran in bench.ran] == [(False, "fence_x does that on n1 itself only"), (True, "")]
     bench = Bench("off")
     bench.feed(RunFencingJob(job("on")))

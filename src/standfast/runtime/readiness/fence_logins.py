@@ -50,7 +50,7 @@ class FenceDeviceLogin:
         xml = metadata[metadata.find("<resource-agent") : metadata.rfind("</resource-agent>") + len("</resource-agent>")]
         able = device_actions.parse_capabilities(xml.encode()) or device_actions.AgentCapabilities()
         listed = None
-        if fencing_devices.host_check_action(self._parameters, able.actions) == "list":
+        if fencing_devices.host_check_actions(self._parameters, able.actions)[:1] == ("list",):
             output = self._run("list", device_actions.agent_stdin(self._parameters, "list"))
             if output.rc:
                 yield unfinished(f"the fence device {self._device.id} does not list its hosts: {self._reason(output)}")
