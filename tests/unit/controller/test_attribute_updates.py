@@ -99,3 +99,21 @@ def test_only_a_visible_change_repeats_a_notification(update: Update, line: str,
     update(cluster, f"-n veto {line}")
     cluster.run(5)
     assert len(cluster.part(Services).calls("notify")) == 2 + is_repeated
+
+
+@pytest.mark.slow
+def test_delay_applies_on_every_node_and_outlives_the_node_that_set_it(update: Update) -> None:
+    cluster = crm_cluster()
+    update(cluster, "-N n3 -n link -B 1 -d 5s")
+    cluster.shut_down("n2")
+    cluster.power_on("n2")
+    cluster.shut_down("n3")
+    cluster.shut_down("n1")
+    cluster.power_on("n1")
+    update(cluster, "-N n1 -n link -U 2")
+    assert transient_attribute(cluster.root, "n1", "link") is None
+    cluster.run(6)
+    assert transient_attribute(cluster.root, "n1", "link") == "2"
+    update(cluster, "-N n2 -n link -B 3 -d 0")
+    update(cluster, "-N n1 -n link -U 4")
+    assert transient_attribute(cluster.root, "n1", "link") == "4"

@@ -3,19 +3,22 @@
 A private attribute is a note between agents. Rules do not see it, and changing it causes no new plan.
 
 A dampened value takes effect only after no node has changed that attribute for the length of its delay. A short loss of a
-gateway therefore moves nothing, and nodes that lose it together report that together.
+gateway therefore moves nothing, and nodes that lose it together report that together. The delay belongs to the attribute
+in the whole cluster. Every node stores it, and a joining node copies it, so it lasts as long as any node runs.
 
 Both are stored with the node's transient attributes (compat/xml_text.py has the names), so they outlive a coordinator.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
+
+from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import parse_int_or_default
 from standfast.base.effects import ControllerTimer, SetTimer
-from standfast.base.ids import US_PER_MS
+from standfast.base.ids import US_PER_MS, NodeId
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.compat.xml_text import DELAY_PREFIX, PRIVATE_PREFIX, WAITING_DELETION, WAITING_PREFIX
@@ -35,10 +38,24 @@ class AttributeUpdate(NamedTuple):
     delay_ms: int | None = None
     is_private: bool = False
 
+    def with_known_delay(self, root: Element) -> AttributeUpdate:
+        """Return this update with the delay that the cluster knows for the attribute, unless the update names its own."""
+        return self if self.delay_ms is not None else self._replace(delay_ms=shared_delays_ms(root).get(self.name, 0))
+
+    def operations_to_share_delay(self, root: Element, node: str, present: Iterable[NodeId]) -> Iterator[Operation]:
+        """Yield the operations that give this update's delay to the other nodes that are `present` or have a delay for it."""
+        key, wanted = DELAY_PREFIX + self.name, str(self.delay_ms) if self.delay_ms else None
+        members = set(map(str, present))
+        for state in () if self.is_private else root.iterfind("status/node_state"):
+            other = state.get("id", "")
+            stored = cib_queries.transient_attribute(root, other, key)
+            if other != node and stored != wanted and (other in members or stored is not None):
+                yield from status_records.replace_transient_attributes(other, state.get("uname", ""), {key: wanted})
+
     def changes_to(self, stored: Mapping[str, str]) -> dict[str, str | None]:
         """Return the entries that must change among a node's `stored` attributes. An attribute stays private or public."""
         private, waiting, delay = (prefix + self.name for prefix in (PRIVATE_PREFIX, WAITING_PREFIX, DELAY_PREFIX))
-        delay_ms = parse_int_or_default(stored.get(delay), 0) if self.delay_ms is None else self.delay_ms
+        delay_ms = self.delay_ms
         if private in stored or (self.is_private and self.name not in stored):
             wanted = {private: self.value}
         elif not delay_ms:
@@ -48,6 +65,12 @@ class AttributeUpdate(NamedTuple):
         else:
             wanted = {delay: str(delay_ms)}
         return {key: value for key, value in wanted.items() if stored.get(key) != value}
+
+
+def shared_delays_ms(root: Element) -> dict[str, int]:
+    """Return the delay of each dampened attribute, by its name."""
+    pairs = root.xpath("status/node_state/transient_attributes/*/nvpair[starts-with(@name, $it)]", it=DELAY_PREFIX)
+    return {pair.get("name").removeprefix(DELAY_PREFIX): parse_int_or_default(pair.get("value"), 0) for pair in pairs}
 
 
 class _WaitingValue(NamedTuple):
@@ -71,10 +94,14 @@ class Dampener:
         self._out = out
         self._waiting: dict[str, list[_WaitingValue]] = {}
         self._due_us: dict[str, int] = {}
+        self._copied_at_sync_us: int | None = None
 
     def update(self) -> None:
         """Restart the delay of each attribute that has a new waiting value, and write the values that are due."""
         now_us = self._out.now.us
+        if self._replica.is_synced and self._copied_at_sync_us != self._managers.since_us:
+            self._copied_at_sync_us = self._managers.since_us
+            self._copy_delays()
         before, self._waiting = self._waiting, self._read_waiting_values()
         self._due_us = {name: self._due_us.get(name, now_us) for name in self._waiting}
         for name, values in self._waiting.items():
@@ -85,6 +112,13 @@ class Dampener:
                 self._write(name, values)
         if self._due_us:
             self._out.add(SetTimer(min(self._due_us.values()), ControllerTimer.DAMPENING))
+
+    def _copy_delays(self) -> None:
+        """Store the cluster's delays for this node too, after the members have agreed on a CIB."""
+        local = self._managers.local
+        delays = {DELAY_PREFIX + name: str(delay_ms) for name, delay_ms in shared_delays_ms(self._replica.cib.root).items()}
+        if delays:
+            self._out.propose(tuple(status_records.replace_transient_attributes(local, self._managers.name(local), delays)))
 
     def _read_waiting_values(self) -> dict[str, list[_WaitingValue]]:
         root = self._replica.cib.root

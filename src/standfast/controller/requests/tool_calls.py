@@ -35,7 +35,6 @@ from standfast.cib.merge_conflicts import cluster_status_fields_from_cib
 from standfast.compat.status_text_parts import ALL_SECTIONS_DISPLAY_OPTIONS
 from standfast.compat.status_xml import render_xml
 from standfast.compat.xml_text import (
-    DELAY_PREFIX,
     PRIVATE_PREFIX,
     AttributeSetLocation,
     latest_attribute_values,
@@ -46,7 +45,7 @@ from standfast.compat.xml_text import (
     unclean_node_state_xpath,
 )
 from standfast.controller import cib_queries, status_records
-from standfast.controller.node.attribute_updates import AttributeUpdate
+from standfast.controller.node.attribute_updates import AttributeUpdate, shared_delays_ms
 from standfast.controller.requests.tool_requests import ApiRequest, usage_error
 
 TOOL_CALL_ARGUMENTS_MAX = 32
@@ -257,7 +256,8 @@ def _run_attrd_updater(request: ApiRequest, call: _ToolCommandLine) -> None:
     if ("delay" in call.options and delay_ms is None) or _is_increment(value):
         raise _unsupported_call_error()
     stored = cib_queries.transient_attributes(request.cib.root, node)
-    if delay_ms or "private" in call.options or DELAY_PREFIX + name in stored or PRIVATE_PREFIX + name in stored:
+    is_dampened = bool(delay_ms) or name in shared_delays_ms(request.cib.root)
+    if is_dampened or "private" in call.options or PRIVATE_PREFIX + name in stored:
         update = AttributeUpdate(name, value or None, delay_ms, "private" in call.options)
         _submit_attribute_update(request, node, node_name, update, _tool_reply())
     elif value and stored.get(name) == value:
@@ -283,8 +283,11 @@ def _submit_attribute_update(
     request: ApiRequest, node: str, node_name: str, update: AttributeUpdate, answer: dict[str, object]
 ) -> None:
     request.require_synced_cib()
-    changes = update.changes_to(cib_queries.transient_attributes(request.cib.root, node))
-    if operations := tuple(status_records.replace_transient_attributes(node, node_name, changes)):
+    root = request.cib.root
+    update = update.with_known_delay(root)
+    changes = update.changes_to(cib_queries.transient_attributes(root, node))
+    shared = update.operations_to_share_delay(root, node, request.managers.present_node_ids)
+    if operations := (*status_records.replace_transient_attributes(node, node_name, changes), *shared):
         request.change(operations, "root", "attrd_updater", answer, needs_plan=update.name in changes)
     else:
         request.answer(**answer)

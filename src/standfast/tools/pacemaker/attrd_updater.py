@@ -103,7 +103,7 @@ def _update_if_private_or_dampened(manager: ManagerClient, options: ParsedOption
         return False
     stored = _transient_attributes_xpath(node)
     special = f"{stored}/{PRIVATE_SET_TAG}/nvpair[@name={xpath_literal(name)}]"
-    special += f" | {stored}/*/nvpair[@name={xpath_literal(DELAY_PREFIX + name)}]"
+    special += f" | /cib/status/node_state/transient_attributes/*/nvpair[@name={xpath_literal(DELAY_PREFIX + name)}]"
     if not (any(delay.values()) or "private" in options or manager.query_xml_by_xpath(special)):
         return False
 
