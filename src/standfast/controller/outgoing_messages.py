@@ -11,7 +11,7 @@ from standfast.base.cluster_events import ClusterEvent, OperationFinished, Opera
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
-from standfast.base.operations import OperationRequest
+from standfast.base.operations import OperationRequest, OpStatus
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused, Report, error
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
@@ -26,7 +26,7 @@ from standfast.controller.observers.observer_effects import AdminEvent
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.requests.pending_answers import ClientReply, JournalConfirmations, PendingAnswers
 from standfast.controller.status_records import StatusChange, status_changes_to_operations
-from standfast.engine.engine_contract import Broadcast
+from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX, Broadcast
 from standfast.executor.executor_effects import ExecutorInput
 from standfast.executor.lrm_rsc_op import expected_rc
 from standfast.fencing.fencing_effects import (
@@ -293,11 +293,18 @@ class OutgoingMessages:
         Receivers drop a CIB change as a duplicate if they have already seen a higher number from this node. After a manager
         restart, messages of the old process may still be in transit. Numbering therefore starts at the host's uptime in
         microseconds, which is above the old numbers.
+
+        Raise Refused if the message is larger than an engine accepts.
         """
         assert self._managers.view is not None, "nothing is sent without a view"
-        self._number = (self._number or self.now.us) + 1
-        numbered = msgspec.structs.replace(message, number=self._number, view=self._managers.view.id.seq)
-        self.add(ToEngine(Broadcast(MANAGER_MESSAGE_PREFIX + manager_messages.encode(numbered))))
+        number = (self._number or self.now.us) + 1
+        numbered = msgspec.structs.replace(message, number=number, view=self._managers.view.id.seq)
+        payload = MANAGER_MESSAGE_PREFIX + manager_messages.encode(numbered)
+        if len(payload) > PAYLOAD_BYTES_MAX:
+            why = f"it has {len(payload):,} bytes, and the limit is {PAYLOAD_BYTES_MAX:,}"
+            raise Refused(error("controller.too-large", "a message to the other nodes is too large", why))
+        self._number = number
+        self.add(ToEngine(Broadcast(payload)))
         return self._number
 
     def broadcast_saved_cib_version(self) -> None:
@@ -369,7 +376,12 @@ class OutgoingMessages:
     def publish_result(self, ended: OperationEnded, remote: str = "") -> None:
         node, through = self._place(ended.node, remote)
         result = (ended.rc, ended.exit_reason, expected_rc(ended.transition_key), ended.status)
-        self.publish(OperationFinished(node, ended.resource, ended.action, ended.interval_ms, through, *result))
+        event = OperationFinished(node, ended.resource, ended.action, ended.interval_ms, through, *result)
+        if ended.status == OpStatus.CANCELLED and ended.action != "cancel":
+            # The operation has neither failed nor succeeded, so the log, the history and the alerts have nothing to record.
+            self.answer(self.answers.replies_to_subscribers(event))
+        else:
+            self.publish(event)
 
     def _place(self, member: NodeId, remote: str) -> tuple[str, str]:
         name = self._managers.name(member)

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from standfast.base.api_message import ApiMessage
+from standfast.base.operations import OpStatus
 from standfast.base.report import Refused
 from standfast.shell.running_cluster import WAIT_FOR_IDLE_TIMEOUT_S, RunningCluster
 from standfast.shell.shell_output import Output
@@ -99,6 +100,8 @@ def progress_line(event: ApiMessage) -> str:
         is_probe, what = event.get("operation") == "monitor", _describe_action(event)
         if event.get("state") == "started":
             return f"  {what} ..."
+        if event.get("status") == OpStatus.CANCELLED:
+            return f"  {what}: cancelled"
         reason = f" ({event['reason']})" if event.get("reason") else ""
         rc = int(event.get("rc") or 0)
         if is_probe and rc in _PROBE_RESULTS:  # for a probe, "not running" is not a failure

@@ -349,6 +349,8 @@ class LocalNode:
     def _erase_history_to_force_probe(self, request: OperationRequest) -> None:
         """Erase the history of the request's resource, so that the cluster probes it to learn its real state."""
         self._out.add(*self._operations.withdraw(request))
+        what = f"the {request.action} of {request.resource} is dropped, and will be planned again"
+        self._out.log(notice("controller.dropped", what, "the configuration or the membership has changed since it was ordered"))
         key = request.transition_key
         self._pending.on_own_operation_over(key)
         if self._replica.is_synced:

@@ -1,0 +1,295 @@
+"""Cases in which Pacemaker's controller and attribute manager once went wrong (tests/upstream_fixes/)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from lxml import etree
+
+from standfast.base.operations import AgentExited, RunAgent
+from standfast.controller.cib_queries import transient_attribute
+from standfast.controller.node_effects import TerminationRequested
+from tests.support.cluster import SimulatedCluster
+from tests.support.fencing import Fencing
+from tests.support.hosts import Host
+from tests.support.part import Part, Proceed
+from tests.support.services import FENCING, Services, crm_cluster, service
+
+pytestmark = pytest.mark.slow
+
+YEAR_2040_S = 2_210_000_000
+
+
+def quick_cluster(*lines: str, nodes: int = 3, parts: tuple[Part, ...] = ()) -> SimulatedCluster:
+    cluster = crm_cluster(*lines, nodes=nodes, parts=parts)
+    cluster.meeting_s = 3
+    return cluster
+
+
+def reboots(cluster: SimulatedCluster) -> list[str]:
+    return [call.split()[2] for call in cluster.part(Fencing).asked if " reboot " in call]
+
+
+def is_idle(cluster: SimulatedCluster) -> bool:
+    return bool(cluster.ask(cluster.first.name, "wait", timeout_s=1).get("ok"))
+
+
+# ---- attributes ----
+
+
+@pytest.mark.thorough
+def test_attributes_of_every_node_reach_a_node_that_joins_and_then_coordinates() -> None:
+    cluster = quick_cluster()
+    cluster.shut_down("n1")
+    cluster.shell.tool("attrd_updater -n colour -U red", "n2")
+    cluster.shell.tool("attrd_updater -n cpu -U 4 --utilization", "n2")
+    cluster.power_on("n1")
+    cluster.shell.tool("attrd_updater -n colour -U blue", "n1")
+    cluster.shut_down("n3")
+    assert [transient_attribute(cluster.root, node, "colour") for node in ("n1", "n2")] == ["blue", "red"]
+    assert [pair.getparent().tag for pair in cluster.root.xpath("//nvpair[@name='cpu']")] == ["utilization"]
+    cluster.shell.tool("attrd_updater -n colour -D", "n2")
+    assert transient_attribute(cluster.root, "n2", "colour") is None
+
+
+@pytest.mark.parametrize("names", [("n1",), ("n1", "n2"), ("n2", "n3")])
+@pytest.mark.parametrize("how", ["shutdown", "crash"])
+@pytest.mark.thorough
+def test_nodes_that_leave_together_leave_no_attributes_and_stay_when_they_return(names: tuple[str, ...], how: str) -> None:
+    cluster = quick_cluster(FENCING, service("db", on=names[0]), nodes=5)
+    for name in names:
+        cluster.shell.tool("attrd_updater -n colour -U red", name)
+    if how == "crash":
+        cluster.lose(*names)
+    else:
+        for name in names:
+            cluster.ask(name, "node.shutdown", wait=False)
+        for _ in names:
+            cluster.run(2)
+            cluster.meet()
+    assert set(cluster.members).isdisjoint(names)
+    assert sorted(reboots(cluster)) == (list(names) if how == "crash" else [])
+    assert cluster.root.xpath("status//nvpair[@name='colour' or @name='shutdown']") == []
+    for name in names:
+        cluster.power_on(name)
+    assert len(cluster.members) == 5
+    assert cluster.part(Services).nodes_of("db") == names[0]
+
+
+def test_attribute_update_that_meets_the_loss_of_the_coordinator_is_written() -> None:
+    cluster = quick_cluster()
+    cluster.cut_power("n1")
+    cluster.ask("n2", "attribute.update", name="colour", value="red", wait=False)
+    cluster.meet()
+    assert transient_attribute(cluster.root, "n2", "colour") == "red"
+
+
+# ---- joining and leaving ----
+
+
+@pytest.mark.parametrize("after_ms", [0, 0.3, 0.7, 1.5, 4])
+@pytest.mark.thorough
+def test_node_that_is_stopped_while_it_joins_leaves_and_is_not_fenced(after_ms: float) -> None:
+    cluster = quick_cluster(FENCING, service("db", on="n3"))
+    cluster.shut_down("n3")
+    cluster.view.pop(cluster.host("n3").id)
+    cluster.start_again("n3")
+    cluster.install(1, 2, 3, wait=False)
+    cluster.run(after_ms / 1000)
+    cluster.step(cluster.host("n3"), TerminationRequested())
+    cluster.run(3)
+    assert cluster.host("n3").stopped is not None
+    cluster.meet()
+    assert (reboots(cluster), cluster.part(Services).nodes_of("db") in ("n1", "n2")) == ([], True)
+
+
+@pytest.mark.parametrize("after_ms", [0, 1, 3, 6, 12, 500])
+@pytest.mark.thorough
+def test_coordinator_that_stops_while_its_successor_joins_is_not_fenced(after_ms: float) -> None:
+    cluster = quick_cluster(FENCING, service("db", on="n2"))
+    cluster.shut_down("n1")
+    cluster.view.pop(cluster.host("n1").id)
+    cluster.start_again("n1")
+    cluster.ask("n2", "node.shutdown", wait=False)
+    cluster.run(after_ms / 1000)
+    cluster.meet()
+    cluster.meet()
+    assert (cluster.members, reboots(cluster)) == (["n1", "n3"], [])
+    assert cluster.part(Services).nodes_of("db") in ("n1", "n3")
+
+
+def test_services_stop_when_an_idle_node_takes_the_quorum_with_it() -> None:
+    cluster = quick_cluster(service("db", on="n1"))
+    cluster.shut_down("n2")
+    cluster.shut_down("n3")
+    assert cluster.part(Services).nodes_of("db") == ""
+
+
+@pytest.mark.thorough
+def test_slow_shutdown_is_not_fenced_for_node_pending_timeout() -> None:
+    cluster = quick_cluster(FENCING, service("db", on="n2"), "property node-pending-timeout=3s")
+    cluster.ask("n2", "node.shutdown")
+    cluster.run(8)  # The manager has left, and the engine is still a member.
+    cluster.meet()
+    assert reboots(cluster) == []
+
+
+@pytest.mark.parametrize("how", ["fenced", "confirmed"])
+@pytest.mark.thorough
+def test_node_that_has_never_been_seen_is_clean_once_it_is_fenced_or_confirmed_down(how: str) -> None:
+    cluster = quick_cluster(FENCING, "property dc-deadtime=1s")
+    cluster.part(Fencing).replies["reboot"] = (int(how == "confirmed"), b"")
+    assert cluster.configure("n1", "nodes", '<node id="4" uname="n4"/>', "create")["ok"]
+    cluster.shell.define(service("db"))
+    if how == "confirmed":
+        assert cluster.ask("n2", "fence.confirm", node="n4")["ok"]
+    cluster.run(3)
+    assert cluster.part(Services).nodes_of("db")
+
+
+@pytest.mark.thorough
+def test_shutdown_and_fencing_work_after_2038() -> None:
+    cluster = quick_cluster(FENCING, service("db", on="n3"), nodes=5)
+    cluster.wall_s, cluster.wall_us = YEAR_2040_S, YEAR_2040_S * 10**6
+    cluster.shut_down("n2")
+    cluster.lose("n3")
+    assert (reboots(cluster), bool(cluster.part(Services).nodes_of("db"))) == (["n3"], True)
+
+
+# ---- operations ----
+
+
+def test_dropped_start_is_no_failure_in_the_log_the_history_or_the_alerts() -> None:
+    cluster = quick_cluster("property node-action-limit=1", "alert tell /bin/tell")
+    observers = [host.observe() for host in cluster.hosts.values()]
+    cluster.meet()
+    names = ("job1", "job2", "job3")
+    cluster.part(Services).takes_s = {f"{name} start": 3 for name in names}
+    cluster.shell.define(*(f"{service(name)}\nlocation at-{name} {name} inf: n1" for name in names))
+    cluster.shell.force("configure property cluster-recheck-interval=10min")
+    cluster.run(12)
+    assert cluster.told("will be planned again")
+    assert [cluster.part(Services).nodes_of(name) for name in names] == ["n1"] * 3
+    told = [str(each) for node in observers for each in (*node.lines, *node.entries)]
+    assert [text for text in told if "fail" in text] == []
+    assert [str(call).count("'start'") for call in observers[0].alert_calls].count(1) == 3
+
+
+@pytest.mark.thorough
+def test_start_delay_longer_than_the_timeouts_does_not_fail_an_operation() -> None:
+    cluster = quick_cluster("property cluster-delay=2s", service("db", "op start interval=0 timeout=2s start-delay=10s", on="n2"))
+    cluster.run(11)
+    assert (cluster.part(Services).nodes_of("db"), len(cluster.part(Services).calls("start"))) == ("n2", 1)
+    assert cluster.root.xpath("//nvpair[starts-with(@name, 'fail-count')]") == []
+
+
+@pytest.mark.thorough
+def test_expired_failure_is_cleared_only_on_its_own_node() -> None:
+    cluster = quick_cluster(service("db", "meta failure-timeout=30s migration-threshold=1", on="n1"), "location next db 50: n2")
+    for node in ("n1", "n2"):
+        cluster.shell.tool(f"crm_resource --fail -r db -N {node}")
+        cluster.run(17)
+    counts = cluster.root.xpath("status/node_state//nvpair[starts-with(@name, 'fail-count')]")
+    assert [(pair.xpath("string(ancestor::node_state/@uname)"), pair.get("value")) for pair in counts] == [("n2", "1")]
+
+
+@pytest.mark.thorough
+def test_cancelling_a_monitor_that_has_failed_does_not_hold_up_the_cluster() -> None:
+    cluster = quick_cluster(service("db", "on-fail=ignore", on="n2"))
+    cluster.part(Services).fails["db monitor"] = 99
+    cluster.run(11)
+    cluster.shell.force("resource maintenance db on")
+    assert is_idle(cluster)
+    cluster.part(Services).history.clear()
+    cluster.run(11)
+    assert cluster.part(Services).calls("monitor") == []
+
+
+@pytest.mark.thorough
+def test_cleanup_during_an_operation_does_not_hold_up_the_cluster() -> None:
+    cluster = quick_cluster()
+    cluster.part(Services).takes_s["db start"] = 4
+    cluster.shell.define(service("db", on="n2"))
+    cluster.shell.tool("crm_resource --refresh -r db")
+    cluster.run(9)
+    assert is_idle(cluster)
+    assert (cluster.part(Services).nodes_of("db"), cluster.where()["db"]) == ("n2", "n2")
+
+
+def test_no_operation_stays_pending_and_no_notification_is_recorded() -> None:
+    cluster = quick_cluster(service("db"), "clone all db meta notify=true")
+    assert cluster.part(Services).calls("notify")
+    assert cluster.root.xpath("//lrm_rsc_op[@op-status='-1' or @operation='notify']") == []
+
+
+@pytest.mark.thorough
+def test_deleted_resource_is_no_longer_monitored_and_its_id_can_be_reused() -> None:
+    cluster = quick_cluster(service("db", on="n2"))
+    cluster.shell.force("configure delete db")
+    cluster.part(Services).history.clear()
+    cluster.shell.define("primitive db ocf:pacemaker:Dummy")
+    cluster.run(11)
+    assert (cluster.part(Services).history, cluster.where()["db"] in cluster.members) == ([], True)
+
+
+@pytest.mark.thorough
+def test_reordering_the_members_of_a_group_takes_effect_at_once() -> None:
+    cluster = quick_cluster(service("a"), service("b"), "group both a b")
+    cluster.shell.force("resource stop a")
+    assert cluster.part(Services).nodes_of("b") == ""
+    members = "".join(etree.tostring(member).decode() for member in reversed(cluster.root.find(".//group")))
+    assert cluster.configure("n1", "resources", f'<group id="both">{members}</group>', "replace")["ok"]
+    cluster.run(1)
+    assert cluster.part(Services).nodes_of("b")
+
+
+@pytest.mark.thorough
+def test_comment_in_the_cib_disturbs_no_running_start() -> None:
+    cluster = quick_cluster()
+    cluster.part(Services).takes_s["db start"] = 3
+    cluster.shell.define(service("db"))
+    resources = etree.tostring(cluster.root.find(".//resources")).decode().replace("<primitive", "<!-- note --><primitive")
+    assert cluster.configure("n1", "resources", resources, "replace")["ok"]
+    cluster.run(4)
+    assert [call.action for call in cluster.part(Services).history if call.action in ("start", "stop")] == ["start"]
+
+
+class Metadata(Part):
+    """Answers each meta-data call with `xml` after `takes_us`, and keeps the call's environment."""
+
+    def __init__(self) -> None:
+        self.xml, self.takes_us = b"<resource-agent/>", 0
+        self.environments: list[dict[str, str]] = []
+
+    def touch(self, proceed: Proceed, host: Host, effect: Any) -> None:
+        if isinstance(effect, RunAgent) and effect.argv[-1] == "meta-data":
+            self.environments.append(dict(effect.environment))
+            self.cluster.step_later(self.takes_us, host.id, AgentExited(effect.run, 0, self.xml, b""))
+        else:
+            proceed(host, effect)
+
+
+def test_meta_data_of_an_upgraded_agent_applies_after_a_restart() -> None:
+    metadata = Metadata()
+    cluster = quick_cluster("primitive db ocf:site:Service params level=1\nlocation home db 100: n2", parts=(metadata,))
+    metadata.xml = (
+        b'<resource-agent><version>1.1</version><parameters><parameter name="level" reloadable="1"/></parameters>'
+        b'<actions><action name="reload-agent"/></actions></resource-agent>'
+    )
+    for line in ("stop db", "start db", "param db set level 2"):
+        cluster.shell.force(f"resource {line}")
+    assert [call.action for call in cluster.part(Services).history[-2:]] == ["start", "reload-agent"]
+    assert {each["OCF_RESKEY_CRM_meta_on_node"] for each in metadata.environments} == {"n2"}
+
+
+@pytest.mark.thorough
+def test_hanging_meta_data_call_holds_up_neither_other_resources_nor_a_shutdown() -> None:
+    metadata = Metadata()
+    metadata.takes_us = 10**9
+    cluster = quick_cluster(service("db", on="n2"), parts=(metadata,))
+    cluster.shell.tool("attrd_updater -n colour -U red", "n2")
+    cluster.ask("n2", "node.shutdown")
+    cluster.run(12)
+    assert cluster.host("n2").left
+    assert cluster.part(Services).nodes_of("db") in ("n1", "n3")
