@@ -1,6 +1,6 @@
 """The systemd drop-in files that put a running unit under the control of the cluster.
 
-A drop-in orders its unit before standfast.service. When the host shuts down, the cluster therefore stops the unit, and
+A drop-in orders its unit before the cluster's own. When the host shuts down, the cluster therefore stops the unit, and
 systemd does not. It also turns off systemd's own restarts, which would hide a crash loop from the cluster.
 
 The cluster must delete the drop-in before it stops the unit. If it did not, systemd would delay that stop until
@@ -20,7 +20,7 @@ NEEDED_BY_PROPERTIES = ("WantedBy", "RequiredBy", "BoundBy")
 
 _UNIT_SETTINGS = {
     # Without IgnoreOnIsolate, `systemctl isolate` would stop the unit, because no target wants it.
-    STANDFAST_DROP_IN_NAME: "Before=standfast.service\nIgnoreOnIsolate=yes\n",
+    STANDFAST_DROP_IN_NAME: "Before=standfast.service standfast-remote.service\nIgnoreOnIsolate=yes\n",
     PACEMAKER_DROP_IN_NAME: "Before=pacemaker.service pacemaker_remote.service\n",
 }
 

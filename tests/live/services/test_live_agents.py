@@ -635,7 +635,7 @@ async def test_systemd_unit_can_be_started_monitored_and_stopped(tmp_path: Path)
         unit(b, "start")
         assert (await b.answer()).rc == 0
         drop_in = tmp_path / "units/nginx.service.d/50-standfast.conf"
-        assert "Before=standfast.service" in drop_in.read_text()
+        assert "Before=standfast.service standfast-remote.service" in drop_in.read_text()
         assert "Restart=no" in drop_in.read_text()
         systemd.states["nginx.service"] = ["activating", "activating", "active"]
         systemd.properties["DropInPaths"] = ("as", [str(drop_in)])
@@ -700,6 +700,25 @@ async def test_running_unit_passes_its_monitor_if_systemd_refuses_to_reload(tmp_
             unit(b, "status")
             assert (await b.answer()).rc == 0
             assert systemd.calls.count("Reload") == attempts
+
+
+@live
+async def test_unit_starts_and_stops_if_systemd_refuses_to_reload(tmp_path: Path) -> None:
+    async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
+        systemd.error_by_call["Reload"] = "org.freedesktop.systemd1.DiskFull"
+        for verb in ("start", "stop"):
+            unit(b, verb)
+            assert (await b.answer()).rc == 0
+            assert f"{verb.title()}Unit nginx.service" in systemd.calls
+
+
+@live
+async def test_unit_stops_if_its_drop_in_cannot_be_removed(tmp_path: Path) -> None:
+    async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
+        (tmp_path / "units/nginx.service.d/50-standfast.conf").mkdir(parents=True)
+        unit(b, "stop")
+        assert (await b.answer()).rc == 0
+        assert "StopUnit nginx.service" in systemd.calls
 
 
 @live
@@ -1030,3 +1049,10 @@ def test_unavailable_meta_data_is_refused_promptly_with_a_specific_code(tmp_path
         installed_agents.read_parsed_metadata(installed_agents.resolve_agent_name(name, places), 1.0, places)
     assert refused.value.reports[0].code == code
     assert time.monotonic() - began < 10
+
+
+@pytest.mark.parametrize("standard", ["lsb", "service"])
+def test_init_script_with_a_full_path_has_meta_data(tmp_path: Path, standard: str) -> None:
+    places = _places(tmp_path)
+    agent = installed_agents.resolve_agent_name(f"{standard}:{places.init_dir}/web", places)
+    assert installed_agents.read_parsed_metadata(agent).shortdesc == "A <web> server"

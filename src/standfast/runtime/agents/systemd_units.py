@@ -262,13 +262,14 @@ class SystemdUnitRunner:
         # Test whether systemd runs by looking for its runtime directory, as sd_booted(3) does.
         if not self._override_dir.is_dir():
             return _missing_unit_result(effect, "no systemd runs on this node")
-        try:
-            if effect.verb == "start":
+        if effect.verb == "start":
+            try:
                 write_drop_in(self._override_dir, effect.unit)
-            elif effect.verb == "stop":
+            except OSError as failed:
+                return _failure_result(effect, f"cannot write below {self._override_dir}: {failed}")
+        elif effect.verb == "stop":
+            with contextlib.suppress(OSError):  # A drop-in that stays does no harm, but a failed stop fences the node.
                 self._has_to_reload |= remove_drop_ins(self._override_dir, effect.unit)
-        except OSError as failed:
-            return _failure_result(effect, f"cannot write below {self._override_dir}: {failed}")
         pause_s = POLL_S_MIN
         while True:
             try:
@@ -281,7 +282,8 @@ class SystemdUnitRunner:
                     self._has_to_reload = True
                 await self._reload_systemd_if_needed(bus)
                 if effect.verb == "stop":
-                    await self._stop_own_triggers(bus, effect.unit)
+                    with _ignoring_refusal():
+                        await self._stop_own_triggers(bus, effect.unit)
                 return await self._run_systemd_job(bus, effect)
             except (OSError, TimeoutError) as failed:
                 why = f"no connection to systemd over {self._bus_path}: {failed} (is dbus running on this node?)"
@@ -308,8 +310,7 @@ class SystemdUnitRunner:
         is_up = state in _ACTIVE_STATES
         if is_up:
             self._adopt(effect)
-        with _ignoring_refusal():  # systemd refuses a reload if /run is nearly full. The next monitor tries again.
-            await self._reload_systemd_if_needed(bus)
+        await self._reload_systemd_if_needed(bus)
         if not is_up:
             self._end_crash_watch(effect.unit)
             reason = await _explain_failure(bus, effect.unit) if state == "failed" else ""
@@ -494,15 +495,20 @@ class SystemdUnitRunner:
         return False
 
     async def _reload_systemd_if_needed(self, bus: Bus) -> None:
-        """Make systemd reload its configuration if a drop-in file has changed. Raises BusError."""
+        """Make systemd reload its configuration if a drop-in file has changed. Raises BusError if systemd is unreachable.
+
+        systemd refuses a reload if /run is nearly full, or if reloads exceed their rate limit. No operation fails for that: the
+        next one tries again.
+        """
         if not self._has_to_reload:
             return
         self._has_to_reload = False  # Clear the flag first: a drop-in that changes meanwhile needs another reload.
-        try:
-            await bus.call(new_method_call(_SYSTEMD_MANAGER, "Reload"))
-        except BusError:
-            self._has_to_reload = True
-            raise
+        with _ignoring_refusal():
+            try:
+                await bus.call(new_method_call(_SYSTEMD_MANAGER, "Reload"))
+            except BusError:
+                self._has_to_reload = True
+                raise
 
     def _rewrite_drop_in_files(self) -> None:
         """Bring the systemd drop-in files of all cluster-controlled units up to date.
