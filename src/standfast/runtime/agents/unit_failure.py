@@ -6,16 +6,16 @@ import asyncio
 import contextlib
 import os
 import signal
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, NamedTuple
 
 from standfast.base.agent_output import OUTPUT_LINES_MAX, reason_with_unit_output
 from standfast.base.secret_values import masked_text
 from standfast.executor.agent_metadata import printable_line
 from standfast.runtime.agents.agent_processes import without_time_and_pid
 
-COMMAND_PROPERTIES = ("ExecStartPre", "ExecStart", "ExecStartPost")
-FAILURE_PROPERTIES = ("Result", "ExecMainCode", "ExecMainStatus", *COMMAND_PROPERTIES)
+COMMAND_PROPERTIES = ("ExecStartPre", "ExecStart", "ExecStartPost", "ExecStop", "ExecStopPost")
+FAILURE_PROPERTIES = ("Result", "ExecMainCode", "ExecMainStatus", "ExecMainExitTimestampMonotonic", *COMMAND_PROPERTIES)
 JOURNAL_TIMEOUT_S = 1.0
 """The recovery of the service waits for its last lines at most this long. They normally take some tens of milliseconds."""
 JOURNAL_RETRY_S = 0.05
@@ -29,6 +29,16 @@ _TEXT_BY_RESULT = {
     "resources": "could not be run, because something that it needs is missing",
     "protocol": "did not report its start as its Type= requires",
 }
+_EXIT_CODE_BY_RESULT = {"exit-code": os.CLD_EXITED, "signal": os.CLD_KILLED, "core-dump": os.CLD_DUMPED}
+
+
+class _ProcessEnd(NamedTuple):
+    """How one process of a service has ended. `code` and `status` are si_code and si_status of waitid(2)."""
+
+    subject: str
+    at_us: int
+    code: int | None
+    status: int
 
 
 def describe_end(unit: str, properties: Mapping[str, Any]) -> str:
@@ -38,16 +48,22 @@ def describe_end(unit: str, properties: Mapping[str, Any]) -> str:
         return ""
     if result in _TEXT_BY_RESULT:
         return f"{unit} {_TEXT_BY_RESULT[result]}"
-    # A command is (path, argv, ignores failure, four times, pid, code, status). Its arguments may hold secrets.
-    commands = (command for name in COMMAND_PROPERTIES for command in properties.get(name, ()))
-    ends = [(f"{unit}: {os.path.basename(each[0])}", each[-2], each[-1]) for each in commands if not each[2]]
-    ends.insert(0, (unit, properties.get("ExecMainCode"), properties.get("ExecMainStatus")))
-    for subject, code, status in ends:
-        if code == os.CLD_EXITED and status:
-            return f"{subject} exited with status {status}"
-        if code in (os.CLD_KILLED, os.CLD_DUMPED):
-            return f"{subject} was killed by {_signal_name(status)}"
+    # After the first failure, systemd ends the other processes. `Result` keeps the kind of that first failure.
+    causes = [end for end in _process_ends(unit, properties) if end.status and end.code == _EXIT_CODE_BY_RESULT.get(result)]
+    if first := min(causes, key=lambda end: end.at_us, default=None):
+        how = f"exited with status {first.status}" if result == "exit-code" else f"was killed by {_signal_name(first.status)}"
+        return f"{first.subject} {how}"
     return f"{unit} failed with result '{result}'"
+
+
+def _process_ends(unit: str, properties: Mapping[str, Any]) -> Iterator[_ProcessEnd]:
+    """Yield the end of the main process, and of each command whose failure counts. No arguments: they may hold secrets."""
+    ended_us = properties.get("ExecMainExitTimestampMonotonic", 0)
+    yield _ProcessEnd(unit, ended_us, properties.get("ExecMainCode"), properties.get("ExecMainStatus", 0))
+    for name in COMMAND_PROPERTIES:
+        for path, _argv, ignores_failure, *_, ended_us, _pid, code, status in properties.get(name, ()):
+            if not ignores_failure:
+                yield _ProcessEnd(f"{unit}: {os.path.basename(path)}", ended_us, code, status)
 
 
 def _signal_name(number: int) -> str:

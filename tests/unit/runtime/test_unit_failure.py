@@ -1,0 +1,31 @@
+"""A failed unit is blamed on the process that failed first, and not on one that systemd has ended in consequence."""
+
+from __future__ import annotations
+
+from os import CLD_EXITED, CLD_KILLED
+
+import pytest
+
+from standfast.runtime.agents.unit_failure import describe_end
+
+End = tuple[int, int, int]
+"""When a process has ended, and its code and status."""
+HELPER_FAILED = "web.service: helper exited with status 3"
+
+
+@pytest.mark.parametrize(
+    ("result", "main", "kind", "helper", "text"),
+    [
+        ("exit-code", (2, CLD_KILLED, 15), "ExecStartPost", (1, CLD_EXITED, 3), HELPER_FAILED),
+        ("exit-code", (2, CLD_EXITED, 143), "ExecStartPost", (1, CLD_EXITED, 3), HELPER_FAILED),
+        ("exit-code", (1, CLD_EXITED, 1), "ExecStartPost", (2, CLD_EXITED, 3), "web.service exited with status 1"),
+        ("signal", (1, CLD_KILLED, 9), "ExecStartPost", (2, CLD_KILLED, 15), "web.service was killed by SIGKILL"),
+        ("exit-code", (2, CLD_KILLED, 15), "ExecStop", (1, CLD_EXITED, 3), HELPER_FAILED),
+        ("exit-code", (1, CLD_KILLED, 15), "ExecStopPost", (2, CLD_EXITED, 3), HELPER_FAILED),
+    ],
+)
+def test_first_failed_process_is_the_cause(result: str, main: End, kind: str, helper: End, text: str) -> None:
+    ended_us, code, status = helper
+    properties = dict(zip(("ExecMainExitTimestampMonotonic", "ExecMainCode", "ExecMainStatus"), main, strict=True))
+    command = ("/usr/bin/helper", ["helper"], False, 0, 0, 0, ended_us, 77, code, status)
+    assert describe_end("web.service", {"Result": result, kind: [command], **properties}) == text
