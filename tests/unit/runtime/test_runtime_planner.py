@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 import time
@@ -17,6 +18,7 @@ from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
 from standfast.cib.cib_document import Cib, Version
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans, SchedulerRequest
+from standfast.runtime.manager import scheduler_process
 from standfast.runtime.manager.scheduler_process import PlanPrecomputer, encode_frame, fork_scheduler_process, read_plan_reply
 from standfast.scheduler.incremental_planner import IncrementalPlanner
 from standfast.scheduler.plan import schedule
@@ -249,3 +251,19 @@ def test_scheduler_process_chooses_the_duplicate_by_the_facts_of_the_merge(talk:
     plan = read_plan_reply(talk.planner.line).plan
     assert plan is not None
     assert [(action.operation, action.node) for action in plan.graph.actions if action.node] == [("stop", loser)]
+
+
+def test_scheduler_that_hangs_while_it_owes_a_plan_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler_process, "HUNG_SCHEDULER_S", 0.05)
+    planner = fork_scheduler_process(None)
+    os.kill(planner.pid, signal.SIGSTOP)
+
+    async def ask() -> None:
+        serving = asyncio.create_task(planner.serve(pytest.fail))
+        await asyncio.sleep(0.2)
+        assert not serving.done(), "an idle scheduler is left alone"
+        planner.send(AskPlan(1, 0, None, False))
+        await asyncio.wait_for(serving, 30)
+
+    asyncio.run(ask())
+    assert os.waitpid(planner.pid, 0)[1] == signal.SIGKILL

@@ -4,8 +4,8 @@ The process is forked before the manager's event loop starts. It keeps a copy of
 answers requests in order, and precomputes plans while it is idle. Frames on the socket pair consist of a u32 length, one
 byte for the kind, and msgpack.
 
-If the scheduler raises an exception, the reply contains an error report. If the process dies, the manager exits and its
-supervisor restarts both. Failover IPs stay up meanwhile.
+If the scheduler raises an exception, the reply contains an error report. If the process dies or hangs, the manager exits and
+its supervisor restarts both. Failover IPs stay up meanwhile.
 """
 
 from __future__ import annotations
@@ -232,6 +232,12 @@ UNSENT_BYTES_MAX = 64 * 1024 * 1024
 The scheduler process then answers the next plan request by reporting that its copy of the CIB is out of date.
 """
 
+HUNG_SCHEDULER_S = 120.0
+"""The scheduler process is killed if it owes a plan and has not computed for this long. Pacemaker waits as long for a plan.
+
+A process that computes is left alone, because its successor would need just as long.
+"""
+
 IDLE_TIME_BEFORE_GC_S = 0.05
 """The scheduler process runs the garbage collector after this long without a message from the manager."""
 NEW_OBJECTS_BEFORE_GC_MAX = 2_000_000
@@ -254,6 +260,8 @@ class SchedulerConnection:
         self.line = line
         self.pid = pid
         self._writer: asyncio.StreamWriter | None = None
+        self._owed_plans = 0
+        self._hang_check: asyncio.TimerHandle | None = None
 
     async def serve(self, on_answer: Callable[[PlanMade], None]) -> None:
         """Pass each answer of the scheduler process to `on_answer`, until that process closes the connection."""
@@ -263,7 +271,9 @@ class SchedulerConnection:
         try:
             while True:
                 length = int.from_bytes(await reader.readexactly(4), "big")
-                on_answer(_PLAN_REPLY_DECODER.decode(await reader.readexactly(length)))
+                answer = _PLAN_REPLY_DECODER.decode(await reader.readexactly(length))
+                self._owed_plans -= 1
+                on_answer(answer)
         except (asyncio.IncompleteReadError, ConnectionError):
             return
         finally:
@@ -274,6 +284,33 @@ class SchedulerConnection:
         if isinstance(news, Follow) and self._writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             return
         self._writer.write(encode_frame(news))
+        if isinstance(news, AskPlan):
+            self._owed_plans += 1
+            if self._hang_check is None:
+                self._kill_if_hung(None)
+
+    def _kill_if_hung(self, earlier_ticks: int | None) -> None:
+        """Kill the process if it owes a plan and its processor time is still `earlier_ticks`. Otherwise check again later."""
+        import asyncio
+
+        self._hang_check = None
+        if not self._owed_plans:
+            return
+        ticks = _processor_ticks(self.pid)
+        if ticks != earlier_ticks:
+            self._hang_check = asyncio.get_running_loop().call_later(HUNG_SCHEDULER_S, self._kill_if_hung, ticks)
+            return
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(self.pid, signal.SIGKILL)
+
+
+def _processor_ticks(pid: int) -> int:
+    """Return the user and system time of a process (proc_pid_stat(5)), or 0 if it is gone."""
+    try:
+        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    except OSError:
+        return 0
+    return int(fields[11]) + int(fields[12])
 
 
 def encode_frame(message: SchedulerRequest) -> bytes:
