@@ -34,7 +34,7 @@ def read_fixes(record: Path) -> list[Fix]:
 @cache
 def names_of_tests(path: str) -> frozenset[str]:
     file = ROOT / path
-    return frozenset(re.findall(r"^def (test_\w+)", file.read_text(), re.MULTILINE) if file.is_file() else ())
+    return frozenset(re.findall(r"^(?:async )?def (test_\w+)", file.read_text(), re.MULTILINE) if file.is_file() else ())
 
 
 @pytest.mark.parametrize("record", RECORDS, ids=lambda record: record.stem)

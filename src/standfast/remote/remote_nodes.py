@@ -38,7 +38,13 @@ from standfast.remote import remote_effects as fx
 from standfast.remote import remote_session
 from standfast.remote.member_metadata import MemberMetadata
 from standfast.remote.remote_effects import RemoteOperationFinished
-from standfast.remote.remote_session import DEFAULT_REMOTE_DAEMON_PORT, OtherClientConnected, RemoteSession, ToolMessage
+from standfast.remote.remote_session import (
+    DEFAULT_REMOTE_DAEMON_PORT,
+    OtherClientConnected,
+    RemoteSession,
+    ToolMessage,
+    parse_number_or_zero,
+)
 from standfast.remote.tool_sessions import ForwardToolRequestToManager, MessageToTool, ToolSessions, UnsupportedRequestReport
 
 CONNECT_RETRY_INTERVAL_US = US_PER_S
@@ -245,7 +251,7 @@ class RemoteConnectionResources:
         give_up_us = self._now_us + (
             min(patience_us, FENCED_HOST_CONNECT_TIMEOUT_US) if self._was_fenced(request.resource) else patience_us
         )
-        connection = _Connection(request, server, int(port) if port.isdecimal() else DEFAULT_REMOTE_DAEMON_PORT, run, give_up_us)
+        connection = _Connection(request, server, parse_number_or_zero(port) or DEFAULT_REMOTE_DAEMON_PORT, run, give_up_us)
         self._connections[request.resource] = connection
         connection.next_us = self._taken_until_us.pop(request.resource, 0)
         if connection.next_us <= self._now_us:

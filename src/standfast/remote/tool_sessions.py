@@ -195,7 +195,7 @@ def _translate_attrd_request(node: str, message: Element) -> TranslatedToolReque
         words = ["attrd_updater", "-n", name, "-N", host or node, *change]
         return TranslatedToolRequest({"verb": "tool.call", "words": words}, _acknowledgement_for_reply)
     if task == "clear-failure":
-        about = {"resource": message.get("attr_resource", ""), "node": host or node}
+        about = {"resource": message.get("attr_resource", ""), "node": host}  # Without a host, every node is meant.
         operation = message.get("attr_clear_operation", "")
         interval = message.get("attr_clear_interval", "") or "0"
         return TranslatedToolRequest(

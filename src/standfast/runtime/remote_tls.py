@@ -583,7 +583,12 @@ class RemoteConnections:
 
     async def _connect(self, effect: OpenConnection) -> socket.socket:
         """Connect to the first of the server's addresses that accepts. Raises OSError."""
-        found = await self._loop.getaddrinfo(effect.server, effect.port, type=socket.SOCK_STREAM)
+        if not 0 < effect.port < 1 << 16:
+            raise OSError(f"{effect.port} is not a TCP port")
+        try:
+            found = await self._loop.getaddrinfo(effect.server, effect.port, type=socket.SOCK_STREAM)
+        except UnicodeError:  # Python's IDNA codec refuses an empty or overlong label.
+            raise OSError(f"{effect.server} is not a host name") from None
         last = OSError(f"{effect.server} has no address")
         for family, kind, protocol, _, address in found:
             connection = socket.socket(family, kind, protocol)

@@ -10,7 +10,7 @@ from typing import cast
 
 import pytest
 
-from standfast.remote.remote_effects import ConnectionEvent, ConnectionOpened, OpenConnection
+from standfast.remote.remote_effects import ConnectionClosed, ConnectionEvent, ConnectionOpened, OpenConnection
 from standfast.runtime import remote_tls
 from standfast.runtime.remote_tls import (
     RECORD_BYTES_MAX,
@@ -106,3 +106,24 @@ def test_probe_does_not_become_a_client_even_if_the_daemon_answers_at_once(
 
     assert not is_client.result()
     assert event == ConnectionOpened(1)
+
+
+@pytest.mark.parametrize(
+    ("server", "port", "has_key", "words"),
+    [("a..b", 3121, True, "not a host name"), ("127.0.0.1", 99_999, True, "not a TCP port"), ("127.0.0.1", 1, False, "authkey")],
+)
+def test_connection_that_cannot_even_be_tried_fails_with_the_reason(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, server: str, port: int, has_key: bool, words: str
+) -> None:
+    if has_key:
+        (tmp_path / "authkey").write_bytes(b"k" * 64)
+    monkeypatch.setenv(remote_tls.AUTHKEY_PATH_ENV_VAR, str(tmp_path / "authkey"))
+
+    async def attempt() -> ConnectionEvent:
+        events: asyncio.Queue[ConnectionEvent] = asyncio.Queue()
+        RemoteConnections(asyncio.get_running_loop(), events.put_nowait).perform(OpenConnection(1, server, port, False))
+        return await asyncio.wait_for(events.get(), 30)
+
+    event = asyncio.run(attempt())
+    assert isinstance(event, ConnectionClosed)
+    assert (words in event.reason, event.is_final) == (True, not has_key)

@@ -1,0 +1,124 @@
+"""Tests of remote nodes at the edges: odd definitions, maintenance, fencing, and the attributes of a node that leaves."""
+
+from __future__ import annotations
+
+import pytest
+from lxml import etree
+
+from standfast.controller.cib_queries import transient_attribute
+from tests.support.cluster import SimulatedCluster
+from tests.support.fencing import Fencing
+from tests.support.remote_host import RemoteHost
+from tests.support.services import Services, crm_cluster, service
+
+pytestmark = pytest.mark.slow
+
+FAR = "primitive far ocf:pacemaker:remote params server=172.16.0.150 op monitor interval=10s\nlocation far-home far 100: n2"
+WEB = "primitive web ocf:pacemaker:Dummy op monitor interval=10s\nlocation web-home web 1000: far"
+FENCING = 'primitive switch stonith:fence_test params pcmk_host_list="n1 n2 n3 far"\nproperty stonith-enabled=true'
+
+
+def with_remote(*lines: str) -> tuple[SimulatedCluster, RemoteHost]:
+    remote = RemoteHost()
+    cluster = crm_cluster(FAR, WEB, FENCING, *lines, parts=[remote])
+    cluster.meeting_s = 3
+    assert cluster.where()["web"] == "far"
+    return cluster, remote
+
+
+def fencings(cluster: SimulatedCluster) -> list[str]:
+    return [call for call in cluster.part(Fencing).asked if " reboot " in call or " on " in call]
+
+
+def test_parameter_whose_name_is_no_xml_attribute_reaches_the_remote_host() -> None:
+    cluster, remote = with_remote()
+    pairs = "".join(f'<nvpair id="p{n}" name="{name}" value="v"/>' for n, name in enumerate(("2nd", "a:b", "xmlns", "a b")))
+    assert cluster.configure(
+        "n1", "resources", f'<primitive id="web"><instance_attributes id="p">{pairs}</instance_attributes></primitive>'
+    )["ok"]
+    cluster.run(1)
+    assert [call for call in remote.far.ran if call in ("web start", "web stop")] == ["web start", "web stop", "web start"]
+
+
+def test_unrunnable_definition_does_not_get_a_remote_node_fenced() -> None:
+    cluster, remote = with_remote()
+    assert cluster.configure("n1", "resources", '<primitive id="web" class="heartbeat" type="web"/>', "replace")["ok"]
+    cluster.run(3)
+    assert (fencings(cluster), remote.far.running) == ([], {"web"})
+
+
+@pytest.mark.thorough
+def test_remote_node_that_stops_cleanly_loses_its_attributes_is_not_fenced_and_can_return() -> None:
+    cluster, remote = with_remote()
+    cluster.shell.tool("attrd_updater -N far -n colour -U red")
+    remote.far.stop_in_order()
+    cluster.run(3)
+    assert (transient_attribute(cluster.root, "far", "colour"), remote.far.running) == (None, set())
+    remote.far.is_up = True
+    remote.restart_daemon()
+    cluster.run(12)
+    assert (cluster.where()["web"], fencings(cluster)) == ("far", [])
+
+
+def test_remote_host_stops_at_once_if_its_connection_is_unmanaged() -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force("resource unmanage far")
+    remote.far.stop_in_order()
+    cluster.run(2)
+    assert "shutdown_nack" in remote.far.ran
+    assert fencings(cluster) == []
+
+
+def test_maintenance_of_the_connection_cancels_its_monitor_without_holding_up_the_cluster() -> None:
+    cluster, _ = with_remote(service("db", on="n1"))
+    cluster.shell.force("resource maintenance far on")
+    cluster.shell.force("resource stop db")
+    assert cluster.part(Services).nodes_of("db") == ""
+    assert cluster.root.xpath("//lrm_rsc_op[@id='far_monitor_10000']") == []
+
+
+@pytest.mark.parametrize("line", ["resource stop far", "configure delete far"])
+@pytest.mark.thorough
+def test_remote_node_whose_connection_is_stopped_or_deleted_is_not_fenced(line: str) -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force(line)
+    cluster.run(3)
+    assert (fencings(cluster), remote.far.running) == ([], set())
+
+
+@pytest.mark.thorough
+def test_remote_node_is_unfenced_once_although_the_coordinator_changes() -> None:
+    disk = 'primitive disk stonith:fence_disk params pcmk_host_list="n1 n2 n3 far" meta provides=unfencing'
+    cluster, _ = with_remote(disk)
+    cluster.shut_down("n1")
+    cluster.power_on("n1")
+    cluster.shut_down("n3")
+    assert [call.split()[2] for call in fencings(cluster)].count("far") == 1
+
+
+def test_fail_counts_that_a_remote_tool_clears_without_naming_a_node_are_cleared_everywhere() -> None:
+    cluster, remote = with_remote(service("db", on="n1"))
+    cluster.ask("n1", "tool.call", words=["attrd_updater", "-N", "n1", "-n", "fail-count-db#monitor_10000", "-U", "1"])
+    assert transient_attribute(cluster.root, "n1", "fail-count-db#monitor_10000") == "1"
+    remote.far.types("attrd", etree.Element("create_attrd_op", t="attrd", task="clear-failure", attr_resource="db"))
+    cluster.run(1)
+    assert transient_attribute(cluster.root, "n1", "fail-count-db#monitor_10000") is None
+
+
+def test_refresh_of_a_member_does_not_probe_the_remote_node() -> None:
+    cluster, remote = with_remote()
+    remote.far.ran.clear()
+    cluster.shell.tool("crm_resource --refresh --node n3")
+    cluster.run(1)
+    assert remote.far.ran == []
+
+
+@pytest.mark.thorough
+def test_attribute_of_a_remote_node_survives_a_new_coordinator_that_was_down_when_it_joined() -> None:
+    cluster, _ = with_remote()
+    cluster.shut_down("n1")
+    cluster.shell.tool("attrd_updater -N far -n colour -U red", "n2")
+    cluster.power_on("n1")
+    cluster.shut_down("n3")
+    cluster.shell.tool("attrd_updater -N far -n size -U 2", "n1")
+    assert [transient_attribute(cluster.root, "far", name) for name in ("colour", "size")] == ["red", "2"]
