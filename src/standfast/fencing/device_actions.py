@@ -124,10 +124,10 @@ def agent_stdin_for_target(job: FencingJob, action: str, port_parameter: str, li
     """Return the `name=value` lines that tell a fence agent to perform `action` on the node to be fenced.
 
     The lines include the node's name and, if the agent takes one, the node's port on the device. `listed_port` is that port as
-    it is spelled in the output of the agent's `list` action.
+    it is spelled in the output of the agent's `list` action. The device's own value for either parameter takes precedence.
     """
     given = dict(job.parameters)
-    extra = [("nodename", job.target)]
+    extra = [("nodename", given.get("nodename") or job.target)]
     wanted = given.get("pcmk_host_argument") or port_parameter
     if wanted and wanted.lower() != "none" and given.get(wanted, "dynamic").lower() == "dynamic":
         extra.append((wanted, listed_port or target_port_name(job)))

@@ -227,7 +227,8 @@ class Requests:
                 request.step = step
                 request.is_done = step > 0
                 request.took_access.update(assigned_job.took_access)
-                self._send_job(request, assigned_job.node, job)
+                parameters = job.parameters or chain[step][0].parameters_on(assigned_job.node)  # See `jobs_to_announce`.
+                self._send_job(request, assigned_job.node, replace(job, parameters=parameters))
                 return True
         return False
 
@@ -466,6 +467,14 @@ def no_device_warning(target: str) -> Report:
 
 
 ASSIGNED_JOBS_MAX = 256
+ANNOUNCED_PARAMETER_BYTES_MAX = 256 * 1024
+"""A node's announcement must fit into one message, whereas the parameters of each of its jobs may almost fill one."""
+
+
+def jobs_to_announce(jobs: tuple[FencingJob, ...]) -> tuple[FencingJob, ...]:
+    """Return the jobs, without their parameters if those are too large. The coordinator then takes them from the CIB."""
+    size_bytes = sum(len((name + value).encode()) for job in jobs for name, value in job.parameters)
+    return jobs if size_bytes <= ANNOUNCED_PARAMETER_BYTES_MAX else tuple(replace(job, parameters=()) for job in jobs)
 
 
 @dataclass(slots=True)

@@ -169,6 +169,8 @@ def test_agent_is_asked_for_its_meta_data_again_after_a_failure() -> None:
         (METADATA, "pcmk_host_argument=vm", {"vm": "7"}),
         (METADATA, "plug=dynamic", {"plug": "7"}),
         (METADATA, "plug=9", {"plug": "9"}),
+        (METADATA, "nodename=n3-dump", {"plug": "7", "nodename": "n3-dump"}),
+        (METADATA, "pcmk_host_argument=nodename nodename=dynamic", {"nodename": "7"}),
     ],
 )
 @pytest.mark.thorough
@@ -240,6 +242,88 @@ def test_levels_are_chosen_by_name_pattern_or_attribute_and_tried_in_order(selec
     devices.reply = lambda call: FAILS if (call.device, call.action) == ("c", "reboot") else None
     assert recovery_s(cluster) in range(4)
     assert devices.acts() == ["n1 c reboot", "n1 c reboot", "n2 c reboot", "n2 c reboot", "n1 b reboot"]
+
+
+def test_entries_with_the_same_target_and_index_are_one_level() -> None:
+    cluster, devices = cluster_with(device("a"), device("b"))
+    levels = "".join(f'<fencing-level id="l-{name}" target="n3" index="1" devices="{name}"/>' for name in "ab")
+    assert cluster.configure("n1", "configuration", f"<fencing-topology>{levels}</fencing-topology>", "create")["ok"]
+    assert recovery_s(cluster) in (0, 1)
+    assert devices.acts() == ["n1 a off", "n1 b off", "n1 a on", "n1 b on"]
+
+
+@pytest.mark.parametrize("more", ["", "fencing_topology a"])
+def test_cloned_device_is_one_device(more: str) -> None:
+    cloned = f"primitive a stonith:fence_a params {ALL} pcmk_reboot_retries=1\nclone all a"
+    cluster, devices = cluster_with(cloned, more, "property stonith-max-attempts=1")
+    devices.reply = lambda call: FAILS if call.action == "reboot" else None
+    assert recovery_s(cluster, 3) is None
+    assert sorted(devices.acts()) == ["n1 a reboot", "n2 a reboot"]
+
+
+@pytest.mark.thorough
+def test_device_in_a_group_is_not_run_where_the_group_is_banned() -> None:
+    grouped = f"primitive a stonith:fence_a params {ALL}\ngroup both a\nlocation no both -inf: n1"
+    cluster, devices = cluster_with(grouped, "fencing_topology a")
+    assert recovery_s(cluster) in (0, 1)
+    assert devices.acts() == ["n2 a reboot"]
+
+
+@pytest.mark.thorough
+def test_node_is_fenced_without_levels_once_they_are_deleted() -> None:
+    cluster, devices = cluster_with(device("a"), device("b", "pcmk_host_list=n2"), "fencing_topology b")
+    cluster.shell.force("configure delete fencing_topology")
+    assert recovery_s(cluster) in (0, 1)
+    assert devices.acts() == ["n1 a reboot"]
+
+
+@pytest.mark.thorough
+def test_value_with_an_equals_sign_reaches_the_agent() -> None:
+    cluster, devices = cluster_with(device("a", f'{ALL} options="a=b c=d"'))
+    assert recovery_s(cluster) in (0, 1)
+    assert devices.calls[-1].given["options"] == "a=b c=d"
+
+
+@pytest.mark.thorough
+def test_two_requests_for_one_node_share_one_fencing() -> None:
+    cluster, devices = cluster_with(device("a"))
+    devices.reply = lambda call: Reply(takes_s=3) if call.action == "reboot" else None
+    answers = [fence(cluster, "n3"), fence(cluster, "n3")]
+    cluster.run(4)
+    assert ([each[0]["ok"] for each in answers], devices.acts()) == ([True, True], ["n1 a reboot"])
+
+
+@pytest.mark.thorough
+def test_last_node_fences_itself_after_a_failed_stop() -> None:
+    cluster, devices = cluster_with(device("a"), "property no-quorum-policy=ignore")
+    cluster.shut_down("n1")
+    cluster.shut_down("n2")
+    cluster.part(Services).fails["db stop"] = 1
+    assert cluster.configure("n3", "constraints", '<rsc_location id="no" rsc="db" node="n3" score="-INFINITY"/>', "create")["ok"]
+    cluster.run(2)
+    assert devices.acts() == ["n3 a reboot"]
+
+
+@pytest.mark.thorough
+def test_node_that_has_returned_is_fenced_at_once_although_earlier_attempts_were_given_up() -> None:
+    cluster, devices = cluster_with(device("a", f"{ALL} pcmk_reboot_retries=1"), "property stonith-max-attempts=2")
+    devices.reply = lambda call: FAILS if call.action == "reboot" else None
+    assert recovery_s(cluster, 3) is None
+    cluster.power_on("n3")
+    cluster.run(2)
+    assert cluster.part(Services).nodes_of("db") == "n3"
+    devices.reply = lambda _call: None
+    assert recovery_s(cluster) in (0, 1)
+
+
+@pytest.mark.thorough
+def test_unfencing_a_member_keeps_its_services_and_attributes() -> None:
+    cluster, _ = cluster_with(device("a"))
+    cluster.shell.tool("attrd_updater -n colour -U red", "n3")
+    cluster.part(Services).history.clear()
+    assert fence(cluster, "n3", "on")[0]["ok"]
+    cluster.run(1)
+    assert (cluster.part(Services).history, len(cluster.root.xpath("//nvpair[@name='colour']"))) == ([], 1)
 
 
 @pytest.mark.parametrize("setting", ["pcmk_reboot_action=off", "action=off"])

@@ -244,8 +244,9 @@ def test_job_cancelled_before_the_fence_action_starts_never_fences(hangs: str) -
 
 
 def test_delayed_and_queued_jobs_do_not_fence_after_cancellation() -> None:
-    bench = Bench("on", "off")
+    bench = Bench("on", "off", on=None)
     bench.feed(RunFencingJob(job(pcmk_delay_base="9s")))
+    bench.feed(RunFencingJob(job("on", number=3)))  # This job hangs, and takes the device's only session.
     bench.feed(RunFencingJob(job(number=2)))
     bench.feed(CancelUnstartedFencingJob("j2", "back"))
     bench.feed(CancelUnstartedFencingJob("j1", "back"))

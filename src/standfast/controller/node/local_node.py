@@ -62,6 +62,7 @@ from standfast.fencing.fencing_effects import (
     RequestFencingApproval,
     RunFencingJob,
 )
+from standfast.fencing.fencing_requests import jobs_to_announce
 from standfast.remote.remote_effects import (
     RemoteHostStopping,
     RemoteNodeConnected,
@@ -433,7 +434,7 @@ class LocalNode:
             records += (self._build_own_attribute_update(FAILBACK_AFTER_ATTRIBUTE, stable_after),)
         standing = arrival.standing
         fenced = self._fencing.history.last_fenced_manager_ids()
-        jobs = self._fencing.local_fencing_jobs
+        jobs = jobs_to_announce(self._fencing.local_fencing_jobs)
         present = ManagerPresent(
             own.name,
             own.level,

@@ -27,24 +27,28 @@ FENCING_LEVELS_MAX = 1024
 
 def fencing_configuration(cluster: Cluster) -> FencingConfiguration:
     """Return the fencing devices and levels. Call this after constraints are unpacked and before resources are assigned."""
-    devices = [d for top in cluster.resources for rsc in primitives(top) if (d := _fence_device_config(cluster, rsc)) is not None]
+    instances_by_id: dict[str, list[Resource]] = {}
+    for rsc in (rsc for top in cluster.resources for rsc in primitives(top)):
+        if rsc.fence_device and not rsc.removed and rsc.meta.get("target-role", "").lower() != "stopped":
+            instances_by_id.setdefault(rsc.xml_id, []).append(rsc)
+    devices = [_fence_device_config(cluster, instances) for instances in instances_by_id.values()]
     levels = parse_fencing_levels(cluster.root.iterfind("configuration/fencing-topology/fencing-level"))
     wanted = any(level.kind == "target-attribute" for level in levels)
     attributes = tuple((node.name, tuple(sorted(node.attrs.items()))) for node in cluster.nodes) if wanted else ()
     return FencingConfiguration(tuple(devices), levels, attributes, interval_ms(cluster.option("fencing-timeout")) or 60_000)
 
 
-def _fence_device_config(cluster: Cluster, rsc: Resource) -> FenceDevice | None:
-    if not rsc.fence_device or rsc.removed or rsc.meta.get("target-role", "").lower() == "stopped":
-        return None
+def _fence_device_config(cluster: Cluster, instances: list[Resource]) -> FenceDevice:
+    """Return the device of a primitive. All instances of a clone are one device, which levels name by the primitive's id."""
+    rsc = instances[0]
     scores = _device_location_scores(cluster, rsc)
     allowed = [node for node in cluster.nodes if node.kind == "member" and scores.get(node.id, -1) >= 0]
-    active = [node for node in rsc.active_nodes if node in allowed]
+    active = [node for node in allowed if any(node in instance.active_nodes for instance in instances)]
     nodes = tuple(node.name for node in (*active, *(node for node in allowed if node not in active)))
     common = _parameter_pairs(rsc_params(cluster, rsc, None))
     special = ((node.name, _parameter_pairs(rsc_params(cluster, rsc, node))) for node in allowed)
     differing = tuple((n, p) for n, p in special if p != common)
-    return FenceDevice(rsc.id, rsc.agent[2], common, nodes, differing, is_unfencing_device(rsc))
+    return FenceDevice(rsc.xml_id, rsc.agent[2], common, nodes, differing, is_unfencing_device(rsc))
 
 
 def _device_location_scores(cluster: Cluster, rsc: Resource) -> dict[str, int]:
@@ -65,13 +69,16 @@ def _parameter_pairs(params: dict[str, str]) -> tuple[tuple[str, str], ...]:
 
 
 def parse_fencing_levels(elements: Iterable[Element]) -> tuple[FenceLevel, ...]:
-    """Return the levels that the <fencing-level> elements define. Invalid ones are skipped."""
-    found = []
+    """Return the levels that the <fencing-level> elements define. Invalid ones are skipped.
+
+    Elements with the same target and index are one level, all of whose devices must succeed (fenced_register_level).
+    """
+    devices_by_level: dict[tuple[int, str, str, str], list[str]] = {}
     for element in list(elements)[:FENCING_LEVELS_MAX]:
         index = parse_int_or_default(element.get("index", ""), 0)
         kind = next((k for k in ("target", "target-pattern", "target-attribute") if element.get(k) is not None), "")
         if not kind or not 1 <= index <= FENCING_LEVEL_INDEX_MAX:
             continue
-        devices = tuple(name.strip() for name in element.get("devices", "").split(",") if name.strip())
-        found.append(FenceLevel(index, kind, element.get(kind, ""), element.get("target-value", ""), devices))
-    return tuple(found)
+        devices = devices_by_level.setdefault((index, kind, element.get(kind, ""), element.get("target-value", "")), [])
+        devices += (name.strip() for name in element.get("devices", "").split(",") if name.strip())
+    return tuple(FenceLevel(*level, tuple(dict.fromkeys(devices))) for level, devices in devices_by_level.items())
