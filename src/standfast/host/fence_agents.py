@@ -54,11 +54,14 @@ def metadata(agent: str) -> AgentOutput:
 
 
 def run_agent_action(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float = AGENT_TIMEOUT_S) -> AgentOutput:
-    """Run one action of a fence agent. Raise Refused (exit code 5) if the agent is not installed."""
+    """Run one action of a fence agent. Raise Refused (exit code 5) if the agent is not installed.
+
+    A parameter named `action` is ignored. Old configurations have `action=reboot`, which must not turn a query into a fencing.
+    """
     path = _agent_path(agent)
     if "/" in agent or not os.access(path, os.X_OK):
         raise Refused(error("fencing.agent", f"Agent {agent} not found", "", "stonith_admin -I"), exit_code=EXIT_NOT_INSTALLED)
-    lines = "".join(f"{name}={value}\n" for name, value in {"action": action, **parameters}.items())
+    lines = f"action={action}\n" + "".join(f"{name}={value}\n" for name, value in parameters.items() if name != "action")
     try:
         done = subprocess.run([path], input=lines, capture_output=True, text=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:

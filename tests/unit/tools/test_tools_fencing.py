@@ -196,6 +196,23 @@ case $read in *ip=*) ;; *) echo "no address" >&2; exit 1;; esac
     assert [line for line in said.splitlines() if line] == says
 
 
+@pytest.mark.parametrize(
+    ("words", "action"),
+    [("--query a", "status"), ("--list-targets a", "list"), ("--validate -a fence_x -o action=reboot", "validate-all")],
+)
+def test_stonith_admin_never_lets_a_configured_action_turn_a_query_into_a_fencing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, words: str, action: str
+) -> None:
+    (tmp_path / "fence_x").write_text(f"#!/bin/sh\ngrep ^action= > {tmp_path}/asked\n")
+    (tmp_path / "fence_x").chmod(0o755)
+    monkeypatch.setattr(fence_agents, "FENCE_AGENT_DIR", str(tmp_path))
+    daemon = Daemon(fence_devices={"devices": [["a", "fence_x", []]], "levels": []})
+    pairs = [("", {"name": "action", "value": "reboot"}), ("", {"name": "pcmk_monitor_action", "value": "status"})]
+    daemon.find_elements = lambda xpath: pairs if xpath.endswith("nvpair") else []
+    assert run(monkeypatch, daemon, *words.split()) == 0
+    assert (tmp_path / "asked").read_text() == f"action={action}\n"
+
+
 def test_stonith_admin_refuses_to_register_devices(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(monkeypatch, Daemon(), "--register", "d", "-a", "fence_x") == 64
     assert "made in the configuration" in capsys.readouterr().err

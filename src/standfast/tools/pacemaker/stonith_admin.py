@@ -18,7 +18,7 @@ from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.date_text import ctime_text, iso_text
 from standfast.compat.status_sections import describe_fencing_record, fence_event_attributes, newest_fencing_records
 from standfast.fencing import failure_reasons
-from standfast.fencing.fencing_devices import FENCING_ANSWER_TIMEOUT_S, parse_host_list
+from standfast.fencing.fencing_devices import FENCING_ANSWER_TIMEOUT_S, agent_action, parse_host_list
 from standfast.host import fence_agents
 from standfast.host.secret_files import parameters_for_manual_run
 
@@ -221,11 +221,12 @@ def _fence_agent_call_arguments(manager: ManagerClient, name: str, action: str) 
         report = error("fencing.no-such-device", f"there is no device {name}", "", "stonith_admin -L")
         raise Refused(report, exit_code=EXIT_NO_SUCH_OBJECT)
     found = manager.find_elements(f"//primitive[@id='{name}']/instance_attributes/nvpair")
-    parameters = tuple((pair["name"], pair.get("value", "")) for _, pair in found if not pair["name"].startswith("pcmk_"))
-    parameters = tuple(parameters_for_manual_run(name, dict(parameters), action).items())
+    configured = tuple((pair["name"], pair.get("value", "")) for _, pair in found)
+    for_agent = {key: value for key, value in configured if not key.startswith("pcmk_")}
+    parameters = tuple(parameters_for_manual_run(name, for_agent, action).items())
     for _, primitive in manager.find_elements(f"//primitive[@id='{name}']"):
         parameters = translate_glue_plugin_parameters(primitive.get("type", ""), parameters)
-    return devices[name], action, dict(parameters)
+    return devices[name], agent_action(configured, action), dict(parameters)
 
 
 def _print_agent_metadata(options: ParsedOptions, output: ToolOutputCollector) -> int:
