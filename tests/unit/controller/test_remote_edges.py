@@ -122,3 +122,55 @@ def test_attribute_of_a_remote_node_survives_a_new_coordinator_that_was_down_whe
     cluster.shut_down("n3")
     cluster.shell.tool("attrd_updater -N far -n size -U 2", "n1")
     assert [transient_attribute(cluster.root, "far", name) for name in ("colour", "size")] == ["red", "2"]
+
+
+@pytest.mark.parametrize("how", ["fence", "fence.confirm"])
+@pytest.mark.thorough
+def test_remote_node_that_an_administrator_fences_loses_its_service_at_once(how: str) -> None:
+    cluster, remote = with_remote()
+    if how == "fence.confirm":
+        remote.cut_far()
+    cluster.ask("n1", how, node="far")
+    cluster.run(8)
+    assert cluster.where()["web"] in cluster.members
+    assert [call.split()[2] for call in fencings(cluster)] == ["far"] * (how == "fence")
+
+
+@pytest.mark.thorough
+def test_refresh_of_the_whole_cluster_probes_the_remote_node_and_restarts_nothing() -> None:
+    cluster, remote = with_remote()
+    remote.far.ran.clear()
+    cluster.shell.tool("crm_resource --refresh")
+    cluster.run(3)
+    assert "web monitor" in remote.far.ran
+    assert ({"web start", "web stop"} & set(remote.far.ran), fencings(cluster), cluster.where()["web"]) == (set(), [], "far")
+
+
+@pytest.mark.parametrize("line", ["node maintenance far", "resource maintenance far on", "maintenance on"])
+@pytest.mark.thorough
+def test_remote_daemon_that_restarts_during_maintenance_is_not_fenced(line: str) -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force(line)
+    remote.restart_daemon()
+    cluster.run(15)
+    assert (fencings(cluster), remote.far.running) == ([], {"web"})
+
+
+@pytest.mark.thorough
+def test_remote_node_keeps_its_service_and_attributes_if_the_host_of_its_connection_is_lost() -> None:
+    cluster, remote = with_remote()
+    cluster.shell.tool("attrd_updater -N far -n colour -U red")
+    remote.far.ran.clear()
+    cluster.lose("n2")
+    cluster.run(5)
+    assert [call.split()[2] for call in fencings(cluster)] == ["n2"]
+    assert (transient_attribute(cluster.root, "far", "colour"), "web stop" in remote.far.ran) == ("red", False)
+
+
+@pytest.mark.thorough
+def test_attribute_of_an_unknown_node_does_not_keep_a_remote_node_of_that_name_from_having_attributes() -> None:
+    cluster = crm_cluster(parts=[RemoteHost()])
+    cluster.ask("n1", "attribute.update", node="far", name="colour", value="blue")
+    cluster.shell.define(FAR)
+    cluster.shell.tool("attrd_updater -N far -n colour -U red")
+    assert transient_attribute(cluster.root, "far", "colour") == "red"

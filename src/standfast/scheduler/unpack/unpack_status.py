@@ -434,7 +434,9 @@ def _schedule_container_restart(cluster: Cluster, rsc: Resource, node: Node, act
 def _recover_remote_connection(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
     rsc.failed = rsc.stop_if_failed = True
     behind = cluster.find_node(rsc.id) if rsc.connection else None
-    if cluster.fencing_enabled and behind is not None and behind.is_remote and not behind.remote_fenced:
+    # A remote node in maintenance may restart its daemon. Pacemaker's controller records that loss as a clean stop instead.
+    is_lost = behind is not None and behind.is_remote and not is_true(behind.attrs.get("maintenance"))
+    if cluster.fencing_enabled and behind is not None and is_lost and not behind.remote_fenced:
         fence_node(cluster, behind, "remote connection is unrecoverable")
     if active:
         get_or_create_action(cluster, rsc, "stop", node, optional=False)
