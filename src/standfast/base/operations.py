@@ -164,10 +164,14 @@ class RunAgent:
 
 @dataclass(frozen=True, slots=True)
 class KillAgent:
-    """Send SIGTERM to an agent's process group, or SIGKILL if `force` is set. AgentExited reports when the group has exited."""
+    """Send SIGTERM to an agent's process group, or SIGKILL if `force` is set. AgentExited reports when the group has exited.
+
+    With `spares_children`, only the agent's own process gets the signal, and is waited for.
+    """
 
     run: RunId
     force: bool
+    spares_children: bool = False
 
 
 @dataclass(frozen=True, slots=True)

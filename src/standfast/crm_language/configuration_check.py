@@ -296,13 +296,22 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: AgentMet
         why = "sbd reads the disk and resets its host; without it, the host keeps running while the others assume it is off"
         yield warning("crm.fence-sbd", what, why, "crm cluster init sbd -s DEVICE; crm sbd status shows it")
 
-    given = parameters_of(element)
-    references = element.find("instance_attributes[@id-ref]") is not None or element.find(".//nvpair[@id-ref]") is not None
-    yield from _check_secrets(item, given)
+    yield from _check_secrets(item, parameters_of(element))
     if metadata.is_overdue:
         why = f"{name} is installed, but did not print its meta-data in time"
         yield warning("crm.slow-agent", f"{item.ident}: its parameters were not checked", why, "check again later: crm verify")
-        return
+    else:
+        yield from _check_parameters_and_timeouts(context, item, element, metadata)
+
+
+def _check_parameters_and_timeouts(
+    context: CheckContext, item: ConfigObject, element: etree._Element, metadata: AgentMetadata
+) -> Iterator[Report]:
+    """Check a primitive against its agent. `element` is the primitive merged with its template."""
+    kind, provider, agent_type = (element.get(name) or "" for name in ("class", "provider", "type"))
+    name = ":".join(part for part in (kind, provider, agent_type) if part)
+    given = parameters_of(element)
+    references = element.find("instance_attributes[@id-ref]") is not None or element.find(".//nvpair[@id-ref]") is not None
     if given.get("ip") and not references and uses_builtin_ipaddr2(item.element):
         try:
             ipaddr2_parameters.parse(tuple(given.items()))

@@ -26,6 +26,15 @@ def outcome_of_timeout(request: OperationRequest) -> Outcome:
     return Outcome(OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR, reason)
 
 
+def spares_children(request: OperationRequest) -> bool:
+    """Return True if the processes that the agent has started must outlive its timeout.
+
+    With on-fail=block, the cluster leaves a failed resource as it is, such as a database that is still recovering or writing its
+    last checkpoint. Pacemaker does the same (SVC_ACTION_LEAVE_GROUP).
+    """
+    return dict(request.meta).get("on_fail", "").lower() == "block"
+
+
 def format_interval(ms: int) -> str:
     """Format a duration as Pacemaker does: 20000 -> "20s", 90000 -> "1m30s", 1500 -> "1.5s", 250 -> "250ms"."""
     if ms < 1000:

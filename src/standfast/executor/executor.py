@@ -419,6 +419,7 @@ class Executor:
         outcome = run.outcome
         if outcome is None:
             outcome = agent_timeouts.outcome_of_timeout(job.request)
+            run.spares_children = agent_timeouts.spares_children(job.request)
             self._log(warning("executor.timeout", f"{run.key} did not finish in time", outcome.reason, where=run.queue.resource))
         self._abort_running_operation(run, force=False)
         self._report_run_outcome(run, outcome)
@@ -458,7 +459,7 @@ class Executor:
             self._out.append(CancelNativeOperation(run.run))
             self._release_finished_run(run)
             return
-        self._out.append(KillAgent(run.id, force))
+        self._out.append(KillAgent(run.id, force, run.spares_children))
         run.state = RunState.KILLED if force else RunState.TERMINATING
         run.deadline_us = next_kill_time_us(self._now_us, is_killed=force)
 

@@ -97,6 +97,7 @@ class JobExecution:
     answered_us: int = 0
     is_reported_unkillable: bool = False
     has_grace: bool = False
+    spares_children: bool = False
     has_queried_systemd: bool = False
     """True if this monitor of a systemd unit has timed out, and the executor is finding out whether systemd itself hangs."""
     exited: AgentExited | None = None

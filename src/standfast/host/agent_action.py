@@ -18,6 +18,7 @@ from standfast.base.report import Refused, error
 from standfast.base.secret_values import masked_text
 from standfast.executor import agent_environment
 from standfast.host.installed_agents import NATIVE_AGENT_PACKAGES, resolve_agent_name
+from standfast.host.script_interpreter import with_default_shell
 from standfast.host.secret_files import parameters_for_manual_run
 
 
@@ -84,8 +85,8 @@ def _run_agent_process(
         raise Refused(error("agents.missing", f"{found} cannot be run by hand", why, agent_environment.package_hint(found)))
 
     try:
-        process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=stream, stderr=stream, env=environment, cwd="/",
-                                   start_new_session=True)  # fmt: skip
+        process = subprocess.Popen(with_default_shell(argv), stdin=subprocess.PIPE, stdout=stream, stderr=stream,
+                                   env=environment, cwd="/", start_new_session=True)  # fmt: skip
     except OSError as failed:
         raise Refused(error("agents.start", f"{found} cannot be run", str(failed), f"look at {argv[0]}")) from failed
 

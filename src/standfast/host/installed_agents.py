@@ -29,6 +29,7 @@ from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused, error
 from standfast.base.runnable_definitions import is_full_path
 from standfast.executor import agent_environment
+from standfast.host.script_interpreter import with_default_shell
 
 if TYPE_CHECKING:
     from standfast.executor.agent_metadata import AgentMetadata
@@ -292,7 +293,7 @@ def _run_agent_for_output(agent: Agent, argv: tuple[str, ...], environment: dict
     try:
         pipe, nothing = subprocess.PIPE, subprocess.DEVNULL
         process = subprocess.Popen(
-            argv, stdin=nothing, stdout=pipe, stderr=nothing, env=environment, cwd="/", start_new_session=True
+            with_default_shell(argv), stdin=nothing, stdout=pipe, stderr=nothing, env=environment, cwd="/", start_new_session=True
         )
     except (FileNotFoundError, NotADirectoryError):
         raise _not_installed_error(agent) from None

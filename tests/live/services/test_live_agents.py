@@ -335,6 +335,17 @@ def test_agent_that_cannot_be_executed_fails_with_the_reason(
 
 
 @live
+async def test_script_without_an_interpreter_line_is_run_by_the_shell(tmp_path: Path) -> None:
+    async with bench(tmp_path) as b:
+        script = tmp_path / "ctl"
+        script.write_text('# chkconfig: 345 99 01\necho "$0 $1"; exit 3\n')
+        script.chmod(0o755)
+        b.start(str(script), "status")
+        ended = await b.answer()
+        assert (ended.rc, ended.stdout) == (3, f"{script} status\n".encode())
+
+
+@live
 async def test_agent_with_an_oversized_environment_fails_to_start(tmp_path: Path) -> None:
     async with bench(tmp_path) as b:
         b.start(b.script("exit 0"), values=tuple((f"V{i}", "x" * 100_000) for i in range(40)))
@@ -485,6 +496,17 @@ async def test_hung_start_times_out_promptly_and_the_stop_waits_until_it_is_kill
     assert (stopped.status, stopped.rc) == (OpStatus.DONE, 0)
     assert not alive(tmp_path / "pid"), "two operations at once"
     await whole.processes.stop()
+
+
+@live
+async def test_agent_can_be_ended_without_its_children(tmp_path: Path) -> None:
+    async with bench(tmp_path) as b:
+        run = b.start(b.script(f"sleep 60 & echo $! > {tmp_path}/new; mv {tmp_path}/new {tmp_path}/pid; wait"))
+        await until((tmp_path / "pid").exists)
+        b.processes.perform(KillAgent(run, force=False, spares_children=True))
+        assert (await b.answer()).rc == -signal.SIGTERM
+        assert alive(tmp_path / "pid")
+        os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
 
 
 @live

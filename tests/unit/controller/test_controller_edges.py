@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from lxml import etree
 
-from standfast.base.operations import AgentExited, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.controller.cib_queries import transient_attribute
 from standfast.controller.node_effects import TerminationRequested
 from tests.support.cluster import SimulatedCluster
@@ -187,9 +187,10 @@ def test_start_delay_longer_than_the_timeouts_does_not_fail_an_operation() -> No
 @pytest.mark.thorough
 def test_expired_failure_is_cleared_only_on_its_own_node() -> None:
     cluster = quick_cluster(service("db", "meta failure-timeout=30s migration-threshold=1", on="n1"), "location next db 50: n2")
-    for node in ("n1", "n2"):
-        cluster.shell.tool(f"crm_resource --fail -r db -N {node}")
-        cluster.run(17)
+    cluster.part(Services).fails["n1 db monitor"] = 1
+    cluster.run(21)
+    cluster.part(Services).fails["n2 db monitor"] = 1
+    cluster.run(24)
     counts = cluster.root.xpath("status/node_state//nvpair[starts-with(@name, 'fail-count')]")
     assert [(pair.xpath("string(ancestor::node_state/@uname)"), pair.get("value")) for pair in counts] == [("n2", "1")]
 
@@ -253,6 +254,104 @@ def test_comment_in_the_cib_disturbs_no_running_start() -> None:
     assert cluster.configure("n1", "resources", resources, "replace")["ok"]
     cluster.run(4)
     assert [call.action for call in cluster.part(Services).history if call.action in ("start", "stop")] == ["start"]
+
+
+@pytest.mark.parametrize("how", ["monitor", "injected"])
+@pytest.mark.thorough
+def test_one_failure_is_counted_once(how: str) -> None:
+    cluster = quick_cluster(service("db", on="n2"))
+    if how == "monitor":
+        cluster.part(Services).fails["db monitor"] = 1
+    else:
+        cluster.shell.tool("crm_resource --fail -r db -N n2")
+    cluster.run(11)
+    cluster.shut_down("n1")
+    assert cluster.root.xpath("//nvpair[starts-with(@name, 'fail-count')]/@value") == ["1"]
+
+
+@pytest.mark.thorough
+def test_resource_with_the_name_of_a_node_runs() -> None:
+    cluster = quick_cluster(FENCING)
+    xml = '<primitive id="n2" class="ocf" provider="site" type="Service"/>'
+    assert cluster.configure("n1", "resources", xml, "create")["ok"]
+    cluster.run(1)
+    assert (len(cluster.part(Services).nodes_of("n2").split()), reboots(cluster)) == (1, [])
+
+
+@pytest.mark.thorough
+def test_notification_does_not_cancel_the_monitor() -> None:
+    cluster = quick_cluster(service("db"), "clone all db meta notify=true")
+    cluster.shell.force("node standby n3")
+    cluster.part(Services).history.clear()
+    cluster.run(11)
+    assert sorted(call.node for call in cluster.part(Services).calls("monitor")) == ["n1", "n2"]
+
+
+@pytest.mark.thorough
+def test_recovery_does_not_wait_for_an_operation_on_a_lost_node() -> None:
+    cluster = quick_cluster(FENCING)
+    cluster.part(Services).takes_s["n3 db start"] = 500
+    cluster.shell.define(service("db", "op start interval=0 timeout=600s", on="n3"))
+    cluster.lose("n3")
+    assert cluster.part(Services).nodes_of("db") in ("n1", "n2")
+
+
+@pytest.mark.thorough
+def test_unmanaged_service_does_not_hold_up_a_shutdown() -> None:
+    cluster = quick_cluster(FENCING, service("db", on="n2"))
+    cluster.shell.force("resource unmanage db")
+    cluster.shut_down("n2")
+    assert (cluster.members, reboots(cluster), cluster.part(Services).calls("stop")) == (["n1", "n3"], [], [])
+
+
+@pytest.mark.thorough
+def test_request_to_shut_down_outlives_the_coordinator() -> None:
+    cluster = quick_cluster(FENCING, service("db", on="n3"))
+    cluster.part(Services).takes_s["db stop"] = 2
+    cluster.ask("n3", "node.shutdown", wait=False)
+    cluster.lose("n1")
+    cluster.run(5)
+    assert (cluster.host("n3").left, reboots(cluster)) == (True, ["n1"])
+
+
+@pytest.mark.thorough
+def test_increments_of_an_attribute_add_up_and_deleting_a_missing_one_succeeds() -> None:
+    cluster = quick_cluster()
+    for change in ("-D", "-U value++", "-U value+=4"):
+        cluster.shell.tool(f"attrd_updater -n count {change}", "n2")
+    assert transient_attribute(cluster.root, "n2", "count") == "5"
+
+
+@pytest.mark.thorough
+def test_attribute_that_is_set_while_its_node_joins_is_kept() -> None:
+    cluster = quick_cluster()
+    cluster.shut_down("n3")
+    cluster.view.pop(cluster.host("n3").id)
+    cluster.start_again("n3")
+    cluster.install(1, 2, 3, wait=False)
+    while cluster.ask("n3", "attribute.update", name="colour", value="red", wait=False).get("ok") is False:
+        cluster.next()  # The node refuses the request until it has a view.
+    cluster.run(3)
+    assert transient_attribute(cluster.root, "n3", "colour") == "red"
+
+
+class Kills(Part):
+    def __init__(self) -> None:
+        self.spared_children: set[bool] = set()
+
+    def touch(self, proceed: Proceed, host: Host, effect: Any) -> None:
+        if isinstance(effect, KillAgent):
+            self.spared_children.add(effect.spares_children)
+        proceed(host, effect)
+
+
+@pytest.mark.parametrize("on_fail", ["block", "restart"])
+def test_timeout_spares_the_children_of_an_agent_only_with_on_fail_block(on_fail: str) -> None:
+    cluster = quick_cluster(nodes=1, parts=(Kills(),))
+    cluster.part(Services).takes_s["db start"] = 500
+    cluster.shell.define(service("db", f"op start interval=0 timeout=1s on-fail={on_fail}"))
+    cluster.run(3)
+    assert cluster.part(Kills).spared_children == {on_fail == "block"}
 
 
 class Metadata(Part):

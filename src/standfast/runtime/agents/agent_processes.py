@@ -30,6 +30,7 @@ from standfast.executor.executor_effects import AGENT_OUTPUT_BYTES_MAX
 from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import system_calls
 from standfast.host.sbd_host import read_settings
+from standfast.host.script_interpreter import with_default_shell
 from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing, parameters_with_secrets
 from standfast.runtime.agents.database_agents import with_database_workarounds
 from standfast.runtime.agents.poll_loop import CallbackLoop
@@ -102,6 +103,7 @@ class _AgentProcess:
     captured: tuple[CapturedOutput, CapturedOutput]
     resolved_secrets: tuple[str, ...] = ()
     is_ending: bool = False
+    spares_children: bool = False
     has_exited: bool = False
     poll_s: float = _POLL_S_MIN
 
@@ -144,7 +146,12 @@ class AgentProcesses:
         if child is None:
             return False
         child.is_ending = True
-        signal_session(child.process.pid, signal.SIGKILL if effect.force else signal.SIGTERM)
+        child.spares_children = effect.spares_children
+        signal_number = signal.SIGKILL if effect.force else signal.SIGTERM
+        if effect.spares_children:
+            os.kill(child.process.pid, signal_number)  # The pid is still the agent's, because it has not been reaped.
+        else:
+            signal_session(child.process.pid, signal_number)
         if child.has_exited:
             child.poll_s = _POLL_S_MIN
         return True
@@ -167,8 +174,7 @@ class AgentProcesses:
             stdin = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC) if not effect.stdin else _create_memfd(effect.stdin)
             opened.append(stdin)
             process = subprocess.Popen(
-                list(effect.argv),
-                executable=effect.argv[0],
+                with_default_shell(effect.argv),
                 stdin=stdin,
                 stdout=out_write,
                 stderr=err_write,
@@ -246,7 +252,7 @@ class AgentProcesses:
         """
         if self._children.get(child.effect.run) is not child:
             return  # close() has already removed this child.
-        if child.is_ending and is_session_alive(child.process.pid):
+        if child.is_ending and not child.spares_children and is_session_alive(child.process.pid):
             self._loop.call_later(child.poll_s, self._report_exit_once_processes_are_gone, child)
             child.poll_s = min(child.poll_s * 2, _POLL_S_MAX)
             return

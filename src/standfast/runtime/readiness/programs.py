@@ -17,6 +17,7 @@ from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import Problem, ProblemCode
 from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import secret_files, system_calls
+from standfast.host.script_interpreter import with_default_shell
 
 OUTPUT_BYTES_MAX = 256 * 1024
 FAILURE_REASON_CHARS_MAX = 160
@@ -64,7 +65,13 @@ def run_program(argv: Sequence[str], environment: Mapping[str, str], timeout_s: 
         given.seek(0)
         try:
             process = subprocess.Popen(
-                argv, stdin=given, stdout=output, stderr=output, env=environment, cwd="/", start_new_session=True
+                with_default_shell(argv),
+                stdin=given,
+                stdout=output,
+                stderr=output,
+                env=environment,
+                cwd="/",
+                start_new_session=True,
             )
         except OSError as fault:
             return ProgramResult(EXIT_NOT_INSTALLED, f"{EXIT_REASON_PREFIX}{argv[0]}: {fault.strerror}")
