@@ -113,6 +113,7 @@ class CheckStage(StrEnum):
 
     STARTING = "starting"  # The service runs here, and the check has not passed yet.
     PASSING = "passing"
+    FALTERING = "faltering"  # The check fails, but not yet for long enough to move the service. Clients already notice.
     FAILING = "failing"
     LEFT = "left"  # The check kept failing here, and the service has gone.
     INDEPENDENT = "independent"  # The check has passed here without the service.

@@ -22,6 +22,7 @@ from standfast.base.cib_values import INFINITY, parse_score
 from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE, parse_dark_links
 from standfast.base.durations import parse_ms
 from standfast.base.exit_reasons import ReasonCode, of_history_entry
+from standfast.base.node_attributes import CHECK_STAGE_ATTRIBUTE_PREFIX, CheckStage
 from standfast.base.operations import OpStatus, Rc
 from standfast.base.primitive_settings import ParameterReader, agent_of, meta_attributes_of, parameters_of
 from standfast.clouds.routed_addresses import RoutedAddress, RouteReport, routed_addresses
@@ -316,7 +317,8 @@ class NodeServices:
         if link := self._dark_links.get(service.resource):
             yield Lapse(LapseKind.DARK_LINK, link.interface, link.state)
         for check in service.checks:
-            if self._attributes.get(check.attribute) == "0":
+            is_faltering = self._attributes.get(CHECK_STAGE_ATTRIBUTE_PREFIX + check.attribute) == CheckStage.FALTERING
+            if self._attributes.get(check.attribute) == "0" or is_faltering:
                 yield Lapse(LapseKind.CHECK_FAILS, check.resource, f"the check {check.resource} fails", check.unnoticed_ms)
 
     def _part(self, part: Part) -> Serving | Lapse:

@@ -38,6 +38,7 @@ A later one is more likely due to somebody who has started the service by hand.
 """
 PASSES_TO_LEARN = 2
 """The first of these runs may have begun before the service had stopped."""
+_STAGES_OF_A_HOLDER = (CheckStage.PASSING, CheckStage.STARTING, CheckStage.FALTERING, CheckStage.FAILING)
 
 
 @dataclass(slots=True)
@@ -78,7 +79,7 @@ class _AskedCheck:
         return now_us - self.failing_since_us >= (FAILING_US if self.passes else WARM_UP_US)
 
     def on_peer_stages(self, now_us: int, stages: Collection[str]) -> None:
-        stage = next((each for each in (CheckStage.PASSING, CheckStage.STARTING, CheckStage.FAILING) if each in stages), None)
+        stage = next((each for each in _STAGES_OF_A_HOLDER if each in stages), None)
         if stage is not self.peer_stage:
             self.peer_stage, self.peer_since_us = stage, now_us
         self.has_peer_passed |= stage is CheckStage.PASSING
@@ -152,7 +153,7 @@ class AskedChecks:
 
         reason = check.failure or (done.reason if is_here and check.passes else "")
         return (
-            SetNodeAttribute(stage_name, _stage(check, is_here=is_here)),
+            SetNodeAttribute(stage_name, _stage(check, is_here=is_here, has_failed=verdict.value == "0" and not has_passed)),
             SetNodeAttribute(name, "1" if check.failure is None else "0"),
             NativeOperationDone(done.run, Rc.DEGRADED if reason else Rc.OK, reason),
         )
@@ -169,7 +170,11 @@ def _has_passed(event: CheckInput) -> bool:
     return event.is_good if isinstance(event, CheckResult) else isinstance(event, AgentExited) and event.rc == 0
 
 
-def _stage(check: _AskedCheck, *, is_here: bool) -> str:
+def _stage(check: _AskedCheck, *, is_here: bool, has_failed: bool) -> str:
     if check.failure is not None:
         return (CheckStage.FAILING if is_here else CheckStage.LEFT).value
-    return "" if not is_here else (CheckStage.PASSING if check.passes else CheckStage.STARTING).value
+    if not is_here:
+        return ""
+    if has_failed:
+        return CheckStage.FALTERING.value
+    return (CheckStage.PASSING if check.passes else CheckStage.STARTING).value
