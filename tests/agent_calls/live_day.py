@@ -36,6 +36,8 @@ DAEMONS = {
 }
 COROSYNC_TIMEOUT_S = 8.1
 """The defaults of token and consensus for three nodes, added up (corosync.conf(5))."""
+HUNG_CONTROLLER_S = 10
+"""Pacemaker replaces a controller that has hung for about this long."""
 MARK = "mark-1"
 LAG_S = 3
 REBOOT_S = 5
@@ -52,7 +54,9 @@ class LiveDay:
     def __init__(self, lab: Lab, stack: str, plan: RunPlan) -> None:
         self._lab, self._plan, self._stack, self._daemons = lab, plan, STACKS[stack](lab), DAEMONS[stack]
         promises = replace(promises_of(plan.settings), lag_s=LAG_S)
-        self._done = Trace(replace(promises, timeout_s=COROSYNC_TIMEOUT_S) if stack == "pacemaker" else promises)
+        if stack == "pacemaker":
+            promises = replace(promises, timeout_s=COROSYNC_TIMEOUT_S, hung_manager_s=HUNG_CONTROLLER_S)
+        self._done = Trace(promises)
         self._zero_s, self._zero_wall_s = time.monotonic(), time.time()
         self._world = LiveWorld(lab, plan, self._done, lambda: self.now_s)
         self._needs_qdevice = plan.settings.qnetd and stack == "pacemaker"
@@ -180,6 +184,8 @@ class LiveDay:
                 self._lab.hosts[node].signal_all(signal.SIGCONT)
                 self._repair(node, Fault.FROZEN, Fault.HUNG)
             case ["kill-manager"]:
+                if self._lasting(node, Fault.SHUTDOWN):
+                    self._done.event(Seen.KILLED_IN_SHUTDOWN, self.now_s, node)
                 self._done.begin(Fault.DEAD, self.now_s, node, "manager").end_s = self.now_s + LAG_S
                 self._lab.hosts[node].signal_all(signal.SIGKILL, self._daemons["manager"])
             case ["crash-service", resource]:

@@ -82,7 +82,7 @@ def _addresses(facts: Facts, role: Role) -> list[Role]:
 
 def _copies(facts: Facts, role: Role, node: str) -> list[tuple[Role, str]]:
     """Return the copies whose failure can stop the role on the node. A replica on another node is none of them."""
-    elsewhere = facts.related(role) if facts.configuration.roles[role] else facts.needs(role) - {Role(role.resource, True)}
+    elsewhere = facts.related(role) if facts.configuration.roles[role] else facts.prerequisites(role)
     remote = [(each, host) for each in elsewhere if facts.configuration.roles[each] for host in facts.nodes if host != node]
     return [(each, node) for each in _moves_with(facts, role)] + remote
 
@@ -90,7 +90,14 @@ def _copies(facts: Facts, role: Role, node: str) -> list[tuple[Role, str]]:
 @cause_to_stop
 def lost_node(facts: Facts, role: Role, node: str) -> Times:
     has_address = any(map(facts.is_address, facts.related(role)))
-    return _until_acted_on(facts, role, node, lost(facts, node, 0 if has_address else facts.configuration.service_silence_s))
+    away = lost(facts.members, node, 0 if has_address else facts.configuration.service_silence_s)
+    if facts.configuration.serves_alone:
+        # Such a node needs no peer, so a split in which it was well matters only if the other side has taken over.
+        exclusive = [each for each in facts.related(role) if facts.configuration.roles[each]]
+        taken_over = union(facts.active(each, peer) for each in exclusive for peer in facts.workers if peer != node)
+        trouble = facts.members.unwell(node) | facts.unreachable(node) | facts.times(Fault.PACKET_LOSS)
+        away = away.touching(taken_over | trouble.extended(facts.configuration.timeout_s))
+    return _until_acted_on(facts, role, node, away)
 
 
 @cause_to_stop
@@ -128,7 +135,9 @@ def preferred_peer(facts: Facts, role: Role, node: str) -> Times:
 
 @cause_to_stop
 def crash(facts: Facts, role: Role, node: str) -> Times:
-    copies = _copies(facts, role, node)
+    """Without a failure policy, a resource that has crashed restarts in its place, and what it needs keeps running."""
+    has_policy = facts.configuration.has_failure_policy
+    copies = [(each, host) for each, host in _copies(facts, role, node) if has_policy or each in facts.needs(role)]
     crashes = union(facts.times(Fault.CRASH, node=host, subject=each.resource) & _had(facts, each, host) for each, host in copies)
     return _until_acted_on(facts, role, node, crashes, MONITOR_S)
 
@@ -259,10 +268,24 @@ def silent_node(facts: Facts, node: str) -> Times:
     def is_stall_of_a_peer(fault: Entry) -> bool:
         return fault.kind in (Fault.HUNG, Fault.FROZEN) and fault.node != node
 
-    engines = facts.without(is_ridden_out)
+    engines = facts.members.without(is_ridden_out)
     missed, missed_despite_stalls = _missed(engines, node), _missed(engines.without(is_stall_of_a_peer), node)
     counted = missed_despite_stalls.bridged(1).after(facts.configuration.silence_s, missed_despite_stalls - missed)
-    return facts.outlasting(missed) | counted | (facts.outlasting(facts.unwell(node)) & missed)
+    silent = facts.outlasting(missed) | counted | (facts.outlasting(facts.members.unwell(node)) & missed)
+    return silent and silent - _has_the_only_quorum(facts, node)
+
+
+def _has_the_only_quorum(facts: Facts, node: str) -> Times:
+    """Return when the node's peer could not have had quorum: the node kept the witness, or the peer waited since its boot."""
+    if facts.configuration.ignores_quorum or len(facts.workers) != 2 or node not in facts.workers:
+        return NEVER
+    if facts.configuration.witness:
+        return facts.in_quorum(node)
+    (peer,) = set(facts.workers) - {node}
+    waits, trouble = facts.waits_since_boot(peer), facts.unwell(node) | facts.reboots(node)
+    departures = instants(facts.times(Fault.DEAD, node=peer, subject="engine").begins) & waits
+    departures &= facts.engines.together(node, peer).extended(INSTANT_S) - trouble
+    return between(departures.begins, waits.ends + trouble.begins)
 
 
 def _missed(facts: Facts, node: str) -> Times:
@@ -355,6 +378,11 @@ def _is_one_way_blip(facts: Facts, fault: Entry) -> bool:
         return False
     silence = facts.cut(fault.node, fault.subject).bridged(1).touching(times_of([fault]))
     return not facts.outlasting(silence) and not silence & facts.times(Fault.CUT, node=fault.subject, subject=fault.node)
+
+
+def may_act(facts: Facts, node: str) -> Times:
+    """Return when the node may have been among nodes with quorum."""
+    return union(_may_fence(facts, members) for members in facts.partitions if node in members)
 
 
 def _may_fence(facts: Facts, members: tuple[str, ...]) -> Times:

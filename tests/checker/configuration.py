@@ -57,6 +57,8 @@ class Configuration:
     """The silence after which the cluster must have given a node up."""
     service_silence_s: float = 0
     """The silence that stops no service, even in a cluster whose addresses move sooner."""
+    hung_manager_s: float = 30
+    """A node stays a member while its manager hangs for this long. The engine then replaces the manager, or gives it up."""
     witness: str = ""
     """The one of `nodes` that only votes."""
     has_fencing: bool = False

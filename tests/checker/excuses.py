@@ -9,12 +9,23 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import pairwise, permutations, product
 
-from tests.checker.causes import THIRD_VOTE_HOLD_S, failing_fencings, lost
+from tests.checker.causes import MANAGER_RESTART_S, THIRD_VOTE_HOLD_S, failing_fencings, lost, may_act
 from tests.checker.configuration import Role
 from tests.checker.deadlines import DAEMON_S, MARGIN_S, RECOVERY_S, REPAIR_S, TAKEOVER_S, failover_s, until_due
-from tests.checker.facts import DELIVERY_S, JOIN_S, REJOIN_S, STOPS, SUCCESS, Facts, bans, remembered
+from tests.checker.facts import (
+    CALL_S_MAX,
+    DELIVERY_S,
+    JOIN_S,
+    MONITOR_S,
+    REJOIN_S,
+    STOPS,
+    SUCCESS,
+    Facts,
+    bans,
+    remembered,
+)
 from tests.checker.rules import ROUTE_S, Claim, Harm
-from tests.checker.service_data import outdated
+from tests.checker.service_data import after_refused_write, has_data, left_out, outdated, until_recorded
 from tests.checker.times import INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault, Seen, times_of
 
@@ -37,8 +48,8 @@ WATCHDOG_S = 4
 """A watchdog with a timeout of 5 s is fed once a second, so a pause of this length can use it up."""
 ANNOUNCED_S = 16.5
 """A holder announces its address every 15 s, and a second one that hears it has yielded 1.5 s later."""
-HUNG_MANAGER_S, REPLACEMENT_INTERVAL_S = 30, 600
-"""A manager is replaced after it has hung for 30 s, but only once in ten minutes."""
+REPLACEMENT_INTERVAL_S = 600
+"""A manager that has hung for 30 s is replaced only once in this time."""
 AWAITED_MANAGER_S = 7
 """A manager for which the others wait after the loss of a node is replaced once it has hung for this long."""
 ROUTE_READ_S = 20
@@ -47,7 +58,8 @@ ROUTE_RETRY_S = 4
 """A holder repeats a failed call to its provider at least this often."""
 DEVICE_RETRY_S = 60
 """A fencing, or a call to OpenStack, has succeeded this long after the device or the cloud works again."""
-THIRD_VOTE_BLIP_S = 4.5
+THIRD_VOTE_BLIP_S = 5
+"""A node keeps its connection to qnetd through a blip of this length, even if it tolerates a longer silence of its peer."""
 NOTICED_PAUSE_S, STEP_DOWN_S, MEMBERSHIP_LEASE_S = 0.15, 0.85, 1.6
 """How much longer than the tolerated silence these are: a pause that earns the peers more time, and two waits of a node."""
 ENGINE_GRACE_S, STOP_RESERVE_S = 1, 1.1
@@ -204,6 +216,17 @@ def _forbidden_despite_a_split(facts: Facts, claim: Claim, node: str) -> Times:
     return overdue | facts.copy_during(claim.role, node, early_starts)
 
 
+def _started_without_quorum(facts: Facts, claim: Claim) -> Times:
+    """Return the copies that a node started long after it had lost quorum. no-quorum-policy=freeze only lets it keep its own."""
+    found = []
+    for node in () if facts.configuration.serves_alone else claim.nodes:
+        no_quorum = ~may_act(facts.engines, node) - facts.times(Fault.FORCED_QUORUM, Fault.PACKET_LOSS)
+        overdue = no_quorum.after(facts.configuration.timeout_s + MARGIN_S + facts.configuration.lag_s, facts.unwell(node))
+        had_it = facts.active(claim.role, node).extended(facts.configuration.timeout_s).after(2 * INSTANT_S)
+        found.append(facts.copy_during(claim.role, node, (facts.starts(claim.role, node) & overdue) - had_it))
+    return union(found)
+
+
 @excuses(*DOUBLED)
 def split_brain(facts: Facts, claim: Claim) -> Times:
     silence = _split(facts, claim)
@@ -215,10 +238,10 @@ def split_brain(facts: Facts, claim: Claim) -> Times:
     if claim.harm is Harm.TWO_HOLDERS:
         heard = facts.cut(*claim.nodes, Fault.ONE_WAY) - facts.times(Fault.PACKET_LOSS, Fault.NO_CARRIER, Fault.FROZEN)
         unnoticed = split.extended(ANNOUNCED_S, _no_arp(facts, claim)) - (claim.seen & heard).after(ANNOUNCED_S)
-        return unnoticed - _taken_from_heard_holder(facts, claim)
+        return unnoticed - _taken_from_heard_holder(facts, claim) - _started_without_quorum(facts, claim)
     # Nodes that have met again start no further copy.
     apart = split.extended(REPAIR_S, facts.work_for(claim.role) | _away(facts, *claim.nodes) | facts.times(Fault.POOR_NETWORK))
-    forbidden = claim.seen - claim.seen.touching(apart)
+    forbidden = (claim.seen - claim.seen.touching(apart)) | _started_without_quorum(facts, claim)
     forbidden |= union(_forbidden_despite_a_split(facts, claim, node) for node in claim.nodes)
     return _until_rejoined(facts, claim, split) - forbidden
 
@@ -280,18 +303,28 @@ def slow_stop(facts: Facts, claim: Claim) -> Times:
     for node in claim.nodes:
         calls = [call for call in facts.trace.entries(Seen.CALL, node=node) if Role(call.subject) in awaited]
         stops = times_of([call for call in calls if call.action in STOPS[True]] + calls[-1:])
-        work = times_of(calls).bridged(0.2 + configuration.lag_s).touching(stops)
+        work = Times((call.begin_s, min(call.end_s, call.begin_s + CALL_S_MAX)) for call in calls)
+        work = work.bridged(0.2 + configuration.lag_s).touching(stops)
         missed = facts.outlasting(~facts.in_quorum(node))
         slow = work.touching(missed.extended(1)).after(QUICK_STOP_S)
         found.append(slow.extended(1, facts.work_for(claim.role, node)) & _struck_copy(facts, claim, node, missed))
     return _unfenced(facts, claim, union(found))
 
 
+def _manager_cannot_act(facts: Facts, node: str) -> Times:
+    """Return when the node's manager was out, except after an orderly shutdown, or once its engine had to replace it."""
+    dead, hangs = (facts.times(kind, node=node, subject="manager") for kind in (Fault.DEAD, Fault.HUNG))
+    shutdowns = facts.times(Fault.SHUTDOWN, node=node).extended(INSTANT_S)
+    shutdowns -= shutdowns.touching(facts.times(Seen.KILLED_IN_SHUTDOWN, node=node))
+    watched = hangs - hangs.touching(facts.engines.unwell(node))
+    return (dead - dead.touching(shutdowns)) | (hangs - watched.after(facts.configuration.hung_manager_s + MARGIN_S))
+
+
 @excuses(Harm.TWO_COPIES)
 def no_manager(facts: Facts, claim: Claim) -> Times:
     found = []
     for node, peer in permutations(claim.nodes):
-        stalled = _daemon_out(facts, node, "manager") | facts.times(Fault.BAD_DISK, node=node, subject="")
+        stalled = _manager_cannot_act(facts, node) | facts.times(Fault.BAD_DISK, node=node, subject="")
         no_engine = _daemon_out(facts, node, "engine") | facts.times(Fault.FROZEN, node=node)
         # A manager that returns can do nothing until it has an engine.
         stalled |= between((instants(stalled.ends) & no_engine).begins, no_engine.ends)
@@ -304,7 +337,7 @@ def no_manager(facts: Facts, claim: Claim) -> Times:
 def manager_hangs_again(facts: Facts, claim: Claim) -> Times:
     found = []
     for node in claim.nodes:
-        overdue = facts.times(Fault.HUNG, node=node, subject="manager").after(HUNG_MANAGER_S - 1)
+        overdue = facts.times(Fault.HUNG, node=node, subject="manager").after(facts.configuration.hung_manager_s - 1)
         remembered_by_engine = between(overdue.ends, facts.times(Fault.DEAD, node=node, subject="engine").begins)
         again = overdue.touching(Times((end_s, end_s + REPLACEMENT_INTERVAL_S) for end_s in overdue.ends) & remembered_by_engine)
         found.append(_until_recovered(facts, claim, again) & _struck_copy(facts, claim, node, again))
@@ -331,6 +364,7 @@ def split_in_maintenance(facts: Facts, claim: Claim) -> Times:
             found.append(_prolonged(claim, stranded, _until_rejoined(facts, claim, _unfenced(facts, claim, stranded))))
         else:
             (peer,) = set(claim.nodes) - {node}
+            unmanaged = union(facts.maybe(f"maintenance {owner}", node) for owner in ("cluster", node, claim.role.resource))
             missed = unmanaged & _taken_for_dead(facts, claim, _missed(facts, node, peer))
             stranded = between(missed.begins, unmanaged.ends)
             found.append(_until_rejoined(facts, claim, stranded) & _struck_copy(facts, claim, node, missed))
@@ -391,16 +425,23 @@ def address_added_by_hand(facts: Facts, claim: Claim) -> Times:
         added = {node: facts.times(Fault.ADDED_BY_HAND, node=node, subject=claim.role.resource) for node in claim.nodes}
         return union(_until_rejoined(facts, claim, at) & facts.copy_during(claim.role, node, at) for node, at in added.items())
     roles = facts.related(claim.role) if facts.configuration.roles[claim.role] else facts.needs(claim.role)
-    added = union(facts.times(Fault.ADDED_BY_HAND, Fault.FOREIGN_HOLDER, subject=role.resource) for role in roles)
+    added = union(facts.times(Fault.ADDED_BY_HAND, subject=role.resource) for role in roles)
+    if claim.harm in (*UNSERVED, Harm.DRAWN_AWAY):  # A host outside the cluster breaks no order, and holds up no stop.
+        added |= union(facts.times(Fault.FOREIGN_HOLDER, subject=role.resource) for role in roles)
     return _until_rejoined(facts, claim, added)
 
 
 def _failed(facts: Facts, roles: frozenset[Role], node: str, action: str) -> Times:
-    """Return the time from each failure of the action on the node until a cleanup after its agent has been repaired."""
+    """Return the time from each failure of the action on the node until a cleanup after its agent has been repaired.
+
+    A host forgets its failures when it loses power, and nothing that failed to stop runs there any longer.
+    """
     found = []
     for role in roles:
         broken = facts.times(Fault.BAD_AGENT, subject=role.resource)
-        found.append(_until_cleanup(facts, facts.failures(role.resource, node, action), broken))
+        failures = facts.failures(role.resource, node, action)
+        until_reset = between(failures.begins, facts.times(Fault.POWER_OFF, node=node).begins)
+        found.append(_until_cleanup(facts, failures, broken) & until_reset)
     return union(found)
 
 
@@ -507,6 +548,8 @@ def crash_during_a_loss(facts: Facts, claim: Claim) -> Times:
     configuration = facts.configuration
     if not (configuration.has_minority_quorum and configuration.waits_for_all) or len(facts.nodes) < 3:
         return NEVER
+    if claim.harm in MISPLACED and not configuration.ignores_quorum:  # A node without quorum stops what is misplaced too.
+        return NEVER
     found = []
     for node in facts.nodes:
         restarts = facts.times(Fault.DEAD, node=node, subject="engine") - facts.before_boot
@@ -603,13 +646,15 @@ def address_goes_first(facts: Facts, claim: Claim) -> Times:
     # A host that has lost power since then has nothing left of that address or its services.
     held = facts.active(address, node).extended(facts.configuration.timeout_s).after(2 * INSTANT_S)
     times = _until_rejoined(facts, claim, taken) & between((taken & held).begins, facts.times(Fault.POWER_OFF, node=node).begins)
+    if claim.harm is Harm.EARLY_START:  # Only a start that was ordered before the address's loss was noticed can go ahead.
+        times &= instants(facts.active(address, node).ends).extended(MONITOR_S, facts.unwell(node) | facts.work_for(claim.role))
     return times - facts.times(Fault.POWER_OFF, node=node).extended(facts.configuration.timeout_s)
 
 
 @excuses(Harm.NEEDLESS_FENCING)
 def pause_beyond_the_watchdog(facts: Facts, claim: Claim) -> Times:
     paused = _on_nodes(facts, claim, Fault.FROZEN).after(WATCHDOG_S - 3 * INSTANT_S)  # A reset is judged two instants early.
-    return paused.extended(INSTANT_S) if facts.configuration.has_watchdogs else NEVER
+    return paused.extended(INSTANT_S) & facts.resets(*claim.nodes) if facts.configuration.has_watchdogs else NEVER
 
 
 # ---- late recoveries ----
@@ -649,13 +694,15 @@ def _waiting_alone(facts: Facts, claim: Claim, waits: dict[str, Times]) -> Times
     found = []
     for node in set(facts.workers) & set(claim.nodes):
         helped = union(facts.together(node, peer) - waits[peer] for peer in facts.workers if peer != node)
-        may_act = union(facts.may_have_quorum(*members) for members in facts.partitions if node in members)
-        found.append((waits[node] & may_act) - helped)
+        quorate = union(facts.may_have_quorum(*members) for members in facts.partitions if node in members)
+        found.append((waits[node] & quorate) - helped)
     return _prolonged(claim, union(found), _until_recovered(facts, claim, union(found)))
 
 
 @excuses(*LATE)
 def returning_carrier(facts: Facts, claim: Claim) -> Times:
+    if claim.harm in MISPLACED and not facts.configuration.has_fencing:  # Only a fencing that waits holds up a stop.
+        return NEVER
     waits = {}
     for node in facts.workers:
         returns = instants(facts.times(Fault.NO_CARRIER, node=node).ends)
@@ -666,7 +713,10 @@ def returning_carrier(facts: Facts, claim: Claim) -> Times:
 
 @excuses(*LATE)
 def unseen_node(facts: Facts, claim: Claim) -> Times:
-    has_service = not all(map(facts.is_address, facts.related(claim.role)))
+    related = facts.related(claim.role)
+    has_service = not all(map(facts.is_address, related))
+    if facts.configuration.serves_after_lone_boot and claim.harm in UNSERVED:
+        has_service = any(has_data(facts, role) for role in related)
     if not (facts.configuration.has_fencing or (facts.configuration.serves_alone and has_service)):
         return NEVER
     waits = {}
@@ -685,7 +735,7 @@ def _until_replaced(facts: Facts, node: str) -> Times:
     silences = [~engines.together(node, peer) & engines.in_quorum(node) for peer in facts.workers if peer != node]
     losses = union(instants(each.after(facts.configuration.timeout_s + 1).begins) for each in silences)
     overdue = between((losses & hangs).begins, hangs.ends) & hangs.after(AWAITED_MANAGER_S)
-    return hangs.first(HUNG_MANAGER_S) - overdue
+    return hangs.first(facts.configuration.hung_manager_s) - overdue
 
 
 @excuses(*LATE)
@@ -694,11 +744,14 @@ def slow_member(facts: Facts, claim: Claim) -> Times:
     for node in facts.workers:
         # Nobody waits for a host that is no member, or for a write that fails at once.
         member = facts.engines.in_quorum(node)
-        hung.append(_until_replaced(facts, node) & member)
+        restarts = facts.times(Fault.DEAD, node=node, subject="manager").first(MANAGER_RESTART_S)
+        hangs = _until_replaced(facts, node)
+        hung.append((hangs | restarts.touching(hangs.extended(INSTANT_S))) & member)
         overloaded.append(facts.times(Fault.OVERLOAD, node=node) & member)
         slow_disks.append(facts.times(Fault.BAD_DISK, node=node, subject="") & member)
     busy, writing = union(hung + overloaded), union(slow_disks)
-    slow = _until_recovered(facts, claim, busy) | writing.extended(MARGIN_S, facts.work_for(claim.role))
+    repair_s = REPAIR_S + failover_s(facts, facts.related(claim.role)) + facts.configuration.lag_s
+    slow = (busy.extended(repair_s, facts.work_for(claim.role)) | writing).extended(MARGIN_S, facts.work_for(claim.role))
     return _prolonged(claim, busy | writing, slow)
 
 
@@ -709,7 +762,7 @@ def failing_device_or_cloud(facts: Facts, claim: Claim) -> Times:
     if claim.harm in LATE:
         failing = _until_fenced(facts).extended(MARGIN_S, facts.work_for(claim.role))
         if configuration.has_cloud and any(map(facts.is_address, facts.related(claim.role))):
-            failing |= facts.times(Fault.BAD_CLOUD).extended(DEVICE_RETRY_S, facts.work_for(claim.role))
+            failing |= _waits_for_openstack(facts, claim)
         found.append(_prolonged(claim, failing, failing))
     if claim.harm in WRONG_ROUTE and claim.role.resource in configuration.routed_addresses:
         # A route that is in its place needs no call.
@@ -721,6 +774,19 @@ def failing_device_or_cloud(facts: Facts, claim: Claim) -> Times:
             late = instants(at_s for period in late for at_s in (claim.seen & Times([period])).begins[:1])
         found.append(late)
     return union(found)
+
+
+def _waits_for_openstack(facts: Facts, claim: Claim) -> Times:
+    """Return when the API failed. A service whose addresses are all in their place waits for no call."""
+    work = facts.work_for(claim.role)
+    failing = facts.times(Fault.BAD_CLOUD).extended(DEVICE_RETRY_S, work)
+    if claim.harm is not Harm.OUTAGE or facts.is_address(claim.role):
+        return failing
+    found = []
+    for address in filter(facts.is_address, facts.related(claim.role)):
+        held = union(facts.active(address, node) & facts.in_quorum(node) for node in facts.workers)
+        found.append(~held | facts.doubled(address) | facts.times(Seen.UNANSWERED, subject=address.resource))
+    return failing & _until_recovered(facts, claim, union(found))
 
 
 @remembered
@@ -778,17 +844,56 @@ def unheard_boot(facts: Facts, claim: Claim) -> Times:
 
 @excuses(Harm.OLD_DATA)
 def old_data(facts: Facts, claim: Claim) -> Times:
+    """Return when the owner has chosen not to wait, or when a host of a pair cannot know what its peer has served."""
     configuration, (node,) = facts.configuration, claim.nodes
-    behind = outdated(facts, claim.role, node)
-    never_waits = configuration.serves_alone and not configuration.waits_for_all
-    if configuration.has_third_vote or configuration.witness or configuration.ignores_quorum or never_waits:
-        return behind
-    met, reboots = facts.engines.together(*facts.nodes), facts.reboots(node)
-    in_split_pair = between(met.begins, reboots.begins) if configuration.serves_alone else NEVER
-    if configuration.serves_alone and configuration.serves_after_lone_boot:
+    absent = outdated(facts, claim.role, node)
+    behind = absent | left_out(facts, claim.role, node)
+    if configuration.serves_alone and (configuration.ignores_quorum or not configuration.waits_for_all):
+        return absent
+    if configuration.may_start_on_old_data and (configuration.has_third_vote or configuration.witness):
+        return absent
+    accepted = facts.times(Seen.COMMAND, node=node, subject="accept old data") & behind
+    chosen = between(accepted.begins, behind.ends) | (behind & facts.times(Fault.FORCED_QUORUM))
+    if not configuration.serves_alone:
+        return chosen
+    met = facts.engines.together(*facts.nodes)
+    restarts = facts.reboots(node) | (facts.crashes(node, "engine") & facts.crashes(node, "keeper"))
+    in_split_pair = between(met.begins, restarts.begins)
+    if configuration.serves_after_lone_boot:
         ran_alone = facts.outlasting(facts.engines.alone(node)) & facts.ready(claim.role, node).extended(INSTANT_S)
-        in_split_pair |= between((instants(reboots.begins) & ran_alone).begins, met.begins)
-    return behind & (in_split_pair | facts.times(Fault.FORCED_QUORUM))
+        in_split_pair |= between((instants(restarts.begins) & ran_alone).begins, met.begins)
+    return chosen | (absent & in_split_pair)
+
+
+@excuses(Harm.OLD_DATA)
+def unrecorded_data(facts: Facts, claim: Claim) -> Times:
+    """Return when no record that the node could reach said that it had missed something."""
+    configuration, role, (node,) = facts.configuration, claim.role, claim.nodes
+    unrecorded = union(_serves_without_quorum(facts, role, peer) for peer in facts.workers if peer != node)
+    unrecorded |= facts.times(Seen.OLD_RELEASE)
+    # Without a third vote, the quorum rules make a host wait that was away, whatever the release or the disk.
+    absent = outdated(facts, role, node) if configuration.has_third_vote or configuration.witness else NEVER
+    behind = absent | left_out(facts, role, node)
+    recorded = (absent & outdated(facts, role, node, unrecorded)) | left_out(facts, role, node, unrecorded)
+    return (behind - recorded) | (behind & _has_outdated_record(facts, node))
+
+
+def _serves_without_quorum(facts: Facts, role: Role, node: str) -> Times:
+    """Return when the node may have lacked quorum, and something kept it from stopping the role."""
+    if facts.configuration.ignores_quorum:
+        return ~facts.in_quorum(node)
+    unmanaged = facts.maybe_unmanaged(frozenset({role}), node)
+    stalled = _failed(facts, facts.related(role), node, "stop") | facts.times(Fault.BAD_DISK, node=node, subject="")
+    return (unmanaged | stalled) - facts.in_quorum(node)
+
+
+def _has_outdated_record(facts: Facts, node: str) -> Times:
+    """Return when the disk that had to warn the node was out of date: the witness's if there is one, otherwise its own."""
+    host = facts.configuration.witness or node
+    restored = until_recorded(facts, facts.times(Fault.LOST_DISK, node=host, subject="restored"))
+    all_lost = until_recorded(facts, facts.times(Fault.LOST_DISK, node=host))
+    all_lost &= until_recorded(facts, facts.times(Fault.LOST_DISK, node=node))
+    return after_refused_write(facts, host) | restored | all_lost
 
 
 @excuses(Harm.LOST_CHANGE)

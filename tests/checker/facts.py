@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
+from dataclasses import replace
 from functools import cached_property, wraps
 from itertools import combinations, pairwise
 from math import inf
@@ -28,6 +29,9 @@ JOIN_S = 1
 
 MONITOR_S = 10
 """The longest monitor interval that the rigs configure. A crash can go unnoticed for this long."""
+
+IDLE_MANAGER_S = 1.5
+"""The engine asks an idle manager this seldom, so its count of a hang may begin that much earlier."""
 
 CALL_S_MAX = 60
 """The longest timeout of an agent in the rigs. A call that never ends must not suspend the deadlines for ever."""
@@ -130,6 +134,10 @@ class Facts:
             found |= more
         return frozenset(found | {each for each in configuration.roles if each.resource == role.resource})
 
+    def prerequisites(self, role: Role) -> frozenset[Role]:
+        """Return `needs`, except that a replica can do without a primary."""
+        return self.needs(role) if self.configuration.roles[role] else self.needs(role) - {Role(role.resource, True)}
+
     def copy_during(self, role: Role, node: str, times: Times) -> Times:
         """Return the whole life of each copy that the node had at one of these times, including the moment of its end."""
         return self.active(role, node).extended(INSTANT_S).touching(times)
@@ -210,6 +218,18 @@ class Facts:
     def engines(self) -> Facts:
         """What follows about the engines alone, which count votes and silence whatever the other daemons do."""
         return self.without(lambda fault: fault.subject in ("manager", "keeper"))
+
+    @cached_property
+    def members(self) -> Facts:
+        """What follows if a manager's hang counts as a silence only from when that silence would end the membership."""
+        hangs = self.trace.entries(Fault.HUNG, subject="manager")
+        hangs = [hang for hang in hangs if not times_of([hang]) & self.engines.unwell(hang.node)]
+        if not hangs:
+            return self
+        tolerated_s = max(0, self.configuration.hung_manager_s - IDLE_MANAGER_S - self.configuration.silence_s)
+        overdue = [replace(hang, begin_s=hang.begin_s + tolerated_s) for hang in hangs if hang.end_s - hang.begin_s > tolerated_s]
+        others = [each for each in self.trace.entries(*Fault, Seen.NO_DISK_ACCESS, Seen.ADDRESS) if each not in hangs]
+        return Facts(Trace(self.configuration, others + overdue))
 
     @remembered
     def alone(self, node: str) -> Times:
@@ -371,8 +391,10 @@ class Facts:
         """Return when maintenance may have kept `node` from acting. That of a member without these roles does not count."""
         found = [self.maybe(f"maintenance {owner}", node) for owner in ("cluster", node, *(role.resource for role in roles))]
         for peer in self.nodes:
-            involved = union(self.active(role, peer) for role in roles) | ~self.in_quorum(peer)
-            found.append(self.maybe(f"maintenance {peer}", node).touching(involved.extended(REJOIN_S)))
+            maintained = self.maybe(f"maintenance {peer}", node)
+            had_role = union(self.active(role, peer) for role in roles).extended(REJOIN_S)
+            found.append(between((maintained & had_role).begins, maintained.ends))
+            found.append(maintained & (~self.in_quorum(peer)).extended(REJOIN_S))
         return union(found)
 
     def maybe_banned(self, roles: frozenset[Role], node: str) -> Times:

@@ -13,7 +13,7 @@ from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_mainte
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MARGIN_S, failover_s, recovering, storms
 from tests.checker.facts import JOIN_S, MONITOR_S, REJOIN_S, SUCCESS, Facts, bans, remembered
-from tests.checker.service_data import has_data, last_to_run, outdated
+from tests.checker.service_data import has_data, last_to_run, left_out, outdated
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault, Seen
 
@@ -24,6 +24,7 @@ FENCING_PAUSE_S = 1.05
 """A fence agent that has failed is called again within this time."""
 
 NOT_CONFIGURED = "not configured yet"
+CONTESTED = "either side may have quorum"
 
 
 class Harm(Enum):
@@ -200,14 +201,32 @@ def wanted_services(facts: Facts) -> Iterator[Claim]:
             idle = {node: facts.times(Fault.FROZEN, node=node) | facts.dark(role, node) for node in nodes}
             served = union(facts.ready(role, node) - idle[node] for node in nodes)
             served -= facts.times(Seen.UNANSWERED, subject=role.resource)
-            yield Claim(Harm.OUTAGE, role, nodes, ~served, _on_every_node([_cannot_serve(facts, role, node) for node in nodes]))
+            gaps = {node: _cannot_serve(facts, role, node) for node in nodes}
+            any_winner = _any_winner_can_serve(facts, gaps) if is_exclusive else NEVER
+            gaps_by_node = [own | {CONTESTED: own[CONTESTED] - any_winner} for own in gaps.values()]
+            yield Claim(Harm.OUTAGE, role, nodes, ~served, _on_every_node(gaps_by_node))
+
+
+def _any_winner_can_serve(facts: Facts, gaps: dict[str, Gaps]) -> Times:
+    """Return when each set of nodes that may have had quorum had a node that could serve. One of them must then do so."""
+    able = {
+        node: ~union(times for reason, times in own.items() if reason != CONTESTED) - facts.unreachable(node)
+        for node, own in gaps.items()
+    }
+    unable_sides = (
+        facts.may_have_quorum(*members) - union(able[node] for node in members if node in able) for members in facts.partitions
+    )
+    return ~union(unable_sides) - facts.times(Fault.PACKET_LOSS)
 
 
 def _cannot_serve(facts: Facts, role: Role, node: str) -> Gaps:
     """Return when the node could not have served. An address needs its link, but the services that follow it do not."""
     roles = facts.related(role)
-    gaps = _cannot_act(facts, roles, node) | {"banned, stopped or in standby": facts.maybe_banned(roles, node)}
-    gaps["no node surely has the newest data"] = awaits_data(facts, roles, node)
+    needed = facts.prerequisites(role)
+    # As under Pacemaker, the bans of what runs beside a primary count in its promotion score.
+    excluded = facts.maybe_excluded(roles if any(each.is_primary for each in needed) else needed, node)
+    gaps = _cannot_act(facts, roles, node) | {"banned, stopped or in standby": excluded | facts.maybe_disabled(needed, node)}
+    gaps["no node surely has the newest data"] = awaits_data(facts, roles if facts.configuration.roles[role] else needed, node)
     if creations := facts.times(Seen.COMMAND, subject=f"create {role.resource}"):
         gaps[NOT_CONFIGURED] |= ~between(creations.begins, ())
     if facts.is_address(role):
@@ -234,7 +253,7 @@ def _cannot_act(facts: Facts, roles: frozenset[Role], node: str) -> Gaps:
         NOT_CONFIGURED: ~configured,
         "hosts or their daemons are down": facts.unwell(node),
         "no quorum": ~union(facts.may_have_quorum(*members) for members in facts.partitions if node in members),
-        "either side may have quorum": ~quorate,
+        CONTESTED: ~quorate,
         "waiting for all nodes": waiting,
         "maintenance": facts.maybe_unmanaged(roles, node),
     }
@@ -320,7 +339,8 @@ def data_is_current(facts: Facts) -> Iterator[Claim]:
     """Rule 7: a service with data never starts on data that is older than what another host has served."""
     for role, node in product(facts.configuration.roles, facts.workers):
         if has_data(facts, role):
-            yield Claim(Harm.OLD_DATA, role, (node,), facts.starts(role, node) & outdated(facts, role, node))
+            behind = outdated(facts, role, node) | left_out(facts, role, node)
+            yield Claim(Harm.OLD_DATA, role, (node,), facts.starts(role, node) & behind)
 
 
 def route_follows(facts: Facts) -> Iterator[Claim]:

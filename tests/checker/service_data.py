@@ -6,8 +6,8 @@ from math import inf
 
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MARGIN_S, failover_s
-from tests.checker.facts import REJOIN_S, Facts, remembered
-from tests.checker.times import Times, between, union
+from tests.checker.facts import JOIN_S, REJOIN_S, Facts, remembered
+from tests.checker.times import NEVER, Times, between, union
 from tests.checker.trace import Fault, Seen
 
 RECORDING_S = 5
@@ -19,17 +19,47 @@ def has_data(facts: Facts, role: Role) -> bool:
     return facts.configuration.roles[role] and not facts.is_address(role)
 
 
-@remembered
-def outdated(facts: Facts, role: Role, node: str) -> Times:
+def is_guarded(facts: Facts, role: Role) -> bool:
+    """Return True if the cluster records who is current for the role. A plain pair leaves its services to wait_for_all."""
+    configuration = facts.configuration
+    return configuration.serves_after_lone_boot and has_data(facts, role) and (role.is_primary or not configuration.serves_alone)
+
+
+def outdated(facts: Facts, role: Role, node: str, not_counting: Times = NEVER) -> Times:
     """Return when another host had served the role without this node, which has met no peer since.
 
     What a lost holder serves before a takeover is due does not count, because every takeover loses that.
     """
-    peers = [peer for peer in facts.workers if peer != node]
-    contact = union(facts.engines.together(node, peer) for peer in peers)
+    contact = union(facts.engines.together(node, peer) for peer in facts.workers if peer != node)
+    return between(_missed(facts, role, node, contact | not_counting).begins, contact.begins)
+
+
+def left_out(facts: Facts, role: Role, node: str, not_counting: Times = NEVER) -> Times:
+    """Return when a guarded primary had served while the node's replica was stopped, and that has not followed since."""
+    if not (role.is_primary and is_guarded(facts, role)):
+        return NEVER
+    replica, peers = Role(role.resource), [peer for peer in facts.workers if peer != node]
+    stopped = between(facts.stops(replica, node).begins, facts.active(replica, node).begins)
+    following = union(facts.active(role, peer) & facts.engines.together(node, peer) for peer in peers)
+    following &= facts.active(replica, node)
+    return between(_missed(facts, role, node, ~stopped | not_counting).begins, following.begins)
+
+
+def _missed(facts: Facts, role: Role, node: str, not_counting: Times) -> Times:
+    peers = (peer for peer in facts.workers if peer != node)
     served = union(facts.ready(role, peer) - facts.unwell(peer) - facts.unreachable(peer) for peer in peers)
-    missed = (served - contact).after(failover_s(facts, frozenset({role})) + MARGIN_S, facts.at_work())
-    return between(missed.begins, contact.begins)
+    return (served - not_counting).after(failover_s(facts, frozenset({role})) + MARGIN_S, facts.at_work())
+
+
+def until_recorded(facts: Facts, faults: Times) -> Times:
+    """Return the time from each of these faults until all hosts have met without it, and have saved who is current."""
+    return faults | between(faults.begins, (facts.together(*facts.nodes) - faults).after(RECORDING_S + JOIN_S).begins)
+
+
+def after_refused_write(facts: Facts, host: str) -> Times:
+    """Return when the host's daemons had restarted after a fault of its disk, so that they may have read an outdated record."""
+    unsaved = until_recorded(facts, facts.times(Fault.BAD_DISK, node=host))
+    return between((unsaved & facts.times(Fault.DEAD, node=host)).begins, unsaved.ends)
 
 
 @remembered

@@ -529,9 +529,9 @@ def test_standby_that_boots_unheard_and_draws_no_client_breaks_no_rule() -> None
     assert pair_harms(*UNHEARD_BOOT, reached("n1", 2)) == set()
 
 
-def test_old_data_is_excused_after_both_hosts_ran_alone_and_with_a_third_vote() -> None:
+def test_old_data_is_excused_after_both_hosts_ran_alone_but_not_beside_a_third_vote() -> None:
     assert Harm.OLD_DATA not in pair_harms(*silence("n1", 40, 70), *BOTH_REBOOT)
-    assert Harm.OLD_DATA not in pair_harms(*BOTH_REBOOT, has_third_vote=True, serves_alone=False)
+    assert Harm.OLD_DATA in pair_harms(*BOTH_REBOOT, has_third_vote=True, serves_alone=False)
 
 
 @pytest.mark.parametrize(("loser", "is_needless"), [("n1", True), ("n2", False)])

@@ -108,6 +108,14 @@ def test_each_excuse_and_cause_is_fenced_on_all_sides(name: str) -> None:
     assert sides == set(SIDES)
 
 
+def test_each_excuse_has_a_fence_for_each_rule_that_it_can_switch_off() -> None:
+    def rule_of(harm: Harm) -> int:
+        return (Harm.OUTAGE if harm.rule == Harm.MISDIRECTED.rule else harm).rule  # Rule 6 is rule 3 as the clients see it.
+
+    fenced = {(fence.name, rule_of(fence.harm)) for fence in FENCES if fence.outside}
+    assert {(name, rule_of(harm)) for harm, excuses in EXCUSES.items() for name in excuses} - fenced == set()
+
+
 @pytest.mark.parametrize("fence", FENCES, ids=str)
 def test_fence_quotes_the_published_time_and_exceeds_it_by_a_second_at_most(fence: Fence) -> None:
     for change in (change for side, change in fence.outside if side == "time"):

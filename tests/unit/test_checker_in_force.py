@@ -1,0 +1,71 @@
+"""Rule 3 is out of force only while no cluster could serve. The histories are in the words of written_history.py."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.checker.rules import Harm
+from tests.checker.verdict import findings
+from tests.checker.written_history import written_trace
+
+END_S = 1000
+STALE_BOOT = "40-100 off n1; 47 start n2 app; 90- off n2"
+BOTH_DIE = "40-100 off n1; 40- off n2"
+SPLIT_AND_STOP = "50- split n1 n2; 57 stop n1 app"
+
+HISTORIES = {
+    "either side of a split pair can serve": ("pair app", SPLIT_AND_STOP, "; 30 on n1 standby n2"),
+    "either side of a fenced pair can serve": ("pair has_fencing app", SPLIT_AND_STOP, "; 30 on n1 standby n2"),
+    "qnetd must choose one side": ("qnetd app", SPLIT_AND_STOP, "; 40- no_third_vote n1; 40- no_third_vote n2"),
+    "the witness must choose one side": ("witness app", SPLIT_AND_STOP, "; 40- off n3"),
+    "a partial cut leaves a majority": ("trio app", SPLIT_AND_STOP, "; 40- off n3"),
+    "only what depends on it is stopped": ("trio fs>app", "50 on n1 target-role app; 51 stop n1 fs", "; 50 on n1 target-role fs"),
+    "only what depends on it is banned": (
+        "pair fs>app",
+        "20- off n2; 50 on n1 ban app n1; 51 stop n1 fs",
+        "; 50 on n1 ban fs n1",
+    ),
+    "a bystander in maintenance has rebooted long ago": (
+        "trio app",
+        "20 on n1 maintenance n3; 30-40 off n3; 100 crash n1 app",
+        "; 20 on n1 maintenance n1",
+    ),
+    "the witness vouches for a host that died with its peer": (
+        "witness serves_after_lone_boot app",
+        BOTH_DIE,
+        "; 50-60 off n3; 55 lost_disk n3",
+    ),
+    "the witness's bad disk has lost nothing": (
+        "witness serves_after_lone_boot app",
+        f"{BOTH_DIE}; 30- bad_disk n3 fails",
+        "; 50-60 off n3",
+    ),
+    "the host that ran alone beside qnetd boots": (
+        "qnetd serves_after_lone_boot app",
+        "20- off n2; 60-100 off n1",
+        "; 55-59 bad_disk n1 fails; 55-60 dead n1 manager",
+    ),
+    "a replica is current although another host has lost its disk": (
+        "witness serves_after_lone_boot db",
+        "50- off n1; 50-100 off n2; 51 lost_disk n1; 101 start n2 db",
+        "; 51 lost_disk n2",
+    ),
+}
+"""For each case: the set-up, a history with an outage that a cluster must end, and further steps with which it cannot."""
+
+
+def has_outage(setup: str, history: str) -> bool:
+    return any(each.claim.harm is Harm.OUTAGE for each in findings(written_trace(setup, history), END_S))
+
+
+@pytest.mark.parametrize("name", HISTORIES)
+def test_outage_is_reported_exactly_if_a_cluster_could_serve(name: str) -> None:
+    setup, history, obstacle = HISTORIES[name]
+    assert has_outage(setup, history)
+    assert not has_outage(setup, history + obstacle)
+
+
+@pytest.mark.parametrize("third_vote", ["witness", "qnetd"])
+def test_host_with_old_data_may_wait_only_if_the_cluster_guards_its_data(third_vote: str) -> None:
+    assert not has_outage(f"{third_vote} serves_after_lone_boot app", STALE_BOOT)
+    assert has_outage(f"{third_vote} app", STALE_BOOT)
