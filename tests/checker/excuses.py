@@ -879,12 +879,13 @@ def unrecorded_data(facts: Facts, claim: Claim) -> Times:
 
 
 def _serves_without_quorum(facts: Facts, role: Role, node: str) -> Times:
-    """Return when the node may have lacked quorum, and something kept it from stopping the role."""
+    """Return when the node may have lacked quorum, and could not stop the role yet, or at all."""
     if facts.configuration.ignores_quorum:
         return ~facts.in_quorum(node)
     unmanaged = facts.maybe_unmanaged(frozenset({role}), node)
     stalled = _failed(facts, facts.related(role), node, "stop") | facts.times(Fault.BAD_DISK, node=node, subject="")
-    return (unmanaged | stalled) - facts.in_quorum(node)
+    stepping_down = (~may_act(facts.engines, node)).first(failover_s(facts, frozenset({role})))
+    return ((unmanaged | stalled) - facts.in_quorum(node)) | stepping_down
 
 
 def _has_outdated_record(facts: Facts, node: str) -> Times:
