@@ -8,6 +8,13 @@ rows "early_takeover" show it tuned like keepalived.
 
 keepalived has two ways to move, and both are shown. If the holder is stopped, it resigns first, as Standfast's holder does. The
 goal refers to that move. If the standby preempts, it adds the addresses without waiting, so two holders take the place of a gap.
+
+With a thousand addresses, these costs stand between Standfast and the goals:
+
+- IPv4, idle: the hundred monitors a second take more than half of the CPU time.
+- IPv6, idle: the kernel takes 6 % of a core, because it visits every multicast group of the interface for each renewal.
+- IPv4, power cut: after the timeout, the decisions take 105 ms, and system calls and frames 115 ms.
+- IPv6, power cut: each address is announced only when the kernel no longer reports it as tentative.
 """
 
 from __future__ import annotations
