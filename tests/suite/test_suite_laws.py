@@ -13,11 +13,12 @@ from lxml import etree
 
 from standfast.compat.simulation_text import simulation_lines
 from standfast.scheduler.graph_xml_and_dot import transition_graph_xml
-from standfast.scheduler.plan import compute_plan, invariant_violations, unpack
+from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 from standfast.scheduler.simulate import SimulationResult, execution_date
 from tests.repeats import repeats
 from tests.suite.scheduler_cases import NOW_S, index, needs_suite, simulated
+from tests.support.plan_invariants import invariant_violations
 
 # The simulation prints these operations but does not apply them, so they reappear in the next plan.
 # Pacemaker's crm_simulate does the same.

@@ -20,10 +20,11 @@ from lxml import etree
 from standfast.base.option_table import PROPERTIES_BY_DAEMON
 from standfast.base.renamed_options import names_of_option
 from standfast.compat.simulation_text import simulation_lines
-from standfast.scheduler.plan import compute_plan, invariant_violations, unpack
+from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.simulate import Scenario, simulate
 from tests.repeats import repeats
 from tests.suite.option_cases import NOW_S, PARTS, Cluster, cases
+from tests.support.plan_invariants import invariant_violations
 
 TOOL = shutil.which("crm_simulate", path="/usr/sbin:/usr/bin")
 # Name prefixes of the cases in which Pacemaker 3.x differs from 2.1 in its decision or its wording.

@@ -11,6 +11,7 @@ from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport
 from standfast.cib.address_lookup import nodes_running_resource
+from standfast.cib.booted_alone import has_booted_alone
 from standfast.cib.cib_document import Cib
 from standfast.clouds import route_reconciler
 from standfast.clouds.cloud_contract import ClusterFacts, RecordClaim
@@ -25,7 +26,6 @@ from standfast.clouds.route_reconciler import (
     RouteReconciler,
 )
 from standfast.clouds.routed_addresses import RoutedAddress, reports_of_online_nodes, routed_addresses
-from standfast.scheduler.lone_boot import has_booted_alone
 from standfast.sharing.served_addresses import AddressStateChanges, ServedAddressTracker
 
 Input = KeeperRequest | NativeOperationDone | NativeResourceStateChanged | ProviderReplied | TimerFired

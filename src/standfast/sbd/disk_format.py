@@ -19,7 +19,6 @@ from standfast.base.dataclass import dataclass
 
 SLOT_COUNT = 255
 DISK_SECTOR_COUNT = 1 + 2 * SLOT_COUNT
-VALID_SECTOR_SIZES = (512, 1024, 2048, 4096)
 NODE_NAME_BYTES_MAX = 63
 
 _MAGIC = b"SBD_SBD_"

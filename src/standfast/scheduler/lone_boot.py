@@ -13,21 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from lxml import etree
-
 from standfast.base.agent_names import HEALTH_CHECK_AGENT, NOTIFY_AGENT
-from standfast.base.node_attributes import BOOTED_ALONE_ATTRIBUTE
+from standfast.cib.booted_alone import has_booted_alone
 from standfast.scheduler.check_resources import CheckResources
 from standfast.scheduler.cluster_model import Cluster, Resource, Variant, walk_resources
 from standfast.scheduler.service_health import placed_with, would_work_on
 from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
-
-_BOOTED_ALONE_PATH = f"status/node_state/transient_attributes/instance_attributes/nvpair[@name='{BOOTED_ALONE_ATTRIBUTE}']"
-
-
-def has_booted_alone(root: etree._Element) -> bool:
-    """Return True if the CIB records that a host of a pair has not seen its peer since it booted."""
-    return root.find(_BOOTED_ALONE_PATH) is not None
 
 
 def is_serving_alone(cluster: Cluster) -> bool:

@@ -8,7 +8,6 @@ Pacemaker: lib/pacemaker/pcmk_scheduler.c, pcmk__schedule_actions.
 from __future__ import annotations
 
 import sys
-from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -73,13 +72,12 @@ from standfast.scheduler.placement.assign_resources import (
 from standfast.scheduler.placement.clone_placement import apply_clone_location, assign_clone, colocate_with_clone
 from standfast.scheduler.placement.colocation_scores import add_colocated_scores, colocate_with_primitive
 from standfast.scheduler.placement.instance_placement import apply_bundle_location, assign_bundle, colocate_with_bundle
-from standfast.scheduler.placement.score_changes import add_scores
 from standfast.scheduler.placement.stickiness_and_location_scores import (
     apply_group_location,
     apply_location,
     set_initial_node_scores,
 )
-from standfast.scheduler.plan_result import Graph, Plan
+from standfast.scheduler.plan_result import Plan
 from standfast.scheduler.resource_ties import resource_ties
 from standfast.scheduler.skip_unchanged_resources import (
     UnchangedResourceTracker,
@@ -318,50 +316,3 @@ def _raised_recursion_limit(element_count: int) -> Iterator[None]:
         yield
     finally:
         sys.setrecursionlimit(before)
-
-
-# The constraint id of the ban that keeps a promotable clone from being promoted without its ticket.
-# The ban does not prevent a start, although Pacemaker applies it to all of the clone's scores.
-_MISSING_TICKET_BAN_ID = "__stateful_without_ticket__"
-
-
-def invariant_violations(cluster: Cluster, graph: Graph) -> list[str]:
-    """Return a description of each invariant that a computed plan violates. This is for tests and simulations.
-
-    The graph must be closed and acyclic (asserted), no resource may start on a node where it is banned, and no instance may
-    start twice. Tests check two more invariants across runs: the output does not depend on the hash seed, and planning again
-    after executing a plan leaves nothing to do.
-    """
-    graph.check()
-    graphed = {action.id for action in graph.actions}
-    starts = [
-        op for op in cluster.actions if op.id in graphed and op.task == "start" and op.rsc is not None and not op.rsc.children
-    ]
-    found = []
-    for op in starts:
-        if op.rsc is None or op.node is None:
-            found.append(f"{op.key} starts nowhere")
-        elif _score_without_promotion_bans(cluster, op.rsc, op.node.id) < 0:
-            found.append(f"{op.rsc.id} starts on {op.node.name}, where it is banned")
-    counts = Counter(op.rsc.id for op in starts if op.rsc is not None)
-    found += [f"{rsc_id} starts {count} times" for rsc_id, count in counts.items() if count > 1]
-    return found
-
-
-def _score_without_promotion_bans(cluster: Cluster, rsc: Resource, node_id: str) -> int:
-    """Return a resource's score on a node, disregarding bans that only prevent promotion."""
-    entry = rsc.allowed.get(node_id)
-    if entry is None:
-        return -1
-    if entry.score >= 0:
-        return entry.score
-    score = 0
-    bundle = rsc.bundle()
-    # Leave out the scores that can prevent a promotion but not a start.
-    # These are the ban for a missing ticket and, for a resource inside a bundle, the bundle's colocations.
-    # Such a resource always runs in its replica's container, so those colocations affect only its role.
-    ignored = {_MISSING_TICKET_BAN_ID, *(() if bundle is None or rsc.parent is bundle else (c.id for c in bundle.this_with))}
-    for reason in cluster.reasons:
-        if reason.resource == rsc.id and reason.node == entry.node.name and reason.source not in ignored:
-            score = add_scores(score, reason.points)
-    return score

@@ -85,7 +85,8 @@ def written_objects(settings: ClusterSettings) -> tuple[tuple[str, str], ...]:
     """Return the section and the XML of each property set, resource and constraint."""
     written = Configuration(etree.fromstring(EMPTY_CIB))
     if settings.setup == "container":
-        definitions = _declaration(settings).definitions_for(written)
+        objects = _declaration(settings).objects_for(written)
+        definitions = (*objects.implied, *objects.definitions)
         written, _ = configuration_edit.load(written, definitions, configuration_edit.LoadMethod.UPDATE)
     else:
         written = _loaded(written, _text_of_init(settings))

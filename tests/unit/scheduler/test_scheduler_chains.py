@@ -7,8 +7,9 @@ import sys
 import pytest
 from lxml import etree
 
-from standfast.scheduler.plan import compute_plan, invariant_violations, unpack
+from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Plan
+from tests.support.plan_invariants import invariant_violations
 
 NOW_S = 1_782_000_000
 

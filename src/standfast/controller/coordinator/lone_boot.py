@@ -15,6 +15,7 @@ from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.node_attributes import BOOTED_ALONE_ATTRIBUTE
 from standfast.cib.address_lookup import resources_promoted_on, resources_running_on
+from standfast.cib.booted_alone import has_booted_alone
 from standfast.cib.change_format import Operation
 from standfast.cib.element_lookup import nvpair_value
 from standfast.controller import cib_queries, status_records
@@ -24,7 +25,6 @@ from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import LoneRunRule, Quorum
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.scheduler.cluster_options import Role
-from standfast.scheduler.lone_boot import has_booted_alone
 
 LONE_RUN_SETTLING_US = 3 * US_PER_S
 """How long a host that has lost its peer waits before it counts as the last. By then its keeper knows whether it is cut off."""

@@ -128,10 +128,6 @@ class Declaration:
         text = "".join(f"property {name}={value}\n" for name, value in self.implied_properties(present).items())
         return replace(self.objects, implied=(*parse_text(text, "the variables", providers), *self.objects.implied))
 
-    def definitions_for(self, present: Configuration) -> tuple[Definition, ...]:
-        objects = self.objects_for(present)
-        return (*objects.implied, *objects.definitions)
-
     def corosync_conf(self) -> str:
         """Return the text of corosync.conf, with the log on standard error. Raise Refused if the nodes are not valid."""
         try:
