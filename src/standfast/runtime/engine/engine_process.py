@@ -34,7 +34,7 @@ from standfast.engine import engine_protocols
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.manager_liveness import SpinDetector
 from standfast.engine.embedded.operator_requests import OPERATOR_COMMAND_NAMES
-from standfast.engine.engine_contract import AttachManager, EngineReportLogged, QuorumDeviceStatus
+from standfast.engine.engine_contract import EngineReportLogged, QuorumDeviceStatus
 from standfast.engine.engine_effects import (
     Address,
     AddressClaimed,
@@ -170,7 +170,6 @@ class EngineProcessRunner:
         self._prepared: dict[Address, socket.socket] = {}
 
         self._client: asyncio.StreamWriter | None = None
-        self._client_wants_reports = False
         self._membership = ConfirmedMembership()
         self._keepers: set[HangDetectingWriter] = set()
         self._halted: asyncio.Future[HaltEngine] | None = None
@@ -485,7 +484,7 @@ class EngineProcessRunner:
     async def _serve_manager(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if self._client is not None:
             self._client.transport.abort()  # A new manager has connected, so drop the connection to the old one.
-        self._client, self._client_wants_reports = writer, False
+        self._client = writer
         buffer = engine_protocols.FrameBuffer()
         try:
             pid = peer_pid(writer)
@@ -494,10 +493,7 @@ class EngineProcessRunner:
                     self._spin.on_manager_heard(processor_time_us(pid))
                 for body in buffer.feed(data):
                     if self._client is writer:
-                        request = engine_protocols.decode_request(body)
-                        if isinstance(request, AttachManager):
-                            self._client_wants_reports = request.wants_reports
-                        self._step_engine(Requested(request))
+                        self._step_engine(Requested(engine_protocols.decode_request(body)))
         except (ConnectionError, Malformed) as fault:
             self._log_and_forward_report(error("engine.manager-line", "the connection to the manager broke", str(fault)))
         except asyncio.CancelledError:
@@ -505,7 +501,7 @@ class EngineProcessRunner:
         finally:
             writer.close()
             if self._client is writer:
-                self._client, self._client_wants_reports = None, False
+                self._client = None
                 self._step_engine(ClientGone(has_restart_marker(self._ring_path.parent)))
 
     def _send_to_local_process(self, effect: ToClient | ToKeeper | KillManager) -> None:
@@ -545,8 +541,7 @@ class EngineProcessRunner:
     def _log_and_forward_report(self, report: Report) -> None:
         """Log the report, and forward it to the manager for the cluster's history."""
         self._log(report)
-        if self._client_wants_reports:
-            self._send_to_manager(engine_protocols.encode_event(EngineReportLogged(report)))
+        self._send_to_manager(engine_protocols.encode_event(EngineReportLogged(report)))
 
     # ---- the address keeper --------------------------------------------------------------------------------------
 
