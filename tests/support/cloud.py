@@ -5,8 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from standfast.agents.ip.ip_effects import PutAddress
-from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, CloudIdentity, Nic
-from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
+from standfast.openstack.openstack_effects import (
+    CallCloudApi,
+    CloudApiReplied,
+    CloudIdentity,
+    CloudIdentityReceived,
+    Nic,
+    ReadCloudIdentity,
+)
 from standfast.processes.keeper import KeeperEffect
 from tests.sim.world.simulated_neutron import FakeCloud
 from tests.support.cluster import SimulatedCluster

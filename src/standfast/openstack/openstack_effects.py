@@ -183,6 +183,21 @@ class CloudIdentity:
     nics: tuple[Nic, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class CloudIdentityReceived(CloudReply):
+    """Event: this host's cloud identity, in response to `ReadCloudIdentity`."""
+
+    identity: CloudIdentity
+
+
+@dataclass(frozen=True, slots=True)
+class ReadCloudIdentity(CloudCall):
+    """Effect: read this host's server id and network ports from the kernel and the config drive or metadata service.
+
+    The answer always arrives as a `CloudIdentityReceived` event.
+    """
+
+
 def host_identity_from_metadata(cards: tuple[tuple[str, str], ...], meta_data: bytes, network_data: bytes) -> CloudIdentity:
     """Work out this host's server UUID and Neutron ports from OpenStack's instance metadata, without an API call.
 

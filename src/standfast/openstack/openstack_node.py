@@ -12,7 +12,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import LogReport
-from standfast.clouds.cloud_contract import CloudCall, CloudNotice, CloudReply, SetPermanentAttributes
+from standfast.clouds.cloud_contract import CloudNotice, SetPermanentAttributes
 from standfast.openstack.openstack_effects import (
     PORTS_NODE_ATTRIBUTE,
     SERVER_ID_NODE_ATTRIBUTE,
@@ -21,6 +21,8 @@ from standfast.openstack.openstack_effects import (
     CallCloudApi,
     CloudApiReplied,
     CloudIdentity,
+    CloudIdentityReceived,
+    ReadCloudIdentity,
     ReportAddressOwners,
     ReportBlockedPorts,
     format_nics_attribute,
@@ -45,21 +47,6 @@ class CloudConfigChanged(CloudNotice):
     desired: DesiredState | None
     local: str
     coordinates: bool
-
-
-@dataclass(frozen=True, slots=True)
-class CloudIdentityReceived(CloudReply):
-    """Event: this host's cloud identity, in response to `ReadCloudIdentity`."""
-
-    identity: CloudIdentity
-
-
-@dataclass(frozen=True, slots=True)
-class ReadCloudIdentity(CloudCall):
-    """Effect: read this host's server id and network ports from the kernel and the config drive or metadata service.
-
-    The answer always arrives as a `CloudIdentityReceived` event.
-    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,13 +22,14 @@ from standfast.openstack.openstack_effects import (
     CallCloudApi,
     CloudApiReplied,
     CloudIdentity,
+    CloudIdentityReceived,
     HttpFault,
     HttpReply,
+    ReadCloudIdentity,
     encode_worker_request,
     parse_worker_identity_reply,
     parse_worker_reply,
 )
-from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
 from standfast.openstack.third_vote_lock import ArbiterInput, NeutronLockArbiter, PeerIsMember, PeerLost
 from standfast.runtime.route_drivers.driver_contract import READ_TIMEOUT_S, ROUTE_TIMEOUT_S
 

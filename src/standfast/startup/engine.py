@@ -22,8 +22,12 @@ from standfast.engine.embedded.engine_settings import EngineConfig, timeouts_fro
 from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
 from standfast.engine.engine_effects import Address, HaltEngine
 from standfast.engine.engine_effects import NodeConfig as EngineNode
+from standfast.engine.quorum.qnetd_messages import parse_tie_breaker
+from standfast.engine.quorum.qnetd_session import ClientIdentity, TlsMode
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
+from standfast.openstack.third_vote_lock import LockSettings, NeutronLockArbiter
 from standfast.runtime import local_host, supervisor
+from standfast.runtime.cloud_worker_connection import NeutronQuorumDevice
 from standfast.runtime.engine.corosync_conf_reload import (
     ConfigReloader,
     CorosyncConfFile,
@@ -36,6 +40,7 @@ from standfast.runtime.engine.engine_process import EngineProcessRunner, QuorumD
 from standfast.runtime.engine.heartbeat_loop import HeartbeatLoop
 from standfast.runtime.engine.join_host import AuthkeyFiles, JoinServerIo, archive_files_of_removed_node
 from standfast.runtime.engine.orderly_restart import leave_cluster, running_engine_membership
+from standfast.runtime.engine.qnetd_connection import QnetdConnection, QnetdServerSettings
 from standfast.runtime.engine.state_files import StateFiles
 from standfast.runtime.journal_file import make_folder
 from standfast.runtime.late_signals import run_then_disarm_signals
@@ -47,34 +52,11 @@ from standfast.runtime.node_start import (
     lock_memory_and_raise_priority,
     wait_for_cluster_address,
 )
-from standfast.runtime.pinned_modules import pin_modules
 from standfast.startup.node_files import cluster_identity_file, settle_secrets
 from standfast.startup.quorum_section import quorum_settings
 
 UDP_HEADERS_BYTES = 48  # The size of the IPv6 and UDP headers. IPv4 needs 20 bytes less.
 ENGINE_STATE_BYTES_MAX = 1 << 20
-
-
-QUORUM_DEVICE_MODULES = {
-    "cib": ("__init__", "address_lookup", "element_lookup", "refusal"),
-    "clouds": ("__init__", "cloud_contract", "route_reconciler", "routed_addresses"),
-    "engine.quorum": ("qnetd_client", "qnetd_messages", "qnetd_session"),
-    "openstack": (
-        *("__init__", "address_moves", "cloud_reports", "neutron_api", "openstack_effects", "openstack_node"),
-        *("port_changes", "port_reconciler", "reconcile_round", "third_vote_lock", "wanted_addresses"),
-    ),
-    "runtime": ("cloud_worker_connection",),
-    "runtime.engine": ("qnetd_connection",),
-    "runtime.route_drivers": ("__init__", "driver_contract"),
-}
-"""The modules that only an engine with a quorum device needs, by package. A reload can add a device at any time."""
-
-
-def load_quorum_device_modules(startup: StartupConfig) -> None:
-    """Import the modules of the configured quorum device, and pin those of the others."""
-    _quorum_device_factory(startup)
-    names = (f"standfast.{package}.{module}" for package, modules in QUORUM_DEVICE_MODULES.items() for module in modules)
-    pin_modules(Path(__file__).parents[2], (name.removesuffix(".__init__") for name in names))
 
 
 def run_engine(startup: StartupConfig) -> int:
@@ -265,8 +247,6 @@ def _quorum_device_factory(startup: StartupConfig) -> QuorumDeviceFactory | None
 
 
 def _openstack_device_factory(startup: StartupConfig, device: DeviceConfig) -> QuorumDeviceFactory:
-    from standfast.openstack.third_vote_lock import LockSettings, NeutronLockArbiter
-    from standfast.runtime.cloud_worker_connection import NeutronQuorumDevice
 
     given = dict(device.settings)
     where = given["openstack.cloud"], given["openstack.network"], given["openstack.address"]
@@ -276,9 +256,6 @@ def _openstack_device_factory(startup: StartupConfig, device: DeviceConfig) -> Q
 
 
 def _qnetd_device_factory(startup: StartupConfig, device: DeviceConfig) -> QuorumDeviceFactory:
-    from standfast.engine.quorum.qnetd_messages import parse_tie_breaker
-    from standfast.engine.quorum.qnetd_session import ClientIdentity, TlsMode
-    from standfast.runtime.engine.qnetd_connection import QnetdConnection, QnetdServerSettings
 
     given = {path.removeprefix("net."): value for path, value in device.settings}
     modes: dict[str, TlsMode] = {"off": "off", "required": "required"}

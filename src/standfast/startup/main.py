@@ -95,8 +95,6 @@ def main(subcommand: str, argv: list[str]) -> int:
             _refuse_daemon_on_witness(subcommand, start)
             if paths.is_supervised:
                 return _run_supervised(subcommand, run, start)
-            if subcommand == "engine" and start.config.own.engine == "embedded":
-                _import_engine(start)
             return run(start)
     except Refused as refusal:
         _print_reports(subcommand, *refusal.reports)
@@ -196,11 +194,8 @@ def _import_keeper_and_manager(startup: StartupConfig) -> None:
         import_module(f"standfast.runtime.other_engines.{startup.config.own.engine}_connection")
 
 
-def _import_engine(startup: StartupConfig) -> None:
-    """Import the engine's modules, or open their files for a later import, before an upgrade can replace them."""
-    from standfast.startup.engine import load_quorum_device_modules
-
-    load_quorum_device_modules(startup)
+def _import_engine(_startup: StartupConfig) -> None:
+    import standfast.startup.engine  # noqa: F401
 
 
 def _import_keeper(_startup: StartupConfig) -> None:

@@ -16,8 +16,7 @@ from standfast.base.report import Report
 from standfast.clouds.route_reconciler import CallProvider
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent
-from standfast.openstack.openstack_effects import CallCloudApi
-from standfast.openstack.openstack_node import ReadCloudIdentity
+from standfast.openstack.openstack_effects import CallCloudApi, ReadCloudIdentity
 from standfast.processes.keeper import KeeperEffect, KeeperInput
 from standfast.scheduler.plan import cluster_status_from_cib, schedule
 from standfast.scheduler.plan_result import Plan

@@ -35,13 +35,14 @@ from standfast.openstack.openstack_effects import (
     CallCloudApi,
     CloudApiReplied,
     CloudIdentity,
+    CloudIdentityReceived,
     HttpFault,
     HttpReply,
     HttpRequest,
     Nic,
+    ReadCloudIdentity,
     Service,
 )
-from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
 from standfast.openstack.wanted_addresses import DesiredAddress
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NETWORK, NIC, mac_of, permanent_address_of
 from standfast.sim.seeded_random import SeededRandom

@@ -10,13 +10,11 @@ from lxml import etree
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.controller.status_records import set_permanent_attributes
-from standfast.openstack.openstack_effects import CallCloudApi, CloudIdentity, Nic
+from standfast.openstack.openstack_effects import CallCloudApi, CloudIdentity, CloudIdentityReceived, Nic, ReadCloudIdentity
 from standfast.openstack.openstack_node import (
     CloudConfigChanged,
-    CloudIdentityReceived,
     OpenStackNodeMachine,
     PublishCloudIdentity,
-    ReadCloudIdentity,
 )
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from tests.unit.openstack.cloud_rig import NET, VIP, ReconcilerRig

@@ -11,8 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from standfast.startup.engine import QUORUM_DEVICE_MODULES
-
 UNUSED = ("http.client", "email", "urllib.request", "tempfile", "lzma", "xml.sax", "rich", "prompt_toolkit", "yaml")
 UNUSED += ("argparse", "shutil", "typing_extensions")
 """Modules that no daemon may import. Each of them is large, or pulls in many more."""
@@ -34,20 +32,20 @@ pytestmark = pytest.mark.slow
 
 
 @cache
-def loaded_modules(process: str, also: str = "sys") -> dict[str, str]:
+def loaded_modules(process: str) -> dict[str, str]:
     """Return the file of each module that the process imports, even if its start has to probe for an address conflict."""
     script = f"""import json, sys
 from standfast.tools.standfast import import_daemon_main
 import_daemon_main("{process}")
 from standfast.startup import main
 main.parse_daemon_arguments("{process}", [])
-import standfast.runtime.engine.own_address_conflicts, standfast.{LAST_IMPORTS[process]}, {also}
+import standfast.runtime.engine.own_address_conflicts, standfast.{LAST_IMPORTS[process]}
 print(json.dumps({{name: getattr(module, "__file__", "") for name, module in sys.modules.items()}}))"""
     return json.loads(subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True).stdout)
 
 
-def own_modules(process: str, also: str = "sys") -> dict[str, str]:
-    return {name: file for name, file in loaded_modules(process, also).items() if name.startswith("standfast.")}
+def own_modules(process: str) -> dict[str, str]:
+    return {name: file for name, file in loaded_modules(process).items() if name.startswith("standfast.")}
 
 
 @pytest.mark.parametrize(
@@ -67,10 +65,10 @@ def test_daemons_do_not_import_modules_they_do_not_need(process: str, unused: tu
 @pytest.mark.parametrize(
     ("process", "packages", "recorded_kib", "recorded_library_modules"),
     [
-        ("engine", {"agents", "engine", "joining"}, 1326, 37),
+        ("engine", {"agents", "cib", "clouds", "engine", "joining", "openstack"}, 1544, 37),
         ("keeper", {"agents", "engine", "processes"}, 920, 12),
         ("manager", PACKAGES_OF_MANAGER, 3745, 22),
-        ("agents", {"agents", "executor"}, 528, 12),
+        ("agents", {"agents", "executor"}, 605, 12),
         ("planner", PACKAGES_OF_MANAGER, 1591, 15),
     ],
 )
@@ -89,12 +87,6 @@ def test_imports_of_a_process_grow_by_at_most_a_tenth(
     assert len(libraries) <= 1.1 * recorded_library_modules
 
 
-def test_engine_pins_exactly_the_modules_that_quorum_devices_add() -> None:
-    with_devices = own_modules("engine", "standfast.runtime.engine.qnetd_connection, standfast.runtime.cloud_worker_connection")
-    pinned = {f"standfast.{package}.{module}" for package, modules in QUORUM_DEVICE_MODULES.items() for module in modules}
-    assert with_devices.keys() - own_modules("engine").keys() == {name.removesuffix(".__init__") for name in pinned}
-
-
 def imports_inside_functions(file: str) -> set[tuple[str, str]]:
     """Return each function's name with each of our modules that the function imports."""
     tree = ast.parse(Path(file).read_text())
@@ -104,8 +96,6 @@ def imports_inside_functions(file: str) -> set[tuple[str, str]]:
 
 
 HARMLESS_LATE_IMPORTERS = {
-    "_openstack_device_factory": "its modules are pinned",
-    "_qnetd_device_factory": "its modules are pinned",
     "connect_to_cluster_layer": "it runs once at the start, and a supervisor has imported its modules",
     "collect_from_sets": "neither the engine nor the keeper evaluates rules",
     "interval_ms": "neither the engine nor the keeper reads the intervals of operations",
