@@ -1,4 +1,4 @@
-"""The table of input limits in docs/configuration.md. tests/unit/test_limits.py exceeds each one and expects a refusal."""
+"""The table of input limits in docs/input-limits.md. tests/unit/test_limits.py exceeds each one and expects a refusal."""
 
 from __future__ import annotations
 

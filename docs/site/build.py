@@ -22,10 +22,12 @@ START = "README.md"
 MESSAGES = "docs/messages.md"
 MENU = {
     "Getting started": [
+        "docs/questions.md",
         "docs/getting-started.md",
         "docs/containers.md",
         "docs/tutorial.md",
         "docs/from-pacemaker.md",
+        "docs/from-crmsh.md",
         "docs/from-keepalived.md",
     ],
     "Guarantees": [
@@ -40,6 +42,7 @@ MENU = {
     "Configuration": [
         "docs/configuration.md",
         "docs/reference.md",
+        "docs/input-limits.md",
         "docs/health-checks.md",
         "docs/fencing.md",
         "docs/sbd.md",
