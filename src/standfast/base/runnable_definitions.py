@@ -23,6 +23,7 @@ An operation that fits into an agent's environment with this room also fits into
 """
 
 _FILE_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}", re.ASCII)
+_PATH_BELOW_A_FOLDER = re.compile(rf"/?{_FILE_NAME.pattern}(/{_FILE_NAME.pattern}){{0,7}}", re.ASCII)
 _FULL_PATH = re.compile(r"/[^\0-\x1f\x7f]{1,1023}")
 _UNIT_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@\\+-]{0,254}", re.ASCII)
 _RESOURCE_NAME = re.compile(r"\w[\w.:-]{0,254}")
@@ -52,13 +53,13 @@ def problem_of_resource_name(resource: str) -> str:
 def problem_of_agent(standard: str, provider: str, agent_type: str) -> str:
     """Return why no agent can have this class, provider and type. Whether it is installed is each node's own matter.
 
-    An init script may be named by its full path, as in Pacemaker. A fence agent's name is checked when the agent is run, because
-    a device's probe and stop need no agent.
+    An init script may be named by its full path, and an OCF agent by a path below its provider's folder, as in Pacemaker. A
+    fence agent's name is checked when the agent is run, because a device's probe and stop need no agent.
     """
     if standard not in _AGENT_CLASSES:
         return f"its class is {standard[:80]!r}, and the supported classes are {', '.join(AgentClass)}"
     if standard == AgentClass.OCF:
-        return problem_of_name("agent", _FILE_NAME, agent_type) or problem_of_name("provider", _FILE_NAME, provider)
+        return problem_of_name("agent", _PATH_BELOW_A_FOLDER, agent_type) or problem_of_name("provider", _FILE_NAME, provider)
     if standard == AgentClass.STONITH or (standard != AgentClass.SYSTEMD and is_full_path(agent_type)):
         return ""
     if standard == AgentClass.LSB:
