@@ -105,7 +105,9 @@ class ToolRequestDispatcher:
         try:
             request = ApiRequest(self, asker, event, may_wait=may_wait)
             self._verbs[event.request["verb"]](request)
-            if text := RECORDED_COMMAND_TEXT_BY_VERB.get(event.request["verb"]):
+            # An engine that has got a signal asks for the stop. Nobody has typed that.
+            is_typed = not event.request.get("by_engine")
+            if is_typed and (text := RECORDED_COMMAND_TEXT_BY_VERB.get(event.request["verb"])):
                 target = str(event.request.get("node") or event.request.get("resource") or "")
                 self.out.add(CommandAccepted(request.user, request.text_argument("client"), text, target))
         except Refused as refusal:
