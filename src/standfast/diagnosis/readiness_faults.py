@@ -182,10 +182,12 @@ def unbindable_port_faults(
     Either another program uses the port there, or the node lacks the address to listen on.
     """
     served = {port.number for port in active_result.ports if port.is_taken}
+    # The report of a node on which the resource has just ended is still that of its last run. Older releases only list sockets.
+    was_running = result.was_running or bool(result.listeners)
     for port in result.ports:
         if port.number not in served:
             continue
-        if port.is_taken and port.number not in related_ports:
+        if port.is_taken and port.number not in related_ports and not was_running:
             remedy = f"stop the program that has it; to find it, run on {node}: ss -ltnp sport = :{port.number}"
             yield obstacle(Impact.WOULD_FAIL, "readiness.port-taken", f"port {port.number} is in use on {node}", remedy)
         if port.lacks_address:

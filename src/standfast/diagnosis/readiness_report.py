@@ -133,6 +133,7 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
       failover IP, and not if other software controls these settings.
     - `is_off_link` means that the failover IP is outside the node's connected networks, so something must route it there.
     - `listeners` are the sockets of the resource's processes, if it runs on the node.
+    - `was_running` means that the resource ran on the node during the tests, so that it had its ports itself.
     """
 
     tested: str
@@ -154,6 +155,7 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     has_logged_in: bool = False
     is_off_link: bool = False
     listeners: tuple[Listener, ...] = ()
+    was_running: bool = False
 
 
 class UnitKind(StrEnum):

@@ -16,6 +16,8 @@ from standfast.diagnosis.readiness_report import Listener
 
 REPORTED_LISTENERS_MAX = 256
 """The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
+EPHEMERAL_PORT_MIN = 32768
+"""The kernel's default. Servers listen below it even on a host whose ip_local_port_range begins lower (ip-sysctl.rst)."""
 _TCP_LISTEN, _UDP_UNCONNECTED = "0A", "07"
 _PID_FILE_PARAMETERS = ("pid", "pidfile", "pid_file")
 PID_FILE_FOLDERS = ("/run", "/run/resource-agents")
@@ -53,8 +55,9 @@ class ListeningSockets:
     def _reportable(self, inodes: Iterable[str]) -> tuple[Listener, ...]:
         """Leave out the ports that the kernel has chosen, such as those of a resolver's queries. They change all the time."""
         low, high = map(int, _read("/proc/sys/net/ipv4/ip_local_port_range").split() or (b"32768", b"60999"))
+        chosen = range(max(low, EPHEMERAL_PORT_MIN), high + 1)
         found = {self.by_inode[inode] for inode in inodes}
-        return tuple(sorted(each for each in found if not low <= each.port <= high))[:REPORTED_LISTENERS_MAX]
+        return tuple(sorted(each for each in found if each.port not in chosen))[:REPORTED_LISTENERS_MAX]
 
     @cached_property
     def _pids(self) -> list[str]:

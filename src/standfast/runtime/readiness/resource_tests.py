@@ -207,7 +207,7 @@ class ResourceReadinessTests:
         ports = tuple(self._network.test_tcp_port_usability(number, bound, resource) for number, bound in named.ports.items())
         result = replace(result, ports=ports)
         if resource.agent[2] not in ADDRESS_AGENTS:
-            return replace(result, listeners=self._listeners_of(resource))
+            return replace(result, listeners=self._listeners_of(resource), was_running=resource.started_s is not None)
         address = resource.parameters.get("ip") or resource.parameters.get("ipv6addr", "")
         if problem := self._network.failover_ip_interface_problem(address, resource.parameters.get("nic", "")):
             result = replace(result, problems=(*result.problems, problem))
