@@ -22,7 +22,13 @@ if TYPE_CHECKING:
 
 def cluster_status_headline(status: StatusReply, situation: ObservedClusterState, problem_findings: Sequence[Finding]) -> str:
     """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
-    here, found, problems = str(status["local_node"]), unavailable_services(situation), len(problem_findings)
+    here, found, problems = (
+        str(status["local_node"]),
+        unavailable_services(situation),
+        sum(not each.under_way for each in problem_findings),
+    )
+    if (changes := changes_under_way(problem_findings)) and all(each.under_way for each in problem_findings if each.is_outage):
+        return f"Under way: {changes[0]}"
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""
         return f"{_service_names_with_is_or_are(down)} not running{place}"
@@ -44,6 +50,10 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
     else:
         runs = "All services are running" if services else "No services are configured"
     return f"{runs}; {problems} {'problem needs' if problems == 1 else 'problems need'} attention" if problems else runs
+
+
+def changes_under_way(findings: Sequence[Finding]) -> list[str]:
+    return [*dict.fromkeys(each.under_way for each in findings if each.under_way)]
 
 
 def _service_names_with_is_or_are(names: Sequence[str]) -> str:

@@ -26,7 +26,7 @@ from standfast.base.agent_names import ADDRESS_AGENTS, FAILOVER_IP, HEALTH_CHECK
 from standfast.base.cib_values import parse_int_or_default
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.dataclass import dataclass
-from standfast.base.durations import interval_ms, parse_ms
+from standfast.base.durations import interval_ms
 from standfast.base.node_attributes import resource_of_failure_attribute
 from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.diagnosis.evidence import TakeoverEvidence, doubt_text, no_readiness_results_text
@@ -34,7 +34,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.explanation import OFFLINE_PHRASE, Advice, ExplanationClause, join_clauses
 from standfast.diagnosis.explain.remedies import Advisor
-from standfast.diagnosis.explain.what_if import simulate_monitor_failures, simulate_until_settled
+from standfast.diagnosis.explain.what_if import has_watchdog_fencing, simulate_monitor_failures, simulate_until_settled
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.forecasts import HOST_LOSS_CODE, forecast_to_json
 from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX, unavailable_services
@@ -63,7 +63,6 @@ _SELF_RECOVERING_AGENTS = ("galera", "rabbitmq-cluster")
 """The agents of databases that fail over without the cluster's help. When one server is lost, the remaining servers block
 their clients until they have noticed the loss themselves.
 """
-_WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
 WHAT_IF_ALL_COMMAND = "crm what-if all"
 DETECTION_TIMEOUT_ROUNDING_MS = 25
 """The step to which the adaptive timeout for declaring a peer down is rounded down, before it enters the simulation.
@@ -828,8 +827,7 @@ def _planned_fencings(root: etree._Element, plans: Sequence[Plan]) -> list[tuple
 
     Return an empty list if watchdog fencing is configured, because a lost node then resets itself.
     """
-    options = root.iterfind("configuration/crm_config//nvpair")
-    if any(parse_ms(pair.get("value", "").lstrip("-")) for pair in options if pair.get("name") in _WATCHDOG_OPTIONS):
+    if has_watchdog_fencing(root):
         return []
     return [
         (plan, action.node)

@@ -18,6 +18,7 @@ from standfast.base.report import Report, Severity
 from standfast.diagnosis.engine_facts import EngineFacts, EngineFault, ObservedTraffic
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import Advice
+from standfast.scheduler.cluster_options import OUT_OF_CLUSTER_ATTRIBUTE
 
 if TYPE_CHECKING:
     from standfast.base.status_reply import StatusReply
@@ -167,8 +168,29 @@ def _advice_to_copy_file(file: str, hosts: Collection[str], *, is_quorate: bool)
     return Advice(commands=tuple(commands), outcome=outcome)
 
 
+def failed_fencings(status: StatusReply, *, is_unfencing: bool = False) -> dict[str, str]:
+    """Return why the last attempt has failed, for each node that waits to be fenced, or with `is_unfencing` to be unfenced."""
+    found = {}
+    for node in status["situation"]["nodes"]:
+        records = (each for each in status.get("fencing", ()) if (each["action"] == "on") == is_unfencing)
+        own = [each for each in records if each["target"] == node["name"]]  # The newest comes first.
+        last = next((each for each in own if each["phase"] != "pending" and each.get("start") == own[0].get("start")), None)
+        is_waiting = node["online"] and not node["resources_running"] if is_unfencing else node["unclean"]
+        if is_waiting and last is not None and last["phase"] == "failed":
+            found[node["name"]] = last["reason"] or "the device gave no reason"
+    return found
+
+
+def is_being_fenced(status: StatusReply, node: str) -> bool:
+    """Return True while the first attempt to fence the node is under way."""
+    is_pending = any((each["target"], each["phase"]) == (node, "pending") for each in status.get("fencing", ()))
+    return is_pending and node not in failed_fencings(status)
+
+
 def no_quorum_policy_from_status(status: StatusReply) -> str:
-    """Return the no-quorum-policy option from the manager's status reply."""
+    """Return the no-quorum-policy that is in force. A node that has lost its Corosync or etcd stops despite the option."""
+    if any(OUT_OF_CLUSTER_ATTRIBUTE in dict(node["attributes"]) for node in status["situation"]["nodes"]):
+        return "stop"
     return str(dict(status["situation"]["options"]).get("no-quorum-policy", ""))
 
 

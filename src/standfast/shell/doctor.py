@@ -20,7 +20,7 @@ from standfast.base.secret_versions import SecretParameterId
 from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
 from standfast.client.local_files import CONFIG_FILE
-from standfast.diagnosis.cluster_summary import resources_with_restricting_target_role
+from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.explanation import NO_FENCING_CODE, Advice, ShortFailureReason
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
@@ -55,7 +55,8 @@ class Diagnosis(NamedTuple):
     """The result of `crm doctor`.
 
     `stopped` lists resources that an administrator stopped, `notes` holds configuration warnings, and `strays` lists services
-    that run away from the failover IP. None of them affects the exit code.
+    that run away from the failover IP. `under_way` says which starts and moves the cluster is carrying out. None of them affects
+    the exit code.
     """
 
     code: int
@@ -66,6 +67,7 @@ class Diagnosis(NamedTuple):
     strays: Sequence[StrayService] = ()
     tolerated_silence: str = ""
     unused_secrets: Sequence[SecretParameterId] = ()
+    under_way: Sequence[str] = ()
 
 
 def run_doctor_command(session: CommandContext, *, is_json: bool) -> int:
@@ -100,19 +102,23 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     if session.cluster.is_cib_partial:  # ACLs may hide the fence devices.
         reports = [each for each in reports if each.code != NO_FENCING_CODE]
     errors = [each for each in reports if each.severity is Severity.ERROR or each.code == NO_FENCING_CODE]
-    found += map(finding_of, errors)
+    under_way = changes_under_way(found)
+    found = [*(each for each in found if not each.under_way), *map(finding_of, errors)]
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     online = sum(node.online for node in situation.nodes)
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
     stopped = [each.id for each in resources_with_restricting_target_role(situation)]
     runs = "all services are running" + " except those that an administrator has stopped" * bool(stopped)
     runs = runs if situation.resources else "no services are configured"
+    runs = "a change is under way" if under_way else runs
     summary = _summarize_findings(found) if found else f"{runs}, and {online} {'node is' if online == 1 else 'nodes are'} online"
     # ACLs may hide the constraint that ties a service to the address.
     strays = [] if session.cluster.is_cib_partial else list(stray_services(configuration, situation))
     engine = engine_status()
     silence = describe_tolerated_silence(engine, session.cluster.cib()) if engine else ""
-    return Diagnosis(code, summary, found, stopped, notes, strays, silence, unused_secrets(session, configuration.root))
+    return Diagnosis(
+        code, summary, found, stopped, notes, strays, silence, unused_secrets(session, configuration.root), under_way
+    )
 
 
 def _witness_diagnosis(engine: EngineFacts) -> Diagnosis:
@@ -185,18 +191,20 @@ def _group_by_remedy(findings: Sequence[Finding]) -> list[list[Finding]]:
     """
     cases: dict[object, list[Finding]] = {}
     for finding in findings:
-        cases.setdefault((finding.advice.first, finding.advice.commands), []).append(finding)
+        advice = finding.part_of or finding.advice
+        cases.setdefault((advice.first, advice.commands), []).append(finding)
     return sorted(cases.values(), key=lambda case: (not any(each.is_outage for each in case), case[0].code == STANDBY_CODE))
 
 
 def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
     yield f"{_NAGIOS_STATE_NAMES[diagnosis.code]}: {diagnosis.summary}"
+    yield from (f"Under way: {change}" for change in diagnosis.under_way)
     for number, case in enumerate(_group_by_remedy(diagnosis.findings), 1):
         advice = case[0].advice
         yield ""
         for finding in case:
             failure = ShortFailureReason(finding.resource.partition(":")[0], finding.detail, finding.output)
-            if finding.failed_at_s and failure in case[0].quoted_failures:
+            if finding.failed_at_s and (failure in case[0].quoted_failures or finding.state in case[0].cause):
                 continue  # Skip this failed operation: the group's first finding already quotes it.
             yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)
             for place, cause in enumerate(finding.causes):
@@ -277,6 +285,7 @@ def _as_json(diagnosis: Diagnosis) -> dict[str, Any]:
         "exit_code": diagnosis.code,
         "summary": diagnosis.summary,
         "problems": [_problem_as_json(case) for case in _group_by_remedy(diagnosis.findings)],
+        "under_way": list(diagnosis.under_way),
         "tolerated_silence": diagnosis.tolerated_silence,
         "stopped": list(diagnosis.stopped),
         "hints": [{**stray._asdict(), "command": stray.command} for stray in diagnosis.strays],

@@ -156,16 +156,18 @@ def _renderer_with_engine_status(
 
     def summary(reply: StatusReply) -> tuple[str, bool]:
         from standfast.compat.corosync_text import qdevice_summary_line
-        from standfast.diagnosis.cluster_summary import cluster_status_headline, node_status_notes
+        from standfast.diagnosis.cluster_summary import changes_under_way, cluster_status_headline, node_status_notes
         from standfast.diagnosis.findings.checks import find_outages, find_problems
         from standfast.diagnosis.findings.facts import Facts
 
         engine = engine_status()
         facts = Facts(reply, engine, session.cluster.cib)
         situation, device = facts.situation, engine.get("device")
-        outages = [each.as_paragraph() for each in find_outages(facts)]
+        found = find_outages(facts)
+        outages = [each.as_paragraph() for each in found if not each.under_way]
         said = [f"{each} ({SET_CLOCKS_REMEDY})" for each in clock_skew_warnings(reply)]
         said += [
+            *(f"Under way: {change}" for change in changes_under_way(found)),
             *node_status_notes(facts),
             *slow_operation_warnings(reply, situation),
             *filter(None, [status_text.failure_prediction_line(reply)]),
@@ -176,7 +178,7 @@ def _renderer_with_engine_status(
         text, is_good = render(shown)
         if has_headline:
             wrong = find_problems(facts)
-            details = " (for details: crm doctor)" if wrong else ""
+            details = " (for details: crm doctor)" if any(not each.under_way for each in wrong) else ""
             text = f"{cluster_status_headline(reply, situation, wrong)}{details}\n\n{text}"
         return text, is_good
 

@@ -18,6 +18,7 @@ from standfast.base.report import warning
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import selected_cib_file
 from standfast.diagnosis.engine_facts import EngineFacts
+from standfast.diagnosis.fault_reports import failed_fencings, faults_of_absent_nodes
 from standfast.shell.past_decisions import SavedSchedulerInputs, parse_scheduler_input, parse_time
 
 if TYPE_CHECKING:
@@ -178,8 +179,23 @@ def _explanation_as_json(explanation: Explanation) -> dict[str, Any]:
 def predict_node_event(session: CommandContext, name: str, event: str, *, is_json: bool = False) -> bool:
     from standfast.diagnosis.explain.what_if import simulate_node_event
 
-    question = current_scheduler_input(session)
-    return _print_forecast(session, question, simulate_node_event(question, name, event), is_json=is_json)
+    question, keeps_quorum = current_scheduler_input(session), None
+    if not selected_cib_file():
+        status = session.cluster.status()
+        question = replace(question, unfenceable=frozenset(failed_fencings(status)))
+        keeps_quorum = _has_quorum_without(status, name)
+    supposed = simulate_node_event(question, name, event, keeps_quorum=keeps_quorum)
+    return _print_forecast(session, question, supposed, is_json=is_json)
+
+
+def _has_quorum_without(status: StatusReply, lost: str) -> bool | None:
+    """Return whether the other members would have quorum, by the real votes. Return None if the manager has not said so."""
+    from standfast.diagnosis.failure_proof import HOST
+    from standfast.shell.readiness_command import online_members
+
+    rest = set(online_members(status)) - {lost}
+    losses = (each for each in _network_splits_in_status(status) if (each.kind, each.subject) == (HOST, lost))
+    return next((side.is_quorate for each in losses for side in each.sides if set(side.nodes) == rest), None)
 
 
 def predict_resource_failure(session: CommandContext, name: str, task: str, *, is_json: bool = False) -> bool:
@@ -281,7 +297,6 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     """
     from standfast.diagnosis.explain.english_grammar import english_list
     from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_node_confirmed_off
-    from standfast.diagnosis.fault_reports import faults_of_absent_nodes
 
     if session.options.is_forced:
         return True
@@ -324,9 +339,9 @@ def _scheduler_input_at(root: etree._Element, when_s: int) -> SchedulerInput:
 
 
 def _print_forecast(session: CommandContext, scheduler_input: SchedulerInput, event: HypotheticalEvent, *, is_json: bool) -> bool:
-    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction
+    from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 
-    found: ClusterForecast = forecast_cluster_reaction(scheduler_input, event)
+    found: ClusterForecast = forecast_with_known_obstacles(scheduler_input, event)
     if is_json:
         session.write_json(asdict(found, dict_factory=_without_internal_fields))
     else:

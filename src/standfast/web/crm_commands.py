@@ -197,7 +197,8 @@ def preview_crm_command(connection: ManagerConnection, words: Sequence[str]) -> 
 def _run_on_cib_copy(
     connection: ManagerConnection, work: Callable[[ManagerConnection], tuple[bool, str]]
 ) -> tuple[ClusterForecast, str]:
-    from standfast.diagnosis.explain.what_if import HypotheticalEvent, deleted_primitives, forecast_cluster_reaction
+    from standfast.diagnosis.explain.what_if import HypotheticalEvent, deleted_primitives
+    from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
     from standfast.web.restricted_preview import forecast_from_preview
 
     session, _ = _new_shell_session(connection)
@@ -209,7 +210,7 @@ def _run_on_cib_copy(
     if isinstance(copy, PartialCib) and copy.operations:
         reply = connection.call("cib.preview", operations=copy.operations)
         return forecast_from_preview(reply, deleted_primitives(question.root, copy.root())), said
-    return _noting_hidden_parts(session, forecast_cluster_reaction(question, HypotheticalEvent((), copy.root()))), said
+    return _noting_hidden_parts(session, forecast_with_known_obstacles(question, HypotheticalEvent((), copy.root()))), said
 
 
 def _noting_hidden_parts(session: Session, forecast: ClusterForecast) -> ClusterForecast:
@@ -262,21 +263,23 @@ def explain_placement(connection: ManagerConnection, resource: str) -> tuple[Exp
 
 def forecast_node_event(connection: ManagerConnection, node: str, event: str) -> ClusterForecast:
     """Forecast the cluster's reaction to `event` on a node. May raise Refused."""
-    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_node_event
+    from standfast.diagnosis.explain.what_if import simulate_node_event
+    from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 
     session, _ = _new_shell_session(connection)
     question = current_scheduler_input(session)
-    return _noting_hidden_parts(session, forecast_cluster_reaction(question, simulate_node_event(question, node, event)))
+    return _noting_hidden_parts(session, forecast_with_known_obstacles(question, simulate_node_event(question, node, event)))
 
 
 def forecast_resource_failure(connection: ManagerConnection, resource: str) -> ClusterForecast:
     """Forecast the cluster's reaction to a failed monitor of a resource. May raise Refused."""
-    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_operation_failure
+    from standfast.diagnosis.explain.what_if import simulate_operation_failure
+    from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 
     session, _ = _new_shell_session(connection)
     question = current_scheduler_input(session)
     failure = simulate_operation_failure(question, resource, "monitor")
-    return _noting_hidden_parts(session, forecast_cluster_reaction(question, failure))
+    return _noting_hidden_parts(session, forecast_with_known_obstacles(question, failure))
 
 
 def _new_shell_session(connection: ManagerConnection) -> tuple[Session, io.StringIO]:

@@ -376,7 +376,7 @@ def test_doctor_says_which_services_a_suggested_fix_would_interrupt() -> None:
         take(site, step)
     (problem,) = site.shell.doctor("n3")["problems"]
     assert problem["first"].startswith("repair what made shop fail on n2"), "nginx's agent calls a syntax error `not installed`"
-    assert problem["outcome"] == "shop-files and shop move from n1 to n2"
+    assert problem["outcome"] == "the cluster tries again; if that succeeds, shop-files and shop move from n1 to n2"
     assert (
         "Outage:  this interrupts shop-files and shop, for longer if the cause is still there"
         in site.shell.crm("n3", "doctor")[2]

@@ -14,9 +14,9 @@ from standfast.base.cluster_events import OperationFinished, TransitionChanged
 from standfast.base.cluster_status import OperationStatus
 from standfast.diagnosis.findings import operations, witness
 from standfast.diagnosis.findings.facts import Facts
-from standfast.diagnosis.readiness_faults import listener_faults
+from standfast.diagnosis.readiness_faults import listener_faults, unbindable_port_faults
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
-from standfast.diagnosis.readiness_report import Listener
+from standfast.diagnosis.readiness_report import Listener, PortResult, ResourceResult
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry
 from standfast.history.log_causes import CauseTracker
@@ -65,13 +65,13 @@ def test_loser_of_a_split_does_not_call_the_witness_offline(is_heard: bool) -> N
     assert "remove" not in said
 
 
-@pytest.mark.parametrize(("last_change", "blamed"), [("Thu Jan  1 00:00:50 1970", {"web"}), ("Thu Jan  1 00:01:50 1970", set())])
-def test_boot_is_not_blamed_for_a_stop_that_follows_a_change(last_change: str, blamed: set[str]) -> None:
+@pytest.mark.parametrize(("last_change_s", "blamed"), [(50, {"web"}), (110, set())])
+def test_boot_is_not_blamed_for_a_stop_that_follows_a_change(last_change_s: int, blamed: set[str]) -> None:
     probe, stop = (
         OperationStatus("web", "a", task, 0, call, 0, 0, "", at_s, 0, 0)
         for task, call, at_s in [("monitor", 1, 100), ("stop", 3, 111)]
     )
-    assert operations._running_at_boot_then_stopped([probe, stop], last_change) == blamed
+    assert operations._running_at_boot_then_stopped([probe, stop], last_change_s) == blamed
 
 
 def test_stop_of_a_failed_resource_is_not_blamed_on_a_later_event() -> None:
@@ -111,6 +111,20 @@ def test_udp_port_of_a_running_service_is_found_although_no_file_names_it(tmp_pa
         assert Listener(5301, "udp", address) in sockets.of_host()
 
 
+@pytest.mark.parametrize(("port", "is_reported"), [(3306, True), (40_000, False)])
+def test_server_is_seen_despite_a_wide_local_port_range(port: int, is_reported: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listening_sockets, "_read", lambda _path: b"1024 65535")
+    sockets = ListeningSockets()
+    sockets.by_inode = {"0": Listener(port, "tcp", "::")}
+    assert bool(sockets.of_host()) is is_reported
+
+
+@pytest.mark.parametrize("was_running", [False, True])
+def test_port_is_not_in_use_because_the_service_itself_had_it_at_the_last_test(was_running: bool) -> None:
+    tested = ResourceResult("", ports=(PortResult(80, is_taken=True),), was_running=was_running)
+    assert bool([*unbindable_port_faults(tested, tested, "beta", set())]) is not was_running
+
+
 def test_port_is_found_through_the_default_pid_file_and_a_wrapper(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listening_sockets, "PID_FILE_FOLDERS", (str(tmp_path),))
     (tmp_path / "anything_dns.pid").write_text(f"{os.getpid()}\n")
@@ -130,3 +144,8 @@ def test_large_change_names_the_new_objects_without_their_settings() -> None:
     ]
     text = describe_entry(Entry("a", 1, 0, "configuration", {"user": "ann", "client": "crm", "changes": changes}))
     assert text == "ann changed the configuration on a with crm: added web (systemd:nginx), webs; group g: priority=1"
+
+
+@pytest.mark.parametrize(("text", "at_s"), [("Mon Feb  2 00:01:50 1970", 32 * 86_400 + 110), ("", 0), ("a b c d e", 0)])
+def test_time_of_the_last_change_is_read_as_utc(text: str, at_s: int) -> None:
+    assert Facts({"last_change": text}).last_change_s == at_s

@@ -281,7 +281,13 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
         ]
         if fatal and not any(f.node is node and f.rsc is rsc for f in fatal):
             return _failure_cause(context, fatal[0].rsc, fatal[0].node, source)
-    failures = [f.entry for f in context.cluster.failures if f.node is node and name in (f.rsc.history_id, f.rsc.id)]
+    # The instances of an anonymous clone share their failures on a node.
+    own = (
+        f
+        for f in context.cluster.failures
+        if name in (f.rsc.history_id, f.rsc.id) or (f.rsc.xml_id == rsc.xml_id and not rsc.unique)
+    )
+    failures = [f.entry for f in own if f.node is node]
     last = max(failures, key=lambda entry: (entry.last_change_s, entry.call), default=None)
     said = f": {failure_text(last, context.clock)}" if last is not None else ""
     brief = short_failure_text(last, rsc.xml_id) if last is not None else ""

@@ -50,7 +50,7 @@ _DEPENDENCY_DEPTH_MAX = 8
 _TASKS_THAT_CAN_BLOCK_START = ("start", "running", "promote", "promoted", "load_stopped", "stonith", "stop", "demote")
 
 
-def _cluster_wide_causes(context: ExplainContext, rsc: Resource) -> tuple[Cause, ...]:
+def cluster_wide_causes(context: ExplainContext, rsc: Resource) -> tuple[Cause, ...]:
     """Return the reasons for the resource's state that do not depend on any one node, without duplicates.
 
     The first reason in the result is enough by itself to explain the state.
@@ -241,7 +241,10 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
             clone = rsc.outermost_parent().id
             remedy += f"; if {clone} has no data: crm resource meta {quoted(clone)} set requires nothing"
         return [Cause(BOOTED_ALONE_CAUSE_CODE, what, remedy=remedy)]
-    policy = context.cluster.policy.name.lower()
+    policy = context.cluster.option("no-quorum-policy")
+    if policy == "ignore":  # scheduler/no_quorum_policy.py overrules it for only one reason.
+        what = "this node has lost its Corosync or etcd, and then stops its services under any no-quorum-policy"
+        return [Cause("why.no-quorum", what, remedy="bring back Corosync or etcd")]
     voters = [node for node in context.cluster.nodes if node.kind == "member"]
     up = sum(node.online for node in voters)
     # A majority of the CIB's nodes explains nothing: corosync.conf then lists more nodes, or has other rules.
@@ -348,6 +351,7 @@ class SchedulerInput:
     - `since` returns the time at which the CIB element with a given id was set, or None.
     - `utc_offset_s` is the time zone of dates that name none.
     - `connects` is True if Pacemaker Remote nodes are supported.
+    - `unfenceable` names the lost nodes whose fencing has failed. Forecasts do not count on another attempt.
     """
 
     root: etree._Element
@@ -356,6 +360,7 @@ class SchedulerInput:
     since: Callable[[str], int | None] = lambda _element_id: None
     utc_offset_s: int = 0
     connects: bool = True
+    unfenceable: frozenset[str] = frozenset()
 
     def unpack(self, root: etree._Element | None = None) -> Cluster:
         """Build the scheduler's model of this CIB, or of `root` with the same time and settings."""
@@ -419,7 +424,7 @@ def _primitives_to_explain(cluster: Cluster, resource_id: str) -> list[Resource]
 
 def _explain_primitive(scheduler_input: SchedulerInput, context: ExplainContext, rsc: Resource, trials_max: int) -> Explanation:
     cluster = context.cluster
-    causes = [*_cluster_wide_causes(context, rsc)]
+    causes = [*cluster_wide_causes(context, rsc)]
     if all(cause.source != OLD_DATA for cause in causes):  # Otherwise the promotion scores do not matter.
         causes += why_not_promoted(context, rsc)
 
@@ -531,7 +536,7 @@ def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc:
         seen.add(name)
         other = next((r for r in walk_resources(context.cluster.resources) if r.id == name), None)
         for leaf in [] if other is None else list(primitives(other))[:EXPLAINED_BLOCKING_RESOURCES_MAX]:
-            own = [*_cluster_wide_causes(context, leaf)]
+            own = [*cluster_wide_causes(context, leaf)]
             if leaf.assigned is None:
                 own += [cause for node in context.cluster.nodes for cause in evaluate_node(context, leaf, node).causes]
             for cause in own:

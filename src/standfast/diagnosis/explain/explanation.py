@@ -105,6 +105,9 @@ class OutageHeadline(NamedTuple):
     def of(cls, clause: str, failure: ShortFailureReason | None) -> OutageHeadline:
         return cls((clause,), frozenset(() if failure is None else (failure,)))
 
+    def followed_by(self, other: OutageHeadline) -> OutageHeadline:
+        return OutageHeadline(tuple(dict.fromkeys((*self.clauses, *other.clauses))), self.failures | other.failures)
+
     def text(self) -> str:
         return "; ".join(self.clauses)
 
@@ -206,6 +209,20 @@ class Advice(NamedTuple):
         if self.no_command:
             steps += f". No command can do this: {self.no_command}"
         return f"{steps}. Note that {self.warning}" if self.interrupts else steps
+
+
+class OutageAnalysis(NamedTuple):
+    """Why a service is down, and what to do.
+
+    - `planned` says how the scheduler's plan would end the outage by itself, or is "" if it would not.
+    - `involves` names the resources that the service consists of.
+    """
+
+    cause: OutageHeadline = OutageHeadline()
+    details: str = ""
+    advice: Advice = Advice()
+    planned: str = ""
+    involves: frozenset[str] = frozenset()
 
 
 NO_FENCING_CODE = "crm.no-fencing"

@@ -7,21 +7,25 @@ that the agents succeed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from enum import IntEnum
+from itertools import chain
 from typing import NamedTuple
 
 from lxml import etree
 
 from standfast.base.agent_output import output_in_reason
+from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
 from standfast.base.exit_reasons import ReasonCode
+from standfast.base.node_attributes import failing_checks_by_node
 from standfast.base.primitive_settings import parameters_of
 from standfast.base.quoting import quoted
+from standfast.base.status_reply import LapseJson
 from standfast.diagnosis.explain import suggested_changes
-from standfast.diagnosis.explain.database_advice import advice_for_locked_server
+from standfast.diagnosis.explain.database_advice import advice_for_locked_server, starting_cause
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explain_resource import (
     BOOTED_ALONE_CAUSE_CODE,
@@ -35,20 +39,29 @@ from standfast.diagnosis.explain.explanation import (
     BLOCKED_CAUSE_CODE,
     NO_FENCING_ADVICE,
     NON_CLUSTER_HOST_NOTE,
+    SHORT_EXPLANATION_ITEMS_MAX,
     UNPROMOTED_CAUSE_CODE,
     Advice,
     Cause,
     CibEditFunction,
     Explanation,
     ExplanationClause,
+    OutageAnalysis,
     OutageHeadline,
     join_clauses,
+    short_failure_reason,
+    short_failure_text,
 )
-from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast_cluster_reaction
+from standfast.diagnosis.explain.obstacles import PINNED_CAUSE_CODE, obstacle_text, obstacles_to_moving
+from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast_with_final_cib
+from standfast.diagnosis.served_services import Serving, configured_services, present_nodes
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_op_config
 from standfast.scheduler.cluster_model import FailedOperation, Resource, primitives, walk_resources
 from standfast.scheduler.cluster_options import Role
+from standfast.scheduler.flags_and_policies import QuorumPolicy
+from standfast.scheduler.old_data import OLD_DATA
+from standfast.scheduler.service_health import placed_with
 from standfast.scheduler.unpack.history_entries import NOT_INSTALLED, RC_NOT_INSTALLED, TIMEOUT
 
 REMEDY_SIMULATIONS_PER_STATUS_MAX = 16
@@ -69,22 +82,35 @@ class RemedyInvasiveness(IntEnum):
     """How invasive a remedy is. Less invasive remedies are tried first."""
 
     COMMAND = 0
-    BY_HAND = 1
-    ANOTHER_HOST = 2
-    DELETION = 3
-    LAST_RESORT = 4
+    DROP_PREFERENCE = 1
+    BY_HAND = 2
+    ANOTHER_HOST = 3
+    DELETION = 4
+    LAST_RESORT = 5
 
 
 class _RemedyStep(NamedTuple):
     """The remedy for one cause of a problem.
 
     `edit` makes the same change in a copy of the CIB, so that the scheduler can predict the result. If it is None, no
-    prediction is possible.
+    prediction is possible. `is_retry` means that an agent which has failed is called again, so that only the attempt is certain.
     """
 
     effort: RemedyInvasiveness
     advice: Advice
     edit: CibEditFunction | None = None
+    is_retry: bool = False
+
+
+class _Trial(NamedTuple):
+    """The combined advice of some steps, and what they would change. `end` is the final CIB, or None if they were not tried."""
+
+    advice: Advice
+    changes: Sequence[ResourceForecast] = ()
+    end: etree._Element | None = None
+
+
+_Goal = Callable[[_Trial], bool]
 
 
 class Advisor:
@@ -92,16 +118,18 @@ class Advisor:
 
     The result of a remedy is predicted by simulating it with the scheduler. At most REMEDY_SIMULATIONS_PER_STATUS_MAX remedies
     are simulated, fewer in a large cluster, and none in a very large one. Advice that was not simulated has no `outcome`.
+    `stale_nodes` are only in the CIB, and so cannot be started.
     """
 
-    def __init__(self, scheduler_input: SchedulerInput) -> None:
+    def __init__(self, scheduler_input: SchedulerInput, stale_nodes: frozenset[str] = frozenset()) -> None:
+        self._stale_nodes = stale_nodes
         self._question = scheduler_input
         self._ask = run_scheduler(scheduler_input)
         self._cluster = self._ask.cluster
         self._names = frozenset(configured_resource_ids(self._cluster))
         size = len(self._cluster.nodes) * sum(not rsc.children for rsc in walk_resources(self._cluster.resources))
         self._trials = min(REMEDY_SIMULATIONS_PER_STATUS_MAX, SIMULATION_COST_PER_STATUS_MAX // max(1, size))
-        self._tried: dict[tuple[Advice, ...], tuple[Advice, Sequence[ResourceForecast]]] = {}
+        self._tried: dict[tuple[Advice, ...], _Trial] = {}
 
     def why_unavailable(self, resource_id: str) -> list[ExplanationClause]:
         """Return why the resource is not running or not promoted."""
@@ -113,31 +141,133 @@ class Advisor:
 
     def _nodes_of_coming_promotions(self, instance_id: str) -> list[str]:
         """Return the nodes on which the clone of this instance is planned to have a primary."""
-        instance = next(each for each in walk_resources(self._cluster.resources) if each.id == instance_id)
+        instance = self._resource(instance_id)
         chosen = (leaf.assigned for leaf in primitives(instance.outermost_parent()) if leaf.next_role == Role.PROMOTED)
         return sorted({node.name for node in chosen if node is not None})
 
-    def advise_on_outage(self, resource_id: str) -> tuple[OutageHeadline, str, Advice]:
-        """Return the main cause, further details and advice for a resource that is down or not promoted."""
+    def advise_on_outage(self, resource_id: str) -> OutageAnalysis:
+        """Return the causes and the advice for a resource that is down or not promoted."""
         if resource_id not in self._names:
-            return OutageHeadline(), "", Advice()
+            return OutageAnalysis()
         part, why = self._explain_unavailable_primitive(resource_id), self.why_unavailable(resource_id)
+        rsc = self._resource(part.resource)
+        involves = _ids_of_service(rsc)
         is_unled = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)
-        if part.target and not is_unled:
-            return OutageHeadline(), join_clauses(why), Advice()
-        offered = {step.advice: step for step in self._remedy_steps(part, {resource_id})}
-        steps = sorted(offered.values(), key=lambda step: step.effort)
+        promoted_on = self._nodes_of_coming_promotions(part.resource)
+        if (part.target or promoted_on) and not is_unled:
+            planned = f"is being promoted on {english_list(promoted_on)}" if promoted_on else f"is starting on {part.target}"
+            return OutageAnalysis(details=join_clauses(why), planned=planned, involves=involves)
         cause = self._root_cause(part, {resource_id})
         details = join_clauses(clause for clause in why if clause.text() not in cause.clauses)
+        if rsc.failed and not cause.failures:
+            cause = cause.followed_by(self._last_failure(rsc))
         if part.causes and part.causes[0].code == BOOTED_ALONE_CAUSE_CODE:
             # Starting the peer would always win the simulation, but the peer may be away for repair.
-            return cause, details, Advice(part.causes[0].remedy)
-        return cause, details, self._least_invasive_remedy(steps, resource_id, is_unled=is_unled)
+            return OutageAnalysis(cause, details, Advice(part.causes[0].remedy))
+        if waiting := next((each for each in part.causes if each.source == OLD_DATA and each.remedy), None):
+            return OutageAnalysis(cause, details, Advice(waiting.remedy))  # Its way out loses data, so it is no line to type.
+        if self._awaits_choice_of_primary(part):
+            return OutageAnalysis(cause, details, planned="is starting", involves=involves)
+
+        parts = (
+            leaf
+            for each in walk_resources(self._cluster.resources)
+            if resource_id in (each.id, each.xml_id)
+            for leaf in primitives(each)
+        )
+        names = {name for leaf in parts for name in (leaf.id, leaf.xml_id)}
+
+        def is_restored(trial: _Trial) -> bool:
+            return any(each.is_promoted if is_unled else each.after for each in trial.changes if each.resource in names)
+
+        tied_away = [
+            place.node for place in part.places if any(each.code == "why.together" and each.node for each in place.causes)
+        ]
+        obstacles = obstacles_to_moving(self._ask, rsc, tied_away) if tied_away else []
+        elsewhere, advice = self._weigh([*self._remedy_steps(part, {resource_id})], obstacles, is_restored)
+        return OutageAnalysis(cause.followed_by(elsewhere), details, advice, involves=involves)
+
+    def advise_on_lapse(self, lapse: LapseJson, own_fault: OutageAnalysis) -> OutageAnalysis:
+        """Add to `own_fault`, which is why the holder of an address does not serve, what keeps the address from moving away."""
+        holder, subject, root = lapse["node"], lapse["subject"], self._question.root
+        service = configured_services(root).get(lapse["resource"])
+        if service is None or subject not in self._names:
+            return own_fault
+        address, part = self._resource(service.resource), self._explain_unavailable_primitive(subject)
+        involves = _ids_of_service(address).union(each.resource for each in service.parts)
+        involves |= {each.resource for each in service.checks}
+        check = next((each for each in service.checks if each.resource == subject), None)
+        # No trial can show that a check passes again once the part that it asks is back.
+        needs = service._replace(route=None, checks=service.checks if check else ())
+
+        def is_restored(trial: _Trial) -> bool:
+            nodes = [] if trial.end is None else present_nodes(trial.end)
+            return any(node.serving(needs) is Serving.YES for node in nodes)
+
+        if is_restored(by_itself := self._simulate_remedy_steps([])):
+            planned = by_itself.advice.outcome if by_itself.changes else f"{subject} is starting on {holder}"
+            return own_fault._replace(planned=planned, involves=involves)
+
+        others = [node.name for node in self._cluster.nodes if node.name not in (holder, *self._stale_nodes)]
+        obstacles = obstacles_to_moving(self._ask, address, others)
+        if check:
+            passes = suggested_changes.set_node_attribute(holder, check.attribute, "1")
+            fault, steps = own_fault.cause, [_RemedyStep(RemedyInvasiveness.BY_HAND, own_fault.advice, passes)]
+            failing = failing_checks_by_node(root, service.resource)
+            obstacles += [Cause("why.check", text) for node, text in failing.items() if node != holder]
+        else:
+            rsc = self._resource(part.resource)
+            causes = [each for place in part.places for each in place.causes if each.node and each.code != "why.full"]
+            here = _headline_of([each for each in causes if each.node == holder])
+            fault = here if here.failures else own_fault.cause.followed_by(here).followed_by(self._last_failure(rsc, holder))
+            obstacles += [each for each in (*causes, *part.causes) if each.node != holder and each.remedy]
+            steps = [*self._remedy_steps(part, {subject})]
+        elsewhere, advice = self._weigh(steps, obstacles, is_restored)
+        return OutageAnalysis(fault.followed_by(elsewhere), "", advice, involves=involves)
+
+    def _weigh(
+        self, steps: Sequence[_RemedyStep], obstacles: Sequence[Cause], is_restored: _Goal
+    ) -> tuple[OutageHeadline, Advice]:
+        """Return the obstacles to a move that matter, and the least invasive remedy among `steps` and their removal."""
+        removals = {cause: [*self._remedy_for_obstacle(cause)] for cause in obstacles}
+        offered = {step.advice: step for step in (*steps, *chain.from_iterable(removals.values()))}
+        chosen, advice = self._least_invasive_remedy(sorted(offered.values(), key=lambda step: step.effort), is_restored)
+        needed = {step.advice for step in chosen}
+        removed = [cause for cause in removals if any(step.advice in needed for step in removals[cause])]
+        barriers = [cause for cause in obstacles if cause.code != PINNED_CAUSE_CODE]
+        return _headline_of([*removed, *barriers]), advice
+
+    def _remedy_for_obstacle(self, cause: Cause) -> Iterator[_RemedyStep]:
+        if cause.failure is not None:
+            yield self._remedy_after_failure(self._resource(cause.failure.resource))
+        elif cause.remedy and cause.code not in FAILED_OPERATION_CAUSE_CODES:
+            yield from self._remedy_for_cause(cause)
+
+    def _awaits_choice_of_primary(self, explanation: Explanation) -> bool:
+        """Return True if the resource, or the one that it has to be with, only waits for its agent to choose a primary."""
+        blamed = (self._explain_unavailable_primitive(each.blames) for each in explanation.causes if each.blames)
+        return any(each.causes[:1] == (starting_cause(self._resource(each.resource)),) for each in (explanation, *blamed))
+
+    def _resource(self, resource_id: str) -> Resource:
+        return next(each for each in walk_resources(self._cluster.resources) if resource_id in (each.id, each.xml_id))
+
+    def _last_failure(self, rsc: Resource, node: str = "") -> OutageHeadline:
+        """Return the resource's last failure on `node`, or on any node, or an empty headline if it has none."""
+        for failure in [each for each in self._failed_operations(rsc) if node in ("", each.node.name)][-1:]:
+            text = short_failure_text(failure.entry, rsc.xml_id, failure.node.name)
+            return OutageHeadline.of(text, short_failure_reason(failure.entry, rsc.xml_id))
+        return OutageHeadline()
 
     def advise_on_failure(self, resource_id: str) -> Advice:
         """Return advice for the resource's failed operations."""
         rsc = next((each for each in walk_resources(self._cluster.resources) if resource_id in (each.id, each.xml_id)), None)
-        return Advice() if rsc is None else self._simulate_remedy_steps([self._remedy_after_failure(rsc)])[0]
+        return Advice() if rsc is None else self._simulate_remedy_steps([self._remedy_after_failure(rsc)]).advice
+
+    def services_interrupted_by_passing_check(self, check: str, node: str) -> tuple[str, ...]:
+        """Return the services that would move back to `node` once the check passes there. `check` is its node attribute."""
+        passes = suggested_changes.set_node_attribute(node, check, "1")
+        step = _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(f"let {check} pass on {node}"), passes)
+        return self._simulate_remedy_steps([step]).advice.interrupts
 
     def advise_ending_standby_or_maintenance(self, node_name: str, state: str, command: str) -> Advice:
         """Return advice to end standby or maintenance by running `command`, with the predicted result.
@@ -149,23 +279,30 @@ class Advisor:
             if node_name
             else suggested_changes.set_option(state, "false")
         )
-        advice = self._simulate_remedy_steps([_RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(command,)), edit)])[0]
+        advice = self._simulate_remedy_steps([_RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(command,)), edit)]).advice
         unseen = "; whatever died meanwhile is recovered, which may restart or move its group"
         return advice._replace(outcome=advice.outcome + unseen) if advice.outcome and state != "standby" else advice
 
     def advise_on_lost_nodes(self) -> tuple[str, Advice]:
-        """Return why lost nodes have not been fenced, and advice on how to proceed without fencing them."""
-        if self._cluster.have_fencing:
-            return "", self._simulate_remedy_steps([self._remedy_by_confirming_power_off(None)])[0]
-        why = "fencing is on (stonith-enabled=true) and no fencing device is configured"
-        return why, self._simulate_remedy_steps(
-            [self._remedy_by_confirming_power_off(suggested_changes.set_option("stonith-enabled", "false"))]
-        )[0]
+        """Return what keeps the scheduler from fencing the lost nodes, if anything does, and advice on how to proceed."""
+        why, steps = "", [self._remedy_by_confirming_power_off(None)]
+        if not self._cluster.have_fencing:
+            why = "fencing is on (stonith-enabled=true) and no fencing device is configured"
+            steps = [self._remedy_by_confirming_power_off(suggested_changes.set_option("stonith-enabled", "false"))]
+        elif not self._cluster.quorate and self._cluster.policy != QuorumPolicy.IGNORE:
+            why = "this partition has no quorum"
+            steps = [
+                self._remedy_by_starting_node(each.name) for each in self._cluster.nodes if each.unclean and not each.is_remote
+            ]
+        elif self._cluster.in_maintenance:
+            why = "the cluster is in maintenance mode"
+            return why, self.advise_ending_standby_or_maintenance("", "maintenance-mode", "crm maintenance off")
+        return why, self._simulate_remedy_steps(steps).advice
 
     def services_interrupted_by_failback(self, node_names: Sequence[str]) -> tuple[str, ...]:
         """Return the services that would be interrupted by failing back when these nodes rejoin."""
         steps = [self._remedy_by_starting_node(name) for name in node_names if self._cluster.find_node(name) is not None]
-        return self._simulate_remedy_steps(steps)[0].interrupts if steps else ()
+        return self._simulate_remedy_steps(steps).advice.interrupts if steps else ()
 
     def was_manager_restarted(self, node: str) -> bool:
         """Return True if the cluster manager process on `node` was restarted.
@@ -212,7 +349,7 @@ class Advisor:
 
     def _remedy_steps(self, explanation: Explanation, visited: set[str]) -> Iterator[_RemedyStep]:
         """Yield a remedy for each cause of a resource's outage, including the causes in the resources that it depends on."""
-        rsc = next(each for each in walk_resources(self._cluster.resources) if each.id == explanation.resource)
+        rsc = self._resource(explanation.resource)
         is_failed = bool(self._failed_operations(rsc))
         for cause in (*explanation.causes, *(cause for place in explanation.places for cause in place.causes)):
             if cause.blames and cause.blames not in visited:
@@ -225,6 +362,8 @@ class Advisor:
 
     def _remedy_for_cause(self, cause: Cause) -> Iterator[_RemedyStep]:
         node = self._cluster.find_node(cause.node) if cause.node else None
+        if cause.node in self._stale_nodes and cause.code == "why.offline":
+            return
         if cause.code in ("why.no-fence-device", "why.unclean"):
             yield self._remedy_by_confirming_power_off(cause.edit)
         elif cause.code == "why.offline" and node is not None and not node.is_remote:
@@ -238,6 +377,8 @@ class Advisor:
             condition, command = cause.guarded_command
             first = f"make sure that {condition}, or name that node instead: the others will discard what it lacks"
             yield _RemedyStep(RemedyInvasiveness.LAST_RESORT, Advice(first, (command,)), cause.edit)
+        elif cause.code == PINNED_CAUSE_CODE:
+            yield _RemedyStep(RemedyInvasiveness.DROP_PREFERENCE, Advice(commands=(cause.remedy,)), cause.edit)
         elif cause.code == "why.ticket":
             yield _RemedyStep(
                 RemedyInvasiveness.BY_HAND, Advice("make sure that no other site holds the ticket", (cause.remedy,)), cause.edit
@@ -303,7 +444,7 @@ class Advisor:
         edit = suggested_changes.clean_up_resource(rsc.id, running=[node.name for each in well for node in each.active_nodes])
         cleanup = f"crm resource cleanup {rsc.xml_id}"
         if not failures:
-            return _RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(cleanup,)), edit)
+            return _RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(cleanup,)), edit, is_retry=True)
         entry, nodes = failures[-1].entry, english_list(sorted({failure.node.name for failure in failures}))
         reason, nic = entry.exit_reason or "", parameters_of(rsc.xml).get("nic")
         if locked := advice_for_locked_server(failures[-1]):
@@ -336,46 +477,36 @@ class Advisor:
             if rsc.agent[0] == "systemd":
                 log = f" (journalctl -u {quoted(rsc.agent[2])} there shows its log)"
             advice = Advice(f"repair what made {rsc.xml_id} fail on {nodes}{log}", (cleanup,))
-        return _RemedyStep(RemedyInvasiveness.BY_HAND, advice, edit)
+        return _RemedyStep(RemedyInvasiveness.BY_HAND, advice, edit, is_retry=True)
 
     # ---- trials ------------------------------------------------------------------------------------------------------
 
-    def _least_invasive_remedy(self, steps: Sequence[_RemedyStep], resource_id: str, *, is_unled: bool) -> Advice:
-        """Choose the least invasive remedy that gets the resource running, and return its advice.
+    def _least_invasive_remedy(self, steps: Sequence[_RemedyStep], is_restored: _Goal) -> tuple[list[_RemedyStep], Advice]:
+        """Choose the least invasive remedy that restores the service, and return its steps and their advice.
 
-        If `is_unled` is True, the resource has no promoted instance, and the goal is to promote one. Among
-        equally invasive remedies, the one that interrupts the fewest services wins. If no single remedy is
-        enough, return a minimal combination.
+        Among equally invasive remedies, the one that interrupts the fewest services wins. If no single remedy is enough, return
+        a minimal combination.
         """
-        parts = [
-            leaf
-            for rsc in walk_resources(self._cluster.resources)
-            if resource_id in (rsc.id, rsc.xml_id)
-            for leaf in primitives(rsc)
-        ]
-        names = {each for leaf in parts for each in (leaf.id, leaf.xml_id)}
 
         def works(some: Sequence[_RemedyStep]) -> bool:
-            own = [change for change in self._simulate_remedy_steps(some)[1] if change.resource in names]
-            return any(change.is_promoted if is_unled else change.after for change in own)
+            return is_restored(self._simulate_remedy_steps(some))
 
         foreseeable = [step for step in steps if step.edit is not None]
         for effort in RemedyInvasiveness:
-            enough = [self._simulate_remedy_steps([step])[0] for step in foreseeable if step.effort == effort and works([step])]
-            if enough:
-                return min(enough, key=lambda advice: len(advice.interrupts))
+            if enough := [step for step in foreseeable if step.effort == effort and works([step])]:
+                best = min(enough, key=lambda step: len(self._simulate_remedy_steps([step]).advice.interrupts))
+                return [best], self._simulate_remedy_steps([best]).advice
         if len(foreseeable) < 2 or not works(foreseeable):
-            return next((step.advice for step in steps if step.edit is None), steps[0].advice if steps else Advice())
+            # Only a trial can show that a preference is in the way.
+            untried = [step for step in steps if step.effort != RemedyInvasiveness.DROP_PREFERENCE]
+            return [], next((step.advice for step in untried if step.edit is None), untried[0].advice if untried else Advice())
         for step in reversed(foreseeable.copy()):
-            if works(fewer := [each for each in foreseeable if each is not step]):
+            if (fewer := [each for each in foreseeable if each is not step]) and works(fewer):
                 foreseeable = fewer
-        return self._simulate_remedy_steps(foreseeable)[0]
+        return foreseeable, self._simulate_remedy_steps(foreseeable).advice
 
-    def _simulate_remedy_steps(self, steps: Sequence[_RemedyStep]) -> tuple[Advice, Sequence[ResourceForecast]]:
-        """Simulate applying all the remedies in `steps`.
-
-        Return their combined advice, and the forecast for each affected resource.
-        """
+    def _simulate_remedy_steps(self, steps: Sequence[_RemedyStep]) -> _Trial:
+        """Simulate applying all the remedies in `steps`, which may be none."""
         key = tuple(step.advice for step in steps)
         if key in self._tried:
             return self._tried[key]
@@ -384,24 +515,41 @@ class Advisor:
         advice = Advice(
             first,
             commands,
-            no_command="" if commands else key[0].no_command,
+            no_command="" if commands or not key else key[0].no_command,
             absent_nodes=frozenset(name for each in key for name in each.absent_nodes),
             is_about_fencing=any(each.is_about_fencing for each in key),
         )
         if not self._trials:
-            return advice, []
+            return _Trial(advice)
         self._trials -= 1
         copy = deepcopy(self._question.root)
         suggested_changes.combine_edits(*(step.edit for step in steps if step.edit is not None))(copy)
-        changes = forecast_cluster_reaction(self._question, HypotheticalEvent((), copy)).steps
+        forecast, end = forecast_with_final_cib(self._question, HypotheticalEvent((), copy))
         known = [name for each in key for name in each.interrupts]
         lost = {node.name for node in self._cluster.nodes if not node.online}
-        serving = [change for change in changes if not lost.issuperset(change.before)]
+        serving = [change for change in forecast.steps if not lost.issuperset(change.before)]
         stopped = tuple(
             dict.fromkeys([*known, *(change.resource for change in serving if _interrupts_running_resource(change, lost))])
         )
-        self._tried[key] = advice._replace(outcome=_forecast_summary(changes), interrupts=stopped), changes
+        outcome = _forecast_summary(forecast.steps)
+        if forecast.steps and any(step.is_retry for step in steps):
+            outcome = f"the cluster tries again; if that succeeds, {outcome}"
+        elif any(step.is_retry for step in steps) and any(each.blocked for each in walk_resources(self._cluster.resources)):
+            outcome = "the cluster tries again"  # A blocked resource counts as running, so the forecast shows no start.
+        self._tried[key] = _Trial(advice._replace(outcome=outcome, interrupts=stopped), forecast.steps, end)
         return self._tried[key]
+
+
+def _ids_of_service(rsc: Resource) -> frozenset[str]:
+    """Return the ids of the resource, of those that move with it, and of the clones that they follow."""
+    tied = placed_with([rsc], INFINITY)
+    followed = (tie.primary for each in tied for tie in each.this_with if tie.score > 0)
+    return frozenset(each.xml_id for each in walk_resources([*tied, *followed]))
+
+
+def _headline_of(causes: Sequence[Cause]) -> OutageHeadline:
+    shown = [*{obstacle_text(cause): cause for cause in causes}.items()][:SHORT_EXPLANATION_ITEMS_MAX]
+    return OutageHeadline(tuple(text for text, _ in shown), frozenset(cause.failure for _, cause in shown if cause.failure))
 
 
 def _command_to_increase_timeout(rsc: Resource, failure: FailedOperation) -> str:

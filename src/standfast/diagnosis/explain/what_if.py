@@ -13,7 +13,7 @@ from dataclasses import replace
 from lxml import etree
 
 from standfast.base.dataclass import dataclass
-from standfast.base.durations import interval_ms
+from standfast.base.durations import interval_ms, parse_ms
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_node, no_such_resource
@@ -25,16 +25,18 @@ from standfast.diagnosis.explain.explain_resource import (
     explain_from_scheduler_run,
     run_scheduler,
 )
+from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler import injected_events
-from standfast.scheduler.cluster_model import Cluster, Resource, op_key, walk_resources
-from standfast.scheduler.cluster_options import ROLE_TEXT, Role
+from standfast.scheduler.cluster_model import Cluster, Node, Resource, op_key, walk_resources
+from standfast.scheduler.cluster_options import ROLE_TEXT, Role, is_true
 from standfast.scheduler.plan import compute_plan
-from standfast.scheduler.plan_result import Change, Plan
+from standfast.scheduler.plan_result import Action, ActionKind, Change, Plan
 from standfast.scheduler.simulate import simulate_graph_execution
 
 SIMULATED_TRANSITIONS_MAX = 6
 NODE_EVENTS = ("down", "leaves", "standby", "online", "maintenance", "ready")
 FAILABLE_OPERATIONS = ("monitor", "start", "stop", "promote", "demote")
+_WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
 _PHRASE_BY_CHANGE_VERB = {
     "Restart": "is restarted",
     "Recover": "is recovered",
@@ -105,9 +107,12 @@ class ClusterForecast:
 # ---- suppositions -------------------------------------------------------------------------------------------------------
 
 
-def simulate_node_event(scheduler_input: SchedulerInput, node_name: str, event: str) -> HypotheticalEvent:
+def simulate_node_event(
+    scheduler_input: SchedulerInput, node_name: str, event: str, *, keeps_quorum: bool | None = None
+) -> HypotheticalEvent:
     """Simulate that a node crashes, leaves cleanly, comes back, or enters or leaves standby or maintenance.
 
+    `keeps_quorum` says whether the other nodes have quorum without this one, if the caller knows the votes.
     Raise Refused if the node or the event is unknown.
     """
     cluster = scheduler_input.unpack()
@@ -118,13 +123,22 @@ def simulate_node_event(scheduler_input: SchedulerInput, node_name: str, event: 
 
     copy = deepcopy(scheduler_input.root)
     match event:
+        case "down" | "leaves" if node.remote is not None:
+            return _simulate_loss_of_remote_node(scheduler_input, cluster, node, node.remote, event)
         case "down" | "leaves":
-            return _simulate_node_loss(copy, cluster, node.name, event)
+            loss = _simulate_node_loss(copy, cluster, node.name, event)
+            if keeps_quorum is None or keeps_quorum == is_true(copy.get("have-quorum")):
+                return loss
+            copy.set("have-quorum", str(int(keeps_quorum)))
+            return replace(loss, words=(loss.words[0], f"(quorum would be {'kept' if keeps_quorum else 'lost'})"))
         case "standby" | "maintenance":
             suggested_changes.set_node_attribute(node.name, event, "on" if event == "standby" else "true")(copy)
             return HypotheticalEvent((f"Suppose {node.name} is put into {event}:",), copy)
         case "online":
             suggested_changes.set_node_attribute(node.name, "standby", "off")(copy)
+            if not node.online and node.remote is not None:
+                suggested_changes.clean_up_resource(node.remote.id)(copy)
+                return HypotheticalEvent((f"Suppose {node.name} comes back:",), copy)
             if not node.online:
                 injected_events.inject_node_online(copy, node.name)
                 return HypotheticalEvent(
@@ -153,12 +167,29 @@ def _simulate_node_loss(cib_copy: etree._Element, cluster: Cluster, node_name: s
         injected_events.inject_node_failure(cib_copy, node_name)
     else:
         injected_events.inject_node_shutdown(cib_copy, node_name)
-    words = f"Suppose {node_name} crashes:" if lost else f"Suppose {node_name} leaves the cluster cleanly:"
+    words = _words_for_loss(node_name, event)
     if cib_copy.get("dc-uuid") is not None and cluster.dc is not None and cluster.dc.name == node_name:
         other = next((node for node in cluster.nodes if node.online and node.name != node_name), None)
         if other is not None:
             cib_copy.set("dc-uuid", other.id)
     return HypotheticalEvent((words, *_update_simulated_quorum(cib_copy, cluster, node_name, -1)), cib_copy)
+
+
+def _simulate_loss_of_remote_node(
+    scheduler_input: SchedulerInput, cluster: Cluster, node: Node, connection: Resource, event: str
+) -> HypotheticalEvent:
+    """Simulate the loss of a node that has no vote, and that the cluster knows only through its connection or its launcher."""
+    failed = [each for each in (node.launcher or connection,) if each.active_nodes and event == "down"]
+    copy = simulate_monitor_failures(scheduler_input, cluster, failed)
+    # The cluster restarts a guest that has crashed. Otherwise no member can connect again.
+    if node.launcher is None or event == "leaves":
+        for member in (each for each in cluster.nodes if each.kind == "member"):
+            suggested_changes.set_node_attribute(member.name, f"fail-count-{connection.id}#start_0", "INFINITY")(copy)
+    return HypotheticalEvent((_words_for_loss(node.name, event),), copy)
+
+
+def _words_for_loss(node_name: str, event: str) -> str:
+    return f"Suppose {node_name} crashes:" if event == "down" else f"Suppose {node_name} leaves the cluster cleanly:"
 
 
 def _update_simulated_quorum(cib_copy: etree._Element, cluster: Cluster, node_name: str, change: int) -> tuple[str, ...]:
@@ -248,7 +279,12 @@ def simulate_configuration_change(
 
 def forecast_cluster_reaction(scheduler_input: SchedulerInput, event: HypotheticalEvent) -> ClusterForecast:
     """Predict how the cluster would change from its current state if the supposed event happened."""
-    plans, end, complete = simulate_until_settled(scheduler_input, event.root)
+    return forecast_with_final_cib(scheduler_input, event)[0]
+
+
+def forecast_with_final_cib(scheduler_input: SchedulerInput, event: HypotheticalEvent) -> tuple[ClusterForecast, etree._Element]:
+    """Return the forecast, and the CIB once the cluster has settled. A fencing that is known to fail is not carried out."""
+    plans, end, complete = simulate_until_settled(scheduler_input, event.root, assumes_fencing=False)
     was, becomes = scheduler_input.unpack(), scheduler_input.unpack(end)
     before, after = _roles_by_resource_and_node(was), _roles_by_resource_and_node(becomes)
     changes = [change for plan in plans for change in plan.changes]
@@ -256,19 +292,48 @@ def forecast_cluster_reaction(scheduler_input: SchedulerInput, event: Hypothetic
     forecasts = (_resource_forecast(name, before, after, first_changes.get(name)) for name in {**before, **after})
     steps = [step for step in forecasts if step is not None]
     steps += _forecast_newly_blocked_resources(was, becomes, after, [step.resource for step in steps])
-    fenced = [f"{c.subject} is fenced ({c.fencing_action}): {c.reason}" for c in changes if c.fencing_action]
+    unfenced = {each.node: why for plan in plans for each, why in _failing_fencings(scheduler_input, plan).items()}
+    fenced = [
+        f"{c.subject} is fenced ({c.fencing_action}): {c.reason}"
+        for c in changes
+        if c.fencing_action and c.subject not in unfenced
+    ]
+    fenced += [f"{name} cannot be fenced, so what runs there starts nowhere else: {why}" for name, why in unfenced.items()]
+    stranded = {name for name, roles in after.items() if not unfenced.keys().isdisjoint(roles)}
     deleted = deleted_primitives(scheduler_input.root, event.root)
-    return ClusterForecast(
+    forecast = ClusterForecast(
         event.words,
         tuple(dict.fromkeys(fenced)),
         tuple(steps),
         _explain_stopped_resources(
             replace(scheduler_input, root=end), [step for step in steps if step.before and not step.after], after
         ),
-        sum(name.partition(":")[0] not in deleted for name in {*before, *after} - {step.resource for step in steps}),
+        sum(name.partition(":")[0] not in deleted for name in {*before, *after} - stranded - {step.resource for step in steps}),
         complete,
         deleted,
     )
+    return forecast, end
+
+
+def _failing_fencings(scheduler_input: SchedulerInput, plan: Plan) -> dict[Action, str]:
+    """Return the fencings of the plan that are known to fail, each with the reason."""
+    found = {}
+    for action in plan.graph.actions:
+        if (action.kind, action.operation) != (ActionKind.CRM, "stonith") or (
+            "CRM_meta_stonith_action",
+            "on",
+        ) in action.attributes:
+            continue
+        if not (fencing_alternatives(plan.fencing, action.node, "reboot") or has_watchdog_fencing(scheduler_input.root)):
+            found[action] = "no fence device is configured for it"
+        elif action.node in scheduler_input.unfenceable:
+            found[action] = "the last attempt has failed"
+    return found
+
+
+def has_watchdog_fencing(root: etree._Element) -> bool:
+    options = root.iterfind("configuration/crm_config//nvpair")
+    return any(parse_ms(pair.get("value", "").lstrip("-")) for pair in options if pair.get("name") in _WATCHDOG_OPTIONS)
 
 
 def deleted_primitives(before: etree._Element, after: etree._Element) -> tuple[str, ...]:
@@ -277,15 +342,22 @@ def deleted_primitives(before: etree._Element, after: etree._Element) -> tuple[s
     return tuple(sorted(old - new))
 
 
-def simulate_until_settled(scheduler_input: SchedulerInput, root: etree._Element) -> tuple[list[Plan], etree._Element, bool]:
-    """Schedule and simulate until the cluster settles. Return the plans, the final CIB, and whether it did settle."""
+def simulate_until_settled(
+    scheduler_input: SchedulerInput, root: etree._Element, *, assumes_fencing: bool = True
+) -> tuple[list[Plan], etree._Element, bool]:
+    """Schedule and simulate until the cluster settles. Return the plans, the final CIB, and whether it did settle.
+
+    Unless `assumes_fencing` is set, the fencings that are known to fail are left out, with all that waits for them.
+    """
     plans: list[Plan] = []
     for _ in range(SIMULATED_TRANSITIONS_MAX):
         plan = compute_plan(scheduler_input.unpack(root))
         if not plan.graph.actions:
             return plans, root, True
         plans.append(plan)
-        outcome = simulate_graph_execution(root, plan.graph, scheduler_input.now_s)
+        failing = set() if assumes_fencing else {each.id for each in _failing_fencings(scheduler_input, plan)}
+        graph = replace(plan.graph, actions=tuple(each for each in plan.graph.actions if each.id not in failing))
+        outcome = simulate_graph_execution(root, graph, scheduler_input.now_s)
         before, root = root, outcome.cib
         if len(plans) > 1 and _roles_by_resource_and_node(scheduler_input.unpack(before)) == _roles_by_resource_and_node(
             scheduler_input.unpack(root)

@@ -41,6 +41,7 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     nodes.absent_nodes,
     nodes.nodes_that_never_joined,
     witness.lost_witness,
+    witness.outdated_witness,
     nodes.skewed_clocks,
     configuration.running_orphans,
     operations.monitor_results,
@@ -74,7 +75,19 @@ def find_problems(facts: Facts) -> list[Finding]:
     found = [*dict.fromkeys(finding for check in CHECKS for finding in check(facts))]
     for cause in partition_causes(facts.status, facts.engine):
         found = network.with_partition_cause_first(facts, cause, found)
-    return without_symptoms(network.with_cut_off_first(facts, found), found)
+    found = without_symptoms(network.with_cut_off_first(facts, found), found)
+    lasting = [each for each in found if each.is_outage and not each.under_way]
+    return [each if each.is_outage else _as_part_of_an_outage(each, lasting) for each in found]
+
+
+def _as_part_of_an_outage(finding: Finding, outages: Iterable[Finding]) -> Finding:
+    """Attach the finding to the first outage that it is a failure of, or whose commands deal with it too."""
+    commands = set(finding.advice.commands)
+    for outage in outages:
+        is_its_failure = finding.failed_at_s and finding.resource.partition(":")[0] in outage.involves
+        if is_its_failure or (commands and commands <= set(outage.advice.commands)):
+            return finding._replace(part_of=outage.advice)
+    return finding
 
 
 def find_outages(facts: Facts) -> list[Finding]:

@@ -12,6 +12,7 @@ from standfast.base.report import Refused
 from standfast.compat.date_text import ctime_text
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.fault_reports import failed_fencings
 from standfast.diagnosis.findings.finding import Finding
 
 if TYPE_CHECKING:
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from standfast.base.status_reply import StatusReply
     from standfast.diagnosis.explain.remedies import Advisor
     from standfast.diagnosis.readiness_report import UnitState
+
+_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 
 
 class Facts:
@@ -70,8 +73,10 @@ class Facts:
         now_s = int(self.status["now_s"])
         offset = datetime.fromtimestamp(now_s).astimezone().utcoffset()
         offset_s = int(offset.total_seconds()) if offset else 0
+        unfenceable = frozenset(failed_fencings(self.status))
         try:
-            return Advisor(SchedulerInput(self.cib, now_s, format_time_of_day, utc_offset_s=offset_s))
+            question = SchedulerInput(self.cib, now_s, format_time_of_day, utc_offset_s=offset_s, unfenceable=unfenceable)
+            return Advisor(question, self.stale_nodes)
         except Refused:
             return None  # ACLs hide a part of the CIB that the scheduler needs.
 
@@ -81,6 +86,24 @@ class Facts:
         from standfast.diagnosis.readiness_report import reported_units  # This module loads lxml, which is slow.
 
         return {} if self.cib is None else reported_units(self.cib)
+
+    @cached_property
+    def stale_nodes(self) -> frozenset[str]:
+        """The absent members of the CIB that the engine's corosync.conf does not list."""
+        listed = {word for peer in self.engine.peers for word in (str(peer.node), peer.name)}
+        absent = (node for node in self.situation.nodes if node.kind == "member" and not node.online)
+        return frozenset(node.name for node in absent if listed and listed.isdisjoint((node.id, node.name)))
+
+    @property
+    def last_change_s(self) -> int:
+        """The Unix time of the CIB's `cib-last-written`, which is in UTC, or 0 if it has another form."""
+        try:
+            # The first call of strptime would load two modules, in the middle of an outage.
+            _, month, day, clock, year = self.status.get("last_change", "").split()
+            written = datetime.fromisoformat(f"{year}-{_MONTHS.index(month) + 1:02}-{int(day):02}T{clock}+00:00")
+        except ValueError:
+            return 0
+        return int(written.timestamp())
 
     def option(self, name: str, default: str = "") -> str:
         return dict(self.situation.options).get(name, default)

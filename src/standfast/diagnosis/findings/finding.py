@@ -36,6 +36,9 @@ class Finding(NamedTuple):
     - `failed_at_s` is set for a failed operation, which stays on record until it is cleaned up.
     - `output` is what a failed agent printed instead of an exit reason.
     - `quoted_failures` are the failed operations that `cause` names.
+    - `involves` names the resources whose failures are part of an outage.
+    - `part_of` is the advice for the outage that this finding belongs to. `crm doctor` shows the two as one problem.
+    - `under_way` says what the cluster is doing to end an outage by itself. Such an outage is no alarm.
     """
 
     code: str
@@ -49,6 +52,9 @@ class Finding(NamedTuple):
     failed_at_s: int = 0
     output: tuple[str, ...] = ()
     quoted_failures: frozenset[ShortFailureReason] = frozenset()
+    involves: frozenset[str] = frozenset()
+    part_of: Advice | None = None
+    under_way: str = ""
 
     @property
     def is_outage(self) -> bool:

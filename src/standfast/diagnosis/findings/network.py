@@ -9,6 +9,7 @@ from standfast.diagnosis.fault_reports import (
     RUNS_WITHOUT_QUORUM_TEXT,
     PartitionCause,
     network_fault_reports,
+    no_quorum_policy_from_status,
     partition_causes,
 )
 from standfast.diagnosis.findings.facts import Facts
@@ -35,7 +36,7 @@ def _engine_faults(facts: Facts) -> Iterator[Finding]:
     """Yield the engine's faults, except those that a partition's cause explains, and the lack of quorum."""
     explained = {node for cause in partition_causes(facts.status, facts.engine) for node in cause.ids}
     faults = tuple(fault for fault in facts.engine.faults if str(fault.node) not in explained)
-    names, policy = {node.id: node.name for node in facts.situation.nodes}, facts.option("no-quorum-policy")
+    names, policy = {node.id: node.name for node in facts.situation.nodes}, no_quorum_policy_from_status(facts.status)
     reports = network_fault_reports(facts.engine._replace(faults=faults), names, policy)
     for report in reports:
         advice = Advice(report.remedy, no_command=NON_CLUSTER_HOST_NOTE if report.code == "links.address-taken" else "")

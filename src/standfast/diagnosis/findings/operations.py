@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
 
 from standfast.base import exit_reasons
 from standfast.base.agent_names import ADDRESS_AGENTS
@@ -21,6 +20,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import NEEDS_PHYSICAL_ACCESS_NOTE, NON_CLUSTER_HOST_NOTE, Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.under_way import start_that_check_awaits
 
 NOT_INSTALLED_RC, NOT_INSTALLED_STATUS = 5, 7
 PROBE_TO_DUPLICATE_STOP_S_MAX = 120
@@ -61,10 +61,10 @@ def _failed_health_check(facts: Facts, failure: OperationStatus) -> Finding:
     advice = Advice(f"fix it on {failure.node}; this clears when the check succeeds")
     if _has_service_left(facts, check := failure.resource.partition(":")[0], failure.node):
         step = f"fix it on {failure.node}, which the check cannot see because the service has left"
-        advice = Advice(step, (f"crm resource cleanup {quoted(check)}",))
-    return Finding(
-        "check.failed", state, advice, resource=failure.resource, node=failure.node, failed_at_s=failure.last_rc_change_s
-    )
+        moving = facts.advisor.services_interrupted_by_passing_check(check, failure.node) if facts.advisor else ()
+        advice = Advice(step, (f"crm resource cleanup {quoted(check)}",), interrupts=moving)
+    found = Finding("check.failed", state, advice, resource=failure.resource, node=failure.node)
+    return found._replace(failed_at_s=failure.last_rc_change_s, under_way=start_that_check_awaits(facts, check, failure.node))
 
 
 def _has_service_left(facts: Facts, check: str, node: str) -> bool:
@@ -121,7 +121,7 @@ def monitor_results(facts: Facts) -> Iterator[Finding]:
     for op in facts.situation.operations:
         by_node.setdefault(op.node, []).append(op)
     for node, operations in by_node.items():
-        started_at_boot = _running_at_boot_then_stopped(operations, facts.status.get("last_change", ""))
+        started_at_boot = _running_at_boot_then_stopped(operations, facts.last_change_s)
         for op in operations:
             name = op.resource.partition(":")[0]
             if op.task != "monitor" or name not in agents:
@@ -145,10 +145,10 @@ def _address_conflict(resource: str, node: str, rival_mac: str) -> Finding:
     return Finding("address.conflict", f"some clients reach that host instead of {node}", advice, cause, resource=resource)
 
 
-def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_change: str) -> set[str]:
+def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_change_s: int) -> set[str]:
     """Return the resources that a node's first probes found running, and that the cluster stopped there soon after.
 
-    A probe from before the configuration's `last_change` proves nothing, because an administrator may have caused the stop.
+    A probe from before the configuration's last change proves nothing, because an administrator may have caused the stop.
     """
     first_calls = len({op.resource for op in node_history}) + 1
     probes = {
@@ -163,16 +163,8 @@ def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_
         and (probe := probes.get(op.resource))
         and op.call > probe.call
         and op.last_rc_change_s - probe.last_rc_change_s <= PROBE_TO_DUPLICATE_STOP_S_MAX
-        and probe.last_rc_change_s >= _seconds_of(last_change)
+        and probe.last_rc_change_s >= last_change_s
     }
-
-
-def _seconds_of(ctime: str) -> int:
-    """Return the Unix time of the CIB's `cib-last-written`, which is in UTC, or 0 if it has another form."""
-    try:
-        return int(datetime.strptime(ctime, "%a %b %d %H:%M:%S %Y").replace(tzinfo=UTC).timestamp())
-    except ValueError:
-        return 0
 
 
 def _may_start_at_boot(facts: Facts, agent: str, node: str) -> bool:

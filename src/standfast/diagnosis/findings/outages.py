@@ -15,10 +15,11 @@ from standfast.compat.status_text_resources import (
     is_promotable,
     resource_state_flags,
 )
-from standfast.diagnosis.explain.english_grammar import english_list
-from standfast.diagnosis.explain.explanation import Advice, OutageHeadline
+from standfast.diagnosis.explain.english_grammar import english_list, plural_predicate
+from standfast.diagnosis.explain.explanation import Advice, OutageAnalysis, OutageHeadline
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.under_way import WAIT_ADVICE, is_at_work, start_that_check_awaits, why_plan_is_stuck
 
 if TYPE_CHECKING:
     from standfast.base.status_reply import LapseJson, StatusReply
@@ -83,24 +84,42 @@ def service_outages(facts: Facts) -> Iterator[Finding]:
         found.setdefault(lack.behind, []).append(lack)
     first = {name: some[0] for name, some in found.items()}  # A group's outage is explained by its first stopped member.
     explained = [lack.resource for lack in first.values()][:EXPLAINED_OUTAGES_MAX]
-    reasons = {name: facts.advisor.advise_on_outage(name) for name in explained if facts.advisor}
-    shared: dict[tuple[str, OutageHeadline, str, Advice], list[str]] = {}
+    analyses = {name: facts.advisor.advise_on_outage(name) for name in explained if facts.advisor}
+    shared: dict[tuple[str, OutageAnalysis], list[str]] = {}
     for name, lack in first.items():
-        shared.setdefault((lack.what, *reasons.get(lack.resource, (OutageHeadline(), "", Advice()))), []).append(name)
-    for (what, cause, detail, advice), causes in shared.items():
+        analysis = analyses.get(lack.resource, OutageAnalysis())
+        shared.setdefault((lack.what, analysis._replace(involves=frozenset())), []).append(name)
+    for (what, analysis), causes in shared.items():
         names = [
             name
             for each in causes
             for name in ([lack.resource for lack in found[each]] if first[each].resource == each else [each])
         ]
         many = {NOWHERE: "are not running", NOT_PROMOTED: "have no promoted instance"}.get(what, what)
-        state = f"{names[0]} {what}" if len(names) == 1 else f"{english_list(names)} {many}"
+        subject = english_list(names)
         if len(names) > LISTED_NAMES_MAX:
-            state = f"{sum(len(found[each]) for each in causes)} services {many}"
-        steps = advice if advice.first or advice.commands else Advice(f"crm resource why {quoted(names[0])}")
-        outage = Finding("service.down", state, steps, cause.text(), detail, names[0], impact=Impact.OUTAGE)
-        output = dict.fromkeys(line for failure in sorted(cause.failures) for line in failure.output)
-        yield outage._replace(output=tuple(output), quoted_failures=cause.failures)
+            subject = f"{sum(len(found[each]) for each in causes)} services"
+        involved = (analyses.get(first[each].resource, analysis).involves for each in causes)
+        planned = analysis.planned and f"{subject} {analysis.planned if len(names) == 1 else plural_predicate(analysis.planned)}"
+        state = f"{subject} {what if len(names) == 1 else many}"
+        outage = Finding("service.down", state, Advice(), resource=names[0], impact=Impact.OUTAGE)
+        yield _with_analysis(facts, outage, analysis._replace(planned=planned, involves=frozenset().union(*involved)))
+
+
+def _with_analysis(facts: Facts, outage: Finding, analysis: OutageAnalysis) -> Finding:
+    """Complete an outage with its cause and its advice. If the plan would end it, say whether that plan is under way."""
+    cause, advice = analysis.cause.text(), analysis.advice
+    output = dict.fromkeys(line for failure in sorted(analysis.cause.failures) for line in failure.output)
+    if analysis.planned and is_at_work(facts, analysis.involves):
+        outage, advice = outage._replace(under_way=analysis.planned), WAIT_ADVICE
+    elif analysis.planned and (stuck := why_plan_is_stuck(facts)):
+        (cause, advice), analysis = stuck, analysis._replace(details="")
+    elif analysis.planned:
+        advice = Advice("wait for the cluster's next attempt; if this lasts, see the other problems, and crm history")
+    elif not (advice.first or advice.commands):
+        advice = Advice("remove the cause" if cause else f"crm resource why {quoted(outage.resource)}")
+    outage = outage._replace(advice=advice, cause=cause, detail=analysis.details, involves=analysis.involves)
+    return outage._replace(output=tuple(output), quoted_failures=analysis.cause.failures)
 
 
 def unserved_addresses(status: StatusReply, situation: ObservedClusterState) -> list[LapseJson]:
@@ -129,22 +148,27 @@ def lapses(facts: Facts) -> Iterator[Finding]:
         names = [lapse["resource"] for lapse in found]
         subject = english_list(names) if len(names) <= LISTED_NAMES_MAX else f"{len(names)} addresses"
         state = f"{subject} {'is' if len(names) == 1 else 'are'} not served on {node}"
-        cause, advice = _cause_and_advice(facts, found[0])
         # Like a service that is down, a stopped part is no fault of its node. Every move stops the parts before their address.
         at_fault = "" if found[0]["kind"] == "part-stopped" else node
-        yield Finding("service.unserved", state, advice, cause, resource=names[0], node=at_fault, impact=Impact.OUTAGE)
+        outage = Finding("service.unserved", state, Advice(), resource=names[0], node=at_fault, impact=Impact.OUTAGE)
+        yield _with_analysis(facts, outage, _analyse_lapse(facts, found[0]))
 
 
-def _cause_and_advice(facts: Facts, lapse: LapseJson) -> tuple[str, Advice]:
+def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
     resource, node, subject = lapse["resource"], lapse["node"], lapse["subject"]
-    if lapse["kind"] == "check-fails":
-        own = (each for each in facts.situation.failures if (each.resource.partition(":")[0], each.node) == (subject, node))
-        reasons = [each.parsed_exit_reason for each in own if ReasonCode.CHECK_FAILED in each.parsed_exit_reason.codes]
-        cause = describe_check_failure(reasons[0], node) if reasons else lapse["text"]
-        return cause, Advice(f"repair what {subject} checks, on any node; this clears when the check succeeds")
     if route := next((each for each in facts.status.get("routes", ()) if each["provider"] == subject), None):
         cause = ": ".join(filter(None, (lapse["text"], route["faults"].get(node))))
         token = f"; to set a new token, run: cibsecret set {quoted(resource)} {quoted(API_TOKEN_PARAMETER)}"
         has_token = route["routed_by"] == DriverName.HETZNER
-        return cause, Advice(f"check the credentials, and that {node} reaches the API{token if has_token else ''}")
-    return f"{lapse['text']} on {node}", Advice(f"crm resource why {quoted(subject)}")
+        advice = Advice(f"check the credentials, and that {node} reaches the API{token if has_token else ''}")
+        return OutageAnalysis(OutageHeadline((cause,)), advice=advice)
+    cause, advice = f"{lapse['text']} on {node}", Advice()
+    if lapse["kind"] == "check-fails":
+        own = (each for each in facts.situation.failures if (each.resource.partition(":")[0], each.node) == (subject, node))
+        reasons = [each.parsed_exit_reason for each in own if ReasonCode.CHECK_FAILED in each.parsed_exit_reason.codes]
+        cause = describe_check_failure(reasons[0], node) if reasons else lapse["text"]
+        advice = Advice(f"repair what {subject} checks on {node}; this clears when the check succeeds")
+        if start := start_that_check_awaits(facts, subject, node):
+            return OutageAnalysis(OutageHeadline((cause,)), planned=start)
+    own_fault = OutageAnalysis(OutageHeadline((cause,)), advice=advice)
+    return own_fault if facts.advisor is None else facts.advisor.advise_on_lapse(lapse, own_fault)

@@ -224,7 +224,8 @@ def _errors_for_deleting_unmanaged(session: CommandContext, plan: Plan) -> list[
 
 def _forecast(session: CommandContext, plan: Plan) -> list[str]:
     """Return sentences that say what would start, stop or move if the plan were carried out."""
-    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_configuration_change
+    from standfast.diagnosis.explain.what_if import simulate_configuration_change
+    from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 
     now, wanted = current_scheduler_input(session), plan.wanted
     if plan.renames:
@@ -232,7 +233,7 @@ def _forecast(session: CommandContext, plan: Plan) -> list[str]:
         rename_in(now.root, plan.renames)
     primitives = set(plan.present.configuration.xpath("resources//primitive/@id"))
     renames = [f"{old} is renamed to {new}" for old, new in plan.renames.items() if old in primitives]
-    forecast = forecast_cluster_reaction(now, simulate_configuration_change(now, wanted.configuration, ""))
+    forecast = forecast_with_known_obstacles(now, simulate_configuration_change(now, wanted.configuration, ""))
     if not forecast.steps and not forecast.nodes:
         return [*renames, "Nothing starts, stops or moves."]
     # The scheduler's own reason for stopping a deleted resource is that no node may run it, which would mislead.

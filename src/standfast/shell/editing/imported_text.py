@@ -5,8 +5,10 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Sequence
 
+from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.cib_values import is_true
-from standfast.base.primitive_settings import parameters_of
+from standfast.base.node_attributes import failing_checks
+from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Refused, error, warning
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.sbd_times import options_by_pacemaker2_name
@@ -15,9 +17,12 @@ from standfast.crm_language.keepalived.markers import ImportedText
 from standfast.crm_language.keepalived.remainder import KEEPALIVED_CHECK_NAME
 from standfast.crm_language.keepalived.replacement import Replacement
 from standfast.crm_language.statement_parser import Definition
+from standfast.diagnosis.readiness_report import attribute_of_online_nodes
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.apply_command import carry_out, is_confirmed, show_plan
+
+FIRST_RESULTS_WAIT_S = 10.0
 
 
 def apply_imported(session: CommandContext, imported: ImportedText) -> Sequence[Definition]:
@@ -42,8 +47,23 @@ def apply_imported(session: CommandContext, imported: ImportedText) -> Sequence[
     for step in replacement.earlier_steps():
         if _commit(session, step).changes and not selected_cib_file() and not session.cluster.wait():
             raise Refused(error("keepalived.busy", "the import is not finished", "the cluster is still busy", "import again"))
-    _commit(session, final)
+    if _commit(session, final).changes and not selected_cib_file():
+        _warn_of_checks_that_pass_nowhere(session)
     return imported.others
+
+
+def _warn_of_checks_that_pass_nowhere(session: CommandContext) -> None:
+    """Wait for the first results of the checks. A script that keepalived has skipped runs for the first time now."""
+    if HEALTH_CHECK_AGENT not in map(agent_of, session.cluster.cib().iterfind("configuration/resources//primitive")):
+        return
+    session.cluster.wait(FIRST_RESULTS_WAIT_S)
+    root = session.cluster.cib()
+    failing = {(check, node): text for check, node, text in failing_checks(root)}
+    for check in dict.fromkeys(check for check, _ in failing):
+        if set(attribute_of_online_nodes(root, check).values()) == {"0"}:
+            why = next(text for (each, _), text in failing.items() if each == check)
+            remedy = "repair it before you end keepalived; crm doctor shows which addresses are down"
+            session.output.say(warning("keepalived.check-fails", f"the check {check} fails on every host", why, remedy))
 
 
 def _review(session: CommandContext, imported: ImportedText, replacement: Replacement, final: DeclaredObjects) -> None:

@@ -1,0 +1,179 @@
+"""What `crm doctor` and `crm what-if` say about the things that keep a cluster from recovering, and about those that do not."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from standfast.agents.user_commands import COMMAND_VARIABLE
+from standfast.base.operations import AgentExited, RunAgent
+from standfast.controller import node_effects as fx
+from standfast.engine.engine_contract import Quorum
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
+from standfast.shell import health_checks, status_command, why_and_what_if
+from standfast.shell.hosts import node_services
+from standfast.tools import import_keepalived
+from tests.support.cluster import SimulatedCluster
+from tests.support.fencing import Fencing
+from tests.support.hosts import Host
+from tests.support.part import Part, Proceed
+from tests.support.services import ADDRESS, STOPPED, Services, crm_cluster, service
+
+pytestmark = pytest.mark.slow
+PAIR = "property no-quorum-policy=ignore"
+FOLLOWED = (ADDRESS, service("web"), "clone web-all web", "colocation with-web 100000: vip web-all", "location home vip 10: n1")
+
+
+@pytest.fixture(autouse=True)
+def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (why_and_what_if, health_checks, node_services, status_command):
+        monkeypatch.setattr(module, "engine_status", dict)
+    monkeypatch.setattr(health_checks, "HOST_CHECKS", ())
+
+
+def first_problem(cluster: SimulatedCluster) -> tuple[str, dict[str, Any]]:
+    problem = cluster.shell.doctor(cluster.first.name)["problems"][0]
+    return problem["findings"][0]["what"], problem
+
+
+def fenced_pair(hosts: str) -> SimulatedCluster:
+    device = f"primitive switch stonith:fence_test params pcmk_host_list={hosts}\nproperty stonith-enabled=true"
+    return crm_cluster(PAIR, device, service("web", on="n1"), nodes=2)
+
+
+@pytest.mark.parametrize(
+    ("leftover", "obstacle", "command"),
+    [
+        ("configure location pin vip inf: n1", "constraint pin pins vip to n1", "crm configure delete pin"),
+        ("resource ban vip n2", "vip is banned from n2", "crm resource clear vip"),
+        ("node standby n2", "n2 is in standby", "crm node online n2"),
+        ("resource unmanage vip", "vip is not managed", "crm resource manage vip"),
+        (
+            "resource meta vip set resource-stickiness INFINITY",
+            "the stickiness of vip holds it on n1",
+            "crm resource meta vip set resource-stickiness 1",
+        ),
+    ],
+)
+def test_first_finding_names_the_fault_and_what_keeps_the_address_there(leftover: str, obstacle: str, command: str) -> None:
+    cluster = crm_cluster(PAIR, *FOLLOWED, nodes=2)
+    cluster.shell.force(leftover)
+    cluster.part(Services).states["n1", "web"], cluster.part(Services).fails["n1 web start"] = STOPPED, 1
+    cluster.run(12)
+    what, problem = first_problem(cluster)
+    assert what.startswith("the start of web failed on n1")
+    assert obstacle in what
+    assert (problem["first"], problem["commands"]) == ("", [command])
+    assert len(cluster.shell.doctor("n1")["problems"]) == 1
+    cluster.shell.type(command)
+    cluster.run(2)
+    assert cluster.holders() == ["n2"]
+
+
+def test_colocation_for_a_role_that_the_address_never_has_is_named() -> None:
+    database = (service("db", "role=Promoted"), "clone dbs db meta promotable=true")
+    cluster = crm_cluster(
+        PAIR, ADDRESS, *database, "colocation tie inf: vip:Promoted dbs:Promoted", "location home vip 1: n1", nodes=2
+    )
+    cluster.shell.force("node attribute n2 set master-db 100")
+    what, problem = first_problem(cluster)
+    assert "constraint tie has no effect, because vip is never promoted" in what
+    assert problem["first"].endswith("crm configure edit tie")
+
+
+def test_address_that_waits_for_a_blocked_primary_is_told_its_failed_stop() -> None:
+    database = (service("db", "role=Promoted"), "clone dbs db meta promotable=true", "colocation tie inf: vip dbs:Promoted")
+    cluster = crm_cluster(PAIR, ADDRESS, *database, nodes=2)
+    cluster.part(Services).fails |= {"n1 db promote": 1, "n1 db stop": 1}
+    cluster.shell.force("node attribute n1 set master-db 100")
+    cluster.run(3)
+    said = " ".join(cluster.shell.crm("n1", "doctor")[2].split())
+    assert "Fix: stop db by hand on n1" in said.partition(" 2. ")[0], said
+
+
+def test_lost_host_that_no_device_lists_is_said_to_be_unfenceable_before_and_after() -> None:
+    cluster = fenced_pair("hyper1")
+    forecast = cluster.shell.force("what-if node n1 down")
+    assert "n1 cannot be fenced" in forecast
+    assert "web moves" not in forecast
+    cluster.lose("n1")
+    cluster.run(5)
+    what, problem = first_problem(cluster)
+    assert what.startswith("no fence device can fence n1")
+    assert ("pcmk_host_list" in problem["first"], problem["commands"]) == (True, ["crm node clearstate n1"])
+
+
+def test_fencing_is_no_alarm_until_it_has_failed() -> None:
+    cluster = fenced_pair("n1,n2")
+    cluster.part(Fencing).works_us, cluster.part(Fencing).replies["reboot"] = 8_000_000, (1, b"")
+    cluster.lose("n1")
+    found = cluster.shell.doctor("n2")
+    assert (found["state"], [each["commands"] for each in found["problems"] if each["commands"]]) == ("warning", [])
+    assert "node n1 is being fenced" in str(found)
+    cluster.run(30)
+    assert cluster.shell.doctor("n2")["state"] == "critical"
+    assert "the device says no" in first_problem(cluster)[0]
+
+
+def test_slow_move_is_under_way_and_no_alarm() -> None:
+    cluster = crm_cluster(PAIR, ADDRESS, service("web"), "group site vip web", "location home site 10: n1", nodes=2)
+    cluster.part(Services).takes_s |= {"web stop": 15, "web start": 15}
+    cluster.shell.define("location there site inf: n2")
+    for _ in range(2):
+        found, status = cluster.shell.doctor("n1"), cluster.shell.crm("n1", "status")[2]
+        assert (found["state"], len(found["under_way"])) == ("ok", 1), found
+        assert ("Under way: " in status, "Services That Are Down" in status) == (True, False)
+        cluster.run(15)
+
+
+def test_start_that_fails_again_and_again_is_never_under_way() -> None:
+    cluster = crm_cluster(PAIR, "property start-failure-is-fatal=false", ADDRESS, service("web"), "group site vip web", nodes=2)
+    services = cluster.part(Services)
+    services.fails["web start"], services.takes_s["web start"] = 1000, 2
+    services.states[cluster.holders()[0], "web"] = STOPPED
+    cluster.run(20)
+    assert cluster.shell.doctor("n1")["state"] == "critical"
+
+
+def test_node_without_its_cluster_layer_is_not_said_to_ignore_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = crm_cluster(PAIR, service("web", on="n1"), nodes=2)
+    alone = Quorum(quorate=False, votes=1, votes_needed=2, expected_votes=2, reason="", flags=(NO_CLUSTER_LAYER_FLAG,))
+    monkeypatch.setattr(cluster, "quorum", lambda _members: alone)
+    cluster.lose("n2")
+    said = " ".join(cluster.shell.crm("n1", "doctor")[2].split())
+    assert "has lost its Corosync or etcd" in said
+    assert ("no-quorum-policy=stop" in said, "no-quorum-policy is ignore" in said) == (False, False)
+
+
+@pytest.mark.parametrize("by_engine", [False, True])
+def test_stop_is_recorded_as_typed_unless_the_engine_has_got_a_signal(by_engine: bool) -> None:
+    cluster = crm_cluster(PAIR, nodes=2)
+    observers = cluster.host("n2").observe()
+    cluster.step(cluster.host("n2"), fx.ClientRequested(99, 0, 0, {"id": 1, "verb": "node.shutdown", "by_engine": by_engine}))
+    cluster.run(2)
+    assert any(entry.kind == "order" for entry in observers.entries) is not by_engine
+
+
+class FailingChecks(Part):
+    def touch(self, proceed: Proceed, host: Host, effect: object) -> None:
+        if isinstance(effect, RunAgent) and COMMAND_VARIABLE in dict(effect.environment):
+            self.cluster.step_later(10_000, host.id, AgentExited(effect.run, 1, b"", b""))
+        else:
+            proceed(host, effect)
+
+
+def test_load_of_an_import_warns_of_a_check_that_fails_on_every_host(tmp_path: Path) -> None:
+    script = 'vrrp_script alive {\nscript "/bin/false"\n}\n'
+    inside = "interface eth0\nvirtual_ipaddress {\n172.16.0.100/24\n}\ntrack_script {\nalive\n}\n"
+    for name, priority in (("n1", 150), ("n2", 100)):
+        (tmp_path / name).write_text(f"{script}vrrp_instance web {{\npriority {priority}\n{inside}}}\n")
+    with contextlib.redirect_stdout(io.StringIO()) as printed:
+        assert import_keepalived.main([f"{name}={tmp_path / name}" for name in ("n1", "n2")]) == 0
+    (tmp_path / "web.crm").write_text(printed.getvalue())
+    cluster = crm_cluster(nodes=2, parts=[FailingChecks()])
+    said = cluster.shell.crm("n1", "configure", "load", "update", str(tmp_path / "web.crm"))[2]
+    assert "the check alive fails on every host" in said, said + cluster.shell.crm("n1", "status", "full")[2]
