@@ -1,0 +1,1 @@
+"""An owner who knows only what `crm doctor` prints, and does what it says."""

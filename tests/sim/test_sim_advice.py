@@ -1,0 +1,42 @@
+"""Doctor's advice works when it is followed (advice/owner.py). `python -m tests.sim.advice 1-300` plays more days."""
+
+from __future__ import annotations
+
+from unittest import mock
+
+import pytest
+
+from tests.repeats import repeats
+from tests.sim.advice.days import SCRIPTS, Day, draw_day
+from tests.sim.advice.owner import BrokenRule, DoctoredCluster, OwnersDay
+from tests.sim.guides.choices import Case
+
+pytestmark = pytest.mark.slow
+
+ONCE, EVERYWHERE = (Case(script, check="plain") for script in SCRIPTS[:2])
+MENDS = {
+    "standfast.diagnosis.explain.remedies.Advisor.services_interrupted_by_passing_check": Day(ONCE, "move", "check-fails"),
+    "standfast.diagnosis.findings.outages.is_at_work": Day(EVERYWHERE, "none", "start"),
+}
+"""The functions without which a day breaks a rule."""
+
+
+def play(day: Day) -> None:
+    OwnersDay(day, DoctoredCluster(day.case)).play()
+
+
+@pytest.mark.parametrize("day", repeats([[draw_day(seed)] for seed in range(1, 5)], quick=1), ids=lambda row: row[0].name)
+def test_drawn_day_keeps_the_rules(day: list[Day]) -> None:
+    play(day[0])
+
+
+@pytest.mark.parametrize("mend", MENDS)
+def test_day_that_once_misled_the_owner_keeps_the_rules(mend: str) -> None:
+    play(MENDS[mend])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("mend", MENDS)
+def test_owner_notices_a_missing_mend(mend: str) -> None:
+    with mock.patch(mend, return_value=()), pytest.raises(BrokenRule):
+        play(MENDS[mend])
