@@ -109,10 +109,13 @@ def ban_or_shutdown(facts: Facts, role: Role, node: str) -> Times:
 
 @cause_to_stop
 def requested_move(facts: Facts, role: Role, node: str) -> Times:
-    found = []
+    """The target may still count as a member while packets are lost, and until a timeout after it has fallen silent."""
+    engines, found = facts.engines, []
+    peers = [peer for peer in facts.workers if peer != node]
+    heard = {peer: engines.together(node, peer) | (facts.times(Fault.PACKET_LOSS) - engines.unwell(peer)) for peer in peers}
+    members = {peer: heard[peer].extended(facts.configuration.timeout_s) | facts.in_quorum(peer) for peer in peers}
     for each in _moves_with(facts, role):
-        peers = [peer for peer in facts.workers if peer != node]
-        targets = union(facts.in_quorum(peer) & facts.maybe(f"move {each} from {peer}", node, "off") for peer in peers)
+        targets = union(members[peer] & facts.maybe(f"move {each} from {peer}", node, "off") for peer in peers)
         found.append(facts.maybe(f"move {each} from {node}", node) & targets)
     return _until_acted_on(facts, role, node, union(found))
 
