@@ -26,6 +26,7 @@ NEWEST_PROTOCOL_LEVEL = 7
 DATA_RECORD_LEVEL = 7  # The cluster records who has missed nothing, and a witness keeps a note of it (base/data_record.py).
 CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. Release 0.7.0 sends level 3 while a manager is away.
 ASKED_CHECKS_LEVEL = 7  # A node says in `#stage-CHECK` how a check fares with a service that runs once.
+SHORT_DEVICE_DECISION_LEVEL = 7  # `token` no longer lengthens the time for which a node waits for the quorum device.
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.base.assumptions import SERVICE_STOP_ALLOWANCE_US
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.config.corosync_timers import CorosyncTimers
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.engine_contract import MembershipConfirmed, QuorumChanged, ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, ToClient
@@ -20,18 +22,29 @@ STEP_US = 10 * US_PER_MS
 class Pair:
     """Two simulated engines with a qnetd server. Tracks the view size, quorum and lease end that each manager would see.
 
-    The node `serving` tells the server that it holds the failover IP.
+    The node `serving` tells the server that it holds the failover IP. The node `outdated` runs the oldest compatible release.
     """
 
-    def __init__(self, seed: int = 7, serving: NodeId | None = None, *, is_old: bool = False, token_ms: int = 0) -> None:
-        times = EngineTimeouts(token_ms=token_ms, promised_ms=token_ms) if token_ms else None
+    def __init__(
+        self,
+        seed: int = 7,
+        serving: NodeId | None = None,
+        *,
+        is_old: bool = False,
+        token_ms: int = 0,
+        times: EngineTimeouts | None = None,
+        outdated: NodeId | None = None,
+    ) -> None:
+        times = EngineTimeouts(token_ms=token_ms, promised_ms=token_ms) if token_ms else times
         self.world = CheckedEngines(seed, 2, quorum=QuorumSettings(device_votes=1), times=times)
+        self.world.upgrades = {} if outdated is None else {outdated: 2}
         self.device = self.world.device = SimulatedQuorumDevice(self.world, lambda node: node == serving)
         self.device.server = SimulatedQnetd(is_old=is_old)
         self.quorate = dict.fromkeys((A, B), False)
         self.members = dict.fromkeys((A, B), 0)
         self.confirmation_us = dict.fromkeys((A, B), 0)
         self.reason = dict.fromkeys((A, B), "")
+        self.services_wait_until_us = dict.fromkeys((A, B), 0)
         self.world.listeners.append(self.heard)
         for node in (A, B):
             self.world.start(node)
@@ -41,7 +54,8 @@ class Pair:
 
     def heard(self, _: int, node: NodeId, effect: EngineEffect) -> None:
         match effect:
-            case ToClient(ViewInstalled(view, quorum)):
+            case ToClient(ViewInstalled(view, quorum, stopping_until_us=until_us)):
+                self.services_wait_until_us[node] = self.world.hosts[node].to_simulation_time_us(until_us)
                 self.members[node] = len(view.members)
                 self.quorate[node], self.reason[node] = quorum.quorate, quorum.reason
             case ToClient(QuorumChanged(quorum)):
@@ -279,3 +293,44 @@ def test_device_vote_counts_once_the_nodelist_shrinks_to_two_nodes() -> None:
     del votes[NodeId(3)]
     assert quorum.apply_nodelist(QuorumSettings(device_votes=1), votes).expected_votes == 3
     assert quorum.has_quorum_device
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("token_ms", [3_000, 10_000])
+def test_survivor_starts_services_before_corosync_would_have_noticed_the_loss(token_ms: int) -> None:
+    pair = Pair(token_ms=token_ms)
+    pair.world.kill(A, power=True)
+    corosync_us = CorosyncTimers(token_ms).detection_ms(2) * US_PER_MS
+    seen = pair.watch(corosync_us)
+    assert all(each[1] for each in seen)
+    assert pair.begins(B)
+    assert pair.services_wait_until_us[B] < pair.world.now_us
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outdated", [None, A, B])
+def test_survivor_waits_for_as_long_as_the_release_of_an_isolated_peer_keeps_its_services(outdated: NodeId | None) -> None:
+    pair = Pair(token_ms=5_000, outdated=outdated)
+    pair.part()
+    pair.device.cuts[A] = True
+    while pair.quorate[A]:
+        pair.watch(STEP_US)
+    stopped_us = pair.world.now_us + SERVICE_STOP_ALLOWANCE_US
+    pair.watch(8 * US_PER_S)
+    assert pair.begins(B)
+    assert pair.services_wait_until_us[B] >= stopped_us
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_server_restarted", [False, True])
+def test_holder_waits_for_a_lease_that_lasts_much_longer_than_the_decision(is_server_restarted: bool) -> None:
+    """With `token: 30000` and `silence_floor_ms: 375`, a peer is declared down long before its lease ends."""
+    pair = Pair(serving=B, times=EngineTimeouts(token_ms=30_000, promised_ms=375))
+    pair.part()
+    pair.device.cuts[A] = True
+    if is_server_restarted:
+        pair.device.stop()
+        pair.device.start()
+    seen = pair.watch(34 * US_PER_S)
+    assert first([each[3] for each in seen]) >= 30_000
+    assert is_server_restarted or all(each[1] for each in seen)

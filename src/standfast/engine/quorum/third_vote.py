@@ -6,6 +6,7 @@ qnetd_client.py and openstack/third_vote_lock.py obtain the vote. votequorum.py 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from standfast.base.assumptions import BLIP_US_MAX, SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
@@ -33,11 +34,12 @@ _EXPIRED_ANSWER = QuorumDeviceAnswer(0, 0, "the third vote has expired")
 class PeerDeadlines(NamedTuple):
     """When a lost peer's lease ends, and when it would have stopped its services if it did not wait for a quorum device.
 
-    Both are 0 if the peer has left gracefully.
+    `decision_us` is how long the peer may wait for the device. All are 0 if the peer has left gracefully.
     """
 
     lease_end_us: int = 0
     stopped_us: int = 0
+    decision_us: int = 0
 
 
 class QuorumDeviceVoteRequester:
@@ -46,8 +48,8 @@ class QuorumDeviceVoteRequester:
     A node that has lost its peer has no quorum until it gets the vote. If the resource manager learned that at once, it would
     stop the resources of a healthy node. So the new membership view is withheld from the manager until the device decides.
 
-    The view is normally withheld for at most `decision_us`, which is the membership lease that corosync.conf implies.
-    The view is withheld for up to QDEVICE_DECISION_TIMEOUT_US longer in two cases: this node's vote starts a moment
+    The view is normally withheld for at most `decision_us`, which is `lease_ms` of corosync.conf.
+    In two cases it is withheld until QDEVICE_DECISION_TIMEOUT_US after the peer's lease: this node's vote starts
     later, or the device answers but has not decided.
 
     What happens depends on the device's answer:
@@ -114,9 +116,9 @@ class QuorumDeviceVoteRequester:
         self._output.add_effect(ReleaseThirdVote(view, self._quorum.nodes, self._lease_us))
 
     def _on_peer_lost(self, now_us: int, peer: PeerDeadlines) -> None:
-        withheld_us = with_drift_margin_us(self.decision_us)
-        self._decision_due_us = now_us + withheld_us
-        self._free_us = max(self._decision_due_us, peer.lease_end_us)
+        self._decision_due_us = now_us + with_drift_margin_us(self.decision_us)
+        withheld_us = with_drift_margin_us(max(self.decision_us, peer.decision_us))
+        self._free_us = max(now_us + withheld_us, peer.lease_end_us)
         self._loser_stopped_us = peer.stopped_us and peer.stopped_us + with_drift_margin_us(withheld_us)
 
     @property
@@ -180,6 +182,9 @@ class QuorumDeviceVoteRequester:
         """
         if not self._is_asked:
             return None
+        if answer.until_us and not answer.is_first:
+            # A device counts only the peer's earlier vote then, and the peer's membership lease may last longer.
+            answer = replace(answer, from_us=max(answer.from_us, self._free_us or 0))
         self._answer = answer
         if answer.is_lost and self._held_back_until_us is not None:
             self._held_back_until_us = now_us
@@ -229,7 +234,8 @@ class QuorumDeviceVoteRequester:
         answer = self._answer
         if until_us is None or not answer.is_first:
             return until_us
-        return max(until_us, min(answer.from_us, until_us + QDEVICE_DECISION_TIMEOUT_US))
+        latest_us = max(until_us, self._free_us or 0) + QDEVICE_DECISION_TIMEOUT_US
+        return max(until_us, min(answer.from_us, latest_us))
 
     @property
     def is_withholding_view(self) -> bool:
