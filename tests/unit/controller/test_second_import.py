@@ -130,6 +130,7 @@ EDITS = {
     "scripts go": (conf(A), conf(A, lines=""), []),
     "a synced instance goes": (conf(A, more=SYNCED), conf(A), [f"n2 - {B}", f"n2 - {C}"]),
     "a synced instance stays": (conf(A, more=SYNCED), conf(A, more=SYNCED), []),
+    "a check comes": (conf(A, check=""), conf(A), []),
 }
 
 
@@ -154,6 +155,13 @@ def assert_only_the_edit_takes_effect(edit: str, release: str, tmp_path: Path) -
         assert leftover not in pair.shown
     assert "already matches" in pair.load(after)
     pair.assert_fails_over(*(ip for ip in (A, B, C, D) if ip in after), has_scripts="notify" in after)
+
+
+@pytest.mark.thorough
+def test_address_that_goes_to_another_instance_stays_up(tmp_path: Path) -> None:
+    pair = Pair(tmp_path, conf(A, B))
+    pair.load(conf(A, more=conf(B, name="db", check="", lines="")))
+    assert (pair.address_changes, pair.scripts.calls) == ([], [])
 
 
 def draw_conf(chance: random.Random) -> tuple[str, set[str]]:
