@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from standfast.agents.ip.ip_effects import KeeperRequest, RunIpOperation
-from standfast.agents.ip.ipaddr2_parameters import Parameters, parse
+from standfast.agents.ip.ipaddr2_parameters import Parameters, parse_known
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
@@ -89,7 +89,7 @@ class ServedAddressTracker:
 
 def _address_of(operation: RunIpOperation, is_tracked: Callable[[Parameters], bool]) -> ServedAddress | None:
     try:
-        parameters = parse(operation.parameters)
+        parameters = parse_known(operation.parameters)
     except Refused:
         return None
     if not is_tracked(parameters):

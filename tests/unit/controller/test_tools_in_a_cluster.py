@@ -7,6 +7,8 @@ import pytest
 from tests.support.cluster import SimulatedCluster
 from tests.support.services import ADDRESS, PROMOTED, Services, crm_cluster, service
 
+pytestmark = pytest.mark.slow
+
 GROUP = (service("disk"), service("db"), service("app"), "group stack disk db app")
 STICKY = "rsc_defaults resource-stickiness=1000"
 LEGACY_MASTER = (
@@ -125,8 +127,11 @@ def test_tool_prints_what_scripts_expect(lines: list[str], printed: str) -> None
     assert [cluster.shell.tool_answer(line) for line in lines][-1] == (0, printed)
 
 
-@pytest.mark.parametrize(("monitor", "command"), [("", "resource trace vip"), ("OCF_CHECK_LEVEL=10", "status")])
-def test_parameters_that_any_agent_may_get_do_not_fail_a_failover_ip(monitor: str, command: str) -> None:
+@pytest.mark.parametrize(
+    ("monitor", "command"),
+    [("", "resource trace vip"), ("OCF_CHECK_LEVEL=10", "status"), ("depth=0 op start on_fail=restart", "status")],
+)
+def test_parameters_that_its_operations_add_do_not_fail_a_failover_ip(monitor: str, command: str) -> None:
     cluster = crm_cluster(f"{ADDRESS} {monitor}", nodes=2)
     cluster.shell.force(command)
     cluster.run(12)

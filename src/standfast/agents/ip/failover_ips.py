@@ -75,7 +75,7 @@ from standfast.agents.ip.ip_effects import (
     SurveyReachability,
     UnmanagedResourcesChanged,
 )
-from standfast.agents.ip.ipaddr2_parameters import MalformedAddress, Parameters, parse, parse_ip_only
+from standfast.agents.ip.ipaddr2_parameters import MalformedAddress, Parameters, parse_ip_only, parse_known
 from standfast.agents.ip.isolation_check import SURVEY_TIMEOUT_MS, IsolationCheck, ReachabilityResult
 from standfast.agents.ip.loopback_copies import has_loopback_copy, without_loopback_copies
 from standfast.agents.ip.lost_routes import LostRoutes, routes_to_restore
@@ -359,7 +359,7 @@ class FailoverIps:
         The address is added as soon as probes show that it is free. If there is any doubt, it is left to the start operation.
         """
         try:
-            parameters = parse(address.parameters)
+            parameters = parse_known(address.parameters)
         except Refused:
             return
         place = places.find_address_placement(parameters, self._network)
@@ -641,7 +641,7 @@ class FailoverIps:
         self._run_delayed_stop(self._handovers.pop_delayed_stop(request.resource))
         self._handovers.cancel_incoming_handover(request.resource)
         try:
-            parameters = parse(request.parameters)
+            parameters = parse_known(request.parameters)
             self._refuse_own_address(parameters.ip_text)
             self._remember_address_parameters(request.resource, parameters)
             is_resource_probe = isinstance(request, RunIpOperation) and request.is_resource_probe

@@ -90,6 +90,14 @@ class Parameters:
 
 
 @lru_cache(maxsize=CACHED_ADDRESSES_MAX)
+def parse_known(parameters: tuple[tuple[str, str], ...]) -> Parameters:
+    """Return the parameters with which an operation runs. Like `parse`, but ignore unknown names, as the shell agent does.
+
+    An operation adds its own attributes, such as crmsh's `depth=0`. They must not take the address down on every node.
+    """
+    return parse(tuple((name, value) for name, value in parameters if name in _PARSERS))
+
+
 def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
     """Return the validated parameters, or raise Refused with one report for each error.
 

@@ -11,7 +11,7 @@ import socket
 from collections.abc import Callable, Iterable, Mapping
 
 from standfast.agents.ip.ip_effects import DropAddress, KernelEffect, NetworkChanged, NetworkState, PutAddress
-from standfast.agents.ip.ipaddr2_parameters import parse
+from standfast.agents.ip.ipaddr2_parameters import parse_known
 from standfast.base.report import Refused, Report, error
 
 BACKLOG = 8
@@ -41,7 +41,7 @@ class ProbePorts:
             if written is None:
                 continue
             with contextlib.suppress(Refused):
-                parameters = parse(written)
+                parameters = parse_known(written)
                 if parameters.routed_by is not None and parameters.routed_by.probe_port is not None:
                     self._ip_and_port_by_resource[resource] = (parameters.ip_text, parameters.routed_by.probe_port)
 
