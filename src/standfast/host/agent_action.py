@@ -12,18 +12,19 @@ import subprocess
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from standfast.base.exit_codes import EXIT_TIMEOUT
+from standfast.base.exit_codes import EXIT_NOT_INSTALLED, EXIT_TIMEOUT
 from standfast.base.operations import AgentClass, OperationRequest
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import masked_text
 from standfast.executor import agent_environment
+from standfast.executor.exit_status import lsb_to_ocf_exit_code
 from standfast.host.installed_agents import NATIVE_AGENT_PACKAGES, resolve_agent_name
 from standfast.host.script_interpreter import with_default_shell
 from standfast.host.secret_files import parameters_for_manual_run
 
 
 class ActionResult(NamedTuple):
-    """An agent's exit code and, if it was captured, its output."""
+    """An agent's result as an OCF exit code and, if it was captured, its output."""
 
     code: int
     stdout: str = ""
@@ -82,13 +83,15 @@ def _run_agent_process(
     if found.standard is AgentClass.OCF and not os.path.exists(argv[0]):
         is_native = (found.provider, found.type) in NATIVE_AGENT_PACKAGES
         why = "it works inside the manager, and the shell agent of that name is not installed" if is_native else ""
-        raise Refused(error("agents.missing", f"{found} cannot be run by hand", why, agent_environment.package_hint(found)))
+        report = error("agents.missing", f"{found} cannot be run by hand", why, agent_environment.package_hint(found))
+        raise Refused(report, exit_code=EXIT_NOT_INSTALLED)
 
     try:
         process = subprocess.Popen(with_default_shell(argv), stdin=subprocess.PIPE, stdout=stream, stderr=stream,
                                    env=environment, cwd="/", start_new_session=True)  # fmt: skip
     except OSError as failed:
-        raise Refused(error("agents.start", f"{found} cannot be run", str(failed), f"look at {argv[0]}")) from failed
+        report = error("agents.start", f"{found} cannot be run", str(failed), f"look at {argv[0]}")
+        raise Refused(report, exit_code=EXIT_NOT_INSTALLED) from failed
 
     try:
         printed = process.communicate(text, timeout=timeout_s)
@@ -101,4 +104,7 @@ def _run_agent_process(
 
     secrets = [value for name, value in resolved.items() if value != parameters[name]]
     texts = [(data or b"").decode(errors="replace") for data in printed]
-    return ActionResult(process.returncode, *(masked_text(text, secrets) if secrets else text for text in texts))
+    # systemctl has the exit codes of an init script.
+    has_lsb_codes = found.standard in (AgentClass.LSB, AgentClass.SERVICE, AgentClass.SYSTEMD)
+    code = int(lsb_to_ocf_exit_code(action, process.returncode)) if has_lsb_codes else process.returncode
+    return ActionResult(code, *(masked_text(text, secrets) if secrets else text for text in texts))

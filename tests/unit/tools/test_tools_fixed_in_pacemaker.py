@@ -73,6 +73,7 @@ def matches(pattern: str, text: str) -> bool:
         (f"{AGENT} crm_attribute -N localhost -n a -v 1 ;; crm_attribute -N db2 -n a -q", r"^1\n$"),
         (f"{AGENT} crm_attribute -N Auto -l reboot -n a -v 1 ;; attrd_updater -Q -N db2 -n a", 'value="1"'),
         (f"{AGENT} attrd_updater -N localhost -n a -U 1 ;; attrd_updater -Q -N db2 -n a", 'value="1"'),
+        (f"{AGENT} attrd_updater -Q -N auto -n pingd", 'host="db2"'),
         ("crm_attribute -N localhost -n a -v 1", r"name=localhost.*= 105"),
         (f"{AGENT} crm_node -n", r"^db2\n$"),
         (f"{AGENT} OCF_RESOURCE_INSTANCE=data crm_master -v 7 ;; crm_attribute -n master-data", "= 105"),
@@ -183,6 +184,29 @@ def test_crm_resource_reads_and_changes_the_resource_that_is_meant(line: str, pa
 )
 def test_other_tools_answer_as_pacemakers_do(line: str, pattern: str, answer: Answer) -> None:
     assert matches(pattern, said := answer(line)), said
+
+
+@pytest.mark.parametrize(
+    ("resource", "program", "exit_code", "ocf_code"),
+    [
+        ("queue", "queue", 3, 7),
+        ("queue", "queue", 1, 7),
+        ("queue", "queue", 4, 1),
+        ("queue", "queue", 0, 0),
+        ("queue", "another", 0, 5),
+        ("cron", "systemctl", 3, 7),
+        ("cron", "systemctl", 0, 0),
+    ],
+)
+def test_force_check_exits_with_an_ocf_code_for_every_class(
+    resource: str, program: str, exit_code: int, ocf_code: int, answer: Answer, run_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (run_dir / program).write_text(f"#!/bin/sh\nexit {exit_code}\n")
+    (run_dir / program).chmod(0o755)
+    monkeypatch.setenv("PATH", str(run_dir), prepend=":")
+    monkeypatch.setattr("standfast.executor.agent_environment.agent_path", lambda agent, _: str(run_dir / agent.type))
+    said = answer(f"crm_resource -r {resource} --force-check")
+    assert said.endswith(f"= {ocf_code}\n" if ocf_code else "returned 0 (ok)\n"), said
 
 
 @pytest.mark.slow

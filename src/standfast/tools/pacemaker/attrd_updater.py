@@ -150,7 +150,7 @@ def _print_attribute_values(manager: ManagerClient, options: ParsedOptions, outp
     if "all" in options:
         found = _attribute_values_by_node(manager, name)
     else:
-        node = options.value("node") or sets.node_for_agents_attributes() or manager.local_node()[0]
+        node = sets.node_meant_by(options.value("node")) or manager.local_node()[0]
         found = [(node, value) for value in _attribute_values_on_node(manager, node, name)]
     if not found:
         output.print_error(f"{output.name}: Could not query value of {name}: attribute does not exist")
