@@ -12,7 +12,7 @@ import pytest
 
 from standfast.base.operations import RunAgent
 from standfast.host.mariadb_client import QueryFailed, contains_history, format_gtids, has_reached, sql_string
-from standfast.runtime.agents import mariadb_roles
+from standfast.runtime.agents import mariadb_roles, redis_link
 from standfast.runtime.agents.database_agents import with_database_workarounds
 from standfast.runtime.agents.mariadb_roles import MariadbRoles, RecordFailed, Records
 from standfast.runtime.agents.mariadb_server import MariadbServer, ServerState
@@ -293,3 +293,19 @@ def test_only_replicated_servers_get_a_helper(
 @pytest.mark.parametrize(("link", "silence_s", "follows"), [("up", 9, True), ("up", 21, False), ("down", -1, False)])
 def test_redis_replica_follows_only_while_it_hears_its_primary(link: str, silence_s: int, *, follows: bool) -> None:
     assert is_up_to_date(f"role:slave\r\nmaster_link_status:{link}\r\nmaster_last_io_seconds_ago:{silence_s}\r\n") is follows
+
+
+@pytest.mark.parametrize(("primaries", "demoted", "is_recorded"), [("n2", " ", True), (" ", " ", False), ("n2", "n2", False)])
+def test_redis_replica_starts_with_the_primary_that_the_cluster_knows(
+    tmp_path: Path, primaries: str, demoted: str, *, is_recorded: bool
+) -> None:
+    calls, tool = tmp_path / "calls", tmp_path / "crm_attribute"
+    calls.touch()
+    tool.write_text(f'#!/bin/sh\necho "$@" >> {calls}\n')
+    tool.chmod(0o755)
+    parameters = {"CRM_meta_on_node": "n1", "CRM_meta_notify_master_uname": primaries, "CRM_meta_notify_demote_uname": demoted}
+    parameters["config"] = str(tmp_path / "missing")
+    environment = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
+    redis_link.main(str(tool), "start", environment | {"OCF_RESOURCE_INSTANCE": "db", "HA_SBIN_DIR": str(tmp_path)})
+    recorded = ["--type crm_config -s redis_replication -n db_REPL_INFO -v n2"] if is_recorded else []
+    assert calls.read_text().splitlines() == [*recorded, "start"]

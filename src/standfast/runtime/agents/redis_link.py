@@ -13,7 +13,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from standfast.runtime.agents.helper_environment import agent_parameters, notification, resource_id
+from standfast.runtime.agents.helper_environment import agent_parameters, notification, other_notified_nodes, resource_id
 
 SILENCE_S_MAX = 20
 """A primary pings its replicas every 10 s. Redis itself gives up a silent connection only after a minute (repl-timeout)."""
@@ -34,12 +34,30 @@ def is_up_to_date(replication_info: str) -> bool:
 
 def main(agent: str, action: str, environment: Mapping[str, str]) -> int:
     """Run an action of the agent, and then set the node attribute ID-follows. Return the agent's exit code."""
+    if action == "start":
+        _record_running_primary(environment)
     code = subprocess.call([agent, action], env=environment)
     with contextlib.suppress(OSError, subprocess.SubprocessError):
         if "role:" in (info := _replication_info(agent_parameters(environment))):
-            tool = f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute"
-            _run([tool, "-l", "reboot", "-n", f"{resource_id(environment)}-follows", "-v", str(int(is_up_to_date(info)))], {})
+            _set_attribute(environment, "-follows", str(int(is_up_to_date(info))), "-l", "reboot")
     return code
+
+
+def _record_running_primary(environment: Mapping[str, str]) -> None:
+    """Correct the property from which the agent learns whom to follow.
+
+    A former primary that returns after `crm node accept-old-data` brings its own name along, and would follow nobody.
+    """
+    parameters = agent_parameters(environment)
+    primaries = other_notified_nodes(parameters, "master")
+    if len(primaries) == 1 and not parameters.get("CRM_meta_notify_demote_uname", "").strip():
+        with contextlib.suppress(OSError, subprocess.SubprocessError):
+            _set_attribute(environment, "_REPL_INFO", primaries[0], "--type", "crm_config", "-s", "redis_replication")
+
+
+def _set_attribute(environment: Mapping[str, str], suffix: str, value: str, *place: str) -> None:
+    tool = f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute"
+    _run([tool, *place, "-n", resource_id(environment) + suffix, "-v", value], {})
 
 
 def _replication_info(parameters: Mapping[str, str]) -> str:
