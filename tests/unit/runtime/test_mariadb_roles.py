@@ -301,11 +301,35 @@ def test_redis_replica_starts_with_the_primary_that_the_cluster_knows(
 ) -> None:
     calls, tool = tmp_path / "calls", tmp_path / "crm_attribute"
     calls.touch()
-    tool.write_text(f'#!/bin/sh\necho "$@" >> {calls}\n')
+    tool.write_text(f'#!/bin/sh\nprintf "%s\\n" "$*" >> {calls}\n')
     tool.chmod(0o755)
     parameters = {"CRM_meta_on_node": "n1", "CRM_meta_notify_master_uname": primaries, "CRM_meta_notify_demote_uname": demoted}
     parameters["config"] = str(tmp_path / "missing")
     environment = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
     redis_link.main(str(tool), "start", environment | {"OCF_RESOURCE_INSTANCE": "db", "HA_SBIN_DIR": str(tmp_path)})
-    recorded = ["--type crm_config -s redis_replication -n db_REPL_INFO -v n2"] if is_recorded else []
+    recorded = ["-n db_REPL_INFO --type crm_config -s redis_replication -v n2"] if is_recorded else []
     assert calls.read_text().splitlines() == [*recorded, "start"]
+
+
+@pytest.mark.parametrize(
+    ("source", "recorded", "its_role", "is_connected"),
+    [
+        ("no-such-master", "n2", "master", True),
+        ("no-such-master", "n2", "slave", False),
+        ("no-such-master", "n1", "master", False),
+        ("n2", "n2", "master", False),
+    ],
+)
+def test_redis_replica_that_has_missed_a_promotion_follows_only_a_running_primary(
+    tmp_path: Path, source: str, recorded: str, its_role: str, *, is_connected: bool
+) -> None:
+    local = f"printf 'role:slave\\nmaster_host:{source}\\nmaster_link_status:down\\n'"
+    client = f'case "$*" in -h*) echo role:{its_role} ;; *info*) {local} ;; *"replicaof n2 6379") touch {tmp_path}/done ;; esac'
+    for name, text in (("crm_attribute", f"echo {recorded}"), ("redis-cli", client)):
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    parameters = {"CRM_meta_on_node": "n1", "CRM_meta_interval": "10000", "config": "/dev/null"}
+    parameters["client_bin"] = str(tmp_path / "redis-cli")
+    environment = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
+    redis_link.main("/bin/true", "monitor", environment | {"HA_SBIN_DIR": str(tmp_path)})
+    assert (tmp_path / "done").exists() == is_connected

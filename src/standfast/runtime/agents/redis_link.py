@@ -1,4 +1,4 @@
-"""Publishes whether a Redis replica follows its primary, which the agent ocf:heartbeat:redis does not check.
+"""Makes a Redis replica follow its primary, and publishes whether it does. The agent ocf:heartbeat:redis does not check that.
 
 Without this, a replica whose connection broke long ago would look healthy, and would be promoted.
 """
@@ -10,6 +10,7 @@ import os
 import re
 import subprocess
 import sys
+import syslog
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -18,6 +19,9 @@ from standfast.runtime.agents.helper_environment import agent_parameters, notifi
 SILENCE_S_MAX = 20
 """A primary pings its replicas every 10 s. Redis itself gives up a silent connection only after a minute (repl-timeout)."""
 COMMAND_TIMEOUT_S = 5.0
+DEFAULT_PORT = "6379"
+_LAST_PRIMARY = ("_REPL_INFO", "--type", "crm_config", "-s", "redis_replication")
+"""Where the agent records the node that it has promoted last."""
 
 
 def is_needed(action: str, parameters: Mapping[str, str]) -> bool:
@@ -26,7 +30,7 @@ def is_needed(action: str, parameters: Mapping[str, str]) -> bool:
 
 def is_up_to_date(replication_info: str) -> bool:
     """Return True if the output of `INFO replication` is that of a primary, or of a replica that hears its primary."""
-    said = {name: value for name, _, value in (line.partition(":") for line in replication_info.splitlines())}
+    said = _fields(replication_info)
     silence = said.get("master_last_io_seconds_ago", "")
     is_heard = said.get("master_link_status") == "up" and silence.isdecimal() and int(silence) <= SILENCE_S_MAX
     return said.get("role") == "master" or is_heard
@@ -35,11 +39,14 @@ def is_up_to_date(replication_info: str) -> bool:
 def main(agent: str, action: str, environment: Mapping[str, str]) -> int:
     """Run an action of the agent, and then set the node attribute ID-follows. Return the agent's exit code."""
     if action == "start":
-        _record_running_primary(environment)
+        with contextlib.suppress(OSError, subprocess.SubprocessError):
+            _record_running_primary(environment)
     code = subprocess.call([agent, action], env=environment)
     with contextlib.suppress(OSError, subprocess.SubprocessError):
-        if "role:" in (info := _replication_info(agent_parameters(environment))):
-            _set_attribute(environment, "-follows", str(int(is_up_to_date(info))), "-l", "reboot")
+        if "role:" in (info := _ask_redis(environment, "", "info", "replication")):
+            _crm_attribute(environment, "-follows", "-l", "reboot", "-v", str(int(is_up_to_date(info))))
+            if action == "monitor":
+                _follow_missed_promotion(environment, _fields(info))
     return code
 
 
@@ -51,21 +58,44 @@ def _record_running_primary(environment: Mapping[str, str]) -> None:
     parameters = agent_parameters(environment)
     primaries = other_notified_nodes(parameters, "master")
     if len(primaries) == 1 and not parameters.get("CRM_meta_notify_demote_uname", "").strip():
-        with contextlib.suppress(OSError, subprocess.SubprocessError):
-            _set_attribute(environment, "_REPL_INFO", primaries[0], "--type", "crm_config", "-s", "redis_replication")
+        _crm_attribute(environment, *_LAST_PRIMARY, "-v", primaries[0])
 
 
-def _set_attribute(environment: Mapping[str, str], suffix: str, value: str, *place: str) -> None:
+def _follow_missed_promotion(environment: Mapping[str, str], replication: Mapping[str, str]) -> None:
+    """Connect a replica to the last primary, if it was away during that promotion. The agent only reacts to the notification.
+
+    The replica discards its data, so the cluster's record and the server itself must both say that it is the primary.
+    """
+    parameters = agent_parameters(environment)
+    is_probe = parameters.get("CRM_meta_interval", "0") == "0"
+    if replication.get("master_link_status") != "down" or is_probe or "tunnel_port_map" in parameters:
+        return
+    primary = _crm_attribute(environment, *_LAST_PRIMARY, "--query", "-q").strip()
+    if primary in ("", replication.get("master_host"), parameters.get("CRM_meta_on_node")):
+        return
+    if _fields(_ask_redis(environment, primary, "info", "replication")).get("role") == "master":
+        syslog.syslog(f"{resource_id(environment)}: Redis has missed the promotion of {primary}, and now follows it")
+        _ask_redis(environment, "", "replicaof", primary, parameters.get("port", DEFAULT_PORT))
+
+
+def _fields(replication_info: str) -> dict[str, str]:
+    return {name: value for name, _, value in (line.partition(":") for line in replication_info.splitlines())}
+
+
+def _crm_attribute(environment: Mapping[str, str], name_suffix: str, *arguments: str) -> str:
     tool = f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute"
-    _run([tool, *place, "-n", resource_id(environment) + suffix, "-v", value], {})
+    return _run([tool, "-n", resource_id(environment) + name_suffix, *arguments], {})
 
 
-def _replication_info(parameters: Mapping[str, str]) -> str:
+def _ask_redis(environment: Mapping[str, str], host: str, *command: str) -> str:
+    """Run a command on the server of `host`, or on the local server if `host` is empty."""
+    parameters = agent_parameters(environment)
     socket = f"{parameters.get('rundir', '/var/run/redis')}/{parameters.get('socket_name', 'redis.sock')}"
+    server = ["-h", host, "-p", parameters.get("port", DEFAULT_PORT)] if host else ["-s", socket]
     settings = Path(parameters.get("config", "/etc/redis/redis.conf")).read_text(errors="replace")
     passwords = re.findall(r"(?m)^\s*requirepass\s+(.*\S)", settings)
     login = {"REDISCLI_AUTH": passwords[-1].strip("\"'")} if passwords else {}
-    return _run([parameters.get("client_bin", "redis-cli"), "-s", socket, "info", "replication"], login)
+    return _run([parameters.get("client_bin", "redis-cli"), *server, *command], login)
 
 
 def _run(command: list[str], variables: Mapping[str, str]) -> str:
