@@ -250,7 +250,9 @@ class ManagerEventRouter:
         self._asked_checks = AskedChecks(self._resources, self._checked_services, self._peer_attributes)
         self._services_by_epoch: dict[tuple[int, int], dict[str, CheckedService]] = {}
         self._notify = NotifyAgent(base_environment(agents), self._resources, self._peer_attributes)
-        self.remote = RemoteConnectionResources(agents, self.controller.was_fenced, self.controller.is_banned_by_failed_start)
+        self.remote = RemoteConnectionResources(
+            agents, self.controller.was_fenced, self.controller.is_banned_by_failed_start, self.controller.is_unmanaged_here
+        )
         self.openstack = openstack.OpenStackNodeMachine(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
         self.observers = Observers(self.controller, self.executor.is_using_fence_device)
         self.observations: tuple[Observation, ...] = ()

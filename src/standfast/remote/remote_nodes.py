@@ -6,6 +6,9 @@ is up, this node runs an operation queue for the remote node, as it does for its
     start: connect -> register (remote_session.py) -> up -> (on RemoteNodeReady) operations are accepted
       ^       |                                       |
       +- 1 s -+-- timeout: the start has failed       +-- connection lost: reported as a failed monitor, and a stop follows
+
+An unmanaged connection, as in maintenance mode, is reconnected instead. Its loss is reported only if it lasts until the
+connection is managed again. Otherwise a daemon that was restarted during the maintenance would get its host fenced afterwards.
 """
 
 from __future__ import annotations
@@ -99,6 +102,8 @@ class _Connection:
     has_monitor: bool = False
     trouble: str = ""
     """The reason why the connection is down, or ""."""
+    is_reconnecting: bool = False
+    """True if the connection was lost while it was unmanaged, and that loss has not been reported."""
     is_handed_over: bool = False
     is_new: bool = False
     """True if the remote host's daemon has restarted, and the cluster has not recorded that yet."""
@@ -110,6 +115,10 @@ class _Connection:
     def name(self) -> str:
         """Return the resource's id, which is also the remote node's name."""
         return self.request.resource
+
+    @property
+    def is_connecting(self) -> bool:
+        return self.start is not None or self.is_reconnecting
 
     @property
     def is_up(self) -> bool:
@@ -141,8 +150,14 @@ class RemoteConnectionResources:
     accepts no operations.
     """
 
-    def __init__(self, agents: Settings, was_fenced: Callable[[str], bool], is_banned: Callable[[str], bool]) -> None:
-        """Create the manager of remote connections. Both callbacks take a connection's resource name.
+    def __init__(
+        self,
+        agents: Settings,
+        was_fenced: Callable[[str], bool],
+        is_banned: Callable[[str], bool],
+        is_unmanaged: Callable[[str], bool],
+    ) -> None:
+        """Create the manager of remote connections. The callbacks take a connection's resource name.
 
         `was_fenced` returns True if its host was fenced and has not been seen since. `is_banned` returns True if a failed
         start still bans the resource from this node.
@@ -150,6 +165,7 @@ class RemoteConnectionResources:
         self._metadata = MemberMetadata(agents)
         self._was_fenced = was_fenced
         self._is_banned = is_banned
+        self._is_unmanaged = is_unmanaged
         self._connections: dict[str, _Connection] = {}
         self._awaited: dict[str, _PolledUnreachableHost] = {}
         self._questions: dict[int, str] = {}
@@ -260,6 +276,9 @@ class RemoteConnectionResources:
     def _monitor_connection(self, run_id: int, request: OperationRequest, connection: _Connection | None) -> None:
         if connection is None or (connection.start is not None and not connection.trouble):
             self._report_operation_result(run_id, Rc.NOT_RUNNING)
+        elif connection.is_reconnecting and self._is_unmanaged(connection.name):
+            connection.has_monitor |= request.interval_ms > 0
+            self._report_operation_result(run_id, Rc.OK)
         elif connection.session is None or not connection.is_up:
             self._report_operation_result(run_id, Rc.UNKNOWN_ERROR, connection.trouble)
         else:
@@ -300,7 +319,9 @@ class RemoteConnectionResources:
 
     def _attempt_connect(self, connection: _Connection) -> None:
         connection.line = self._open_new_socket(connection.server, connection.port)
-        connection.next_us = min(self._now_us + CONNECT_TIMEOUT_US, connection.give_up_us)
+        connection.next_us = self._now_us + CONNECT_TIMEOUT_US
+        if not connection.is_reconnecting:
+            connection.next_us = min(connection.next_us, connection.give_up_us)
 
     def _close_socket(self, socket_id: int) -> None:
         if socket_id:
@@ -344,10 +365,10 @@ class RemoteConnectionResources:
         match event:
             case remote_session.RemoteHostReady(is_new):
                 run, connection.start = connection.start, None
-                assert run is not None, connection
-                connection.trouble, connection.is_new = "", is_new
+                connection.trouble, connection.is_new, connection.is_reconnecting = "", is_new, False
                 self._out.append(fx.RemoteNodeConnected(connection.name, is_new))
-                self._report_operation_result(run, Rc.OK)
+                if run is not None:
+                    self._report_operation_result(run, Rc.OK)
             case remote_session.DaemonPingAnswered():
                 polls, connection.polls = connection.polls, []
                 for run in polls:
@@ -394,7 +415,10 @@ class RemoteConnectionResources:
         self._close_socket_and_cancel_pending(connection, f"the connection to {connection.name} was lost")
         connection.trouble = exit_reasons.remote_unreachable_reason(connection.server, connection.port, reason)
         is_final = is_final and connection.trouble == former
-        if was_up:
+        is_taken = self._taken_until_us.get(connection.name, 0) > self._now_us
+        if connection.start is None and self._is_unmanaged(connection.name) and not (is_taken or connection.is_handed_over):
+            self._reconnect_later(connection)
+        elif was_up or connection.is_reconnecting:
             self._report_connection_lost(connection)
         elif is_final or self._now_us + CONNECT_RETRY_INTERVAL_US >= connection.give_up_us:
             run, connection.start = connection.start, None
@@ -407,8 +431,20 @@ class RemoteConnectionResources:
         else:
             connection.next_us = self._now_us + CONNECT_RETRY_INTERVAL_US
 
+    def _reconnect_later(self, connection: _Connection) -> None:
+        if not connection.is_reconnecting:
+            what = f"the unmanaged connection to the remote node {connection.name} is lost"
+            remedy = "wait until it is back before you end the maintenance, or the node counts as failed"
+            self._out.append(LogReport(warning("remote.lost", what, connection.trouble, remedy)))
+        connection.is_reconnecting = True
+        connection.next_us = self._now_us + CONNECT_RETRY_INTERVAL_US
+        polls, connection.polls = connection.polls, []
+        for run in polls:
+            self._report_operation_result(run, Rc.OK)
+
     def _report_connection_lost(self, connection: _Connection) -> None:
         """Report a lost connection as a failed monitor. Run a one-off monitor if none is configured."""
+        connection.is_reconnecting = False
         what = f"the connection to the remote node {connection.name} is lost"
         self._out.append(LogReport(warning("remote.lost", what, connection.trouble)))
         polls, connection.polls = connection.polls, []
@@ -473,12 +509,13 @@ class RemoteConnectionResources:
         self._armed_us = None
         self._out += self._metadata.kill_overdue(self._now_us)
         for connection in tuple(self._connections.values()):
-            if connection.start is not None and connection.next_us <= self._now_us:
-                if not (connection.line or stood_still or self._now_us >= connection.give_up_us):
+            if connection.is_connecting and connection.next_us <= self._now_us:
+                has_time = connection.is_reconnecting or self._now_us < connection.give_up_us
+                if has_time and not (connection.line or stood_still):
                     self._attempt_connect(connection)
                     continue
                 self._on_socket_lost(connection, "no answer")
-                if stood_still:
+                if stood_still and not connection.is_reconnecting:
                     connection.next_us = min(self._now_us + RECONNECT_AFTER_OTHER_CLIENT_DELAY_US, connection.give_up_us)
             timer_us = connection.queue.timer_us if connection.queue is not None else None
             if timer_us is not None and timer_us <= self._now_us:
@@ -495,7 +532,7 @@ class RemoteConnectionResources:
 
     def _arm_timer(self) -> None:
         """Set the timer to the earliest pending deadline."""
-        times = [connection.next_us for connection in self._connections.values() if connection.start is not None]
+        times = [connection.next_us for connection in self._connections.values() if connection.is_connecting]
         times += [each.queue.timer_us for each in self._connections.values() if each.queue and each.queue.timer_us is not None]
         times += [host.next_us for host in self._awaited.values()]
         if (fetch_us := self._metadata.next_deadline_us) is not None:

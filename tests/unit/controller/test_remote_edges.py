@@ -146,14 +146,24 @@ def test_refresh_of_the_whole_cluster_probes_the_remote_node_and_restarts_nothin
     assert ({"web start", "web stop"} & set(remote.far.ran), fencings(cluster), cluster.where()["web"]) == (set(), [], "far")
 
 
-@pytest.mark.parametrize("line", ["node maintenance far", "resource maintenance far on", "maintenance on"])
-@pytest.mark.thorough
-def test_remote_daemon_that_restarts_during_maintenance_is_not_fenced(line: str) -> None:
+MAINTENANCES = [
+    ("maintenance on", "maintenance off"),
+    pytest.param("node maintenance far", "node ready far", marks=pytest.mark.thorough),
+    pytest.param("resource maintenance far on", "resource maintenance far off", marks=pytest.mark.thorough),
+    pytest.param("resource unmanage far", "resource manage far", marks=pytest.mark.thorough),
+]
+
+
+@pytest.mark.parametrize(("begin", "end"), MAINTENANCES)
+def test_remote_daemon_that_restarts_during_maintenance_is_not_fenced(begin: str, end: str) -> None:
     cluster, remote = with_remote()
-    cluster.shell.force(line)
+    cluster.shell.force(begin)
     remote.restart_daemon()
-    cluster.run(15)
-    assert (fencings(cluster), remote.far.running) == ([], {"web"})
+    cluster.run(11)
+    cluster.shell.force(end)
+    remote.far.ran.clear()
+    cluster.run(11)
+    assert (fencings(cluster), remote.far.running, set(remote.far.ran)) == ([], {"web"}, {"web monitor"})
 
 
 @pytest.mark.thorough
@@ -174,3 +184,64 @@ def test_attribute_of_an_unknown_node_does_not_keep_a_remote_node_of_that_name_f
     cluster.shell.define(FAR)
     cluster.shell.tool("attrd_updater -N far -n colour -U red")
     assert transient_attribute(cluster.root, "far", "colour") == "red"
+
+
+@pytest.mark.parametrize(("begin", "end"), MAINTENANCES)
+def test_remote_host_that_is_lost_during_maintenance_is_fenced_once_that_ends(begin: str, end: str) -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force(begin)
+    cluster.ran.clear()
+    remote.cut_far()
+    cluster.run(10)
+    assert (fencings(cluster), [call for call in cluster.ran if call.endswith("Dummy start")]) == ([], [])
+    cluster.shell.force(end)
+    cluster.run(60)
+    assert ([call.split()[2] for call in fencings(cluster)], cluster.where()["web"] in cluster.members) == (["far"], True)
+
+
+@pytest.mark.thorough
+def test_remote_host_may_reboot_while_its_connection_is_in_maintenance() -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force("resource maintenance far on")
+    remote.cut_far()
+    cluster.run(90)
+    remote.is_reachable = True
+    remote.far.running.clear()
+    remote.far.restart()
+    cluster.run(11)
+    cluster.shell.force("resource maintenance far off")
+    cluster.run(5)
+    assert (fencings(cluster), remote.far.running) == ([], {"web"})
+
+
+@pytest.mark.thorough
+def test_remote_node_is_fenced_once_after_2038() -> None:
+    cluster, remote = with_remote()
+    cluster.wall_s, cluster.wall_us = 2_210_000_000, 2_210_000_000 * 10**6
+    remote.cut_far()
+    cluster.run(15)
+    assert ([call.split()[2] for call in fencings(cluster)], cluster.where()["web"] in cluster.members) == (["far"], True)
+
+
+@pytest.mark.thorough
+def test_start_of_a_connection_that_gets_no_answer_fails_with_the_reason_and_fences_nobody() -> None:
+    remote = RemoteHost()
+    remote.is_reachable = False
+    cluster = crm_cluster(FAR.replace("op monitor", "op start interval=0 timeout=4s op monitor"), nodes=1, parts=[remote])
+    cluster.run(5)
+    (reason,) = cluster.root.xpath("//lrm_rsc_op[@id='far_last_failure_0']/@exit-reason")
+    assert ("172.16.0.150" in reason, "no answer" in reason, fencings(cluster)) == (True, True, [])
+
+
+@pytest.mark.thorough
+def test_service_in_a_guest_recovers_when_the_guests_host_is_fenced() -> None:
+    guest = "primitive vm ocf:pacemaker:Dummy meta remote-node=far op monitor interval=10s\nlocation vm-home vm 100: n2"
+    remote = RemoteHost()
+    cluster = crm_cluster(guest, WEB, FENCING, parts=[remote])
+    cluster.run(3)
+    assert cluster.where()["web"] == "far"
+    remote.far.running.clear()
+    remote.far.restart()
+    cluster.lose("n2")
+    cluster.run(5)
+    assert ([call.split()[2] for call in fencings(cluster)], remote.far.running) == (["n2"], {"web"})
