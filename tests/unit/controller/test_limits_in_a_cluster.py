@@ -9,6 +9,7 @@ import pytest
 from standfast.base.ids import NodeId
 from standfast.base.input_limits import ENVIRONMENT_BYTES_MAX, PARAMETER_VALUE_BYTES_MAX, PARAMETERS_MAX
 from standfast.base.runnable_definitions import OWN_VARIABLES_BYTES_MAX, OWN_VARIABLES_MAX
+from standfast.cib.change_format import OPERATIONS_PER_CHANGE_MAX
 from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
 from tests.support.cluster import SimulatedCluster
 from tests.support.fencing import Fencing
@@ -72,3 +73,31 @@ def test_fence_device_with_the_largest_parameters_fences_two_nodes_across_a_view
     cluster.meet()
     cluster.run(5)
     assert sorted(cluster.fencings("n1")) == [(name, "reboot", "success", "n1") for name in ("n2", "n3")]
+
+
+@pytest.mark.slow
+@pytest.mark.thorough
+def test_node_with_more_attributes_than_fit_into_a_message_rejoins_without_the_largest() -> None:
+    cluster = loaded(primitive("r", 1, 2))
+    for number in range(3):
+        value = random.Random(number).randbytes(450_000).hex()
+        assert cluster.ask("n3", "attribute.update", name=f"large{number}", value=value)["ok"]
+    assert cluster.ask("n3", "attribute.update", name="small", value="1")["ok"]
+    cluster.install(1, 2)
+    cluster.install(3)
+    cluster.run(1)
+    cluster.meet()
+    assert (cluster.told("too large"), cluster.node("n3", "n1")["online"]) == (0, True)
+    assert cluster.root.xpath("status//nvpair[@name='small']/@value") == ["1"]
+
+
+@pytest.mark.slow
+@pytest.mark.thorough
+def test_change_with_the_most_operations_is_applied_on_every_node() -> None:
+    cluster = loaded(primitive("r", 1, 2))
+    tag = '<tag id="t{0}"><obj_ref id="db"/></tag>'
+    assert cluster.configure("n1", "configuration", f"<tags>{tag.format('')}</tags>", "create")["ok"]
+    changes = [("tags", tag.format(number), "create") for number in range(OPERATIONS_PER_CHANGE_MAX)]
+    assert cluster.configure_all("n2", *changes)["ok"]
+    assert len({str(host.node.controller.cib.version) for host in cluster.hosts.values()}) == 1
+    assert cluster.part(Services).nodes_of("db") == "n1"

@@ -185,6 +185,22 @@ _ATTRIBUTES_REWRITTEN_ON_JOIN = (FAILBACK_AFTER_ATTRIBUTE, OUT_OF_CLUSTER_ATTRIB
 """The node attributes that this node sets afresh whenever it joins, if they still apply. Their old values are not restored."""
 
 
+RESTORED_ATTRIBUTE_BYTES_MAX = 512 * 1024
+"""Restored attributes travel with their node's announcement. If that exceeded one message, the node could never rejoin."""
+
+
+def _without_oversized_attributes(values: Mapping[str, str]) -> dict[str, str]:
+    """Return the attributes without as many of the largest as RESTORED_ATTRIBUTE_BYTES_MAX requires."""
+    kept = dict(values)
+    sizes = sorted((len((name + value).encode()), name) for name, value in values.items())
+    total_bytes = sum(size_bytes for size_bytes, _ in sizes)
+    while total_bytes > RESTORED_ATTRIBUTE_BYTES_MAX:
+        size_bytes, name = sizes.pop()
+        total_bytes -= size_bytes
+        del kept[name]
+    return kept
+
+
 class OwnAttributeBackup:
     """Saves this node's transient attributes, such as promotion scores, and restores them if the CIB loses them.
 
@@ -318,7 +334,7 @@ class OwnAttributeBackup:
         return self._operations_to_set_attributes(lacking)
 
     def _operations_to_set_attributes(self, values: Mapping[str, str]) -> tuple[Operation, ...]:
-        wanted = {key: value or None for key, value in values.items()}
+        wanted = {key: value or None for key, value in _without_oversized_attributes(values).items()}
         return tuple(status_records.replace_transient_attributes(self._node, self._name, wanted))
 
     def restore_promotion_scores(self, root: Element, change: bytes, *, is_mine: bool) -> tuple[Operation, ...]:
