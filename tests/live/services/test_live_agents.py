@@ -6,6 +6,7 @@ The tests of systemd units use a fake systemd on a fake D-Bus.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import signal
 import sys
@@ -15,6 +16,7 @@ from contextlib import asynccontextmanager
 from itertools import count
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from jeepney import Header, HeaderFields, Message, MessageType, Parser
@@ -343,6 +345,16 @@ async def test_script_without_an_interpreter_line_is_run_by_the_shell(tmp_path: 
         b.start(str(script), "status")
         ended = await b.answer()
         assert (ended.rc, ended.stdout) == (3, f"{script} status\n".encode())
+
+
+@live
+async def test_agent_is_not_run_if_no_pipe_can_be_made(tmp_path: Path) -> None:
+    async with bench(tmp_path) as b:
+        script = b.script(f"touch {tmp_path}/ran")
+        with mock.patch("os.pipe2", side_effect=OSError(errno.EMFILE, "")):
+            b.start(script)
+        ended = await b.answer()
+        assert (ended.rc, ended.fault, (tmp_path / "ran").exists()) == (None, NoExitCodeReason.OTHER, False)
 
 
 @live

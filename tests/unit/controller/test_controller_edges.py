@@ -320,6 +320,8 @@ def test_increments_of_an_attribute_add_up_and_deleting_a_missing_one_succeeds()
     for change in ("-D", "-U value++", "-U value+=4"):
         cluster.shell.tool(f"attrd_updater -n count {change}", "n2")
     assert transient_attribute(cluster.root, "n2", "count") == "5"
+    cluster.shell.tool("attrd_updater -n count -U 1", "n3")
+    assert cluster.shell.tool_answer("attrd_updater -n count -Q -A")[1].count('name="count"') == 2
 
 
 @pytest.mark.thorough
@@ -333,6 +335,32 @@ def test_attribute_that_is_set_while_its_node_joins_is_kept() -> None:
         cluster.next()  # The node refuses the request until it has a view.
     cluster.run(3)
     assert transient_attribute(cluster.root, "n3", "colour") == "red"
+
+
+@pytest.mark.thorough
+def test_attribute_update_without_a_name_is_refused() -> None:
+    cluster = quick_cluster(nodes=1)
+    assert cluster.shell.tool_answer("attrd_updater -U 1")[0] == 64
+    assert not cluster.ask("n1", "attribute.update", value="1")["ok"]
+
+
+@pytest.mark.thorough
+def test_history_of_a_running_service_is_never_missing_while_a_node_joins() -> None:
+    cluster = quick_cluster(service("db", on="n2"))
+    cluster.shut_down("n3")
+    cluster.view.pop(cluster.host("n3").id)
+    cluster.start_again("n3")
+    cluster.install(1, 2, 3, wait=False)
+    for _ in range(200):
+        cluster.run(0.0005)
+        assert cluster.root.xpath("status/node_state[@uname='n2']//lrm_rsc_op[@operation='start']")
+
+
+@pytest.mark.thorough
+def test_agents_of_one_name_from_two_providers_have_their_own_meta_data() -> None:
+    metadata = Metadata()
+    quick_cluster("primitive a ocf:site:Service", "primitive b ocf:other:Service", nodes=1, parts=(metadata,))
+    assert sorted(each["OCF_RESOURCE_PROVIDER"] for each in metadata.environments) == ["other", "site"]
 
 
 class Kills(Part):

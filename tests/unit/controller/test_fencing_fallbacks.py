@@ -412,6 +412,35 @@ def test_other_changes_are_carried_out_after_fencing_has_been_given_up() -> None
     assert cluster.part(Services).nodes_of("web") == ""
 
 
+@pytest.mark.parametrize("name", ["n1", "n2"])
+@pytest.mark.thorough
+def test_no_fencing_stays_pending_in_the_history_after_a_manager_has_restarted(name: str) -> None:
+    cluster, devices = cluster_with(device("a"))
+    devices.reply = lambda call: Reply(takes_s=3) if call.action == "reboot" else None
+    cluster.lose("n3")
+    cluster.run(1)
+    cluster.restart_manager(name)
+    cluster.run(12)
+    assert cluster.part(Services).nodes_of("db")
+    for node in ("n1", "n2"):
+        records = cluster.ask(node, "fence.history")["records"]
+        assert "pending" not in [record["phase"] for record in records]
+        assert all(0 <= cluster.now.wall_s - record["completed_s"] < 20 for record in records)
+
+
+@pytest.mark.thorough
+def test_node_that_missed_the_end_of_a_fencing_learns_it_when_it_returns() -> None:
+    cluster, devices = cluster_with(device("a"), nodes=5)
+    devices.reply = lambda call: Reply(takes_s=3) if call.action == "on" else None
+    fence(cluster, "n2", "on")
+    cluster.shell.force("configure property stonith-enabled=false")
+    cluster.install(1, 2, 3, 4)
+    cluster.run(4)
+    cluster.install(1, 2, 3, 4, 5)
+    cluster.run(1)
+    assert cluster.fencings("n5") == [("n2", "on", "success", "n2")]
+
+
 # ---- the watchdog ----
 
 

@@ -298,6 +298,13 @@ def test_commands_on_a_remote_node_are_forwarded_to_the_cluster() -> None:
     assert (refused["ok"], refused["reports"][0]["remedy"]) == (False, "run it on a member of the cluster")
 
 
+def test_commands_on_a_remote_node_use_the_newest_connection() -> None:
+    host = Host()
+    silent = Member(host, 1)
+    assert type_command(host, Member(host, 2), verb="cib.query", xpath="//nvpair[@name='ping']")["ok"]
+    assert not [event for event in silent.talk() if isinstance(event, ToolMessage)]
+
+
 def test_attribute_change_on_a_remote_node_is_forwarded_as_an_attrd_updater_call() -> None:
     host = Host()
     member = Member(host, 1)

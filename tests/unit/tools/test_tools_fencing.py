@@ -171,6 +171,7 @@ def test_stonith_admin_xml_output_has_the_same_structure_as_in_pacemaker(
     ("words", "code", "says"),
     [
         (("-o", "ip=10.0.0.1", "-o", "pcmk_host_list=n1"), 0, ["succeeded", "action=validate-all", "ip=10.0.0.1", "plug=node1"]),
+        (("-o", "ip=10.0.0.1", "-o", "pcmk_host_argument=none"), 0, ["succeeded", "action=validate-all", "ip=10.0.0.1"]),
         (("-o", "plug=7"), 1, ["failed", "action=validate-all", "plug=7", "no address"]),
     ],
 )
@@ -211,6 +212,13 @@ def test_stonith_admin_never_lets_a_configured_action_turn_a_query_into_a_fencin
     daemon.find_elements = lambda xpath: pairs if xpath.endswith("nvpair") else []
     assert run(monkeypatch, daemon, *words.split()) == 0
     assert (tmp_path / "asked").read_text() == f"action={action}\n"
+
+
+def test_stonith_admin_validate_names_a_missing_agent_in_its_xml(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run(monkeypatch, Daemon(), "--validate", "-a", "fence_absent", "--output-as=xml") == 105
+    assert "Agent fence_absent not found" in capsys.readouterr().out
 
 
 def test_stonith_admin_refuses_to_register_devices(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
