@@ -852,6 +852,16 @@ async def test_missing_unit_denied_access_and_unsupported_action_are_reported_as
 
 
 @live
+async def test_unit_whose_name_systemd_rejects_is_not_installed_and_its_stop_succeeds(tmp_path: Path) -> None:
+    async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
+        systemd.error = ("org.freedesktop.DBus.Error.InvalidArgs", "Unit name web@.service is missing the instance name.")
+        unit(b, "start", "web@.service")
+        assert (await b.answer()).fault is NoExitCodeReason.MISSING
+        unit(b, "stop", "web@.service")
+        assert (await b.answer()).rc == 0
+
+
+@live
 async def test_unit_request_is_repeated_when_the_bus_is_absent_or_disconnects(tmp_path: Path) -> None:
     async with bench(tmp_path) as b:
         run = unit(b, "status")

@@ -53,7 +53,10 @@ _SYSTEMD_MANAGER = DBusAddress("/org/freedesktop/systemd1", "org.freedesktop.sys
 _DBUS_METHOD_BY_ACTION = {"start": "StartUnit", "stop": "StopUnit", "restart": "RestartUnit"}
 _ACTIVE_STATES = ("active", "reloading", "refreshing")
 _TRANSITIONAL_STATES = ("activating", "deactivating")
-_NO_SUCH_UNIT_ERRORS = tuple(f"org.freedesktop.systemd1.{name}" for name in ("NoSuchUnit", "LoadFailed", "InvalidName"))
+_NO_SUCH_UNIT_ERRORS = (
+    *(f"org.freedesktop.systemd1.{name}" for name in ("NoSuchUnit", "LoadFailed", "InvalidName")),
+    "org.freedesktop.DBus.Error.InvalidArgs",  # No unit can have this name, as with a template that lacks its instance.
+)
 _NO_SUCH_JOB_ERROR = "org.freedesktop.systemd1.NoSuchJob"
 _SYSTEMD_UNREACHABLE_ERRORS = (
     "",
