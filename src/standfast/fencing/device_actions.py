@@ -146,6 +146,8 @@ def target_port_name(job: FencingJob) -> str:
 JOBS_MAX = 256
 JOB_RESULTS_KEPT_MAX = 256
 HOST_LISTS_KEPT_MAX = 256
+WHOLE_HOST_LIST_BYTES_MAX = 60 * 1024
+"""A longer `list`, as from a large vCenter, may have been cut. `status` is then asked for a host that it lacks."""
 QUERY_TIMEOUT_MS = 20_000
 """The default timeout of the agent's meta-data, and of a `status` that follows a failed `list` or an `off`."""
 SIGTERM_GRACE_US = 1_000_000
@@ -527,7 +529,13 @@ class FencingJobRunner:
         self._end_host_check(active_job)
         job = active_job.job
         if active_job.checks[0] == "list" and event.rc == 0:
-            self._on_host_list(active_job, fencing_devices.parse_host_list(event.stdout.decode(errors="replace")))
+            hosts = fencing_devices.parse_host_list(event.stdout.decode(errors="replace"))
+            may_be_cut = len(event.stdout) > WHOLE_HOST_LIST_BYTES_MAX or len(hosts) == fencing_devices.HOST_LIST_ENTRIES_MAX
+            if may_be_cut and not _listed_port(job, hosts):
+                active_job.checks = ("status",)
+                self._launch_host_check(active_job, _query_timeout_ms(job, "status"))
+            else:
+                self._on_host_list(active_job, hosts)
         elif active_job.checks[0] == "status" and event.rc in (POWER_ON_EXIT_CODE, POWER_OFF_EXIT_CODE):
             self._start_fencing_delay(active_job)
         else:
