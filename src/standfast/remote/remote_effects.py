@@ -154,12 +154,14 @@ class RemoteNodeConnected:
     """Effect: report that this cluster node is connected to the remote node `node`.
 
     `is_new` is True if the remote node's resources must be probed again, because their recorded state may be outdated. `again`
-    is True if this repeats an earlier report, in response to `ResendRemoteNodeConnectedEvents`.
+    is True if this repeats an earlier report, in response to `ResendRemoteNodeConnectedEvents`. `start_state` is the host's
+    PCMK_node_start_state.
     """
 
     node: str
     is_new: bool
     again: bool = False
+    start_state: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -116,6 +116,10 @@ class _Connection:
         """Return the resource's id, which is also the remote node's name."""
         return self.request.resource
 
+    def connected_event(self, *, again: bool = False) -> fx.RemoteNodeConnected:
+        assert self.session is not None, self
+        return fx.RemoteNodeConnected(self.name, self.is_new, again, self.session.start_state)
+
     @property
     def is_connecting(self) -> bool:
         return self.start is not None or self.is_reconnecting
@@ -196,7 +200,7 @@ class RemoteConnectionResources:
                 self._create_operation_queue(self._connections.get(node), first_call_id)
             case fx.ResendRemoteNodeConnectedEvents():
                 held = [each for each in self._connections.values() if each.is_up and not each.is_handed_over]
-                self._out += [fx.RemoteNodeConnected(each.name, each.is_new, again=True) for each in held]
+                self._out += [each.connected_event(again=True) for each in held]
             case fx.RequestRemoteOperation(node, order):
                 self._submit_remote_operation(self._connections.get(node), node, order)
             case fx.RemoteShutdownDecided(node, accepted):
@@ -366,7 +370,7 @@ class RemoteConnectionResources:
             case remote_session.RemoteHostReady(is_new):
                 run, connection.start = connection.start, None
                 connection.trouble, connection.is_new, connection.is_reconnecting = "", is_new, False
-                self._out.append(fx.RemoteNodeConnected(connection.name, is_new))
+                self._out.append(connection.connected_event())
                 if run is not None:
                     self._report_operation_result(run, Rc.OK)
             case remote_session.DaemonPingAnswered():

@@ -37,10 +37,14 @@ _OP_STATUS_BY_NUMBER = {int(status): status for status in OpStatus}
 
 @dataclass(frozen=True, slots=True)
 class RemoteDaemonReply:
-    """The daemon's reply to request `number`. A negative `rc` is an errno, and any other value means success."""
+    """The daemon's reply to request `number`. A negative `rc` is an errno, and any other value means success.
+
+    The reply to the registration has the host's PCMK_node_start_state in `start_state`.
+    """
 
     number: int
     rc: int
+    start_state: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +115,8 @@ def build_exec_request(request_id: int, run_id: int, request: OperationRequest) 
 def parse_message(message: Element) -> Message | None:
     """Parse a message from the daemon. Return None for kinds that we ignore."""
     if message.tag == "lrmd_reply":
-        return RemoteDaemonReply(_int_attribute(message, "lrmd_remote_msg_id"), _int_attribute(message, "lrmd_rc"))
+        number, rc = _int_attribute(message, "lrmd_remote_msg_id"), _int_attribute(message, "lrmd_rc")
+        return RemoteDaemonReply(number, rc, message.get("node_start_state", ""))
     if message.tag == "lrmd_ipc_proxy":
         return _parse_tool_message(message)
     if message.tag != "lrmd_notify":
@@ -230,6 +235,8 @@ class RemoteSession:
     def __init__(self) -> None:
         self._reader = MessageReader()
         self._state = _HandshakeStage.REGISTERING
+        self.start_state = ""
+        """The host's PCMK_node_start_state."""
         self._number = 0
         self._outgoing: list[bytes] = []
         self._pokes: set[int] = set()
@@ -324,6 +331,7 @@ class RemoteSession:
                 if reply.rc < 0:
                     return [RemoteSessionFailed(f"it refuses the registration (error {-reply.rc})")]
                 self._state = _HandshakeStage.LOOKING
+                self.start_state = reply.start_state
                 self._send(
                     _build_lrmd_request(
                         "lrmd_rsc_info", self._next_request_number(), {"lrmd_rsc_id": RESTART_DETECTION_RESOURCE_ID}

@@ -40,6 +40,7 @@ class SimulatedRemoteHost:
         self.clients: dict[int, RemoteClient] = {}
         self.takes_us = 20_000
         self.is_up = True
+        self.start_state = ""
         self._later = later
         self._numbers = count(1)
         self._life = 0
@@ -106,7 +107,7 @@ class SimulatedRemoteHost:
                 rc = next(self._numbers)
                 action, run, life = about.get("lrmd_rsc_action", ""), about.get("lrmd_rsc_userdata_str", ""), self._life
                 self._queue(resource, lambda: self._ran(life, line, resource, action, run))
-        self._tell(client, "lrmd_reply", lrmd_rc=str(rc), lrmd_remote_msg_id=number)
+        self._tell(client, "lrmd_reply", lrmd_rc=str(rc), lrmd_remote_msg_id=number, node_start_state=self.start_state)
 
     def _queue(self, resource: str, ends: Callable[[], None]) -> None:
         """Queue an operation, because the daemon runs only one operation per resource at a time."""

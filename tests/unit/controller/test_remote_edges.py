@@ -30,6 +30,7 @@ def fencings(cluster: SimulatedCluster) -> list[str]:
     return [call for call in cluster.part(Fencing).asked if " reboot " in call or " on " in call]
 
 
+@pytest.mark.thorough
 def test_parameter_whose_name_is_no_xml_attribute_reaches_the_remote_host() -> None:
     cluster, remote = with_remote()
     pairs = "".join(f'<nvpair id="p{n}" name="{name}" value="v"/>' for n, name in enumerate(("2nd", "a:b", "xmlns", "a b")))
@@ -40,6 +41,7 @@ def test_parameter_whose_name_is_no_xml_attribute_reaches_the_remote_host() -> N
     assert [call for call in remote.far.ran if call in ("web start", "web stop")] == ["web start", "web stop", "web start"]
 
 
+@pytest.mark.thorough
 def test_unrunnable_definition_does_not_get_a_remote_node_fenced() -> None:
     cluster, remote = with_remote()
     assert cluster.configure("n1", "resources", '<primitive id="web" class="heartbeat" type="web"/>', "replace")["ok"]
@@ -60,6 +62,7 @@ def test_remote_node_that_stops_cleanly_loses_its_attributes_is_not_fenced_and_c
     assert (cluster.where()["web"], fencings(cluster)) == ("far", [])
 
 
+@pytest.mark.thorough
 def test_remote_host_stops_at_once_if_its_connection_is_unmanaged() -> None:
     cluster, remote = with_remote()
     cluster.shell.force("resource unmanage far")
@@ -69,6 +72,7 @@ def test_remote_host_stops_at_once_if_its_connection_is_unmanaged() -> None:
     assert fencings(cluster) == []
 
 
+@pytest.mark.thorough
 def test_maintenance_of_the_connection_cancels_its_monitor_without_holding_up_the_cluster() -> None:
     cluster, _ = with_remote(service("db", on="n1"))
     cluster.shell.force("resource maintenance far on")
@@ -96,6 +100,7 @@ def test_remote_node_is_unfenced_once_although_the_coordinator_changes() -> None
     assert [call.split()[2] for call in fencings(cluster)].count("far") == 1
 
 
+@pytest.mark.thorough
 def test_fail_counts_that_a_remote_tool_clears_without_naming_a_node_are_cleared_everywhere() -> None:
     cluster, remote = with_remote(service("db", on="n1"))
     cluster.ask("n1", "tool.call", words=["attrd_updater", "-N", "n1", "-n", "fail-count-db#monitor_10000", "-U", "1"])
@@ -105,6 +110,7 @@ def test_fail_counts_that_a_remote_tool_clears_without_naming_a_node_are_cleared
     assert transient_attribute(cluster.root, "n1", "fail-count-db#monitor_10000") is None
 
 
+@pytest.mark.thorough
 def test_refresh_of_a_member_does_not_probe_the_remote_node() -> None:
     cluster, remote = with_remote()
     remote.far.ran.clear()
@@ -245,3 +251,50 @@ def test_service_in_a_guest_recovers_when_the_guests_host_is_fenced() -> None:
     cluster.lose("n2")
     cluster.run(5)
     assert ([call.split()[2] for call in fencings(cluster)], remote.far.running) == (["n2"], {"web"})
+
+
+@pytest.mark.thorough
+def test_remote_daemon_of_a_node_in_maintenance_stops_at_once_and_may_return() -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force("node maintenance far")
+    cluster.ran.clear()
+    remote.far.stop_in_order()
+    cluster.run(5)
+    assert "shutdown_nack" in remote.far.ran
+    remote.far.is_up = True
+    remote.far.restart()
+    cluster.run(5)
+    cluster.shell.force("node ready far")
+    assert (fencings(cluster), cluster.where()["web"], [call for call in cluster.ran if call.endswith("start")]) == (
+        [],
+        "far",
+        [],
+    )
+
+
+@pytest.mark.thorough
+def test_guest_whose_daemon_restarts_in_maintenance_mode_is_not_restarted_afterwards() -> None:
+    remote = RemoteHost()
+    cluster = crm_cluster("primitive vm ocf:pacemaker:Dummy meta remote-node=far", WEB, FENCING, parts=[remote])
+    cluster.run(3)
+    cluster.shell.force("maintenance on")
+    remote.restart_daemon()
+    cluster.run(3)
+    cluster.shell.force("maintenance off")
+    cluster.run(3)
+    assert ([call for call in cluster.ran if call.endswith("stop")], cluster.where()["web"]) == ([], "far")
+
+
+@pytest.mark.thorough
+def test_remote_host_whose_start_state_is_standby_gets_no_service_until_it_is_set_online() -> None:
+    remote = RemoteHost()
+    cluster = crm_cluster(parts=[remote])
+    remote.far.start_state = "standby"
+    remote.far.restart()
+    cluster.shell.define(FAR, WEB)
+    cluster.run(1)
+    assert ("web start" in remote.far.ran, cluster.where()["web"] in cluster.members) == (False, True)
+    cluster.shell.force("node online far")
+    remote.hang_up("it has closed the connection")
+    cluster.run(3)
+    assert cluster.where()["web"] == "far"

@@ -309,6 +309,9 @@ def remote_tool_request_to_api_request(tool_request: ForwardToolRequestToManager
     return ClientRequested(RemoteTool(tool_request.number), uid, admin_gid or 0, request, tool_request.user, groups)
 
 
+_STANDBY_BY_START_STATE = {"standby": "on", "online": "off"}
+
+
 class RemoteNodeRelay:
     """Relays commands to the remote nodes that this node is connected to, and reports their state and results.
 
@@ -338,22 +341,25 @@ class RemoteNodeRelay:
             return
 
         match event:
-            case RemoteNodeConnected(node, is_new, again):
+            case RemoteNodeConnected(node, is_new, again, start_state):
                 # If the CIB has operation history for this remote node, the scheduler has planned with that history.
                 # In that case report the connection as an unexpected change, so that the scheduler runs again.
-                is_known = status_records.has_resource_history(root, node)
+                needs_plan = status_records.has_resource_history(root, node)
                 attributes: tuple[StatusChange, ...] = ()
                 if again and not is_new:
                     attributes = tuple(self._attributes.operations_to_restore_attributes(root, node))
-                self._out.propose((*status_records.mark_remote_online(node, is_new=is_new), *attributes), expected=not is_known)
+                elif is_new and (standby := _STANDBY_BY_START_STATE.get(start_state)):
+                    attributes = status_records.set_permanent_attributes(node, node, {"standby": standby})
+                    needs_plan = True
+                self._out.propose((*status_records.mark_remote_online(node, is_new=is_new), *attributes), expected=not needs_plan)
                 self._out.add(RemoteNodeReady(node, cib_queries.highest_call_id(root, node) + 1))
             case RemoteNodeDisconnected(node):
                 is_removed = not cib_queries.is_remote_node_configured(root, node)
                 self._out.propose(status_records.mark_remote_offline(node, is_removed=is_removed), expected=True)
             case RemoteHostStopping(node):
-                is_ours = self._managers.view is not None and node not in self._managers.settings.unmanaged_resources(
-                    self._managers.local
-                )
+                settings = self._managers.settings
+                is_left_alone = node in (*settings.unmanaged_resources(self._managers.local), *settings.nodes_in_maintenance)
+                is_ours = self._managers.view is not None and not is_left_alone
                 if is_ours:
                     stops = status_records.set_transient_attribute(node, node, "shutdown", str(self._out.now.wall_s))
                     self._out.propose((stops,))
