@@ -77,6 +77,7 @@ def test_nodes_that_leave_together_leave_no_attributes_and_stay_when_they_return
     assert cluster.part(Services).nodes_of("db") == names[0]
 
 
+@pytest.mark.thorough
 def test_attribute_update_that_meets_the_loss_of_the_coordinator_is_written() -> None:
     cluster = quick_cluster()
     cluster.cut_power("n1")
@@ -119,6 +120,7 @@ def test_coordinator_that_stops_while_its_successor_joins_is_not_fenced(after_ms
     assert cluster.part(Services).nodes_of("db") in ("n1", "n3")
 
 
+@pytest.mark.thorough
 def test_services_stop_when_an_idle_node_takes_the_quorum_with_it() -> None:
     cluster = quick_cluster(service("db", on="n1"))
     cluster.shut_down("n2")
@@ -218,6 +220,7 @@ def test_cleanup_during_an_operation_does_not_hold_up_the_cluster() -> None:
     assert (cluster.part(Services).nodes_of("db"), cluster.where()["db"]) == ("n2", "n2")
 
 
+@pytest.mark.thorough
 def test_no_operation_stays_pending_and_no_notification_is_recorded() -> None:
     cluster = quick_cluster(service("db"), "clone all db meta notify=true")
     assert cluster.part(Services).calls("notify")
@@ -361,6 +364,15 @@ def test_agents_of_one_name_from_two_providers_have_their_own_meta_data() -> Non
     metadata = Metadata()
     quick_cluster("primitive a ocf:site:Service", "primitive b ocf:other:Service", nodes=1, parts=(metadata,))
     assert sorted(each["OCF_RESOURCE_PROVIDER"] for each in metadata.environments) == ["other", "site"]
+
+
+@pytest.mark.thorough
+def test_crmadmin_says_at_once_that_there_is_no_coordinator_yet() -> None:
+    cluster = quick_cluster()
+    cluster.shut_down("n3")
+    cluster.view.pop(cluster.host("n3").id)
+    cluster.start_again("n3")
+    assert cluster.shell.tool_answer("crmadmin -D", "n3")[0] == 105
 
 
 class Kills(Part):

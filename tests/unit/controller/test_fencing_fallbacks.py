@@ -104,6 +104,7 @@ def test_second_node_fences_if_the_first_gets_no_useful_host_list(reply: Reply) 
     assert devices.acts() == ["n2 a reboot"]
 
 
+@pytest.mark.thorough
 def test_second_node_fences_if_the_status_fails_on_the_first() -> None:
     cluster, devices = cluster_with(device("a", "pcmk_host_check=status"))
     devices.reply = lambda call: FAILS if (call.node, call.action) == ("n1", "status") else None
@@ -119,6 +120,7 @@ def test_status_stands_in_for_a_failed_host_list_and_leaves_the_action_its_time(
     assert devices.acts() == ["n1 a reboot"]
 
 
+@pytest.mark.thorough
 def test_explicit_dynamic_list_falls_back_on_the_last_list_but_never_on_the_status() -> None:
     cluster, devices = cluster_with(device("a", "pcmk_host_check=dynamic-list"))
     devices.reply = lambda call: FAILS if call.action == "list" else None
@@ -130,6 +132,16 @@ def test_explicit_dynamic_list_falls_back_on_the_last_list_but_never_on_the_stat
     assert recovery_s(cluster) in (0, 1)
 
 
+@pytest.mark.parametrize("width", [1, 60])
+@pytest.mark.thorough
+def test_status_is_asked_for_a_node_that_a_very_long_list_seems_to_lack(width: int) -> None:
+    cluster, devices = cluster_with(device("a", "pcmk_host_check=dynamic-list"))
+    listed = "".join(f"vm{number:0{width}},\n" for number in range(5000))[: 64 * 1024].encode()
+    devices.reply = lambda call: Reply(0, listed) if call.action == "list" else None
+    assert recovery_s(cluster) in (0, 1)
+
+
+@pytest.mark.thorough
 def test_slow_host_list_has_the_time_of_stonith_timeout() -> None:
     cluster, devices = cluster_with(device("a", "pcmk_host_check=dynamic-list"))
     devices.reply = lambda call: USUAL["list"]._replace(takes_s=25) if call.action == "list" else None
@@ -144,12 +156,14 @@ def test_device_of_another_host_is_never_used_even_if_a_level_names_it(check: st
     assert devices.acts() == ["n1 b reboot"]
 
 
+@pytest.mark.thorough
 def test_host_list_that_a_rule_sets_for_one_node_applies_there() -> None:
     cluster, devices = cluster_with(device("a", "2: rule #uname eq n1 pcmk_host_list=n2 params 1: pcmk_host_list=n3"))
     assert recovery_s(cluster) in (0, 1)
     assert devices.acts() == ["n2 a reboot"]
 
 
+@pytest.mark.thorough
 def test_agent_is_asked_for_its_meta_data_again_after_a_failure() -> None:
     cluster, devices = cluster_with(device("a"))
     devices.reply = lambda call: FAILS if call.action == "metadata" else None
@@ -226,6 +240,7 @@ def test_level_that_is_slow_on_every_node_does_not_starve_the_next(reply: Reply)
     assert devices.acts()[-1] == "n1 b reboot"
 
 
+@pytest.mark.thorough
 def test_second_node_gets_the_whole_timeout_after_the_first_has_hung() -> None:
     cluster, devices = cluster_with(device("a"), device("b"), "fencing_topology a b", "property stonith-timeout=10s")
     replies = {("n1", "a"): HANGS, ("n2", "a"): Reply(takes_s=9)}
@@ -328,6 +343,7 @@ def test_unfencing_a_member_keeps_its_services_and_attributes() -> None:
 
 @pytest.mark.parametrize("setting", ["pcmk_reboot_action=off", "action=off"])
 @pytest.mark.parametrize(("level", "acts"), [("a", ["n1 a off"]), ("a,b", ["n1 a off", "n1 b off", "n1 b on"])])
+@pytest.mark.thorough
 def test_device_that_turns_off_instead_of_rebooting_stays_off(setting: str, level: str, acts: list[str]) -> None:
     cluster, devices = cluster_with(device("a", f"{ALL} {setting}"), device("b"), f"fencing_topology {level}")
     assert recovery_s(cluster) in (0, 1)
@@ -341,6 +357,7 @@ def test_reboot_succeeds_if_turning_the_node_on_again_times_out() -> None:
     assert recovery_s(cluster) in (3, 4)
 
 
+@pytest.mark.thorough
 def test_agent_without_reboot_gets_the_timeout_of_off() -> None:
     cluster, devices = cluster_with(device("a", f"{ALL} pcmk_off_timeout=1min"), "property stonith-timeout=3s")
     no_reboot = Reply(0, METADATA.replace(b"reboot", b"monitor"))
@@ -441,6 +458,21 @@ def test_node_that_missed_the_end_of_a_fencing_learns_it_when_it_returns() -> No
     assert cluster.fencings("n5") == [("n2", "on", "success", "n2")]
 
 
+@pytest.mark.thorough
+def test_node_that_is_removed_after_failed_fencings_and_added_again_is_fenced_at_once() -> None:
+    cluster, devices = cluster_with(device("a", f"{ALL} pcmk_reboot_retries=1"), "property stonith-max-attempts=1 dc-deadtime=1s")
+    devices.reply = lambda call: FAILS if call.action == "reboot" else None
+    node = '<node id="4" uname="n4"/>'
+    assert cluster.configure("n1", "nodes", node, "create")["ok"]
+    cluster.run(4)
+    assert devices.acts()
+    cluster.shell.tool("crm_node --force --remove n4")
+    devices.reply = lambda _call: None
+    assert cluster.configure("n1", "nodes", node, "create")["ok"]
+    cluster.run(4)
+    assert ("n4", "reboot", "success", "n1") in cluster.fencings("n1")
+
+
 # ---- the watchdog ----
 
 
@@ -469,6 +501,7 @@ def test_level_that_names_the_watchdog_does_not_fence_a_node_that_it_does_not_gu
     assert recovery_s(cluster, 15) is None
 
 
+@pytest.mark.thorough
 def test_watchdog_does_not_claim_to_have_turned_a_node_on() -> None:
     cluster, _ = cluster_with("property stonith-watchdog-timeout=10s", watchdogs="n1 n2 n3")
     cluster.lose("n3")

@@ -47,9 +47,9 @@ def loaded(*primitives: str) -> SimulatedCluster:
     ("names", "count", "chars"),
     [
         ([f"r{n}" for n in range(8)], 1, PARAMETER_VALUE_BYTES_MAX),
-        (["r"], 16, LARGEST_OF_SIXTEEN),
-        (["r"], PARAMETERS_MAX - OWN_VARIABLES_MAX - 10, 2),
-        (["r" * 255], 1, 2),
+        pytest.param(["r"], 16, LARGEST_OF_SIXTEEN, marks=pytest.mark.thorough),
+        pytest.param(["r"], PARAMETERS_MAX - OWN_VARIABLES_MAX - 10, 2, marks=pytest.mark.thorough),
+        pytest.param(["r" * 255], 1, 2, marks=pytest.mark.thorough),
     ],
     ids=["one-parameter", "all-parameters", "parameter-count", "name"],
 )
@@ -64,6 +64,7 @@ def test_resources_at_a_limit_run_and_fail_over(names: list[str], count: int, ch
 
 
 @pytest.mark.slow
+@pytest.mark.thorough
 def test_fence_device_with_the_largest_parameters_fences_two_nodes_across_a_view_change() -> None:
     hosts = '<nvpair id="hosts" name="pcmk_host_check" value="none"/><nvpair id="limit" name="pcmk_action_limit" value="-1"/>'
     cluster = loaded(primitive("switch", 16, LARGEST_OF_SIXTEEN - 20, 'class="stonith" type="fence_test"', hosts))

@@ -75,7 +75,9 @@ def test_init_script_with_a_full_path_is_run(standard: str) -> None:
     assert [call for call in cluster.ran if "status" not in call] == [f"{cluster.where()['app']} ctl start"]
 
 
-@pytest.mark.parametrize("kind", UNRUNNABLE)
+@pytest.mark.parametrize(
+    "kind", [pytest.param(kind, marks=() if kind == "stop" else pytest.mark.thorough) for kind in UNRUNNABLE]
+)
 def test_new_unrunnable_definition_gets_no_operation_and_says_why(kind: str) -> None:
     xml, reason = UNRUNNABLE[kind]
     cluster = crm_cluster(FENCING, service("db", on="n2"))
@@ -106,6 +108,7 @@ def test_running_resource_is_blocked_while_its_definition_is_unrunnable(kind: st
     assert {services.nodes_of(name) for name in ("disk", "app", "front")} in ({"n1"}, {"n3"})
 
 
+@pytest.mark.thorough
 def test_what_depends_on_an_unrunnable_definition_does_not_start() -> None:
     cluster = crm_cluster(FENCING)
     group = f'<group id="site">{primitive(name="disk")}{UNRUNNABLE["class"][0]}{primitive(name="front")}</group>'
@@ -114,6 +117,7 @@ def test_what_depends_on_an_unrunnable_definition_does_not_start() -> None:
     assert cluster.part(Services).nodes_of("front") == ""
 
 
+@pytest.mark.thorough
 def test_blocked_unrunnable_definition_does_not_hold_up_a_shutdown() -> None:
     cluster = crm_cluster(FENCING, service("app", on="n2"))
     replace_app(cluster, UNRUNNABLE["script"][0])
@@ -122,6 +126,7 @@ def test_blocked_unrunnable_definition_does_not_hold_up_a_shutdown() -> None:
     assert cluster.part(Services).nodes_of("app") == "n2"
 
 
+@pytest.mark.thorough
 def test_deleted_unrunnable_definition_is_stopped_as_it_was_started() -> None:
     cluster = crm_cluster(FENCING, "primitive app ocf:site:Service params port=1")
     replace_app(cluster, UNRUNNABLE["class"][0])
@@ -151,6 +156,7 @@ def test_built_in_agent_with_wrong_parameters_fences_no_member(agent: str) -> No
     assert fenced_hosts(cluster) == []
 
 
+@pytest.mark.thorough
 def test_agent_that_is_not_executable_fences_nobody() -> None:
     agent = UnusableAgent()
     agent.faults = dict.fromkeys(("n1", "n2"), NoExitCodeReason.DENIED)

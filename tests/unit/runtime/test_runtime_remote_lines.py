@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 
 from standfast.remote.remote_effects import ConnectionClosed, ConnectionEvent, ConnectionOpened, OpenConnection
 from standfast.runtime import remote_tls
+from standfast.runtime.remote_daemon_process import ClusterNodeTlsListener
 from standfast.runtime.remote_tls import (
     RECORD_BYTES_MAX,
     AwaitedSocketCondition,
@@ -127,3 +129,22 @@ def test_connection_that_cannot_even_be_tried_fails_with_the_reason(
     event = asyncio.run(attempt())
     assert isinstance(event, ConnectionClosed)
     assert (words in event.reason, event.is_final) == (True, not has_key)
+
+
+def test_client_without_the_key_never_reaches_the_remote_daemon() -> None:
+    """The daemon announces each new client, and the cluster then gives up its own connection."""
+    events: list[ConnectionEvent] = []
+
+    async def knock() -> None:
+        server = socket.create_server(("127.0.0.1", 0))
+        loop = asyncio.get_running_loop()
+        listener = ClusterNodeTlsListener(loop, server, b"k" * 64, lambda event, _: events.append(event), lambda _: None)
+        reader, writer = await asyncio.open_connection(*server.getsockname())
+        writer.write(b"GET / HTTP/1.0\r\n\r\n")
+        with contextlib.suppress(ConnectionResetError):
+            await asyncio.wait_for(reader.read(), 30)
+        writer.close()
+        listener.close()
+
+    asyncio.run(knock())
+    assert events == []
