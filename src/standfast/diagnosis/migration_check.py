@@ -74,6 +74,7 @@ def check_migration_to_standfast(facts: MigrationCheckInput) -> list[Report]:
     """Return the findings for a move from Pacemaker to Standfast."""
     found = [
         *_etcd_engine_findings(facts),
+        *_link_local_findings(facts),
         *_authkey_findings(facts),
         *_failure_timeout_findings(facts),
         *_corosync_client_findings(facts),
@@ -166,6 +167,13 @@ def _etcd_engine_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     if facts.config.own.engine == "etcd":
         remedy = "migrate with the embedded engine; docs/engines.md shows how to switch"
         yield error("migrate.etcd", "corosync.conf selects etcd", "Pacemaker runs only on Corosync", remedy)
+
+
+def _link_local_findings(facts: MigrationCheckInput) -> Iterator[Report]:
+    addresses = [address for node in facts.config.nodelist for _, address in node.addresses if address.startswith("fe80:")]
+    if addresses and facts.config.own.engine == "embedded":
+        what = f"the nodelist has link-local addresses: {_format_name_list(addresses)}"
+        yield error("migrate.link-local", what, "Standfast's engine cannot use them", _KEEP_COROSYNC_REMEDY)
 
 
 def _authkey_findings(facts: MigrationCheckInput) -> Iterator[Report]:

@@ -1,6 +1,6 @@
 """Measures the failover of a pair with corosync-qnetd, under Standfast and under Debian's Pacemaker in turns.
 
-    .venv/bin/python -m tests.live.comparisons.compare_qnetd_failover [--rounds N] [--device-timeout MS] [--silence-floor MS]
+    .venv/bin/python -m tests.live.comparisons.compare_qnetd_failover [--rounds N] [--device-timeout MS] [--token MS]
 
 This is not a test: it prints for how long clients got no answer after the active host was cut off. The address starts after
 a service, and there is no fencing. It needs root, and Debian's corosync, corosync-qdevice, corosync-qnetd, pacemaker and crmsh.
@@ -14,7 +14,7 @@ import os
 import time
 
 from standfast.lab import engine_clusters
-from standfast.lab.cluster_stacks import Pacemaker, Stack, Standfast
+from standfast.lab.cluster_stacks import Pacemaker, Standfast
 from standfast.lab.lab_network import VIP, Host, wait_until
 from standfast.lab.outage_measurements import Rig
 
@@ -25,7 +25,7 @@ totem {{
   cluster_name: test-cluster
   crypto_cipher: aes256
   crypto_hash: sha256
-}}
+{token}}}
 nodelist {{
 {nodes}}}
 quorum {{
@@ -65,7 +65,7 @@ class PacemakerWithQnetd(Pacemaker):
         host.start(["sh", "-c", daemons], self.log(host))
 
 
-def boot(rig: Rig, device_timeout_ms: int, own_section: str) -> None:
+def boot(rig: Rig, device_timeout_ms: int, token_ms: int | None) -> None:
     server = rig.lab.others[SERVER]
     server.type("mkdir -p /run/corosync-qnetd")
     server.start(["corosync-qnetd", "-f", "-s", "off"], rig.stack.log(server))
@@ -73,7 +73,8 @@ def boot(rig: Rig, device_timeout_ms: int, own_section: str) -> None:
         f"  node {{\n    name: {host.name}\n    nodeid: {number}\n    ring0_addr: {host.address}\n  }}\n"
         for number, host in enumerate(rig.lab.hosts.values(), 1)
     )
-    text = COROSYNC_CONF.format(nodes=nodes, timeout_ms=device_timeout_ms, server=server.address) + own_section
+    token = f"  token: {token_ms}\n" if token_ms else ""
+    text = COROSYNC_CONF.format(nodes=nodes, token=token, timeout_ms=device_timeout_ms, server=server.address)
     for host in rig.lab.hosts.values():
         host.write(engine_clusters.CONF_PATH, text.encode())
         host.write(engine_clusters.CRM_PATH, CRM.encode())
@@ -91,14 +92,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--rounds", type=int, default=4)
     parser.add_argument("--device-timeout", type=int, default=500)
-    parser.add_argument("--silence-floor", type=int)
+    parser.add_argument("--token", type=int)
     options = parser.parse_args()
-    own_section = f"standfast {{\n  silence_floor_ms: {options.silence_floor}\n}}\n" if options.silence_floor else ""
-    kinds: dict[type[Stack], str] = {StandfastWithQnetd: own_section, PacemakerWithQnetd: ""}
     with contextlib.ExitStack() as closing:
-        rigs = [closing.enter_context(Rig(kind)) for kind in kinds]
-        for rig, section in zip(rigs, kinds.values(), strict=True):
-            boot(rig, options.device_timeout, section)
+        rigs = [closing.enter_context(Rig(kind)) for kind in (StandfastWithQnetd, PacemakerWithQnetd)]
+        for rig in rigs:
+            boot(rig, options.device_timeout, options.token)
         for rig in rigs:
             rig.stack.configure()
         for _ in range(options.rounds):

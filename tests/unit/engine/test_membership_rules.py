@@ -6,7 +6,7 @@ from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.effects import QuorumDeviceAnswer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
-from standfast.base.report import LogReport
+from standfast.base.report import LogReport, Refused
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer, PeerEvent
@@ -382,6 +382,14 @@ def test_halt_report_of_a_killed_node_says_whether_it_was_removed_from_the_clust
     world.run(US_PER_S)
 
     assert halts == [(B, code)]
+
+
+def test_order_to_kill_a_node_that_is_no_member_is_refused() -> None:
+    world = CheckedEngines(1, 2)
+    world.start(A)
+    world.run(2 * US_PER_S)
+    with pytest.raises(Refused, match="node 2 is not a member"):
+        world.give(A, OperatorCommand("kill", B, 0))
 
 
 def test_late_duplicate_of_the_proposal_for_the_current_membership_is_ignored() -> None:

@@ -72,6 +72,13 @@ def test_migration_check_gives_no_warnings_for_a_healthy_fully_configured_cluste
     assert "after 15.375 s, not 22 s; a silence that Corosync rides out is still ridden out" in command.format_findings(findings)
 
 
+@pytest.mark.parametrize(("engine", "errors"), [("embedded", ["migrate.link-local"]), ("corosync", [])])
+def test_link_local_node_addresses_block_only_a_move_to_the_embedded_engine(engine: str, errors: list[str]) -> None:
+    nodes = "".join(f"node {{\nnodeid: {number}\nname: n{number}\nring0_addr: FE80::{number}\n}}\n" for number in (1, 2))
+    conf = f"totem {{\nversion: 2\n}}\nnodelist {{\n{nodes}}}\nstandfast {{\nengine: {engine}\n}}\n"
+    assert codes(replace(facts(running_cib()), config=parse_config(conf)), Severity.ERROR) == errors
+
+
 def test_migration_warns_of_faster_failure_detection_only_if_the_cluster_will_be_fast() -> None:
     assert codes(facts(running_cib(), totem=""), Severity.WARNING) == []
     assert codes(facts(running_cib(), totem="", more="standfast {\nsilence_floor_ms: 375\n}\n"), Severity.WARNING) == [

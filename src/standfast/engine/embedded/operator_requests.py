@@ -179,6 +179,9 @@ class OperatorRequestHandler:
         elif verb == "kill":
             if node not in self._nodes:
                 raise Refused(error("engine.unknown-node", f"node {node} is not in the nodelist"))
+            if node not in self._engine.members() and value != KILL_REASON_NODE_REMOVED:
+                why = "the order reaches only members, and the node may still run apart from them"
+                raise Refused(error("engine.no-member", f"node {node} is not a member", why, "stop the cluster on that node"))
         elif refusal := self._quorum.validate_command(verb, node, value):
             raise Refused(refusal)
         try:

@@ -264,3 +264,9 @@ def test_sync_group_counts_each_check_once_and_only_its_own_weights(in_member: s
 
 def test_address_owner_ignores_a_weighted_script() -> None:
     assert imported(script("a", "weight -20") + instance("priority 255", "track_script { a }")).values("check") == []
+
+
+@pytest.mark.parametrize(("line", "is_strict"), [("", True), ("strict_mode off", False)])
+def test_strict_mode_of_an_instance_overrides_the_global_one(line: str, is_strict: bool) -> None:
+    result = imported("global_defs { vrrp_strict }\n" + instance(line))
+    assert ("strict mode" in result.said(Severity.WARNING)) is is_strict
