@@ -8,6 +8,7 @@ from lxml import etree
 from standfast.base.configuration_reader import LocalTime
 from standfast.cib.data_copies import DataCopies, Doubt, NamedCopies, read_data_copies
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, explain
+from standfast.diagnosis.explain.remedies import Advisor
 from standfast.scheduler.old_data import guarded_resources
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.plan_result import ActionKind
@@ -102,3 +103,4 @@ def test_outage_names_the_awaited_node_and_the_override_with_its_price(resource:
     explanation = explain(question, resource)[0]
     assert cause in explanation.sentence()
     assert [cure.command for cure in explanation.cures] == [remedy]
+    assert Advisor(question).advise_on_outage(resource)[2].sentence() == remedy
