@@ -25,7 +25,9 @@ from tests.live.rigs.durations import holds_for
 pytestmark = pytest.mark.live
 
 VIP, VIP6 = "172.16.77.100", "fd77::100"
-SEED = {"ip": VIP, "cidr_netmask": "32", "arp_count": "10", "arp_count_refresh": "5"}
+SHORT_LEASE = {"lease": "2"}
+"""The waits in these tests must outlast a lease, so they do not use the default of 5 s."""
+SEED = {"ip": VIP, "cidr_netmask": "32", "arp_count": "10", "arp_count_refresh": "5", **SHORT_LEASE}
 NODES = {"a": 10, "b": 20, "c": 200}
 DRIVER = Path(__file__).with_name("ip_driver.py")
 WATCHER = """
@@ -98,7 +100,7 @@ class Node:
 
     def ask(self, action: str, parameters: dict[str, str] = SEED, **more: bool) -> int:
         self.runs += 1
-        self.tell(operate={"run": self.runs, "action": action, "parameters": parameters, **more})
+        self.tell(operate={"run": self.runs, "action": action, "parameters": parameters | SHORT_LEASE, **more})
         return self.runs
 
     def wait(self, kind: str, timeout: float = 15, **like: Any) -> dict[str, Any]:
