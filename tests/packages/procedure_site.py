@@ -15,6 +15,7 @@ from tests.packages.try_first_service import FETCH
 
 NAMES = ("test-node-1", "test-node-2", "test-node-3", "test-node-4")
 KEEPALIVED_ELECTION_S = 5
+CONF = "/etc/corosync/corosync.conf"
 
 
 def on_each(hosts: Sequence[SystemdHost], action: Callable[[SystemdHost], object]) -> None:
@@ -101,6 +102,13 @@ class Site:
         wait_until("all nodes are online", lambda: online in self.nodes[0].type("crm_mon -1", check=False), UP_S, 2)
         self.nodes[0].must("crm_resource --wait --timeout 60s")
 
+    def wait_for_qnetd(self) -> None:
+        def is_connected() -> bool:
+            line = documented("docs/third-vote.md", "corosync-qdevice-tool -s")
+            return all(re.search(r"State:\s+Connected", host.type(line, check=False)) for host in self.nodes)
+
+        wait_until("all nodes are connected to qnetd", is_connected, UP_S, 1)
+
     def cut_power(self, host: SystemdHost) -> None:
         self.lab.silence(host.name)  # A host without power sends nothing, not even a TCP reset.
         host.do("stop")
@@ -122,6 +130,8 @@ class Site:
         self.boot(*self.nodes, *self.voters)
         self.wait_until_served("after a reboot of all hosts")
         self.wait_until_online()
+        if self.voters and "model: net" in self.nodes[0].read(CONF):
+            self.wait_for_qnetd()  # Without the server, the survivor cannot know that it has missed nothing.
 
         holder = self.wait_until_served("once all nodes are online")
         self.cut_power(holder)

@@ -14,10 +14,9 @@ from pathlib import Path
 
 from standfast.lab.lab_network import VIP, wait_until
 from tests.packages import systems
-from tests.packages.procedure_site import NAMES, Site, on_each
+from tests.packages.procedure_site import CONF, NAMES, Site, on_each
 from tests.packages.systemd_hosts import UP_S, SystemdHost, SystemdLab, documented, play
 
-CONF = "/etc/corosync/corosync.conf"
 THIRD_ADDRESS, FOURTH_ADDRESS, SERVER_ADDRESS = "172.16.0.30", "172.16.0.40", "172.16.0.150"
 SECRET_FILE = "/var/lib/pacemaker/lrm/secrets/db/passwd"
 
@@ -99,6 +98,20 @@ class Procedures:
             holder.must("crm -w configure apply new.crm")
         return "" if holder.must("systemctl show -p MainPID nginx") == pid else "nginx was restarted"
 
+    def run_everywhere(self) -> str:
+        """getting-started.md: the page's file makes the service run everywhere"""
+        lines = (
+            f"virtual-ip id=ha-vip ip={VIP}/24",
+            "service unit=nginx runs=everywhere",
+            "followed-ip id=web check=http://127.0.0.1/",
+        )
+        self.first.write("/root/cluster.crm", "".join(f"{first_steps(f'script {line}')}\n" for line in lines).encode())
+        self.first.must(f"{first_steps('crm configure apply cluster.crm')} && crm wait 60")
+        return "" if self._hosts_with_nginx() == len(self.site.nodes) else "nginx does not run everywhere"
+
+    def _hosts_with_nginx(self) -> int:
+        return sum(host.type("systemctl is-active nginx", check=False) == "active\n" for host in self.site.nodes)
+
     # ---- secrets.md and backup.md ----
 
     def keep_secret(self) -> str:
@@ -115,7 +128,7 @@ class Procedures:
         """backup.md: the saved file undoes a bad change"""
         self.first.must(backup("crm configure save /root/cluster.crm"))
         self.first.must("crm -w -F configure delete g-nginx nginx")
-        self.first.must(backup("printf 'load replace /root/cluster.crm\\ncommit --plan\\n' | crm configure"))
+        self.first.must(backup("printf 'load replace /root/cluster.crm\\ncommit --plan\\n' | crm configure"), exit_code=1)
         self.first.must(backup("crm configure load replace /root/cluster.crm"))
         return self._night()
 
@@ -371,7 +384,7 @@ class Procedures:
         for host in self.site.nodes:
             host.must(f"sed -i 's/two_node: 1/{QNETD_DEVICE}/' {CONF}")
         self.first.must(f"{third_vote('corosync-cfgtool -R')} && {third_vote('crm configure property no-quorum-policy=stop')}")
-        self._wait_for_qnetd()
+        self.site.wait_for_qnetd()
         return self._night()
 
     def replace_qnetd(self) -> str:
@@ -382,7 +395,7 @@ class Procedures:
         self._set_up_qnetd("server-2", "172.16.0.151")
         self.first.must(third_vote("crm corosync set quorum.device.net.host 172.16.0.151"))
         self._restart_engines()
-        self._wait_for_qnetd()
+        self.site.wait_for_qnetd()
         return self._night()
 
     def _set_up_qnetd(self, name: str, address: str) -> None:
@@ -396,13 +409,6 @@ class Procedures:
         line = third_vote("corosync-qdevice-net-certutil -Q -n CLUSTER_NAME QNETD_HOST test-node-1 test-node-2")
         cluster_name = re.findall(r"cluster_name: (\S+)", self.first.read(CONF))[0]
         self.first.must(line.replace("CLUSTER_NAME", cluster_name).replace("QNETD_HOST", address))
-
-    def _wait_for_qnetd(self) -> None:
-        def is_connected() -> bool:
-            outputs = (host.type(third_vote("corosync-qdevice-tool -s"), check=False) for host in self.site.nodes)
-            return all(re.search(r"State:\s+Connected", output) for output in outputs)
-
-        wait_until("both nodes are connected to qnetd", is_connected, UP_S, 1)
 
     # ---- upgrading.md ----
 
@@ -454,15 +460,18 @@ class Procedures:
     def recover_from_a_hook(self) -> str:
         """certificates.md: a cleanup ends the confusion that a hook has caused by stopping and starting nginx"""
         holder = self.site.wait_until_served("before the hook")
+        copies = self._hosts_with_nginx()
         holder.must("systemctl stop nginx; timeout 8 python3 -m http.server 80; systemctl start nginx")
         holder.must(f"crm wait 60; {certificates('crm resource cleanup nginx')}; crm wait 60")
         self.site.wait_until_served("after the cleanup")
-        running = [host.name for host in self.site.nodes if host.type("systemctl is-active nginx", check=False) == "active\n"]
-        return self._night() if len(running) == 1 else f"nginx runs on {running}"
+        shown = self.first.must("crm resource status nginx").count("is running on")
+        running = self._hosts_with_nginx()
+        return self._night() if running == shown == copies else f"{running} of {copies} copies run, and {shown} are shown"
 
 
 STEPS_BY_PART: dict[str, tuple[Callable[[Procedures], str], ...]] = {
     "certificates": (Procedures.failing_check, Procedures.rename, Procedures.get_certificates, Procedures.recover_from_a_hook),
+    "certificates-everywhere": (Procedures.run_everywhere, Procedures.get_certificates, Procedures.recover_from_a_hook),
     "backup": (
         Procedures.keep_secret,
         Procedures.restore_after_a_bad_change,
