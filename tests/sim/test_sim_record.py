@@ -72,6 +72,8 @@ DAYS = {
     "holder that loses the witness beside its successor": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+db
         ; at 15s power 1 until 19500ms start 1; at 19s cut 1 2; at 19s cut 2 3 until 36568ms mend 2 3
         ; at 36368ms cut 1 3; at 36368ms power 3 until 37533ms start 3; safety 46s""",
+    "stale host that boots alone twice": f"""{PAIR} resources=vip+app; at 4s cast app; at 4s stop A until 10s start A
+        ; at 7s power B until 30s start B; at 24s power A until 25s start A; safety 33s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

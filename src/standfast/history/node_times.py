@@ -20,6 +20,7 @@ class NodeRecord:
     - `members` is its view since `view_us`. `parted_us` is when it last lost a peer, and `quorate_us` its last view with quorum.
     - `met_us` says when each peer was first in its view since its manager has started, at `begun_us`.
     - `dark_us` is when one of its links last lost its carrier.
+    - `lone_boots_us` are its starts before `begun_us` after which it met no peer, since it last met one.
     """
 
     members: tuple[str, ...] = ()
@@ -30,6 +31,11 @@ class NodeRecord:
     begun_us: int = 0
     dark_us: int = 0
     met_us: dict[str, int] = field(default_factory=dict)
+    lone_boots_us: list[int] = field(default_factory=list)
+
+    def first_boot_us(self, after_us: int) -> int:
+        """Return the first start after `after_us` among the latest one and the lone ones just before it."""
+        return min((at_us for at_us in self.lone_boots_us if at_us > after_us), default=self.begun_us)
 
 
 class NodeTimes:
@@ -48,6 +54,10 @@ class NodeTimes:
             self[entry.node].dark_us = entry.at_us
         elif entry.kind == "begun":
             record = self[entry.node]
+            if len(record.met_us) > 1:
+                record.lone_boots_us.clear()
+            elif record.begun_us:
+                record.lone_boots_us.append(record.begun_us)
             record.begun_us, record.members, record.met_us = entry.at_us, (), {}
         elif entry.kind == "view":
             record = self[entry.node]
@@ -78,4 +88,5 @@ class NodeTimes:
             return None
         # A node's engine joins shortly before its manager starts.
         back_us = booted[holder].begun_us - SIMULTANEOUS_EVENTS_GAP_US_MAX if holder in booted else inf
-        return min((record.begun_us for record in booted.values() if record.met_us.get(holder, inf) >= back_us), default=None)
+        missing_holder = (record for record in booted.values() if record.met_us.get(holder, inf) >= back_us)
+        return min((record.first_boot_us(after_us) for record in missing_holder), default=None)
