@@ -396,7 +396,8 @@ class EngineInvariants:
         assert life.view is not None
         # A survivor that was paused only briefly keeps confirming itself: see StallRecovery.peers_may_notice_stall.
         # So does a node that has met or heard from peers since it resumed, and then lost them.
-        if len(life.view.members) > 1:
+        has_witness = host.engine is not None and len(host.engine.members()) > 1  # The manager's view leaves a witness out.
+        if len(life.view.members) > 1 or has_witness:
             life.proven_us = now_us
         is_unproven = life.was_last_pause_long and max(life.together_us, life.proven_us) < host.resumed_us
         if len(life.view.members) == 1 and is_unproven:
