@@ -19,7 +19,7 @@
     cut A B [link L] | cut A -> B | mend A B | mend | isolate N | rejoin N      links between nodes; clients have ports from 100
     filter A B                          a firewall drops the cluster's packets between them, until `mend A B`. ARP passes
     lan-cut A B | lan-mend A B | carrier N on [PORT_MS]|off             the segment alone, the cable
-    replug N MS                         its carrier is back at once, but its switch port forwards only after MS
+    replug N MS                         its carrier is back after 0.1 s, but its switch port forwards only after MS
     network KEY=VALUE..                 delay, jitter, loss, duplication, corruption on all links
     disk N none|full|fsync|eio|read-only|slow | disk N stalls MS    each fsync takes so long, and blocks its caller
     flip-byte N                         a byte of its journal changes
@@ -90,6 +90,9 @@ ADDED_ROUTE = RouteWithSourceAddress("10.9.0.0/16", ADDRESS, is_connected=False,
 """A route with the failover IP as its source, as the Route agent would add it."""
 
 CONDITION_KEYS = ("delay_us", "jitter_us", "loss", "duplication", "corruption")
+
+BOUNCE_MS = 100
+"""How long `replug` takes the carrier away: too briefly for the engine to miss a heartbeat and look at its links."""
 
 
 class FaultCommands:
@@ -344,7 +347,7 @@ class FaultCommands:
 
     def _replug(self, words: list[str]) -> None:
         self._carrier([words[0], "off"])
-        self._carrier([words[0], "on", words[1]])
+        self.world.at(BOUNCE_MS * US_PER_MS, lambda: self._carrier([words[0], "on", str(int(words[1]) - BOUNCE_MS)]))
 
     def _mend_if_plugged_in(self, source: NodeId, target: NodeId, link: int) -> None:
         if all(self.world.machines[node].kernel.interfaces[0].is_forwarded for node in (source, target)):

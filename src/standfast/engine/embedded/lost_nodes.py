@@ -8,7 +8,8 @@ quorum, or hears a peer after it heard none.
 A cut-off host (host_isolation.py) hears no peers, whatever their state. It cannot serve clients, so it neither fences nor
 takes over services. The same applies just after the carrier returns, while the switch port may not be forwarding yet. A host
 that hears no peer therefore checks its links immediately, and again while the peers may still return. It reads them itself, so
-that it can tell without the keeper. The keeper's reports only add to that.
+that it can tell without the keeper. The keeper's reports only add to that: they show a loss of the carrier that is over before a
+heartbeat is missed, and that still makes the switch port start anew.
 
 Even without fencing, a service cannot start elsewhere immediately. A lost node keeps its services until it steps down
 (step_down.py), and then needs time to stop them. Nothing starts before `EngineTimeouts.takeover_us` has passed since any
@@ -20,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from standfast.base.assumptions import BLIP_US_MIN, SWITCH_PORT_SETTLING_US, with_drift_margin_us
-from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import warning
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer, PeerState
@@ -35,6 +36,9 @@ WAIT_FOR_PEERS_AFTER_RECONNECT_US = 2 * US_PER_S
 
 The wait begins once the host's switch port is known to forward traffic. A live peer sends many heartbeats in this time.
 """
+
+QUEUED_PACKET_AGE_US_MAX = 100 * US_PER_MS
+"""A packet that is read this soon after a link's fault was found may have arrived before that fault."""
 
 _NOTHING_LOST = NodesDeclaredLost((), "")
 
@@ -204,12 +208,18 @@ class LostNodeTracker:
         if not self._hears_nobody:
             # A peer that is heard shows that this host's switch port is forwarding, so this host is not isolated.
             self.cut_off = ""
-            self._settled_us = 0
+            if self._settled_us and self._is_peer_heard_since_fault(peers):
+                self._settled_us = 0
         elif is_more or (now_us >= self._next_check_us and self._needs_link_checks(peers)):
             self._next_check_us = now_us + LINK_CHECK_INTERVAL_US
             output.add_effect(CheckLinks())
             return
         self._notify_manager(output)
+
+    def _is_peer_heard_since_fault(self, peers: Mapping[NodeId, Peer]) -> bool:
+        """Return True if a packet has arrived that cannot have been waiting since before the last fault of the links."""
+        fault_us = self._settled_us - SWITCH_PORT_SETTLING_US
+        return any(p.heard_us > fault_us + QUEUED_PACKET_AGE_US_MAX for p in peers.values())
 
     def on_link_check(self, now_us: int, peers: Mapping[NodeId, Peer], output: StepOutput, fault: str, answered_us: int) -> None:
         """Handle the result of a local link check. `fault` is the reason why this host is cut off, or "" if it is not.
