@@ -74,6 +74,11 @@ DAYS = {
         ; at 36368ms cut 1 3; at 36368ms power 3 until 37533ms start 3; safety 46s""",
     "stale host that boots alone twice": f"""{PAIR} resources=vip+app; at 4s cast app; at 4s stop A until 10s start A
         ; at 7s power B until 30s start B; at 24s power A until 25s start A; safety 33s""",
+    "holder that is lost again after its reboot": """nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+db
+        ; at 0s slow db monitor 2500; at 8s cast db; at 8s power A until 13600ms start A
+        ; at 13800ms power A until 19400ms start A; safety 25s""",
+    "holder that goes dark long after its peer was isolated": f"""{PAIR} resources=vip
+        ; at 4s cast vip; at 4s isolate B until 22s rejoin B; at 18s carrier A off; safety 24s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -625,11 +625,11 @@ class PlacementReconstructor:
         gone = {*left} - {*members} - cut_off
         for primary in self.primaries.values():
             if primary.on and primary.on.keys() <= gone:
-                primary.loss = view
+                primary.loss = primary.loss or view
         for resource, served in self.resources.items() if gone else ():
             if served.ended is None and served.on and served.on.keys() <= gone:
                 served.ended, served.cause = view, LOST
-                served.loss = view
+                served.loss = served.loss or view  # A holder that has rebooted may be lost again before any start.
                 self._lost[resource] = served
         for resource, served in tuple(self._lost.items()):
             if served.ended is None or served.cause != LOST:

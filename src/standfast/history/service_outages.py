@@ -204,8 +204,8 @@ class OutageJoiner:
         if own.latest_us < lost.quorate_us < lost.view_us <= end.latest_us:
             # The node had a third vote until its last view. It needed as long to notice that silence as to notice the first.
             own = own.not_before(lost.view_us - max(0, lost.parted_us - own.earliest_us))
-        elif end.cause == DARK:
-            return takeover
+        elif end.cause == DARK and end.earliest_us - own.latest_us < CARRIER_DAMPING_US_MAX:
+            return takeover  # The link was dark from the beginning.
         return _with_outage(takeover, own._replace(latest_us=end.latest_us))
 
     def _on_served(self, service: _Service, entry: Entry) -> list[Entry]:
