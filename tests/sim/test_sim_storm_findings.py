@@ -133,10 +133,10 @@ def test_stranger_that_was_known_when_a_bystander_left_blocks_a_later_start() ->
     assert len(run.world.recorder.trace.entries(Seen.ADDRESS)) == 1
 
 
-def test_address_returns_after_a_switch_reboot_during_a_rolling_upgrade() -> None:
+def test_address_outlasts_a_switch_reboot_during_a_rolling_upgrade() -> None:
     reboot = "; ".join(f"at 4s carrier {node} off until 8s carrier {node} on" for node in (1, 2, 3))
     run = play_day(f"nodes=3 links=2 mixed=yes; {reboot}; safety 14s")
-    assert [held.begin_s < 12 for held in run.world.recorder.trace.entries(Seen.ADDRESS)] == [True, True]
+    assert [held.begin_s < 4 and held.end_s >= 14 for held in run.world.recorder.trace.entries(Seen.ADDRESS)] == [True]
 
 
 def test_address_stops_on_request_although_a_service_in_maintenance_needs_it() -> None:
