@@ -52,7 +52,7 @@ KINDS = {
         at 4s cast app; at 5s port A blocks until 9800ms port A forwards; at 6s restart-engine B 400; safety 14s""",
     "an engine that crashes just before a blip doubles a service": """nodes=2 policy=ignore resources=vip+app
         at 22s cast app; at 23s restart-engine B 400; at 23s port B blocks until 27900ms port B forwards; safety 31s""",
-    "a standby whose carrier has bounced fences the holder": """nodes=2 two_node=yes fencing=yes delay=base resources=vip clients=1
+    "a standby whose link has bounced fences the holder": """nodes=2 two_node=yes fencing=yes delay=base resources=vip clients=1
         at 4s standby 1 1 on until 5s standby 1 1 off; at 8s replug 1 15000; safety 20s""",
     "a one-way cut leaves two holders": """nodes=2 policy=ignore resources=vip
         at 4s cut 2 -> 1; safety 40s""",
