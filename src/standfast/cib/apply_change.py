@@ -23,7 +23,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
-from standfast.base.releases import CONFIGURATION_LIMITS_LEVEL
+from standfast.base.releases import CONFIGURATION_LIMITS_LEVEL, MATCHED_REFERENCES_LEVEL
 from standfast.base.report import Refused
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
@@ -101,7 +101,7 @@ def apply(
     `is_accepted` means that the cluster has already validated this change and applied it to the same CIB. Schema
     validation is then skipped.
     """
-    edit = CibTransaction(cib.root)
+    edit = CibTransaction(cib.root, change.origin.level)
     before = cib.version
     answers: list[str] = []
     try:
@@ -372,10 +372,13 @@ def _merge_element(edit: CibTransaction, target: Element, input_xml: Element) ->
 
 
 def _find_child_with_same_tag_and_id(edit: CibTransaction, parent: Element, input_element: Element) -> Element | None:
-    """Return the child with the tag and id of `input_element`. If it has no id, return the first child with its tag."""
-    own = input_element.get("id")
+    """Return the child with the tag and id, or id-ref, of `input_element`. Without either, return the first with its tag."""
+    own, reference = input_element.get("id"), input_element.get("id-ref")
     if own is None:
-        return next(parent.iterchildren(tag_name(input_element)), None)
+        children = parent.iterchildren(tag_name(input_element))
+        if reference is not None and edit.level >= MATCHED_REFERENCES_LEVEL:
+            return next((child for child in children if child.get("id-ref") == reference), None)
+        return next(children, None)
     return next(iter(edit.children(parent, tag_name(input_element), own)), None)
 
 

@@ -374,9 +374,11 @@ class CibTransaction:
     Invariant: `rollback()` restores the tree exactly, including attribute order.
     """
 
-    __slots__ = ("_children", "_root", "_sections", "_undo", "written")
+    __slots__ = ("_children", "_root", "_sections", "_undo", "level", "written")
 
-    def __init__(self, root: Element) -> None:
+    def __init__(self, root: Element, level: int = 0) -> None:
+        self.level = level
+        """The protocol level of the change, by which every node applies it."""
         self._root = root
         self._undo: list[Callable[[], None]] = []
         self._sections: dict[str, None] = {}
