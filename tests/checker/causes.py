@@ -40,8 +40,13 @@ def cause_to_fence(cause: CauseToFence) -> CauseToFence:
 
 @remembered
 def causes_to_stop(facts: Facts, role: Role, node: str) -> dict[str, Times]:
-    """Return when each cause justified a stop of the role on the node."""
-    return {name: cause(facts, role, node) for name, cause in CAUSES_TO_STOP.items()}
+    """Return when each cause justified a stop of the role on the node. None does for a service that is unmanaged.
+
+    An address is a lease, which may end in maintenance too.
+    """
+    owners = () if facts.is_address(role) else ("cluster", node, role.resource)
+    unmanaged = union(facts.surely(f"maintenance {owner}", node) for owner in owners)
+    return {name: cause(facts, role, node) - unmanaged for name, cause in CAUSES_TO_STOP.items()}
 
 
 @remembered

@@ -6,7 +6,7 @@ A fault in a calm cluster is held to the published failover time of its set-up. 
 from __future__ import annotations
 
 from tests.checker.configuration import Role
-from tests.checker.facts import MONITOR_S, Facts, remembered
+from tests.checker.facts import IDLE_MANAGER_S, MONITOR_S, Facts, remembered
 from tests.checker.times import ALWAYS, INSTANT_S, Times, between, instants, union
 from tests.checker.trace import Entry, Fault, Seen, times_of
 
@@ -112,12 +112,20 @@ def _after_faults_and_commands(facts: Facts, roles: frozenset[Role]) -> Times:
     for fault in (each for each in faults if each.kind is not Fault.CRASH):
         reaction_s = _reaction_s(facts, roles, fault)
         moments_s.setdefault(reaction_s, []).append(fault.begin_s)
+        if fault.subject == "manager" and (given_up_s := _given_up_s(facts, fault)) is not None:
+            moments_s.setdefault(IDLE_MANAGER_S + reaction_s, []).append(given_up_s)
         # If a link's return ends a silence too, the cut's own entry brings the time to rejoin.
         repair_s = _link_return_s(facts, roles, fault) if fault.kind in LINKS else REPAIR_S + reaction_s
         moments_s.setdefault(repair_s, []).append(fault.end_s)
     found = [until_due(facts, instants(moments), seconds) for seconds, moments in moments_s.items()]
     crashes = [(each.begin_s, each.end_s + facts.monitor_interval_s(each.subject)) for each in faults if each.kind is Fault.CRASH]
     return union(found) | until_due(facts, Times(crashes), 0)
+
+
+def _given_up_s(facts: Facts, fault: Entry) -> float | None:
+    """Return when a running engine may give up a manager that hangs or has announced a restart, or None if that is back first."""
+    at_s = fault.begin_s + facts.configuration.hung_manager_s - IDLE_MANAGER_S
+    return at_s if at_s < fault.end_s and at_s not in facts.engines.unwell(fault.node) else None
 
 
 def _link_return_s(facts: Facts, roles: frozenset[Role], fault: Entry) -> float:

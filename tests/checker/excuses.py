@@ -627,8 +627,8 @@ def restart_beside_a_silent_peer(facts: Facts, claim: Claim) -> Times:
     (node,) = claim.nodes
     killed = facts.crashes(node, "engine") & facts.crashes(node, "keeper")
     returned = instants(killed.ends).extended(JOIN_S, facts.engines.unwell(node) | _daemon_out(facts, node, "manager"))
-    unheard = returned - facts.engines.together(*facts.nodes)
-    return _one_stop(facts, claim, killed, unheard) if facts.configuration.waits_for_all else NEVER
+    heard = facts.engines.together(*facts.nodes) if facts.configuration.waits_for_all else may_act(facts.engines, node)
+    return _one_stop(facts, claim, killed, returned - heard - facts.engines.unwell(node))
 
 
 @excuses(*OUT_OF_ORDER, Harm.FORBIDDEN_START, Harm.NEEDLESS_STOP)

@@ -23,7 +23,7 @@ CODES_BY_FAULT = {
     Fault.POWER_OFF: (*_ABSENCE, "address.dark-link"),
     Fault.FROZEN: _ABSENCE,
     Fault.HUNG: (*_ABSENCE, "node.silent-manager"),
-    Fault.DEAD: _ABSENCE,
+    Fault.DEAD: (*_ABSENCE, "node.silent-manager"),
     Fault.CUT: _ABSENCE,
     Fault.NO_CARRIER: (*_ABSENCE, "node.", "address.dark-link", "address.suspended"),
     Fault.SICK: ("check.failed", "service.unserved", "service.down"),
@@ -32,7 +32,7 @@ CODES_BY_FAULT = {
 FAULTS_BY_CLAIM = {
     "the cluster was stopped on {}": (Fault.SHUTDOWN,),
     "the manager of {} has stopped or hangs": (Fault.HUNG, Fault.DEAD),
-    "the manager of {} does not answer": (Fault.HUNG, Fault.FROZEN),
+    "the manager of {} does not answer": (Fault.HUNG, Fault.FROZEN, Fault.DEAD),
     "the cluster is not running on {}": (Fault.DEAD,),
     "the witness {} is offline": (Fault.POWER_OFF, Fault.FROZEN, Fault.HUNG, Fault.DEAD, Fault.CUT),
 }

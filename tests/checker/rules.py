@@ -9,9 +9,17 @@ from functools import cached_property
 from itertools import combinations, pairwise, product
 
 from tests.checker.awaited_data import awaits_data
-from tests.checker.causes import causes_to_fence, causes_to_stop, left_in_maintenance, outranked, wins_fencing_race
+from tests.checker.causes import (
+    THIRD_VOTE_HOLD_S,
+    causes_to_fence,
+    causes_to_stop,
+    left_in_maintenance,
+    may_act,
+    outranked,
+    wins_fencing_race,
+)
 from tests.checker.configuration import Role
-from tests.checker.deadlines import MARGIN_S, failover_s, recovering, storms
+from tests.checker.deadlines import DAEMON_S, MARGIN_S, failover_s, recovering, storms
 from tests.checker.facts import JOIN_S, MONITOR_S, REJOIN_S, SUCCESS, Facts, bans, remembered
 from tests.checker.service_data import has_data, last_to_run, left_out, outdated
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
@@ -33,6 +41,7 @@ class Harm(Enum):
     TWO_COPIES = 1, "runs twice"
     TWO_HOLDERS = 1, "has two holders"
     UNFENCED_TAKEOVER = 1, "is taken over from a lost node that is not fenced"
+    NO_STEP_DOWN = 1, "keeps running on a node that the others have given up"
     EARLY_START = 2, "starts before what it needs"
     EARLY_STOP = 2, "stops before what needs it"
     REPEATED = 2, "gets an operation twice"
@@ -117,6 +126,33 @@ def _unfenced_absences(facts: Facts, node: str) -> Times:
         return absences.first(facts.configuration.fencing_delay_s)
     fencings = [each for each in facts.trace.entries(Seen.FENCING, node=node) if each.exit_code in (None, SUCCESS)]
     return absences - between((instants(each.end_s for each in fencings) & absences).begins, absences.ends)
+
+
+def lost_node_steps_down(facts: Facts) -> Iterator[Claim]:
+    """Rule 1 without fencing: a lost node stops its services in time, even if no other node happens to start them."""
+    configuration = facts.configuration
+    if configuration.has_fencing or configuration.serves_alone or configuration.ignores_quorum:
+        return
+    due_s = configuration.timeout_s + DAEMON_S + MARGIN_S + configuration.lag_s + THIRD_VOTE_HOLD_S * configuration.has_third_vote
+    for role, node in product([role for role in configuration.roles if has_data(facts, role)], facts.workers):
+        # The last survivor of a cluster that has shrunk may keep its services through a hang of its engine.
+        sides = (members for members in facts.partitions if node not in members and not configuration.has_minority_quorum)
+        no_quorum = ~may_act(facts.engines, node)
+        overdue = no_quorum.after(due_s, facts.at_work(node)) & union(facts.may_have_quorum(*members) for members in sides)
+        gaps = {reason: between((no_quorum & times).begins, no_quorum.ends) for reason, times in _cannot_stop(facts, role, node)}
+        yield Claim(Harm.NO_STEP_DOWN, role, (node,), facts.ready(role, node) & overdue, gaps)
+
+
+def _cannot_stop(facts: Facts, role: Role, node: str) -> Iterator[tuple[str, Times]]:
+    """Yield what can keep a lost node from stopping the role. Only a second copy then breaks rule 1."""
+    roles = facts.related(role)
+    failed_stops = union(facts.failures(each.resource, node, "stop") for each in roles)
+    lies = union(facts.times(Fault.LYING_AGENT, node=node, subject=each.resource) for each in roles)
+    no_manager = facts.times(Fault.HUNG, Fault.DEAD, node=node, subject="manager")
+    yield "the manager is out or stalled", no_manager | facts.times(Fault.FROZEN, Fault.OVERLOAD, Fault.BAD_DISK, node=node)
+    yield "maintenance", facts.maybe_unmanaged(roles, node)
+    yield "an agent has failed or lied", between((failed_stops | lies).begins, facts.times(Fault.POWER_OFF, node=node).begins)
+    yield "the node may have quorum", facts.times(Fault.FORCED_QUORUM, Fault.PACKET_LOSS)
 
 
 def orders_hold(facts: Facts) -> Iterator[Claim]:
@@ -400,6 +436,7 @@ def changes_survive(facts: Facts) -> Iterator[Claim]:
 RULES = (
     one_copy,
     fencing_comes_first,
+    lost_node_steps_down,
     orders_hold,
     placement_holds,
     service_returns,

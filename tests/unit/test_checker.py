@@ -180,7 +180,8 @@ def test_transition_delay_is_added_after_each_agent_call(delay_s: float, is_late
 
 
 def test_each_harm_has_a_planted_violation() -> None:
-    assert {harm for harm, _ in (*PLANTED.values(), *PLANTED_ROUTES.values(), *PLANTED_IN_A_PAIR.values())} == set(Harm)
+    planted = {harm for harm, _ in (*PLANTED.values(), *PLANTED_ROUTES.values(), *PLANTED_IN_A_PAIR.values())}
+    assert planted | harms(*silence("n1", 50, 70), has_fencing=False) == set(Harm)
 
 
 @pytest.mark.parametrize("name", RIGHT)
@@ -195,7 +196,7 @@ def split_brain_until(end_s: float) -> list[Entry]:
 def test_split_brain_is_excused_only_without_fencing_and_quorum_and_only_for_a_time() -> None:
     assert harms(*split_brain_until(75), has_fencing=False, ignores_quorum=True) == set()
     assert harms(*split_brain_until(95), has_fencing=False, ignores_quorum=True) == {Harm.TWO_COPIES}
-    assert harms(*split_brain_until(75), has_fencing=False) == {Harm.TWO_COPIES}
+    assert harms(*split_brain_until(75), has_fencing=False) == {Harm.TWO_COPIES, Harm.NO_STEP_DOWN}
     assert harms(*split_brain_until(75), ignores_quorum=True) == {Harm.TWO_COPIES, Harm.UNFENCED_TAKEOVER}
 
 

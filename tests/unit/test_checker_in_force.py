@@ -1,4 +1,4 @@
-"""Rule 3 is out of force only while no cluster could serve. The histories are in the words of written_history.py."""
+"""Rules are out of force only while no cluster could keep them. The histories use written_history.py."""
 
 from __future__ import annotations
 
@@ -69,3 +69,20 @@ def test_outage_is_reported_exactly_if_a_cluster_could_serve(name: str) -> None:
 def test_host_with_old_data_may_wait_only_if_the_cluster_guards_its_data(third_vote: str) -> None:
     assert not has_outage(f"{third_vote} serves_after_lone_boot app", STALE_BOOT)
     assert has_outage(f"{third_vote} app", STALE_BOOT)
+
+
+@pytest.mark.parametrize("loss", ["50-90 hung n1 engine", "50-90 dead n1 engine", "50-90 isolate n1"])
+def test_lost_node_must_stop_its_service_although_its_peer_waits_for_newer_data(loss: str) -> None:
+    def harms(steps: str) -> set[Harm]:
+        trace = written_trace("witness serves_after_lone_boot app", f"40-55 off n2; {loss}; {steps}")
+        return {each.claim.harm for each in findings(trace, 89)}
+
+    assert harms("58.5 stop n1 app") == set()
+    assert harms("59.5 stop n1 app") == {Harm.NO_STEP_DOWN}
+    assert harms("30 on n1 maintenance app") == set()
+    assert harms("50-90 hung n2 manager") == set()
+
+
+@pytest.mark.parametrize(("dropped_s", "is_late"), [(80, False), (70, True), (95, True)])
+def test_address_may_fail_over_when_its_absent_manager_is_given_up(dropped_s: float, is_late: bool) -> None:
+    assert has_outage("trio vip", f"50- dead n1 manager; {dropped_s} drop n1 vip; {dropped_s + 1} add n2 vip") == is_late

@@ -99,9 +99,10 @@ class KeptRecord:
     def run_doctor(self) -> None:
         """Add to `diagnoses` what `crm doctor` would say now on each host that can answer.
 
-        Real pings would change the course of the day, so a manager counts as silent while it is paused.
+        Real pings would change the course of the day, so a manager counts as silent while it is paused, or away from its engine.
         """
-        silent = [machine.name for machine in self._world.machines.values() if machine.is_paused]
+        workers = [machine for machine in self._world.machines.values() if not machine.is_witness]
+        silent = [machine.name for machine in workers if machine.is_paused or (machine.node is None and machine.host.is_up)]
         for machine in self._world.machines.values():
             manager, engine = machine.node, machine.host.engine
             if manager is None or engine is None or machine.is_paused or machine.host.is_paused:
