@@ -156,6 +156,7 @@ class StatusReply(TypedDict):
     without_engine: NotRequired[bool]  # The replying node has stopped waiting for its engine, and acts as a lone node.
     without_manager: NotRequired[Sequence[str]]  # The members whose manager is hung or not running.
     fenced: NotRequired[Sequence[str]]  # The nodes that have not rejoined since they were fenced.
+    in_grace_period: NotRequired[Sequence[str]]  # The missing nodes that may still return without being fenced.
     routes: NotRequired[Sequence[RouteJson]]
     unserved: NotRequired[Sequence[LapseJson]]
     proof: NotRequired[dict[str, Any] | None]

@@ -182,7 +182,9 @@ def failed_fencings(status: StatusReply, *, is_unfencing: bool = False) -> dict[
 
 
 def is_being_fenced(status: StatusReply, node: str) -> bool:
-    """Return True while the first attempt to fence the node is under way."""
+    """Return True while the first attempt to fence the node is under way, or only waits for the end of a grace period."""
+    if status["quorate"] and node in status.get("in_grace_period", ()):
+        return True
     is_pending = any((each["target"], each["phase"]) == (node, "pending") for each in status.get("fencing", ()))
     return is_pending and node not in failed_fencings(status)
 

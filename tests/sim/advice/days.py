@@ -56,4 +56,7 @@ def draw_day(seed: int) -> Day:
         leftover = chance.choice([each for each in LEFTOVERS if each not in HARMLESS_LEFTOVERS])
         event = chance.choice(("none", "host-dies", *FAULTS))
     check = "plain" if event.startswith("check") else chance.choice(("none", "plain"))
-    return Day(Case(chance.choice(SCRIPTS), check=check, cluster=chance.choice(CLUSTERS)), leftover, event)
+    script, cluster = chance.choice(SCRIPTS), chance.choice(CLUSTERS)
+    if (leftover, event) == ("stopped-peer", "host-dies"):
+        cluster = "trio"  # Otherwise no manager is left, and doctor looks at its real host.
+    return Day(Case(script, check=check, cluster=cluster), leftover, event)

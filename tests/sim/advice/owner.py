@@ -79,7 +79,8 @@ class DoctoredCluster(TypedCluster):
 
     def _engine_status(self) -> dict[str, Any]:
         machine = next(each for each in self.world.machines.values() if each.node is not None)
-        return msgspec.json.decode(msgspec.json.encode(machine.host.engine.status(machine.now.us)))
+        no_traffic_from_absent_nodes = {"wire": {"port": 5405}}
+        return msgspec.json.decode(msgspec.json.encode(machine.host.engine.status(machine.now.us))) | no_traffic_from_absent_nodes
 
 
 class OwnersDay:

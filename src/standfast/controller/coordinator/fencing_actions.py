@@ -125,6 +125,12 @@ class FencingActions:
         """Return the fencing jobs that are assigned to this node."""
         return tuple(ordered.job for ordered in self._requests.ordered.jobs_of_node(self._managers.name(self._managers.local)))
 
+    @property
+    def nodes_in_grace_period(self) -> tuple[str, ...]:
+        """The missing nodes of corosync.conf that may still return without being fenced."""
+        listed = {self._managers.name(node) for node in self._managers.engine_names}
+        return tuple(name for name in self._grace.nodes_not_yet_fenceable if name in listed)
+
     def on_manager_present(self, present: ManagerPresent) -> None:
         """Merge what another node's manager announces about fencing: its fencing jobs, and which managers were fenced.
 

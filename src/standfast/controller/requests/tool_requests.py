@@ -325,6 +325,7 @@ class ApiRequest:
             "without_engine": quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags,
             "without_manager": [managers.name(node) for node in self._tools.replica.members_without_manager],
             "fenced": [managers.name(node) for node in managers.incarnations if managers.is_fenced(node)],
+            "in_grace_period": list(self._tools.role.fencing.nodes_in_grace_period),
             "held": [] if self.is_restricted else [asdict(action) for action in self._tools.role.holds.shown],
             "routes": [] if self.is_restricted else self._routes(),
             "unserved": [] if self.is_restricted else list(current_lapses(root, configured_services(root).values())),

@@ -57,7 +57,7 @@ from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForec
 from standfast.diagnosis.served_services import Serving, configured_services, present_nodes
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_op_config
-from standfast.scheduler.cluster_model import FailedOperation, Resource, primitives, walk_resources
+from standfast.scheduler.cluster_model import FailedOperation, Node, Resource, primitives, walk_resources
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.old_data import OLD_DATA
@@ -126,6 +126,7 @@ class Advisor:
         self._question = scheduler_input
         self._ask = run_scheduler(scheduler_input)
         self._cluster = self._ask.cluster
+        self._services = configured_services(scheduler_input.root)
         self._names = frozenset(configured_resource_ids(self._cluster))
         size = len(self._cluster.nodes) * sum(not rsc.children for rsc in walk_resources(self._cluster.resources))
         self._trials = min(REMEDY_SIMULATIONS_PER_STATUS_MAX, SIMULATION_COST_PER_STATUS_MAX // max(1, size))
@@ -151,7 +152,7 @@ class Advisor:
             return OutageAnalysis()
         part, why = self._explain_unavailable_primitive(resource_id), self.why_unavailable(resource_id)
         rsc = self._resource(part.resource)
-        involves = _ids_of_service(rsc)
+        involves = self._ids_of_service(rsc)
         is_unled = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)
         promoted_on = self._nodes_of_coming_promotions(part.resource)
         if (part.target or promoted_on) and not is_unled:
@@ -178,6 +179,8 @@ class Advisor:
         names = {name for leaf in parts for name in (leaf.id, leaf.xml_id)}
 
         def is_restored(trial: _Trial) -> bool:
+            if any(each.code == "why.no-quorum" for each in part.causes):  # What happens after that is up to the agents.
+                return trial.end is not None and trial.end.get("have-quorum") == "1"
             return any(each.is_promoted if is_unled else each.after for each in trial.changes if each.resource in names)
 
         tied_away = [
@@ -190,12 +193,11 @@ class Advisor:
     def advise_on_lapse(self, lapse: LapseJson, own_fault: OutageAnalysis) -> OutageAnalysis:
         """Add to `own_fault`, which is why the holder of an address does not serve, what keeps the address from moving away."""
         holder, subject, root = lapse["node"], lapse["subject"], self._question.root
-        service = configured_services(root).get(lapse["resource"])
+        service = self._services.get(lapse["resource"])
         if service is None or subject not in self._names:
             return own_fault
         address, part = self._resource(service.resource), self._explain_unavailable_primitive(subject)
-        involves = _ids_of_service(address).union(each.resource for each in service.parts)
-        involves |= {each.resource for each in service.checks}
+        involves = self._ids_of_service(address)
         check = next((each for each in service.checks if each.resource == subject), None)
         # No trial can show that a check passes again once the part that it asks is back.
         needs = service._replace(route=None, checks=service.checks if check else ())
@@ -248,6 +250,15 @@ class Advisor:
         blamed = (self._explain_unavailable_primitive(each.blames) for each in explanation.causes if each.blames)
         return any(each.causes[:1] == (starting_cause(self._resource(each.resource)),) for each in (explanation, *blamed))
 
+    def _ids_of_service(self, rsc: Resource) -> frozenset[str]:
+        """Return the ids of the resource, of those that move with it, and of all that clients need besides."""
+        tied = {each.xml_id for each in placed_with([rsc], INFINITY)}
+        services = (
+            {each.resource, *(part.resource for part in each.parts), *(check.resource for check in each.checks)}
+            for each in self._services.values()
+        )
+        return frozenset(tied).union(*(names for names in services if names & tied))
+
     def _resource(self, resource_id: str) -> Resource:
         return next(each for each in walk_resources(self._cluster.resources) if resource_id in (each.id, each.xml_id))
 
@@ -279,7 +290,11 @@ class Advisor:
             if node_name
             else suggested_changes.set_option(state, "false")
         )
-        advice = self._simulate_remedy_steps([_RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(command,)), edit)]).advice
+        step = _RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(command,)), edit)
+        advice = self._simulate_remedy_steps([step]).advice
+        if state == "standby" and (node := self._cluster.find_node(node_name)):
+            moving = self._simulate_remedy_steps([step, self._recovery_of(node)]).advice.interrupts
+            advice = advice._replace(interrupts=tuple(dict.fromkeys((*advice.interrupts, *moving))))
         unseen = "; whatever died meanwhile is recovered, which may restart or move its group"
         return advice._replace(outcome=advice.outcome + unseen) if advice.outcome and state != "standby" else advice
 
@@ -301,8 +316,19 @@ class Advisor:
 
     def services_interrupted_by_failback(self, node_names: Sequence[str]) -> tuple[str, ...]:
         """Return the services that would be interrupted by failing back when these nodes rejoin."""
-        steps = [self._remedy_by_starting_node(name) for name in node_names if self._cluster.find_node(name) is not None]
+        nodes = [node for node in self._cluster.nodes if node.name in node_names]
+        steps = [step for node in nodes for step in (self._remedy_by_starting_node(node.name), self._recovery_of(node))]
         return self._simulate_remedy_steps(steps).advice.interrupts if steps else ()
+
+    def _recovery_of(self, node: Node) -> _RemedyStep:
+        """Return a step in which the node's checks pass and its replicas catch up. A service may only move back after that."""
+        leaves = (each for each in walk_resources(self._cluster.resources) if not each.children)
+        names = {f"master-{each.xml_id}" for each in leaves if each.outermost_parent().promotable}
+        names |= {check.attribute for service in self._services.values() for check in service.checks}
+        names -= set(self._question.root.xpath("configuration/nodes/node[@uname=$node]//nvpair/@name", node=node.name))
+        edits = (suggested_changes.set_node_attribute(node.name, name, "1") for name in sorted(names))
+        edit = suggested_changes.combine_edits(*edits, suggested_changes.make_all_data_current)
+        return _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(f"let {node.name} recover"), edit)
 
     def was_manager_restarted(self, node: str) -> bool:
         """Return True if the cluster manager process on `node` was restarted.
@@ -534,17 +560,12 @@ class Advisor:
         outcome = _forecast_summary(forecast.steps)
         if forecast.steps and any(step.is_retry for step in steps):
             outcome = f"the cluster tries again; if that succeeds, {outcome}"
-        elif any(step.is_retry for step in steps) and any(each.blocked for each in walk_resources(self._cluster.resources)):
-            outcome = "the cluster tries again"  # A blocked resource counts as running, so the forecast shows no start.
+        elif any(step.is_retry for step in steps) and any(each.failed for each in walk_resources(self._cluster.resources)):
+            outcome = "the cluster tries again"  # A failed resource may count as running, so the forecast shows no start.
+        elif not (forecast.steps or commands):
+            outcome = ""
         self._tried[key] = _Trial(advice._replace(outcome=outcome, interrupts=stopped), forecast.steps, end)
         return self._tried[key]
-
-
-def _ids_of_service(rsc: Resource) -> frozenset[str]:
-    """Return the ids of the resource, of those that move with it, and of the clones that they follow."""
-    tied = placed_with([rsc], INFINITY)
-    followed = (tie.primary for each in tied for tie in each.this_with if tie.score > 0)
-    return frozenset(each.xml_id for each in walk_resources([*tied, *followed]))
 
 
 def _headline_of(causes: Sequence[Cause]) -> OutageHeadline:

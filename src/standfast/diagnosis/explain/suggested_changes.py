@@ -8,6 +8,7 @@ from lxml import etree
 
 from standfast.base.node_attributes import resource_of_failure_attribute
 from standfast.base.renamed_options import names_of_option
+from standfast.cib.data_copies import DATA_COPIES_TAG
 from standfast.diagnosis.explain.explanation import CibEditFunction
 from standfast.scheduler.injected_events import get_or_create_child, get_or_create_ticket_state, inject_node_shutdown
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_instance_number
@@ -155,6 +156,12 @@ def confirm_node_down(node_name: str) -> CibEditFunction:
         inject_node_shutdown(root, node_name)
 
     return apply
+
+
+def make_all_data_current(root: etree._Element) -> None:
+    """Edit the CIB as if every replica had caught up, so that old-data=wait bans no node."""
+    for record in root.findall(f"status/{DATA_COPIES_TAG}"):
+        _remove(record)
 
 
 def grant_ticket(name: str) -> CibEditFunction:

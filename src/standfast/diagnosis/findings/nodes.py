@@ -49,7 +49,7 @@ def absent_nodes(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each node that is absent."""
     rejoining = {finding.node: finding for finding in rejoining_nodes(facts)}
     for node in facts.situation.nodes:
-        if node.unclean:
+        if node.unclean and node.name not in facts.stale_nodes:
             yield _unfenced_node(facts, node)
         elif not node.online:
             yield rejoining.get(node.name) or _offline_node(facts, node)
@@ -119,11 +119,11 @@ def _unfenced_node(facts: Facts, node: NodeStatus) -> Finding:
     state = f"node {node.name} is lost and not fenced yet"
     names = english_list(held) if len(held) <= LISTED_NAMES_MAX else f"{len(held)} services"
     detail = f"what ran there ({names}) starts nowhere else until then" if held else ""
-    if is_being_fenced(facts.status, node.name):
-        return Finding(UNFENCED_CODE, f"node {node.name} is being fenced", WAIT_ADVICE, detail=detail, node=node.name)
     cause, advice = "", Advice("check the host; once you are sure that it is off: crm node clearstate")
     if not node.online and facts.advisor is not None:
         cause, advice = facts.advisor.advise_on_lost_nodes()
+    if not (cause or facts.engine.cut_off) and is_being_fenced(facts.status, node.name):
+        return Finding(UNFENCED_CODE, f"node {node.name} is being fenced", WAIT_ADVICE, detail=detail, node=node.name)
     if not cause and (reason := failed_fencings(facts.status).get(node.name)):
         cause, repair = f"the fencing of {node.name} has failed ({reason})", "repair the fence device"
         if is_lack_of_device(reason):

@@ -25,6 +25,9 @@ def why_plan_is_stuck(facts: Facts) -> tuple[str, Advice] | None:
         node, reason = min(failed.items())
         advice = Advice(f"repair the fence device, or its settings for {node}; the cluster then tries again")
         return f"{node} may start nothing before it is unfenced, which has failed ({reason})", advice
+    unfenced = [node.name for node in facts.situation.nodes if node.unclean and not is_being_fenced(facts.status, node.name)]
+    if unfenced and facts.advisor and not facts.stale_nodes:
+        return f"{unfenced[0]} has to be fenced first", facts.advisor.advise_on_lost_nodes()[1]
     for action in (HeldAction(**fields) for fields in facts.status.get("held", ())):
         if action.reason in _HOLDS_WITHOUT_END:
             return action.sentence().removesuffix(".").replace("The", "the", 1), Advice("bring about what it waits for")
@@ -40,7 +43,7 @@ def start_that_check_awaits(facts: Facts, check: str, node: str) -> str:
     parts = {part.resource for service in checked for part in service.parts}
     for each in facts.situation.operations:
         name = each.resource.partition(":")[0]
-        if name in parts and each.node == node and each.task == "start":
+        if name in parts and each.node == node and each.task in ("start", "promote"):
             is_recent = not each.rc and abs(facts.status["now_s"] - _end_s(each)) <= WARM_UP_S
             if (is_recent or each.status == OP_STATUS_PENDING) and is_at_work(facts, parts):
                 return f"{name} is starting on {node}"
