@@ -375,6 +375,17 @@ def test_crmadmin_says_at_once_that_there_is_no_coordinator_yet() -> None:
     assert cluster.shell.tool_answer("crmadmin -D", "n3")[0] == 105
 
 
+@pytest.mark.parametrize("action", ["promote", "demote"])
+@pytest.mark.thorough
+def test_failed_change_of_role_is_counted(action: str) -> None:
+    cluster = quick_cluster(service("db"), "clone all db meta promotable=true", nodes=1)
+    cluster.part(Services).fails[f"db {action}"] = 1
+    for score in (10, -1):
+        cluster.shell.tool(f"crm_attribute --lifetime reboot --name master-db --update {score}")
+        cluster.run(1)
+    assert cluster.root.xpath("//nvpair[starts-with(@name, 'fail-count')]/@name") == [f"fail-count-db#{action}_0"]
+
+
 class Kills(Part):
     def __init__(self) -> None:
         self.spared_children: set[bool] = set()

@@ -298,3 +298,64 @@ def test_remote_host_whose_start_state_is_standby_gets_no_service_until_it_is_se
     remote.hang_up("it has closed the connection")
     cluster.run(3)
     assert cluster.where()["web"] == "far"
+
+
+@pytest.mark.parametrize("line", ["resource move far n3", "node standby n2"])
+@pytest.mark.thorough
+def test_connection_that_moves_during_a_slow_start_fails_nothing(line: str) -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force("resource stop web")
+    remote.far.takes_us = 4_000_000
+    cluster.shell.tool("crm_resource -r web --meta -d target-role")
+    cluster.run(1)
+    cluster.shell.force(line)
+    cluster.run(15)
+    assert (cluster.where()["far"] != "n2", remote.far.running, fencings(cluster)) == (True, {"web"}, [])
+    assert cluster.root.xpath("//nvpair[starts-with(@name, 'fail-count')]") == []
+
+
+@pytest.mark.thorough
+def test_remote_node_is_fenced_once_if_the_host_of_its_connection_is_lost_with_it() -> None:
+    cluster, remote = with_remote()
+    remote.is_reachable = False
+    cluster.lose("n2")
+    cluster.run(50)
+    assert (sorted(call.split()[2] for call in fencings(cluster)), cluster.where()["web"] in cluster.members) == (
+        ["far", "n2"],
+        True,
+    )
+
+
+@pytest.mark.thorough
+def test_failed_stop_on_a_remote_node_fences_it_and_no_member() -> None:
+    cluster, remote = with_remote()
+    remote.far.takes_us = 10**9
+    cluster.shell.tool("crm_resource -r web --ban --node far")
+    cluster.run(85)
+    assert ([call.split()[2] for call in fencings(cluster)], cluster.where()["web"] in cluster.members) == (["far"], True)
+
+
+@pytest.mark.thorough
+def test_remote_node_is_not_fenced_for_a_manager_that_restarts_in_maintenance_mode() -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force("maintenance on")
+    cluster.ran.clear()
+    cluster.restart_manager("n2")
+    cluster.run(5)
+    cluster.shell.force("maintenance off")
+    cluster.run(5)
+    assert (fencings(cluster), remote.far.running, "web stop" in remote.far.ran) == ([], {"web"}, False)
+    assert [call for call in cluster.ran if call.endswith("Dummy start")] == []
+
+
+@pytest.mark.thorough
+def test_remote_node_is_not_fenced_after_the_host_of_its_connection_rebooted_in_maintenance_mode() -> None:
+    cluster, remote = with_remote()
+    cluster.shell.force("maintenance on")
+    cluster.ran.clear()
+    cluster.shut_down("n2")
+    cluster.power_on("n2")
+    cluster.shell.force("maintenance off")
+    cluster.run(5)
+    assert (fencings(cluster), remote.far.running, "web stop" in remote.far.ran) == ([], {"web"}, False)
+    assert [call for call in cluster.ran if call.endswith("Dummy start")] == []
