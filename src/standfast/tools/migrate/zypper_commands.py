@@ -29,8 +29,8 @@ class Zypper(Dnf):
         except etree.XMLSyntaxError:
             return error("migrate.zypper", "zypper cannot install the packages", " ".join(done.stderr.split()), remedy)
         if done.returncode != 0:
-            why = " ".join(each.text or "" for each in answer.iterfind("message[@type='error']"))
-            return error("migrate.zypper", "zypper cannot install the packages", " ".join(why.split()), remedy)
+            words = [word for each in answer.iterfind("message[@type='error']") for word in (each.text or "").split()]
+            return error("migrate.zypper", "zypper cannot install the packages", " ".join(words), remedy)
         removed = [each.get("name", "") for each in answer.iterfind("install-summary/to-remove/solvable")]
         return finding_for_removals(self.program, removed, replaced, remedy)
 
