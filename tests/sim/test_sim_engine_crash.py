@@ -8,6 +8,7 @@ import pytest
 
 from tests.repeats import long_repeats
 from tests.sim.service_rig import QUIET, SETTINGS, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
 
 pytestmark = pytest.mark.slow
 
@@ -60,3 +61,32 @@ def test_wait_for_a_new_engine_ends_before_the_takeover_with_any_token(token_ms:
         assert len(cluster.running()) <= 1
 
     assert cluster.running() not in ([], [host])
+
+
+def survivor_beside_qnetd() -> Cluster:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=2, qnetd=True, resources="vip+svc"))
+    cluster.play("cut 1 2", 9_000)
+    return cluster
+
+
+@pytest.mark.parametrize("restart_ms", [400, 4_500])
+def test_survivor_keeps_the_vote_of_qnetd_through_a_crash(restart_ms: int) -> None:
+    cluster = survivor_beside_qnetd()
+
+    cluster.play(f"restart-engine 1 {restart_ms}")
+    for _ in range(600):
+        cluster.play(20)
+        assert (cluster.running(), cluster.world.invariants.counts.holders) == ([1], [1])
+
+
+@pytest.mark.parametrize(("crash_ms", "restart_ms"), [(0, 400), (7_500, 400), (8_500, 30_000)])
+def test_inherited_vote_ends_before_a_peer_that_has_won_qnetd_starts(crash_ms: int, restart_ms: int) -> None:
+    cluster = survivor_beside_qnetd()
+    cluster.play("qnetd cut 1", crash_ms, f"restart-engine 1 {restart_ms}")
+
+    for _ in range(1_000):
+        cluster.play(20)
+        assert len(cluster.running()) <= 1
+        assert len(cluster.world.invariants.counts.holders) <= 1
+
+    assert cluster.running() == [2]

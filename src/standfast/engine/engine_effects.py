@@ -316,6 +316,7 @@ class RequestThirdVote(Struct, frozen=True):
     `view` identifies the current membership. `free_us` is the time by which the lost node will have stopped its services, or
     None if that is unknown. `nodes` lists all configured nodes. `peer_acked_us` is when this node sent the latest heartbeat
     that the peer acknowledged in a shared view, or 0. The runtime adds `serving`, the keeper's latest report.
+    `held_until_us` is until when a vote is still valid that this node had before its engine crashed, or 0.
     """
 
     free_us: int | None
@@ -323,6 +324,7 @@ class RequestThirdVote(Struct, frozen=True):
     nodes: tuple[NodeId, ...]
     peer_acked_us: int
     serving: ServingState = ServingState()
+    held_until_us: int = 0
 
 
 class ReleaseThirdVote(Struct, frozen=True):

@@ -107,7 +107,12 @@ class SimulatedQuorumDevice:
         if isinstance(effect, RequestThirdVote):
             alone = Membership(ring, (host.id,), effect.nodes)
             loss = qnetd.PeerLost(
-                alone, effect.free_us, self._is_serving(host.id), effect.peer_acked_us, self._has_dark_link(host.id)
+                alone,
+                effect.free_us,
+                self._is_serving(host.id),
+                effect.peer_acked_us,
+                self._has_dark_link(host.id),
+                effect.held_until_us,
             )
             self._deliver_to_client(host.id, host.life, loss)
         elif effect.is_keepalive:

@@ -88,6 +88,7 @@ class PeerLost:
     `is_serving` is True if this node holds a failover IP, and so should be preferred.
     `has_dark_link` is True if it does not reach the clients of a failover IP, so that the other node should be preferred.
     `peer_acked_us` is when this node sent the latest heartbeat that the peer acknowledged in a shared view, or 0.
+    `held_until_us` is until when a vote is still valid that this node had before its engine crashed, or 0.
     """
 
     view: Membership
@@ -95,6 +96,7 @@ class PeerLost:
     is_serving: bool = False
     peer_acked_us: int = 0
     has_dark_link: bool = False
+    held_until_us: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -302,9 +304,11 @@ class QnetdClient:
         self._last_vote = Vote.UNDEFINED
         self._retry_delay_us = RECONNECT_DELAY_US_MIN
         self._retry_at_us = min(self._retry_at_us, self._now_us)
+        if event.held_until_us > self._now_us:
+            self._from_us, self._until_us = self._now_us, min(event.held_until_us, self._now_us + self._hold_us)
         if self._session is not None:
             self._session.send_view(self._now_us, event.view, self._heuristics_result)
-        else:
+        elif not self._until_us:
             self._out.append(QuorumDeviceAnswer(0, 0, f"{self._server} does not answer: {self._fault or 'no connection yet'}"))
 
     def _result_with_dark_link(self, view: Membership, *, is_serving: bool) -> HeuristicsResult:

@@ -67,6 +67,9 @@ class QuorumDeviceVoteRequester:
     The loser may withhold its view just as long, and only then stops its services. The winner therefore starts no service
     before `peer_stopping_until_us`.
 
+    A new engine inherits the vote with which its predecessor ran alone, for the rest of that engine's membership lease. The lease
+    never outlasts the vote, and a peer that wins the vote meanwhile must first wait until it has expired.
+
     Without a device this class has no effect. Invariants: an unrequested vote is ignored. A vote counts only between its
     `from_us` and `until_us`.
     """
@@ -85,6 +88,7 @@ class QuorumDeviceVoteRequester:
         self._is_peer_present = False
         self._peer_acked_us = 0
         self._next_keepalive_us = 0
+        self._inherited_until_us = 0
         self._free_us: int | None = None
         self._held_back_until_us: int | None = None
         self._view: ViewId | None = None
@@ -108,6 +112,7 @@ class QuorumDeviceVoteRequester:
             return
         self._stop_withholding_view()
         self._is_peer_present = True
+        self._inherited_until_us = 0
         self._is_asked = False
         self._has_vote = False
         self._answer = _NO_ANSWER
@@ -135,6 +140,16 @@ class QuorumDeviceVoteRequester:
     def vote_since_us(self) -> int:
         """Return since when this node has the device's vote, or 0. A lease that the vote gave the peer has ended by then."""
         return self._answer.from_us if self._has_vote else 0
+
+    @property
+    def vote_until_us(self) -> int:
+        """Return when the device's vote expires unless it is renewed, or 0 if this node does not have it."""
+        return self._answer.until_us if self._has_vote else 0
+
+    def inherit_vote(self, until_us: int) -> None:
+        """Keep until `until_us` the vote with which a crashed engine ran alone. After the first view, it is too late for that."""
+        if self._view is None:
+            self._inherited_until_us = until_us
 
     def on_heartbeat_acknowledged(self, sent_us: int) -> None:
         """Record that the peer was in this node's view when it acknowledged the heartbeat that was sent at `sent_us`."""
@@ -198,12 +213,7 @@ class QuorumDeviceVoteRequester:
         if self._view is None or self._is_peer_present:
             return None  # No quorum device vote is needed: there is no device, no view yet, or both nodes are members.
         if not self._is_asked and not self._quorum.is_waiting_for_all:
-            self._is_asked = True
-            self._answer = _PENDING_ANSWER
-            self._held_back_until_us = self._decision_due_us
-            self._output.add_effect(RequestThirdVote(self._free_us, self._view, self._quorum.nodes, self._peer_acked_us))
-            if self._held_back_until_us is not None:
-                self._output.defer_client_events()
+            self._request_vote(now_us, self._view)
 
         if self._answer.from_us < self._answer.until_us <= now_us:
             self._answer = _EXPIRED_ANSWER
@@ -222,6 +232,18 @@ class QuorumDeviceVoteRequester:
         if is_news and self._held_back_until_us is None:
             return self._quorum.current_quorum
         return None
+
+    def _request_vote(self, now_us: int, view: ViewId) -> None:
+        held_until_us = self._inherited_until_us if now_us < self._inherited_until_us else 0
+        self._is_asked = True
+        self._answer = _PENDING_ANSWER
+        if held_until_us:
+            self._answer = QuorumDeviceAnswer(held_until_us, now_us, "this node still has the third vote")
+        self._held_back_until_us = self._decision_due_us
+        nodes = self._quorum.nodes
+        self._output.add_effect(RequestThirdVote(self._free_us, view, nodes, self._peer_acked_us, held_until_us=held_until_us))
+        if self._held_back_until_us is not None:
+            self._output.defer_client_events()
 
     @property
     def _view_delivery_deadline_us(self) -> int | None:

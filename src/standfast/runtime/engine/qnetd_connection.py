@@ -83,7 +83,9 @@ class QnetdConnection:
         if isinstance(effect, RequestThirdVote):
             state = effect.serving
             alone = Membership(ring, (self._identity.node,), effect.nodes)
-            event = qnetd.PeerLost(alone, effect.free_us, state.is_serving, effect.peer_acked_us, state.has_dark_link)
+            event = qnetd.PeerLost(
+                alone, effect.free_us, state.is_serving, effect.peer_acked_us, state.has_dark_link, effect.held_until_us
+            )
         elif effect.is_keepalive:
             event = qnetd.PeerHeard()
         else:
