@@ -7,7 +7,7 @@ that the agents succeed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from enum import IntEnum
@@ -272,7 +272,18 @@ class Advisor:
     def advise_on_failure(self, resource_id: str) -> Advice:
         """Return advice for the resource's failed operations."""
         rsc = next((each for each in walk_resources(self._cluster.resources) if resource_id in (each.id, each.xml_id)), None)
-        return Advice() if rsc is None else self._simulate_remedy_steps([self._remedy_after_failure(rsc)]).advice
+        if rsc is None:
+            return Advice()
+        return self._advise_with_failback(
+            self._remedy_after_failure(rsc), {each.node.name for each in self._failed_operations(rsc)}
+        )
+
+    def _advise_with_failback(self, step: _RemedyStep, nodes: Collection[str]) -> Advice:
+        """Return the step's advice. It also warns of the services that move back later, once `nodes` are healthy again."""
+        advice = self._simulate_remedy_steps([step]).advice
+        recoveries = [each for node in self._cluster.nodes if node.name in nodes for each in self._recovery_of(node)]
+        moving = self._simulate_remedy_steps([step, *recoveries]).advice.interrupts
+        return advice._replace(interrupts=tuple(dict.fromkeys((*advice.interrupts, *moving))))
 
     def services_interrupted_by_passing_check(self, check: str, node: str) -> tuple[str, ...]:
         """Return the services that would move back to `node` once the check passes there. `check` is its node attribute."""
@@ -291,10 +302,7 @@ class Advisor:
             else suggested_changes.set_option(state, "false")
         )
         step = _RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(command,)), edit)
-        advice = self._simulate_remedy_steps([step]).advice
-        if state == "standby" and (node := self._cluster.find_node(node_name)):
-            moving = self._simulate_remedy_steps([step, self._recovery_of(node)]).advice.interrupts
-            advice = advice._replace(interrupts=tuple(dict.fromkeys((*advice.interrupts, *moving))))
+        advice = self._advise_with_failback(step, [node_name] if state == "standby" else [])
         unseen = "; whatever died meanwhile is recovered, which may restart or move its group"
         return advice._replace(outcome=advice.outcome + unseen) if advice.outcome and state != "standby" else advice
 
@@ -317,18 +325,19 @@ class Advisor:
     def services_interrupted_by_failback(self, node_names: Sequence[str]) -> tuple[str, ...]:
         """Return the services that would be interrupted by failing back when these nodes rejoin."""
         nodes = [node for node in self._cluster.nodes if node.name in node_names]
-        steps = [step for node in nodes for step in (self._remedy_by_starting_node(node.name), self._recovery_of(node))]
+        steps = [step for node in nodes for step in (self._remedy_by_starting_node(node.name), *self._recovery_of(node))]
         return self._simulate_remedy_steps(steps).advice.interrupts if steps else ()
 
-    def _recovery_of(self, node: Node) -> _RemedyStep:
-        """Return a step in which the node's checks pass and its replicas catch up. A service may only move back after that."""
-        leaves = (each for each in walk_resources(self._cluster.resources) if not each.children)
-        names = {f"master-{each.xml_id}" for each in leaves if each.outermost_parent().promotable}
+    def _recovery_of(self, node: Node) -> Iterator[_RemedyStep]:
+        """Yield a step in which the node's checks pass and its stopped replicas catch up, if it has any."""
+        clones = (each for each in self._cluster.resources if each.promotable)
+        stopped = (clone for clone in clones if not any(node in leaf.active_nodes for leaf in primitives(clone)))
+        names = {f"master-{leaf.xml_id}" for clone in stopped for leaf in primitives(clone)}
         names |= {check.attribute for service in self._services.values() for check in service.checks}
         names -= set(self._question.root.xpath("configuration/nodes/node[@uname=$node]//nvpair/@name", node=node.name))
-        edits = (suggested_changes.set_node_attribute(node.name, name, "1") for name in sorted(names))
-        edit = suggested_changes.combine_edits(*edits, suggested_changes.make_all_data_current)
-        return _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(f"let {node.name} recover"), edit)
+        if edits := [suggested_changes.set_node_attribute(node.name, name, "1") for name in sorted(names)]:
+            edit = suggested_changes.combine_edits(*edits, suggested_changes.make_all_data_current)
+            yield _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(f"let {node.name} recover"), edit)
 
     def was_manager_restarted(self, node: str) -> bool:
         """Return True if the cluster manager process on `node` was restarted.
