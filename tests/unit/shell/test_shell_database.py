@@ -276,10 +276,7 @@ def test_doctor_names_the_rebuild_for_a_lost_primary_that_the_agent_refuses_to_s
         entry.set("exit-reason", LOCKED)
     manager.store(root)
     manager.settle()
-    assert (
-        f"log in to {ONE}, which was the primary and needs a new copy of the data, then: crm database rebuild pg"
-        in manager.advice()
-    )
+    assert f"copy the data again. Log in to {ONE}, which was the primary, then: crm database rebuild pg" in manager.advice()
     assert "cleanup" not in manager.advice()
 
 

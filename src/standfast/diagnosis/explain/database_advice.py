@@ -41,7 +41,7 @@ def advice_for_locked_server(failure: FailedOperation) -> Advice | None:
         return None
     others = [(each, place) for each in primitives(rsc.outermost_parent()) for place in each.active_nodes if place is not node]
     if any(each.role == Role.PROMOTED or _data_status(rsc, place) in (LATEST, IN_SYNC) for each, place in others):
-        first = f"do not remove that file, but log in to {node.name}, which was the primary and needs a new copy of the data"
+        first = f"do not remove that file, but copy the data again. Log in to {node.name}, which was the primary"
         return Advice(first, (rebuild_command(rsc.xml_id),))
     lock = f"{(PGSQL_PARAMETER_DEFAULTS | parameters_of(rsc.xml))['tmpdir']}/{PGSQL_LOCK_FILE}"
     first = f"start the other hosts of {rsc.xml_id}. Only if none has been its primary since {node.name}, remove {lock} there"
