@@ -17,6 +17,9 @@ ONCE, EVERYWHERE = (Case(script, check="plain") for script in SCRIPTS[:2])
 MENDS = {
     "standfast.diagnosis.explain.remedies.Advisor.services_interrupted_by_passing_check": Day(ONCE, "move", "check-fails"),
     "standfast.diagnosis.findings.outages.is_at_work": Day(EVERYWHERE, "none", "start"),
+    "standfast.diagnosis.explain.remedies.Advisor._failure_where_data_is_current": Day(
+        Case("redis"), "started-at-boot", "cannot-start"
+    ),
     "standfast.diagnosis.explain.remedies.Advisor._recovery_of": Day(EVERYWHERE, "move", "cannot-start"),
     "standfast.diagnosis.explain.suggested_changes.make_all_data_current": Day(Case("redis"), "move", "host-dies"),
     "standfast.diagnosis.findings.nodes.is_being_fenced": Day(Case(SCRIPTS[0]), "fencing", "host-dies"),

@@ -244,7 +244,9 @@ class OwnersDay:
     # ---- the rules ----
 
     def _depends_on_broken_agent(self, problem: Problem, promise: Promise) -> bool:
-        """Return True if the agent is still broken there, and doctor has promised only the attempt or cannot have known."""
+        """Return True if an agent or a check is broken there, and doctor has promised only the attempt or cannot have known."""
+        if problem.expect.endswith(" to pass there") and int(promise.node[1:]) in self._cluster.sick:
+            return promise.resource == FIRST_ADDRESS
         is_known = problem.says("failed on", promise.node)
         return int(promise.node[1:]) in self._cluster.broken and (problem.expect.startswith(ATTEMPT) or not is_known)
 

@@ -166,7 +166,11 @@ class Advisor:
             # Starting the peer would always win the simulation, but the peer may be away for repair.
             return OutageAnalysis(cause, details, Advice(part.causes[0].remedy))
         if waiting := next((each for each in part.causes if each.source == OLD_DATA and each.remedy), None):
-            return OutageAnalysis(cause, details, Advice(waiting.remedy))  # Its way out loses data, so it is no line to type.
+            # The other way out loses data, so it is no line to type.
+            if failure := self._failure_where_data_is_current(involves):
+                cause = cause.followed_by(self._last_failure(failure.rsc, failure.node.name))
+                return OutageAnalysis(cause, waiting.remedy, self.advise_on_failure(failure.rsc.xml_id), involves=involves)
+            return OutageAnalysis(cause, details, Advice(waiting.remedy))
         if self._awaits_choice_of_primary(part):
             return OutageAnalysis(cause, details, planned="is starting", involves=involves)
 
@@ -244,6 +248,13 @@ class Advisor:
             yield self._remedy_after_failure(self._resource(cause.failure.resource))
         elif cause.remedy and cause.code not in FAILED_OPERATION_CAUSE_CODES:
             yield from self._remedy_for_cause(cause)
+
+    def _failure_where_data_is_current(self, resource_ids: Collection[str]) -> FailedOperation | None:
+        for each in self._cluster.failures:
+            old = (*each.rsc.old_data_nodes, *each.rsc.outermost_parent().old_data_nodes)
+            if each.rsc.xml_id in resource_ids and old and each.node.online and each.node not in old:
+                return each
+        return None
 
     def _awaits_choice_of_primary(self, explanation: Explanation) -> bool:
         """Return True if the resource, or the one that it has to be with, only waits for its agent to choose a primary."""
@@ -567,6 +578,10 @@ class Advisor:
             dict.fromkeys([*known, *(change.resource for change in serving if _interrupts_running_resource(change, lost))])
         )
         outcome = _forecast_summary(forecast.steps)
+        checks = {check.resource for service in self._services.values() for check in service.checks}
+        starting = [each.resource for each in forecast.steps if each.resource in checks and {*each.after} - {*each.before}]
+        if starting and stopped:
+            outcome += f"; a move needs {english_list(starting)} to pass there"
         if forecast.steps and any(step.is_retry for step in steps):
             outcome = f"the cluster tries again; if that succeeds, {outcome}"
         elif any(step.is_retry for step in steps) and any(each.failed for each in walk_resources(self._cluster.resources)):
