@@ -17,6 +17,7 @@ from tests.sim.runs.run_plan import read
 
 PAIR = "nodes=2 two_node=yes addresses=1 clients=1"
 CONTAINERS_ON_RENTED_SERVERS = "nodes=2 witness=yes setup=container addresses=1 clients=0 resources=vip+db parts=routing-provider"
+APP_BESIDE_WITNESS = "nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+app"
 ROUTED_PAIR = "nodes=2 two_node=yes setup=container addresses=1 clients=0 resources=vip+app parts=routing-provider"
 SLOW_MOVE = f"{PAIR} resources=vip+app; at 0s slow app start 8000; at 14s standby 2 1 on; safety 26s"
 BESIDE_A_STANDBY = "nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+db; at 4s standby 2 2 on"
@@ -74,11 +75,17 @@ DAYS = {
         ; at 36368ms cut 1 3; at 36368ms power 3 until 37533ms start 3; safety 46s""",
     "stale host that boots alone twice": f"""{PAIR} resources=vip+app; at 4s cast app; at 4s stop A until 10s start A
         ; at 7s power B until 30s start B; at 24s power A until 25s start A; safety 33s""",
-    "holder that is lost again after its reboot": """nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+db
-        ; at 0s slow db monitor 2500; at 8s cast db; at 8s power A until 13600ms start A
-        ; at 13800ms power A until 19400ms start A; safety 25s""",
-    "holder that goes dark long after its peer was isolated": f"""{PAIR} resources=vip
-        ; at 4s cast vip; at 4s isolate B until 22s rejoin B; at 18s carrier A off; safety 24s""",
+    "holder that is lost again after its reboot": """nodes=2 qnetd=yes fencing=yes addresses=1 clients=1 resources=vip+app+db
+        ; at 0s slow db monitor 2500; at 12s cast db; at 12s power A until 17587ms start A
+        ; at 17794ms power A until 23353ms start A; safety 28s""",
+    "holder that goes dark long after its peer was isolated": f"""{PAIR} resources=vip+notify setup=import
+        ; at 20s standby 1 1 on until 22s standby 1 1 off; at 25s isolate 1 until 45s rejoin 1
+        ; at 39s carrier 2 off; safety 47s""",
+    "reboot of a host that waits for newer data": f"""{APP_BESIDE_WITNESS}
+        ; at 4s cast app; at 4s stop A until 10s start A; at 7s stop B until 30s start B
+        ; at 12s power A until 14s start A; safety 33s""",
+    "return of a stale host while the holder's manager is dead": f"""{APP_BESIDE_WITNESS}
+        ; at 4s cast app; at 4s isolate B until 16s rejoin B; at 11300ms crash-manager A 20000; safety 34s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -27,7 +27,7 @@ from standfast.history.history_entries import (
     removed_object_ids,
     shows_resource_stopped,
 )
-from standfast.history.node_times import NodeTimes
+from standfast.history.node_times import START_AFTER_BOOT_US_MAX, NodeTimes
 
 LAPSE_BASIS = "from the last sign of health on {source} until {target} served"
 _SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
@@ -80,6 +80,7 @@ class _Service:
     - `takeover` is the last returned takeover, if the service may not have been served since.
     - `is_first_start` is True if the outage began when a node got the address.
     - `shared_until_us` is when one of several servers last gave the address up.
+    - `interrupted_us` is when a holder was last found to have lost the address without a stop, or 0. No first start follows.
     """
 
     address: str = ""
@@ -92,6 +93,7 @@ class _Service:
     takeover: Entry | None = None
     is_first_start: bool = False
     shared_until_us: int = 0
+    interrupted_us: int = 0
 
     def begin_serving(self, node: str, at_us: int) -> None:
         self.servers.add(node)
@@ -150,6 +152,7 @@ class OutageJoiner:
         if entry.kind == "served":
             return self._on_served(service, entry)
         if entry.kind == "taken":
+            self._forget_members_that_served(service, entry)
             own = _onset_of(entry)
             if (
                 own
@@ -161,6 +164,13 @@ class OutageJoiner:
         if shows_resource_stopped(entry):
             _on_release(service, entry)
         return [entry]
+
+    def _forget_members_that_served(self, service: _Service, start: Entry) -> None:
+        """An address starts only if no member has it. A member whose manager was dead has not recorded its loss."""
+        members = {*self._nodes[start.node].members} - {start.node}
+        if service.address and start.facts.get("cause") == "started" and service.servers & members:
+            service.servers -= members
+            service.interrupted_us = start.at_us
 
     def _carrier_loss_before(self, service: _Service, node: str, onset_us: int) -> int:
         """Return when the holder `node` lost a carrier, if the cluster was still riding that out at `onset_us`, or else 0."""
@@ -229,7 +239,7 @@ class OutageJoiner:
                 continue
             facts = {"resource": name, "address": service.address, "is_cut_short": True}
             yield _with_outage(replace(begun, kind="served", facts=facts), service.outage)
-            service.release = service.outage.moved_to(begun.at_us)
+            service.release, service.interrupted_us = service.outage.moved_to(begun.at_us), begun.at_us
             service.served_us, service.outage, service.takeover = begun.at_us, None, None
 
 
@@ -257,7 +267,8 @@ def _on_lapse(service: _Service, entry: Entry) -> list[Entry]:
         return []
     if not service.servers:
         if service.outage is None:
-            service.is_first_start = is_from_start and service.release is None
+            goes_on = service.interrupted_us > 0 and entry.at_us - service.interrupted_us < START_AFTER_BOOT_US_MAX
+            service.is_first_start = is_from_start and service.release is None and not goes_on
             service.outage = service.release if is_from_start else None
         onset = onset.not_before(service.served_us)
         service.outage = (service.outage or onset).joined_with(onset)
