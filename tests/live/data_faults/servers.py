@@ -176,7 +176,11 @@ class RabbitMQ(Connection):
 
     port = 15672
     process = "beam.smp"
-    before_set_up = "echo '[rabbitmq_management].' > /etc/rabbitmq/enabled_plugins"
+    # Erlang's schedulers spin while they wait. With all hosts on one processor, that makes the agent's rabbitmqctl time out.
+    before_set_up = (
+        "echo '[rabbitmq_management].' > /etc/rabbitmq/enabled_plugins\n"
+        "echo 'CTL_ERL_ARGS=\"+sbwt none +sbwtdcpu none +sbwtdio none\"' >> /etc/rabbitmq/rabbitmq-env.conf"
+    )
     after_set_up = f"rabbitmqadmin -H {ADDRESS} -u client -p secret declare queue name=written durable=true"
     write_interval_s = 0.5
 
@@ -186,6 +190,8 @@ class RabbitMQ(Connection):
             raise Refused("the message reached no queue")
 
     async def values(self) -> set[int]:
+        if not any(queue["name"] == "written" for queue in await self._request("GET", "queues/%2f", {})):
+            return set()  # The server answers, so the messages are gone with their queue.
         everything = {"count": 1_000_000, "ackmode": "ack_requeue_true", "encoding": "auto"}
         return {int(message["payload"]) for message in await self._request("POST", "queues/%2f/written/get", everything)}
 
