@@ -365,6 +365,9 @@ class Facts:
         """Return True if `later` surely took effect after `command`. A node applies its own commands in their order."""
         if later.node == command.node:
             return command.begin_s < later.begin_s
+        agreements = self.times(Seen.AGREED, node=command.node) & self.times(Seen.AGREED, node=later.node)
+        if any(command.end_s <= at_s <= later.begin_s for at_s in agreements.begins):
+            return True
         return self.arrival_s(command, later.node) <= later.begin_s
 
     def may_merge_undo(self, command: Entry, role: Role) -> bool:

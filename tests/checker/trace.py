@@ -61,6 +61,7 @@ class Seen(StrEnum):
     OLD_RELEASE = auto()  # The node runs a release before 0.9.0, which keeps no record of who has the newest data.
     NO_DISK_ACCESS = auto()  # Fencing keeps the node from the shared disk.
     CONFIRMED = auto()  # A user was told that the node has saved the change.
+    AGREED = auto()  # The node is online beside all others that have this entry at the same moment, with one configuration.
     READ = auto()  # The subject lists the changes that the node's configuration has, or reports as conflicts.
 
 

@@ -86,3 +86,9 @@ def test_lost_node_must_stop_its_service_although_its_peer_waits_for_newer_data(
 @pytest.mark.parametrize(("dropped_s", "is_late"), [(80, False), (70, True), (95, True)])
 def test_address_may_fail_over_when_its_absent_manager_is_given_up(dropped_s: float, is_late: bool) -> None:
     assert has_outage("trio vip", f"50- dead n1 manager; {dropped_s} drop n1 vip; {dropped_s + 1} add n2 vip") == is_late
+
+
+@pytest.mark.parametrize(("agreed", "is_in_force"), [("n1", False), ("n1 n2", False), ("n1 n3", True)])
+def test_maintenance_from_a_split_surely_ends_if_it_is_undone_after_the_merge(agreed: str, is_in_force: bool) -> None:
+    history = "40-50 isolate n3; 45 on n3 maintenance app; 53 undo n1 maintenance app; 100 crash n1 app"
+    assert has_outage("trio app", history + "".join(f"; 52 agreed {node}" for node in agreed.split())) == is_in_force

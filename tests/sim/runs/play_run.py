@@ -263,6 +263,8 @@ class ClusterRun:
             if self.world.cloud_users is not None:
                 self.world.heard.append(self.world.cloud_users.hand_over_port_if_advised)
         self._until_commands_are_answered()
+        for node in self.plan.core:
+            self.world.recorder.event(Seen.AGREED, node)
         self._undo_commands()
         self.world.run(REPAIR_US)
         self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
