@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from tests.checker.causes import may_act
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MARGIN_S
 from tests.checker.facts import JOIN_S, MONITOR_S, Facts, remembered
 from tests.checker.service_data import RECORDING_S, after_refused_write, is_guarded, until_recorded
-from tests.checker.times import ALWAYS, NEVER, Times, between, union
+from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, union
 from tests.checker.trace import Fault, Seen
 
 
@@ -29,12 +30,29 @@ def _may_have_missed_a_record(facts: Facts, node: str) -> Times:
     return between((~facts.in_quorum(node) - met).begins, met.begins)
 
 
+def _dropped(facts: Facts, node: str, peer: str) -> Times:
+    """Return when `peer` may have counted the node as gone: after the tolerated silence, or at once after a shutdown."""
+    absent = facts.unwell(node) | ~facts.engines.together(node, peer)
+    return facts.outlasting(absent) | absent.touching(facts.times(Fault.SHUTDOWN, node=node).extended(INSTANT_S))
+
+
+@remembered
+def _may_record(facts: Facts, node: str) -> Times:
+    """Return when the node may have had quorum and a manager. A lost holder that serves on makes no peer wait."""
+    quorate = may_act(facts.engines, node) | facts.times(Fault.PACKET_LOSS, Fault.FORCED_QUORUM)
+    if facts.configuration.ignores_quorum:
+        quorate = ALWAYS
+    return quorate - facts.engines.unwell(node) - facts.times(Fault.HUNG, Fault.DEAD, node=node, subject="manager")
+
+
 @remembered
 def _behind(facts: Facts, role: Role, node: str) -> Times:
     """Return the times from each moment at which a peer had the role without this node, until the node had caught up."""
     peers = [peer for peer in facts.workers if peer != node]
     has_copy = facts.ready(Role(role.resource), node) if role.is_primary else ALWAYS
-    missed = union(facts.active(role, peer) & (facts.outlasting(~facts.together(node, peer)) | ~has_copy) for peer in peers)
+    missed = union(
+        facts.active(role, peer) & _may_record(facts, peer) & (_dropped(facts, node, peer) | ~has_copy) for peer in peers
+    )
     if role.is_primary:
         missed |= facts.times(Fault.LOST_DISK, node=node)
         following = union(facts.together(node, peer) & facts.ready(role, peer) for peer in peers) & has_copy

@@ -26,7 +26,7 @@ from tests.checker.facts import (
 )
 from tests.checker.rules import ROUTE_S, Claim, Harm
 from tests.checker.service_data import after_refused_write, has_data, left_out, outdated, until_recorded
-from tests.checker.times import INSTANT_S, NEVER, Times, between, instants, union
+from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault, Seen, times_of
 
 Excuse = Callable[[Facts, Claim], Times]
@@ -270,7 +270,7 @@ def frozen_host(facts: Facts, claim: Claim) -> Times:
             is_long = end_s - begin_s >= configuration.silence_s - QUICK_STOP_S
             late_s = configuration.timeout_s + RESUMED_S if is_long else min(end_s - begin_s + MARGIN_S, configuration.timeout_s)
             pause = Times([(begin_s, end_s)])
-            found.append((frozen & pause).extended(late_s, work) & facts.copy_during(claim.role, node, pause))
+            found.append((frozen & pause).extended(late_s, work) & _struck_copy(facts, claim, node, pause))
     return union(found) - (_taken_from_heard_holder(facts, claim) if facts.is_address(claim.role) else NEVER)
 
 
@@ -427,7 +427,8 @@ def address_added_by_hand(facts: Facts, claim: Claim) -> Times:
     roles = facts.related(claim.role) if facts.configuration.roles[claim.role] else facts.needs(claim.role)
     added = union(facts.times(Fault.ADDED_BY_HAND, subject=role.resource) for role in roles)
     if claim.harm in (*UNSERVED, Harm.DRAWN_AWAY):  # A host outside the cluster breaks no order, and holds up no stop.
-        added |= union(facts.times(Fault.FOREIGN_HOLDER, subject=role.resource) for role in roles)
+        foreign = union(facts.times(Fault.FOREIGN_HOLDER, subject=role.resource) for role in roles)
+        added |= foreign & _needs_an_address(facts, claim)
     return _until_rejoined(facts, claim, added)
 
 
@@ -762,7 +763,8 @@ def failing_device_or_cloud(facts: Facts, claim: Claim) -> Times:
     if claim.harm in LATE:
         failing = _until_fenced(facts).extended(MARGIN_S, facts.work_for(claim.role))
         if configuration.has_cloud and any(map(facts.is_address, facts.related(claim.role))):
-            failing |= _waits_for_openstack(facts, claim)
+            no_api = facts.times(Fault.BAD_CLOUD).extended(DEVICE_RETRY_S, facts.work_for(claim.role))
+            failing |= no_api & _needs_an_address(facts, claim)
         found.append(_prolonged(claim, failing, failing))
     if claim.harm in WRONG_ROUTE and claim.role.resource in configuration.routed_addresses:
         # A route that is in its place needs no call.
@@ -776,17 +778,15 @@ def failing_device_or_cloud(facts: Facts, claim: Claim) -> Times:
     return union(found)
 
 
-def _waits_for_openstack(facts: Facts, claim: Claim) -> Times:
-    """Return when the API failed. A service whose addresses are all in their place waits for no call."""
-    work = facts.work_for(claim.role)
-    failing = facts.times(Fault.BAD_CLOUD).extended(DEVICE_RETRY_S, work)
+def _needs_an_address(facts: Facts, claim: Claim) -> Times:
+    """Return when trouble with an address could hold the claim up. A service restarts beside addresses that are in place."""
     if claim.harm is not Harm.OUTAGE or facts.is_address(claim.role):
-        return failing
+        return ALWAYS
     found = []
     for address in filter(facts.is_address, facts.related(claim.role)):
         held = union(facts.active(address, node) & facts.in_quorum(node) for node in facts.workers)
         found.append(~held | facts.doubled(address) | facts.times(Seen.UNANSWERED, subject=address.resource))
-    return failing & _until_recovered(facts, claim, union(found))
+    return _until_recovered(facts, claim, union(found))
 
 
 @remembered

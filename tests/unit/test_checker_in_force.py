@@ -92,3 +92,9 @@ def test_address_may_fail_over_when_its_absent_manager_is_given_up(dropped_s: fl
 def test_maintenance_from_a_split_surely_ends_if_it_is_undone_after_the_merge(agreed: str, is_in_force: bool) -> None:
     history = "40-50 isolate n3; 45 on n3 maintenance app; 53 undo n1 maintenance app; 100 crash n1 app"
     assert has_outage("trio app", history + "".join(f"; 52 agreed {node}" for node in agreed.split())) == is_in_force
+
+
+@pytest.mark.parametrize("third_vote", ["witness", "qnetd"])
+@pytest.mark.parametrize("loss", ["frozen n1", "killed n1", "dead n1 manager", "isolate n1; 50- no_third_vote n1"])
+def test_ordinary_failover_must_not_wait_for_the_data_of_a_lost_holder(third_vote: str, loss: str) -> None:
+    assert has_outage(f"{third_vote} serves_after_lone_boot app", f"50- {loss}; 60 crash n1 app")
