@@ -164,6 +164,16 @@ def test_replica_applies_its_relay_log_before_it_accepts_writes() -> None:
     assert pair.servers["n2"].applied == pair.acknowledged
 
 
+def test_new_primary_brings_the_old_one_in_sync_before_its_first_monitor() -> None:
+    pair = Pair()
+    pair.servers["n1"].is_writable = False
+    pair.roles("n2").promote(1)
+    pair.roles("n1").check_replica(reconnects=True)
+    assert pair.promotable() == ["n2"]
+    pair.roles("n2").await_replica()
+    assert pair.promotable() == ["n1", "n2"]
+
+
 def test_primary_acknowledges_alone_only_after_the_cluster_has_recorded_that() -> None:
     pair = Pair()
     pair.servers["n2"].has_link = pair.has_quorum = False

@@ -49,6 +49,8 @@ PRIMARY_SCORE, REPLICA_SCORE, NO_PROMOTION = "2", "1", "-INFINITY"
 CLUSTER_TIMEOUT_S = 5.0
 CATCH_UP_TIMEOUT_S = 1.0
 """How long one operation waits for a replica to connect or to catch up. The next monitor continues."""
+RECONNECT_TIMEOUT_S = 3.0
+"""How long a new primary, and so its clients, wait for a replica to connect. The replica is told at the same moment."""
 LAG_S_MAX = 1
 
 _CLONE_MARKS = tuple(f"{PARAMETER_PREFIX}CRM_meta_{name}" for name in ("promotable", "promoted_max", "master_max"))
@@ -234,6 +236,20 @@ class MariadbRoles:
         if followers:
             self._synchronise(min(followers, key=lambda name: followers[name].lag_s), followers)
 
+    def await_replica(self) -> None:
+        """Bring a replica in sync right after a promotion, so that a failover is possible as soon as the clients arrive.
+
+        After a failover no other server runs, and this returns at once.
+        """
+        running = [name for name in self._other_servers() if self._records.nodes[name].score]
+        own_id = self._server.state().server_id if running else ""
+
+        def is_connected(name: str) -> bool:
+            return (state := self._state_of(name)) is not None and state.source_id == own_id
+
+        if running and _wait_until(lambda: any(map(is_connected, running)), RECONNECT_TIMEOUT_S):
+            self.check_primary()
+
     def prepare_for_change(self, nodes: Collection[str], *, are_starting: bool) -> None:
         """Stop waiting for the replica if it is about to stop, or if a starting server could confirm commits in its place."""
         is_affected = any(are_starting or self._records.nodes[name].status == IN_SYNC for name in nodes)
@@ -302,8 +318,8 @@ def demote(server: MariadbServer) -> None:
         server.acknowledge_alone()  # Otherwise it would wait for a replica of its own while it follows its successor.
 
 
-def _wait_until(condition: Callable[[], bool]) -> bool:
-    until_s = time.monotonic() + CATCH_UP_TIMEOUT_S
+def _wait_until(condition: Callable[[], bool], timeout_s: float | None = None) -> bool:
+    until_s = time.monotonic() + (CATCH_UP_TIMEOUT_S if timeout_s is None else timeout_s)
     while not condition():
         if time.monotonic() >= until_s:
             return False
@@ -379,6 +395,8 @@ class _Operation:
             if kind == "post-promote":
                 if other_notified_nodes(self._parameters, "promote"):
                     self._roles().check_replica(reconnects=True)
+                else:
+                    self._roles().await_replica()
             elif not self._server.state().is_writable:
                 pass
             elif kind == "post-start":
