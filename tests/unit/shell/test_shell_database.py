@@ -265,7 +265,7 @@ def test_switchover_against_a_constraint_is_refused(score: str, reason: str) -> 
     assert manager.roles()[TWO] == "Promoted"
 
 
-def test_doctor_names_the_rebuild_for_a_lost_primary_that_the_agent_refuses_to_start() -> None:
+def pair_with_a_locked_server() -> tuple[Shell, SchedulingManager]:
     shell, manager = pair()
     assert shell.run("node", "standby", ONE)[0]
     root = manager.question().root
@@ -276,6 +276,27 @@ def test_doctor_names_the_rebuild_for_a_lost_primary_that_the_agent_refuses_to_s
         entry.set("exit-reason", LOCKED)
     manager.store(root)
     manager.settle()
+    return shell, manager
+
+
+def test_lost_primary_that_returns_without_its_successor_waits_until_its_old_data_is_accepted() -> None:
+    shell, manager = pair_with_a_locked_server()
+    assert shell.run("node", "standby", TWO)[0]
+    root = manager.question().root
+    root.find("status").append(etree.fromstring(DataCopies({"pg": NamedCopies((TWO,), TWO)}).xml()))
+    manager.store(root)
+    assert f"whatever was written without {ONE}: crm node accept-old-data {ONE}" in manager.advice()
+    assert "cleanup" not in manager.advice()
+
+    cleanups: list[ApiMessage] = []
+    manager.verb_resource_cleanup = lambda request: cleanups.append(request) or {}  # type: ignore[method-assign]
+    is_good, _, said = shell.run("node", "accept-old-data", ONE, "--yes")
+    assert is_good, said
+    assert [(each["resource"], each["node"]) for each in cleanups] == [("pg", ONE)]
+
+
+def test_doctor_names_the_rebuild_for_a_lost_primary_that_the_agent_refuses_to_start() -> None:
+    _, manager = pair_with_a_locked_server()
     assert f"copy the data again. Log in to {ONE}, which was the primary, then: crm database rebuild pg" in manager.advice()
     assert "cleanup" not in manager.advice()
 

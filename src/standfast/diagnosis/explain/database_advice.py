@@ -22,6 +22,7 @@ from standfast.base.primitive_settings import parameters_of
 from standfast.base.quoting import quoted
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import UNPROMOTED_CAUSE_CODE, Advice, Cause
+from standfast.diagnosis.explain.old_data_advice import override_with_price
 from standfast.scheduler.cluster_model import Cluster, FailedOperation, Node, Resource, primitives
 from standfast.scheduler.cluster_options import Role
 
@@ -43,6 +44,8 @@ def advice_for_locked_server(failure: FailedOperation) -> Advice | None:
     if any(each.role == Role.PROMOTED or _data_status(rsc, place) in (LATEST, IN_SYNC) for each, place in others):
         first = f"do not remove that file, but copy the data again. Log in to {node.name}, which was the primary"
         return Advice(first, (rebuild_command(rsc.xml_id),))
+    if node in rsc.outermost_parent().old_data_nodes:
+        return Advice(f"do not remove that file, but start the other hosts of {rsc.xml_id}; or, {override_with_price(node)}")
     lock = f"{(PGSQL_PARAMETER_DEFAULTS | parameters_of(rsc.xml))['tmpdir']}/{PGSQL_LOCK_FILE}"
     first = f"start the other hosts of {rsc.xml_id}. Only if none has been its primary since {node.name}, remove {lock} there"
     return Advice(first, (f"crm resource cleanup {quoted(rsc.xml_id)}",))

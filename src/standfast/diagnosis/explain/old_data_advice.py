@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from standfast.base.database_records import DATA_STATUS_SUFFIX, LATEST
+from standfast.base.exit_reasons import is_refusal_of_former_primary
 from standfast.base.quoting import quoted
 from standfast.cib.data_copies import Doubt
 from standfast.diagnosis.explain.english_grammar import english_list
@@ -52,8 +53,11 @@ def _waiting_cause(cluster: Cluster, rsc: Resource, old: list[Node], code: str) 
     what = f"{_names(old)} has missed what {_names(awaited)} served"
     if cluster.data_copies.doubt is Doubt.UNKNOWN:
         what = f"{_names(old)} cannot know whether {_names(awaited)} served without it"
-    price = f"lose for good whatever was written without {old[0].name}"
-    return Cause(code, what, source=OLD_DATA, remedy=f"{_way_back(awaited[0])}; or, to {price}: {override}")
+    return Cause(code, what, source=OLD_DATA, remedy=f"{_way_back(awaited[0])}; or, {override_with_price(old[0])}")
+
+
+def override_with_price(node: Node) -> str:
+    return f"to lose for good whatever was written without {node.name}: crm node accept-old-data {quoted(node.name)}"
 
 
 def _way_back(node: Node) -> str:
@@ -72,12 +76,13 @@ class WaitingResource(NamedTuple):
     """A resource that does not serve, because the data on some node may be old.
 
     `id` is its id in the record, and `awaited` names the nodes with newer data. `has_data_status` is True if its agent keeps a
-    record too, which would forbid the promotion by itself.
+    record too, which would forbid the promotion by itself. `is_locked` is True if the agent refuses to start the server.
     """
 
     id: str
     awaited: tuple[str, ...]
     has_data_status: bool
+    is_locked: bool = False
 
 
 def resources_waiting_on(cluster: Cluster, node: Node) -> list[WaitingResource]:
@@ -88,22 +93,26 @@ def resources_waiting_on(cluster: Cluster, node: Node) -> list[WaitingResource]:
             services = (rsc for rsc in primitives(top) if node in rsc.old_data_nodes and rsc.assigned is None)
             waiting = (rsc for rsc in services if _is_banned_only_for_old_data(cluster, rsc, node))
             found += [WaitingResource(rsc.xml_id, _awaited(cluster, rsc), has_data_status=False) for rsc in waiting]
-        elif _lacks_primary_that_node_could_have(top, node):
+            continue
+        is_locked = _is_locked(cluster, top, node)
+        if _lacks_primary(top) and (is_locked or any(leaf.assigned is node for leaf in primitives(top))):
             attribute = record_id(top) + DATA_STATUS_SUFFIX
             newest = tuple(each.name for each in cluster.nodes if each.attrs.get(attribute) == LATEST)
             has_data_status = any(attribute in each.attrs for each in cluster.nodes)
             if node in top.old_data_nodes:
-                found.append(WaitingResource(record_id(top), _awaited(cluster, top), has_data_status))
+                found.append(WaitingResource(record_id(top), _awaited(cluster, top), has_data_status, is_locked))
             elif has_data_status and node.name not in newest:
-                found.append(WaitingResource(record_id(top), newest, has_data_status))
+                found.append(WaitingResource(record_id(top), newest, has_data_status, is_locked))
     return found
 
 
-def _lacks_primary_that_node_could_have(clone: Resource, node: Node) -> bool:
-    leaves = list(primitives(clone))
-    if any(leaf.next_role == Role.PROMOTED or is_disabled_by_target_role(leaf) for leaf in leaves):
-        return False
-    return any(leaf.assigned is node for leaf in leaves)
+def _lacks_primary(clone: Resource) -> bool:
+    return not any(leaf.next_role == Role.PROMOTED or is_disabled_by_target_role(leaf) for leaf in primitives(clone))
+
+
+def _is_locked(cluster: Cluster, clone: Resource, node: Node) -> bool:
+    failures = (each for each in cluster.failures if each.node is node and each.rsc.outermost_parent() is clone)
+    return any(is_refusal_of_former_primary(each.entry.exit_reason) for each in failures)
 
 
 def _awaited(cluster: Cluster, rsc: Resource) -> tuple[str, ...]:
