@@ -12,7 +12,6 @@ only the checks that this manager process has started.
 from __future__ import annotations
 
 import re
-import signal
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
@@ -38,6 +37,7 @@ from standfast.base.secret_values import masked_text
 
 DEFAULT_CHECK_TIMEOUT_MS = 1_500
 FALL_OR_RISE_COUNT_MAX = 1_000
+_KILLED_RC = -9  # SIGKILL, with which timeout(1) ends itself together with a command that outlasts its grace.
 _ATTRIBUTE_NAME_PATTERN = re.compile(r"[\w.#-]{1,255}", re.ASCII)
 _MISSPELT_URL_PATTERN = re.compile(r"[\w+.-]+:?//|https?:", re.IGNORECASE)
 _HOST_PORT_PATTERN = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+):(\d{1,5})")
@@ -288,5 +288,5 @@ class HealthChecks:
 
 
 def _check_result_from_command_exit(exited: AgentExited) -> CheckResult:
-    detail = "no answer in time" if exited.rc in (EXIT_TIMEOUT, -signal.SIGKILL) else describe_exit(exited)
+    detail = "no answer in time" if exited.rc in (EXIT_TIMEOUT, _KILLED_RC) else describe_exit(exited)
     return CheckResult(exited.run.number, exited.rc == 0, detail)
