@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from standfast.base.cib_values import is_true
 from standfast.scheduler.actions.action_table import add_ordering, fence_node, get_or_create_action, order_tasks
 from standfast.scheduler.actions.clone_actions import create_probes_on_node
 from standfast.scheduler.actions.unfencing import order_after_unfencing
@@ -81,6 +82,9 @@ def create_resource_probes(cluster: Cluster, rsc: Resource, node: Node) -> bool:
         op.meta["op_target_rc"] = "8"
 
     if top.variant != Variant.CLONE:
+        if node.kind != "remote" and rsc.uses_builtin_ipaddr2 and is_true(rsc.meta.get("host-interface", "")):
+            # With its first probe, the node reports a missing interface. That must be in time to call off a move to it.
+            add_ordering(cluster, op, (top, "stop"), Order.ORDERED)
         top = rsc
     order_after_unfencing(cluster, rsc, node, op, Order.ORDERED)
     flags = Order.ORDERED
