@@ -195,9 +195,13 @@ class OutageJoiner:
         A node that was only cut off from its peers may have served until it gave the resource up, or was fenced.
         """
         own = _onset_of(takeover)
-        if own is None or own.cause != LOST:
+        if own is None:
             return takeover
         lost = self._nodes[own.node]
+        # A node that was cut off blames its own failed start, although the holder was only out of its reach.
+        is_failure_in_split = own.cause == FAILED and bool(lost.members) and takeover.node not in lost.members
+        if own.cause != LOST and not is_failure_in_split:
+            return takeover
         if own.latest_us + RANGE_US_MIN < service.served_us and own.node in service.servers:
             # The node has begun to serve after its last heartbeat, so nobody has seen the end.
             latest_us = lost.fenced_us if lost.fenced_us > service.served_us else takeover.at_us
