@@ -55,6 +55,8 @@ TESTED_ELSEWHERE = {
     "live/rigs/shared_disk.py": "provides",
     "live/guides/azure-sles-hana.toml": "priority-fencing-delay",
     "live/guides/suse-nfs-drbd.toml": "promoted-max promoted-node-max",
+    # Seeds draw both of its values only as defaults, with and without lone-boot=serve.
+    "unit/scheduler/test_scheduler_old_data.py": "old-data",
     # The checker does not know what these options promise.
     "live/services/test_live_long_rare_options.py": """
         startup-fencing shutdown-lock shutdown-lock-limit requires op.interval-origin check.init_fail demote-on-dark-link
