@@ -213,9 +213,10 @@ class OwnersDay:
         cluster, world = self._cluster, self._world
         for node in world.members:
             name, is_powered = f"n{node}", world.hosts[node].is_powered
+            is_wanted = f"{name} is up" in problem.fix or problem.fix.startswith(f"start {name}")
             if f"{name} is powered off" in problem.fix:
                 world.power_off(node)
-            elif not is_powered and (f"{name} is up" in problem.fix or ("host is on" in problem.fix and name in problem.text)):
+            elif not is_powered and (is_wanted or ("host is on" in problem.fix and name in problem.text)):
                 cluster.note(f"the owner switches {name} on")
                 world.boot(node)
             if node in cluster.broken and problem.says(f"of {FIRST_SERVICE} failed on|made {FIRST_SERVICE} fail on", name):
