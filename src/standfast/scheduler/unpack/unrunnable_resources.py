@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from standfast.base.cib_values import INFINITY
+from standfast.base.quoting import quoted
 from standfast.base.report import error
 from standfast.base.runnable_definitions import problem_of_definition
 from standfast.scheduler.cluster_model import Cluster, Resource, self_and_ancestors, walk_resources
@@ -24,7 +25,7 @@ def set_aside_if_unrunnable(cluster: Cluster, primitive: Resource) -> None:
     if not primitive.unrunnable:
         return
     name = primitive.xml_id
-    remedy = f"correct it: crm configure edit {name}"
+    remedy = f"correct it: crm configure edit {quoted(name)}"
     cluster.add_report(
         error("scheduler.unrunnable", f"{name} is neither started nor stopped", primitive.unrunnable, remedy, name)
     )
