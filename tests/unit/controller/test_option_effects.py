@@ -567,6 +567,7 @@ TESTED_ELSEWHERE = {
     "lone-boot": "test_nothing_starts_without_the_property_or_after_another_loss_of_quorum",
     "demote-on-dark-link": "test_attribute_keeps_a_primary_and_not_the_name_of_its_agent",
     "host-interface": "test_address_with_host_interface_never_sets_it_up",
+    "old-data": "test_meta_attribute_decides_which_resources_are_guarded",
 }
 ONLY_INFORMATION = {"cluster-infrastructure", "last-lrm-refresh", "description"}
 LIKE_PE_INPUT_SERIES_MAX = {"pe-error-series-max", "pe-warn-series-max"}
