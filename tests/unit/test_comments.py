@@ -17,7 +17,8 @@ OTHERS = {
     "EnvironmentFile", "EtherType", "InitVar", "IntFlag", "MutationObserver", "RestartKillSignal", "RestartSec",
     "RestrictAddressFamilies",
     "SysRq", "TigerBeetle", "TimeoutStopSec", "ValidationError", "WireGuard", "api/etcdserverpb",
-    "neutron/api/api_common.py", "nova/virt/netutils.py", "room/file.py", *dir(builtins),
+    "neutron/api/api_common.py", "nova/compute/api.py", "nova/compute/manager.py", "nova/db/utils.py", "nova/virt/netutils.py",
+    "room/file.py", *dir(builtins),
 }  # fmt: skip
 """Names that comments may use although they are defined elsewhere, such as in Python, systemd, browsers, etcd or OpenStack."""
 
@@ -51,7 +52,8 @@ def sources() -> tuple[Path, ...]:
 @cache
 def endings() -> frozenset[str]:
     """Return every path suffix by which a comment may name a file, from the bare file name to the full path."""
-    files = [*sources(), *ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "packaging").glob("*.md")]
+    pages = [page for folder in ("docs", "tests") for page in (ROOT / folder).rglob("*.md")]
+    files = [*sources(), *pages, *ROOT.glob("*.md"), *(ROOT / "packaging").glob("*.md")]
     return frozenset("/".join(path.relative_to(ROOT).parts[-count:]) for path in files for count in range(1, 8))
 
 
