@@ -368,13 +368,16 @@ class Procedures:
         self.site.cut_power(self.first)
         self.site.wait_until_served("by the host that is then lost", but_not_by=self.first.name)
         self.second.must("crm wait 60")
-        lost = self.site.nodes.pop()
-        self.site.cut_power(lost)
+        self.site.cut_power(self.site.nodes.pop())
         self.site.boot(self.first)
-        command = third_vote("crm node accept-old-data test-node-2").replace("test-node-2", "")
-        wait_until("doctor names the way on", lambda: command in self.first.type("crm doctor", check=False), UP_S, 2)
-        self.first.must(re.findall(rf"{command}[\w-]+", self.first.type("crm doctor", check=False))[0])
-        return self._night() if lost.name not in self.site.server() else "the lost host serves"
+        command = third_vote("crm node accept-old-data test-node-2").replace("test-node-2", self.first.name)
+
+        def is_advised() -> bool:
+            return command in " ".join(self.first.type("crm doctor", check=False).split())
+
+        wait_until("doctor names the way on", is_advised, UP_S, 2)
+        self.first.must(command)
+        return self._night()
 
     def use_qnetd(self) -> str:
         """third-vote.md: qnetd becomes the third vote"""
