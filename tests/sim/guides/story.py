@@ -7,6 +7,7 @@ repairs the fault and cleans up. The promises are these:
 2. If none could, the address stays up and stops moving, unless the owner has asked for the opposite.
 3. A command holds while it is in force. A move is the exception, and yields to promise 1.
 4. `crm doctor` is content if, and only if, nothing is wrong.
+5. Beside a third vote, a replica that was in standby is not promoted while the primary is lost (docs/third-vote.md).
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ class Story:
         self._names = {"service": FIRST_SERVICE, "file": str(self._file)}
         self._in_force = "none"
         self._emptied: set[NodeId] = set()
+        self._outdated: set[NodeId] = set()
 
     def play(self) -> None:
         self.set_up()
@@ -78,8 +80,18 @@ class Story:
     def undo_command(self) -> None:
         if line := COMMANDS[self._in_force][1]:
             self.type(line.format_map(self._names))
+            if self._is_primary_lost_during_standby:
+                self._outdated = self._emptied
             self._in_force, self._emptied = "none", set()
             self.expect_service()
+            is_old_data_served = any(self.cluster.is_serving(node, FIRST_SERVICE) for node in self._outdated)
+            self._require("no replica serves old data", not is_old_data_served)
+
+    @property
+    def _is_primary_lost_during_standby(self) -> bool:
+        is_guarded = self.case.is_promoted and not self._is_cloned and self.case.cluster != "pair"
+        is_lost = self._has_struck and self.case.fault.startswith(("host-dies", "cannot-start"))
+        return is_guarded and is_lost and self._in_force == "standby"
 
     def strike(self) -> None:
         cluster, world, fault = self.cluster, self._world, self.case.fault
@@ -118,7 +130,7 @@ class Story:
         cluster.note("the owner repairs everything")
         for node in cluster.hung:
             self._world.machines[node].agents.crash(FIRST_SERVICE)
-        for faults in (cluster.broken, cluster.hung, cluster.sick):
+        for faults in (cluster.broken, cluster.hung, cluster.sick, self._outdated):
             faults.clear()
         for node in self._world.hosts:
             self._world.boot(node)
@@ -163,7 +175,7 @@ class Story:
         installed = self._world.members[:2] if "nodes=" in self.case.script else self._world.members
         powered = {node for node in installed if self._world.hosts[node].is_powered}
         hung = cluster.hung if self._is_unit else set()
-        return powered - self._emptied - cluster.broken - cluster.sick - hung
+        return powered - self._emptied - self._outdated - cluster.broken - cluster.sick - hung
 
     def _is_served(self) -> bool:
         cluster, (runs, _, is_apart) = self.cluster, self.case.second.partition("-")
