@@ -7,6 +7,7 @@ adds the faults that prevent the cluster from starting on this host.
 from __future__ import annotations
 
 import os
+import re
 import textwrap
 import time
 from collections.abc import Iterator, Sequence
@@ -46,6 +47,8 @@ OK, WARNING, CRITICAL, UNKNOWN = range(4)
 """The exit codes of a monitoring plugin (Nagios, Icinga, Checkmk)."""
 _NAGIOS_STATE_NAMES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 LINE_WIDTH = 110
+_COMMAND_AT_END = re.compile(r"(?<=: )crm [^,;:]+$")
+_NO_BREAK_SPACE = "\N{NO-BREAK SPACE}"
 HINTS_MAX = 3
 _CODES_OF_HINTS = (LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, UNSUPERVISED_CODE, RENTED_CODE)
 """The warnings that are shown in full, because `crm verify` does not show them."""
@@ -250,10 +253,13 @@ def _suggested_resource_why_command(findings: Sequence[Finding]) -> str:
 
 
 def _wrap_text_after_label(label: str, text: str, indent: int = 12) -> list[str]:
+    """Wrap the text. A command at its end stays on one line, so that it can be pasted."""
     first, rest = label.ljust(indent), " " * indent
-    return textwrap.wrap(
+    text = _COMMAND_AT_END.sub(lambda command: command[0].replace(" ", _NO_BREAK_SPACE), text)
+    lines = textwrap.wrap(
         text, LINE_WIDTH, initial_indent=first, subsequent_indent=rest, break_long_words=False, break_on_hyphens=False
     )
+    return [line.replace(_NO_BREAK_SPACE, " ") for line in lines]
 
 
 def _problem_as_json(findings: Sequence[Finding]) -> dict[str, Any]:
