@@ -19,8 +19,8 @@ CIB = """<cib><configuration>
   <nvpair id="a1" name="maintenance" value="{node}"/>
 </instance_attributes></node></nodes>
 <resources>
-  <primitive id="alone">{alone}</primitive>
-  <group id="g">{group}<primitive id="inner">{inner}</primitive></group>
+  <primitive id="alone" class="systemd" type="nginx">{alone}</primitive>
+  <group id="g">{group}<primitive id="inner" class="systemd" type="nginx">{inner}</primitive></group>
 </resources>
 <rsc_defaults>{defaults}</rsc_defaults></configuration></cib>"""
 
