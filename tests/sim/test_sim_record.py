@@ -75,6 +75,9 @@ DAYS = {
         ; at 36368ms cut 1 3; at 36368ms power 3 until 37533ms start 3; safety 46s""",
     "stale host that boots alone twice": f"""{PAIR} resources=vip+app; at 4s cast app; at 4s stop A until 10s start A
         ; at 7s power B until 30s start B; at 24s power A until 25s start A; safety 33s""",
+    "host that boots alone twice behind a split": f"""{ROUTED_PAIR} fencing=yes delay=base
+        ; at 8s standby 1 1 on until 10s standby 1 1 off; at 14s port 2 blocks until 35s port 2 forwards
+        ; at 32s stop 2 until 43s start 2; at 41s power 1 until 48s start 1; safety 51s""",
     "holder that is lost again after its reboot": """nodes=2 qnetd=yes fencing=yes addresses=1 clients=1 resources=vip+app+db
         ; at 0s slow db monitor 2500; at 12s cast db; at 12s power A until 17587ms start A
         ; at 17794ms power A until 23353ms start A; safety 28s""",

@@ -75,10 +75,11 @@ class NodeTimes:
             node
         }
 
-    def missed_since_us(self, holder: str, start: Entry, *, after_us: int) -> int | None:
+    def missed_since_us(self, holder: str, start: Entry, *, after_us: int) -> tuple[int, int] | None:
         """Return when the first member at `start` booted and found that `holder` was away, or had booted too.
 
-        Return None if no member has done so after `after_us`.
+        The two times differ after several lone boots. At the earlier ones, the holder may have served behind a split.
+        Return None if no member has booted so after `after_us`.
         """
         members = self[start.node].members
         booted = {name: self[name] for name in members if self[name].begun_us > after_us}
@@ -88,5 +89,8 @@ class NodeTimes:
             return None
         # A node's engine joins shortly before its manager starts.
         back_us = booted[holder].begun_us - SIMULTANEOUS_EVENTS_GAP_US_MAX if holder in booted else inf
-        missing_holder = (record for record in booted.values() if record.met_us.get(holder, inf) >= back_us)
-        return min((record.first_boot_us(after_us) for record in missing_holder), default=None)
+        missing_holder = [record for record in booted.values() if record.met_us.get(holder, inf) >= back_us]
+        if not missing_holder:
+            return None
+        earliest_us = min(record.first_boot_us(after_us) for record in missing_holder)
+        return earliest_us, min(record.begun_us for record in missing_holder)

@@ -185,7 +185,7 @@ class OutageJoiner:
         missed_us = self._nodes.missed_since_us(service.last_server, start, after_us=service.served_us)
         if missed_us is None or service.release is not None:
             return start
-        entry = _with_outage(start, Onset(missed_us, missed_us, service.last_server, LOST, ""))
+        entry = _with_outage(start, Onset(*missed_us, service.last_server, LOST, ""))
         basis = f"from the first start of a node that found {service.last_server} gone; no node ran when it was lost"
         return replace(entry, facts={**entry.facts, "basis": basis, "is_lower_bound": True})
 
