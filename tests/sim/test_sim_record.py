@@ -33,6 +33,8 @@ DAYS = {
     "long pause beside a standby": f"{BESIDE_A_STANDBY}; at 10s freeze 1 until 22s thaw 1; safety 24s",
     "unplugged holder": f"{PAIR} resources=vip+app; at 6s carrier 1 off until 16s carrier 1 on; safety 17s",
     "lost result": f"{PAIR} resources=vip+app; at 6s stop 1; at 16s standby 2 2 on until 18s standby 2 2 off; safety 20s",
+    "start whose result a merge swallows": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+clone+check
+        ; at 10s cast vip; at 10s restart-engine A 1210; safety 15s""",
     "engine restart before the takeover": f"""{PAIR} fencing=yes delay=base resources=vip
         ; at 6s power 1; at 12500ms restart-engine 2 300; safety 24s""",
     "engine crash just after a loss": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+app

@@ -224,6 +224,8 @@ class HistoryObserver:
         self._asked: dict[str, int] = {}
         self._suspended_starts: dict[str, str] = {}
         """Maps each failover IP that was suspended at its start to its node. Only a monitor will report that it has come up."""
+        self._unanswered_starts: dict[str, str] = {}
+        """Maps each resource to the node of a start that this member runs. A change of the view can swallow the result."""
         self._succeeded_us: dict[tuple[str, str], int] = {}
         """When an operation of a resource was last reported as a success on a node. A monitor reports only its changes."""
         self._sources: dict[str, str] = {}
@@ -253,6 +255,7 @@ class HistoryObserver:
 
     def check(self) -> None:
         assert len(self._suspended_starts) <= CACHE_ITEMS_MAX
+        assert len(self._unanswered_starts) <= CACHE_ITEMS_MAX
         for known in (self._recoveries, self._outages, self._asked, self._sources, self._outputs, self._last_recorded_us):
             assert len(known) <= CACHE_ITEMS_MAX, "more is remembered than is allowed"
 
@@ -406,6 +409,7 @@ class HistoryObserver:
         self._extend_recovery_window(now_us, resource, node)
         if event.operation == "start" and self._is_local_event(event):
             store_in_bounded_cache(self._asked, resource, now_us)
+            store_in_bounded_cache(self._unanswered_starts, resource, node)
         elif event.operation == "migrate_to":
             store_in_bounded_cache(self._sources, resource, node)
         elif (
@@ -432,6 +436,8 @@ class HistoryObserver:
         self, now_us: int, event: OperationFinished, resource_facts: ResourceFacts
     ) -> tuple[PendingHistoryEntry, ...]:
         resource, operation, node, rc = event.resource, event.operation, event.node, event.rc
+        if operation in ("start", "stop") and self._unanswered_starts.get(resource) == node:
+            del self._unanswered_starts[resource]
         if is_failure(event):
             self._sources.pop(resource, None)
             store_in_bounded_cache(self._recoveries, node, (now_us, resource, truncate_for_entry(event.reason.text)))
@@ -460,9 +466,10 @@ class HistoryObserver:
     def _shows_start(self, success: OperationFinished) -> bool:
         """Return True for a start, and for the probe or monitor that finds the outcome of a start.
 
-        That happens if the start's result was lost with a coordinator, or if a failover IP has started suspended.
+        That happens if the start's result was lost with a coordinator or a view, or if a failover IP has started suspended.
         """
-        if self._suspended_starts.get(success.resource) == success.node and success.operation == "monitor":
+        starting_on = (self._suspended_starts.get(success.resource), self._unanswered_starts.get(success.resource))
+        if success.node in starting_on and success.operation == "monitor":
             return success.rc == 0
         outage = self._outages.get(success.resource)
         is_found = success.is_probe and success.rc == 0 and outage is not None and outage.node != success.node
@@ -501,6 +508,7 @@ class HistoryObserver:
         outage = self._outages.pop(resource, None)
         asked_us = self._asked.pop(resource, 0)
         self._suspended_starts.pop(resource, None)
+        self._unanswered_starts.pop(resource, None)
         if not self._is_local_event(event):
             return ()
         others = [other for other in resource_facts.active_on if other != node]
