@@ -21,6 +21,7 @@ APP_BESIDE_WITNESS = "nodes=2 witness=yes setup=init addresses=1 clients=1 resou
 ROUTED_PAIR = "nodes=2 two_node=yes setup=container addresses=1 clients=0 resources=vip+app parts=routing-provider"
 SLOW_MOVE = f"{PAIR} resources=vip+app; at 0s slow app start 8000; at 14s standby 2 1 on; safety 26s"
 BESIDE_A_STANDBY = "nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+db; at 4s standby 2 2 on"
+LAST_ENGINE_HANGS = "at 6s stop 2; at 10s pause 1 engine until 24s resume 1; safety 27s"
 DAYS = {
     "slow start after a move": SLOW_MOVE,
     "lost holder": f"{PAIR} resources=vip+app; at 6s power 1 until 16s start 1; safety 18s",
@@ -52,6 +53,8 @@ DAYS = {
         ; at 3s standby 1 2 on; at 34s power 3 until 43s start 3; safety 43s""",
     "hung engine of a routed holder": """nodes=2 two_node=yes clients=0 parts=routing-provider
         ; at 10s pause 1 engine until 16s resume 1; safety 17s""",
+    "hung engine of the last node": f"{PAIR} resources=vip+app; {LAST_ENGINE_HANGS}",
+    "hung engine of the last routed node": f"{ROUTED_PAIR}; {LAST_ENGINE_HANGS}",
     "order to stop that never arrives": f"""{PAIR} fencing=yes delay=base resources=vip
         ; at 4s move 1 2; at 8s filter 1 2; at 8500ms move 1 1; safety 17s""",
     "holder that is back before the route moves": """nodes=2 two_node=yes clients=0 parts=routing-provider

@@ -552,7 +552,11 @@ class HistoryObserver:
         reason, outage = truncate_for_entry(event.reason.text), self._outages.get(resource)
         if operation == "monitor" and outage is None and not self._runs_on_other_member(resource_facts, node):
             unnoticed_us = min(_unnoticed_us(event, resource_facts), now_us - self._succeeded_us.get((resource, node), 0))
-            store_in_bounded_cache(self._outages, resource, OutageOnset(now_us, FAILED, node, reason, unnoticed_us=unnoticed_us))
+            onset = OutageOnset(now_us, FAILED, node, reason, unnoticed_us=unnoticed_us)
+            if node == self.local and ReasonCode.SUSPENDED in event.reason.codes:
+                # The result comes through the engine, which may have hung since long before. The keeper's report has not waited.
+                onset = self._ended_leases.get(resource, onset)
+            store_in_bounded_cache(self._outages, resource, onset)
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         elif operation == "start" and outage is not None and outage.cause == MOVED:
             self._outages[resource] = replace(outage, cause=FAILED, reason=reason)
