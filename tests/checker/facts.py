@@ -355,11 +355,25 @@ class Facts:
         undoing = [each for each in commands if each.action != action and each.exit_code == SUCCESS]
         periods = []
         if action == "off":
+            commands += self._fresh_configurations
             periods.append((-inf, min((self.arrival_s(each, node) for each in undoing), default=inf)))
         for command in (each for each in commands if each.action == action):
             later = [each for each in undoing if self._follows(each, command)]
             periods.append((command.begin_s, min((self.arrival_s(each, node) for each in later), default=inf)))
         return Times(periods)
+
+    @cached_property
+    def _fresh_configurations(self) -> list[Entry]:
+        """Return the commands that created a resource again after every disk was lost. In a new CIB, all settings are off."""
+        creations = [each for each in self.trace.entries(Seen.COMMAND) if each.subject.startswith("create ")]
+        creations = [each for each in creations if each.exit_code == SUCCESS]
+        losses = [self.times(Fault.LOST_DISK, node=node).begins for node in self.workers]
+        return [
+            replace(again, action="off")
+            for first, again in combinations(creations, 2)
+            if first.subject == again.subject
+            and all(any(first.begin_s < at_s < again.begin_s for at_s in each) for each in losses)
+        ]
 
     def _follows(self, later: Entry, command: Entry) -> bool:
         """Return True if `later` surely took effect after `command`. A node applies its own commands in their order."""

@@ -94,6 +94,22 @@ def test_maintenance_from_a_split_surely_ends_if_it_is_undone_after_the_merge(ag
     assert has_outage("trio app", history + "".join(f"; 52 agreed {node}" for node in agreed.split())) == is_in_force
 
 
+@pytest.mark.parametrize(
+    ("steps", "is_forbidden"),
+    [
+        ("40 lost_disk n1; 41 lost_disk n2; 60 on n1 create app", False),
+        ("40 lost_disk n1; 60 on n1 create app", True),
+        ("40 lost_disk n1; 41 lost_disk n2", True),
+        ("40 lost_disk n1; 41 lost_disk n2; 60 on n1 create vm", True),
+        ("40 lost_disk n1; 41 lost_disk n2; 60 on n1 create app; 65 on n1 maintenance n1", True),
+    ],
+)
+def test_maintenance_does_not_outlive_a_configuration_that_all_disks_have_lost(steps: str, is_forbidden: bool) -> None:
+    """From seed 27100063. Both journals are discarded, and the owner configures the empty cluster again."""
+    trace = written_trace("pair app", f"10 on n1 create app; 20 on n1 maintenance n1; 30 crash n1 app; {steps}; 70 start n1 app")
+    assert (Harm.FORBIDDEN_START in {each.claim.harm for each in findings(trace, END_S)}) == is_forbidden
+
+
 @pytest.mark.parametrize("third_vote", ["witness", "qnetd"])
 @pytest.mark.parametrize("loss", ["frozen n1", "killed n1", "dead n1 manager", "isolate n1; 50- no_third_vote n1"])
 def test_ordinary_failover_must_not_wait_for_the_data_of_a_lost_holder(third_vote: str, loss: str) -> None:
