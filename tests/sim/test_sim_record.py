@@ -33,6 +33,8 @@ DAYS = {
     "pause that barely ends the lease": f"{BESIDE_A_STANDBY}; at 10s freeze 1 until 16600ms thaw 1; safety 18s",
     "long pause beside a standby": f"{BESIDE_A_STANDBY}; at 10s freeze 1 until 22s thaw 1; safety 24s",
     "unplugged holder": f"{PAIR} resources=vip+app; at 6s carrier 1 off until 16s carrier 1 on; safety 17s",
+    "holder whose port blocks after a bounce": f"""{PAIR} resources=vip+app
+        ; at 10s cast app; at 10s replug A 15000; safety 28s""",
     "lost result": f"{PAIR} resources=vip+app; at 6s stop 1; at 16s standby 2 2 on until 18s standby 2 2 off; safety 20s",
     "start whose result a merge swallows": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+clone+check
         ; at 10s cast vip; at 10s restart-engine A 1210; safety 15s""",

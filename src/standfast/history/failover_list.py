@@ -274,6 +274,7 @@ class PlacementReconstructor:
         self._ends: dict[tuple[str, str], list[Entry]] = {}  # The entries in which a node released a resource.
         self._dark_ends: dict[tuple[str, str], list[Entry]] = {}  # The entries in which an address has outlasted a dark link.
         self._lost_routes: dict[tuple[str, str], list[int]] = {}  # The times at which a serving holder lost its route.
+        self._carrier_losses: dict[str, list[int]] = {}  # The times at which a link of a node lost its carrier.
         self._views: dict[str, list[Entry]] = {}
         self._quorum_losses = QuorumLosses(entries)
         self._stops: dict[str, list[int]] = {}  # The times at which a node's manager ended.
@@ -287,6 +288,8 @@ class PlacementReconstructor:
                 self._stops.setdefault(entry.node, []).append(entry.at_us)
             elif entry.kind == "unserved" and entry.facts.get("cause") == UNROUTED and not entry.facts.get("from_start"):
                 self._lost_routes.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry.at_us)
+            elif entry.facts.get("code") == "ip.blip":
+                self._carrier_losses.setdefault(entry.node, []).append(entry.at_us)
             elif entry.kind == "view":
                 self._views.setdefault(entry.node, []).append(entry)
                 for lost in entry.node_names("left"):
@@ -445,7 +448,10 @@ class PlacementReconstructor:
                 if node in self._members_at(entry.node, entry.at_us) or not self._has_outlived(node, entry.at_us):
                     del state.on[node]
         others = [node for node in state.on if node not in (entry.node, source) and facts.get("address")]
-        if other := lost or next(iter(others), ""):
+        if lost and self._fell_silent_with_its_carrier(lost, entry):
+            state.is_double = True
+            entry = replace(entry, facts={**facts, "uncertain_ms": facts["unserved_ms"]})
+        elif other := lost or next(iter(others), ""):
             state.is_double = True
             more = {"from": other, "cause": PARTED, "unserved_ms": 0.0, "basis": f"{other} kept serving it"}
             entry = replace(entry, facts={name: facts[name] for name in facts if name not in ("phases", "uncertain_ms")} | more)
@@ -575,6 +581,13 @@ class PlacementReconstructor:
             return _is_any_time_near(self._lost_routes.get((source, takeover.facts["resource"]), ()), takeover.at_us)
         members = self._members_at(source, at_us)
         return bool(members) and takeover.node not in members
+
+    def _fell_silent_with_its_carrier(self, source: str, takeover: Entry) -> bool:
+        """Return True if `source` lost a carrier at its last heartbeat. Its switch port may have blocked its clients since."""
+        if not takeover.facts.get("address") or not _has_measured_outage(takeover.facts):
+            return False
+        heard_us = takeover.at_us - takeover.facts["unserved_ms"] * US_PER_MS
+        return any(abs(at_us - heard_us) <= HEARTBEAT_GAP_US_MAX for at_us in self._carrier_losses.get(source, ()))
 
     def _members_at(self, node: str, at_us: int) -> tuple[str, ...]:
         """Return the members of the view that `node` had at this time, or none if it had recorded no view yet."""
