@@ -28,6 +28,7 @@ CASES: Final = {
     "template-itself": "the original crashes after its error; the resource is ignored",
     "template-of-a-primitive": "the original crashes after its error; the resource is ignored",
     "unknown-kind-none": "the original crashes after its error; the resource is ignored",
+    "no-class-none": "the original fails without a word; the resource is reported as one that cannot be run",
     "same-id-none": "the original takes both without a word; the second is reported and ignored",
     "schema-missing": "a CIB that names no schema keeps to the first that it conforms to, as with 2.1.5; 3.x refuses it",
     "empty-cib": "the same, and it conforms to none",
