@@ -34,7 +34,7 @@ TYPED = re.compile(r"^(?:    |   )?(?:test-node-\d)# (.*)$")
 FILE = re.compile(r"[\w.{}*/-]+/[\w.*-]*|[\w-]+\.(?:py|md|toml)")
 ELSEWHERE = ("/", "etc/", "0.0.0.0/", "dist/")  # dist/ exists only after `./run package`
 OTHER_COMMANDS = {"cat", "ip", "scp", "systemctl", "echo", "kill", "pkill", "python3", "ln", "install", "printf", "cd", "rm"}
-OTHER_COMMANDS |= {"pg_ctlcluster", "runuser"}
+OTHER_COMMANDS |= {"pg_ctlcluster", "rabbitmqctl", "runuser"}
 """Commands that the documentation may use although Standfast does not provide them."""
 
 

@@ -119,6 +119,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),
     lambda _host: state_directory_disk_faults(),
     lambda host: database_disk_faults(host.configuration.root),
+    lambda host: () if host.is_for_drill else rabbitmq_agent_findings(host.configuration.root),
     lambda host: check(host.configuration, cached_metadata, is_two_node=is_two_node, is_watched=is_watcher_running),
     lambda host: sbd_faults(host.configuration.root, has_third_vote=has_tie_breaking_quorum_device()),
 )
@@ -251,3 +252,18 @@ def database_disk_faults(configuration: Element) -> Iterator[Report]:
             why = f"{primitive.get('id')} cannot write on this host, and may not start"
             remedy = f"free space: df {quoted(folder)}; then run crm doctor again"
             yield error("health.data-disk-full", f"the disk under {folder} is full", why, remedy)
+
+
+def rabbitmq_agent_findings(configuration: Element) -> Iterator[Finding]:
+    """Yield a finding for each clone of the agent rabbitmq-cluster. A drill skips this, because it leaves servers running."""
+    for clone in configuration.iterfind(".//resources/clone"):
+        for primitive in (each for each in clone.iterfind("primitive") if agent_of(each)[2] == "rabbitmq-cluster"):
+            clone_id, name = clone.get("id", ""), primitive.get("id", "")
+            state = f"{name} loses all its messages if two hosts are lost at once, or all its servers stop"
+            why = "the agent rabbitmq-cluster deletes a server's data before each start"
+            advice = Advice(
+                'let systemd run the servers, as docs/databases.md says under "Leave the script rabbitmq". Clients must wait'
+                f" meanwhile. Run crm --wait resource stop {quoted(clone_id)}, then crm configure delete {quoted(clone_id)}"
+                f" {quoted(name)}, then on each host systemctl enable --now --no-block rabbitmq-server, and add the check"
+            )
+            yield Finding("rabbitmq.agent-deletes-data", state, advice, detail=why, resource=name, impact=Impact.WOULD_LOSE_DATA)

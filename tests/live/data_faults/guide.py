@@ -107,6 +107,11 @@ class Guide:
         names = {"test-node-1": broken, "test-node-2": primary}
         return re.sub(r"test-node-[12]", lambda name: names[name[0]], recipe)
 
+    def leave_script(self, hosts: tuple[str, ...]) -> list[Typed]:
+        """Return the steps that take the database away from its script's agent."""
+        blocks = _blocks(self._section.partition("\n### Leave the script")[2])
+        return [Typed(hosts if paragraph.endswith("each host:") else hosts[:1], lines) for paragraph, lines in blocks]
+
     def unlock(self) -> str:
         """Return the commands for the host with the latest data if no host is promoted, or "" if the page has none."""
         return _block_with(self._section, r"^rm \S+PGSQL.lock")

@@ -11,6 +11,7 @@ import base64
 import json
 import struct
 from typing import Any
+from urllib.parse import quote
 
 from tests.live.rigs.databases import ADDRESS
 
@@ -181,22 +182,33 @@ class RabbitMQ(Connection):
         "echo '[rabbitmq_management].' > /etc/rabbitmq/enabled_plugins\n"
         "echo 'CTL_ERL_ARGS=\"+sbwt none +sbwtdcpu none +sbwtdio none\"' >> /etc/rabbitmq/rabbitmq-env.conf"
     )
-    after_set_up = f"rabbitmqadmin -H {ADDRESS} -u client -p secret declare queue name=written durable=true"
+    # The queue's type is left to the guide. Its virtual host sorts after "/", the only one in the guide of release 0.8.0.
+    after_set_up = (
+        "rabbitmqctl set_user_tags client management\n"
+        f"rabbitmqadmin -H {ADDRESS} -u client -p secret -V $(rabbitmqctl -s list_vhosts | sort | tail -1)"
+        " declare queue name=written durable=true"
+    )
     write_interval_s = 0.5
+
+    async def log_in(self) -> None:
+        self._vhost = quote(min(vhost["name"] for vhost in await self._request("GET", "vhosts", {})), safe="")
 
     async def store(self, value: int) -> None:
         message = {"properties": {"delivery_mode": 2}, "routing_key": "written", "payload_encoding": "string"}
-        if not (await self._request("POST", "exchanges/%2f/amq.default/publish", message | {"payload": str(value)}))["routed"]:
+        path = f"exchanges/{self._vhost}/amq.default/publish"
+        if not (await self._request("POST", path, message | {"payload": str(value)}))["routed"]:
             raise Refused("the message reached no queue")
 
     async def values(self) -> set[int]:
-        if not any(queue["name"] == "written" for queue in await self._request("GET", "queues/%2f", {})):
+        if not any(queue["name"] == "written" for queue in await self._request("GET", f"queues/{self._vhost}", {})):
             return set()  # The server answers, so the messages are gone with their queue.
         everything = {"count": 1_000_000, "ackmode": "ack_requeue_true", "encoding": "auto"}
-        return {int(message["payload"]) for message in await self._request("POST", "queues/%2f/written/get", everything)}
+        messages = await self._request("POST", f"queues/{self._vhost}/written/get", everything)
+        return {int(message["payload"]) for message in messages}
 
     async def has_current_replicas(self) -> bool:
-        return len((await self._request("GET", "queues/%2f/written", {})).get("synchronised_slave_nodes", ())) == 2
+        queue = await self._request("GET", f"queues/{self._vhost}/written", {})
+        return len(queue.get("online", ())) == 3 or len(queue.get("synchronised_slave_nodes", ())) == 2
 
     async def _request(self, method: str, path: str, content: dict[str, object]) -> Any:
         body, login = json.dumps(content), base64.b64encode(b"client:secret").decode()

@@ -48,7 +48,10 @@ def healthy(name: str) -> Iterator[DatabaseCluster]:
         pytest.skip(why)
     with DatabaseCluster(database) as cluster:
         cluster.settle()
-        assert (harms(cluster.host()), doctor_causes(cluster.host())) == ({}, {})
+        causes = doctor_causes(cluster.host())
+        if name == "rabbitmq":
+            assert causes.pop(name) == "the agent rabbitmq-cluster deletes a server's data before each start\n"
+        assert (harms(cluster.host()), causes) == ({}, {})
         yield cluster
 
 

@@ -227,7 +227,10 @@ class Galera(MariaDB):
 
 
 class RabbitMQ(Database):
-    """Three servers with a queue that is mirrored on all. The HTTP API confirms a message once every mirror has it."""
+    """Three servers with a queue that is mirrored on all. The HTTP API confirms a message once every mirror has it.
+
+    This is the script `rabbitmq`, which existing clusters still use. tests/live/data_faults plays the guide's set-up.
+    """
 
     name = "rabbitmq"
     program = "rabbitmqctl"

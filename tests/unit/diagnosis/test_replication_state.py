@@ -78,6 +78,19 @@ def test_replication_state_is_unknown_if_the_server_does_not_answer(output: str)
     assert codes(galera_problems(output, "alpha")) == codes(rabbitmq_problems(output, "alpha")) == [UNKNOWN]
 
 
+@pytest.mark.parametrize(
+    ("url", "output", "expected"),
+    [
+        ("http://127.0.0.1:15672/", answer("rabbitmq-alone-with-a-queue.txt"), [ENDS, LOSES]),
+        ("http://127.0.0.1:15672/", "Error: unable to perform an operation on node", []),
+        ("http://127.0.0.1:8080/", answer("rabbitmq-alone-with-a-queue.txt"), []),
+    ],
+)
+def test_rabbitmq_that_systemd_runs_is_found_by_its_check(url: str, output: str, expected: list[str]) -> None:
+    check = ResourceUnderTest("rabbitmq-ip-check", HEALTH_CHECK_AGENT, {"check": url}, started_s=1)
+    assert codes(replication_tests.replication_problems(check, {"check": url}, "alpha", lambda *_: output)) == expected
+
+
 def patroni_texts(monkeypatch: pytest.MonkeyPatch, leader: str, replica: str = "null", path: str = "/primary") -> list[str]:
     """Return the problems that the readiness test finds for a Patroni health check.
 

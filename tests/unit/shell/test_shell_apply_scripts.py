@@ -8,11 +8,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from lxml import etree
 
+from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.readiness_report import UnitState
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.shell import agent_lookup
 from standfast.shell.editing import run_script, service_steps
+from standfast.shell.health_checks import rabbitmq_agent_findings
 from standfast.shell.hosts.create_cluster import FAILOVER_IP_CRM_TEMPLATE, INITIAL_CRM_CONFIGURATION
 from tests.unit.shell import shell_rig
 from tests.unit.shell.applying_shell import UNCHANGED, Cluster
@@ -102,6 +105,19 @@ def test_line_makes_what_script_run_makes_and_removing_it_removes_that(
     assert declared.apply(text, *options) == (True, UNCHANGED, "")
     assert declared.apply(rest, *options)[0]
     assert sorted(declared.shown().split()) == sorted(without_line.split())
+
+
+def test_doctor_warns_of_the_script_rabbitmq_until_its_line_is_replaced(tmp_path: Path) -> None:
+    cluster = initialised(tmp_path)
+
+    def findings() -> list[Finding]:
+        return list(rabbitmq_agent_findings(etree.fromstring(cluster.run("configure", "show", "xml")[1].encode())))
+
+    assert cluster.apply(f"{ADDRESS}script rabbitmq id=mq\n")[0]
+    (finding,) = findings()
+    assert "crm --wait resource stop mq-clone, then crm configure delete mq-clone mq," in finding.advice.first
+    assert cluster.apply(f"{ADDRESS}script followed-ip id=mq-ip check=http://127.0.0.1:15672/ timeout=5s\n")[0]
+    assert findings() == []
 
 
 def short_file_of(page: str) -> str:

@@ -18,7 +18,7 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import Refused
 from standfast.diagnosis import replication_state
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
-from standfast.diagnosis.readiness_report import Problem
+from standfast.diagnosis.readiness_report import Problem, ProblemCode
 from standfast.diagnosis.replication_state import PatroniCluster, PatroniMember, PatroniSettings, PatroniStatus
 
 REPLY_BYTES_MAX = 1024 * 1024
@@ -26,6 +26,8 @@ HTTP_TIMEOUT_S = 5.0
 PATRONI_REPLICAS_QUERIED_MAX = 4
 """How many lagging Patroni replicas one check may ask for their WAL position. Each request may take HTTP_TIMEOUT_S."""
 _PATRONI_LEADER_PATHS = ("/primary", "/master", "/leader", "/read-write")
+_RABBITMQ_CHECK_URL = "http://127.0.0.1:15672/"
+"""The health check that docs/databases.md gives for a RabbitMQ that systemd runs."""
 _GALERA_LOGIN_FILES = ("/etc/sysconfig/clustercheck", "/etc/default/clustercheck")
 """The files from which the galera agent reads its database login, unless the resource's parameters specify one."""
 
@@ -46,10 +48,18 @@ def replication_problems(
         has_two_node_mode = is_true(parameters.get("two_node_mode", ""))
         return replication_state.galera_problems(_query_galera_status(parameters, run), node, has_two_node_mode=has_two_node_mode)
     if resource.agent[2] == "rabbitmq-cluster" and resource.started_s is not None:
-        return replication_state.rabbitmq_problems(run(("rabbitmqctl", "eval", replication_state.RABBITMQ_QUERY), {}), node)
+        return _rabbitmq_problems(node, run)
     if resource.agent == HEALTH_CHECK_AGENT and resource.started_s is not None:
-        return _patroni_problems(parameters.get("check", "").strip(), node)
+        check_url = parameters.get("check", "").strip()
+        if check_url.startswith(_RABBITMQ_CHECK_URL):
+            # The check itself reports a server that is down, and one in a container has no rabbitmqctl on the host.
+            return [each for each in _rabbitmq_problems(node, run) if each.code != ProblemCode.REPLICATION_UNKNOWN]
+        return _patroni_problems(check_url, node)
     return ()
+
+
+def _rabbitmq_problems(node: str, run: RunCommand) -> Iterable[Problem]:
+    return replication_state.rabbitmq_problems(run(("rabbitmqctl", "eval", replication_state.RABBITMQ_QUERY), {}), node)
 
 
 def _query_redis_replication(parameters: Mapping[str, str], run: RunCommand) -> str:

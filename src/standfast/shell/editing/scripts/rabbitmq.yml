@@ -1,8 +1,9 @@
 version: 2.2
 category: Server
-shortdesc: A RabbitMQ cluster whose queues are mirrored, behind a failover IP
+shortdesc: RabbitMQ by an agent that can lose all messages; for existing clusters only
 longdesc: >
-  The address stays with a healthy server. First prepare the hosts as docs/databases.md says.
+  The agent deletes a server's data before each start. All queues and messages are lost if two hosts are lost at once, or all servers
+  stop. docs/databases.md sets RabbitMQ up without this script, and says how to leave it.
 parameters:
   - name: id
     required: true
