@@ -105,7 +105,7 @@ def rabbitmq_problems(output: str, node: str) -> Iterator[Problem]:
         yield Problem(ProblemCode.LOSS_ENDS_SERVICE, text, remedy)
     if counts["unmirrored"]:
         text = f"{_queue_count_text(counts['unmirrored'], 'durable')} no synchronised copy outside {node}"
-        remedy = "mirror and synchronise them; to see them, run: rabbitmqctl list_queues name policy synchronised_slave_pids"
+        remedy = "use quorum queues; to see the queues of a virtual host, run: rabbitmqctl list_queues -p VHOST name type"
         yield Problem(ProblemCode.LOSS_LOSES_DATA, text, remedy)
 
 
