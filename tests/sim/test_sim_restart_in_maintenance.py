@@ -103,8 +103,8 @@ def test_address_that_a_node_kept_when_it_was_stopped_in_maintenance_starts_nowh
 def test_address_that_was_added_by_hand_beside_a_stopped_holder_has_one_holder_after_its_start() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
     cluster.play("maintenance 1 cluster true", 1000, "stop 1", 2000, "add-address 2", 500, "maintenance 2 cluster false", 8000)
-    cluster.play("delete-address 2", 1000)  # The address is managed by now, so it is restored.
     assert holders(cluster) == [1, 2]
+    assert is_leased(cluster, 2)  # The address is managed by now.
 
     cluster.play("start 1", 1000)
 
