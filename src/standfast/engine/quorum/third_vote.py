@@ -24,7 +24,7 @@ That server does not tell its clients about this delay. Later versions take 1.5 
 """
 
 KEEPALIVE_INTERVAL_US = 500 * US_PER_MS
-"""How often the quorum device's client is told that the peer has just been heard (`Session.on_network_proven`)."""
+"""How often the quorum device's client learns that the peer has just been heard (`Session.on_network_proven`)."""
 
 _NO_ANSWER = QuorumDeviceAnswer(0, 0, "")
 _PENDING_ANSWER = QuorumDeviceAnswer(0, 0, "waiting for the third vote")

@@ -50,7 +50,7 @@ CLUSTER_TIMEOUT_S = 5.0
 CATCH_UP_TIMEOUT_S = 1.0
 """How long one operation waits for a replica to connect or to catch up. The next monitor continues."""
 RECONNECT_TIMEOUT_S = 3.0
-"""How long a new primary, and so its clients, wait for a replica to connect. The replica is told at the same moment."""
+"""How long a new primary, and so its clients, wait for a replica to connect. The replica is notified at the same moment."""
 LAG_S_MAX = 1
 
 _CLONE_MARKS = tuple(f"{PARAMETER_PREFIX}CRM_meta_{name}" for name in ("promotable", "promoted_max", "master_max"))
