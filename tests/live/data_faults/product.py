@@ -28,6 +28,11 @@ rm /usr/sbin/policy-rc.d /tmp/*.deb
 systemctl mask systemd-sysctl systemd-binfmt systemd-modules-load systemd-pstore systemd-timesyncd getty.target \\
   e2scrub_reap ldconfig systemd-journal-catalog-update systemd-update-done networking cron
 """
+_INSTALL_SERVER = """
+printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d
+apt-get install -y {name}
+rm /usr/sbin/policy-rc.d; systemctl disable {name}
+"""
 _INSTALL_SOURCE = """
 cd /tmp; tar -xf source.tar
 packages=$(echo /usr/lib/standfast/lib/python3*/site-packages)
@@ -51,8 +56,11 @@ class Product:
     """The text of this version's docs/databases.md."""
 
 
-def prepare(commit: str = "", release: str = systems.OWN_RELEASE) -> Product:
-    """Return the product of a commit, or of the working tree, on a Debian release. Raise RuntimeError if a step fails."""
+def prepare(commit: str = "", release: str = systems.OWN_RELEASE, other_servers: Sequence[str] = ()) -> Product:
+    """Return the product of a commit, or of the working tree, on a Debian release. Raise RuntimeError if a step fails.
+
+    `other_servers` are packages to install beside the databases. Each must have a unit of its own name.
+    """
     if commit:
         name = _output("git", "rev-parse", "--short=8", f"{commit}^{{commit}}").decode().strip()
         guide = _output("git", "show", f"{commit}:{GUIDE}").decode()
@@ -66,6 +74,8 @@ def prepare(commit: str = "", release: str = systems.OWN_RELEASE) -> Product:
         raise RuntimeError("dist/ has no packages: ./run package --deb")
     layers = [systems.system(release, "databases")]
     layers.insert(0, _layer(layers, _INSTALL_PACKAGES, debs))
+    for server in other_servers:
+        layers.insert(0, _layer(layers, _INSTALL_SERVER.format(name=server), {}))
     layers.insert(0, _layer(layers, _INSTALL_SOURCE, {"source.tar": source}))
     return Product(name, tuple(layers), guide)
 
