@@ -126,7 +126,8 @@ class ViewInstalled:
     an isolated node is notified before the others. `is_lost_host_up` is True if a lost node's host still answers pings.
 
     `lost_members` are the missing nodes that were members since the engine started, and did not leave gracefully. From them, a
-    restarted manager knows which nodes have failed, and are not merely slow to start.
+    restarted manager knows which nodes have failed, and are not merely slow to start. `down_members` repeats what an
+    earlier manager has said in this view (`Alive.down_members`).
     """
 
     view: View
@@ -135,6 +136,7 @@ class ViewInstalled:
     stopping_until_us: int = 0
     is_lost_host_up: bool = False
     lost_members: tuple[NodeId, ...] = ()
+    down_members: tuple[NodeId, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -315,6 +317,10 @@ class Alive(Struct, frozen=True):
     lone_run: LoneRunRule = LoneRunRule.NEVER
     keeps_lone_run: bool = False
     """True if the record of a lone run must stay as it is, whatever `lone_run` says."""
+    down_members: tuple[NodeId, ...] = ()
+    """The missing nodes that have shut down or were fenced. The engine keeps them for the next manager while the view lasts."""
+    view_seq: int = 0
+    """The view that `down_members` is about. A stalled manager may answer after the engine has installed another one."""
 
 
 class LeaveCluster(Struct, frozen=True):

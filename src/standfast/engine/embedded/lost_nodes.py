@@ -56,6 +56,8 @@ class LostNodeTracker:
         """The longest timeouts that a missing node may be using."""
         self.witnesses: frozenset[NodeId] = frozenset()
         """The nodes that only vote. They run nothing, so they are never missing, waited for or fenced."""
+        self.down_members: tuple[NodeId, ...] = ()
+        """The missing nodes that a manager has found shut down or fenced in this view. The next manager is told."""
         self._hears_nobody = False
         self._reconnected_us = 0
         self._missing_us: dict[NodeId, int] = {}
@@ -96,6 +98,7 @@ class LostNodeTracker:
         if any(node not in self._missing_us for node in missing_us):
             self._next_check_us = now_us
         self._missing_us = missing_us
+        self.down_members = ()
         self._fencing_us_min = {node: self._fencing_us_min.get(node, self._handover_until_us) for node in missing_us}
         self._left = {node: None for node in self._left if node in self._missing_us}
         self._expected = {*members, *self.lost_members} - self._left.keys()
