@@ -51,7 +51,7 @@ class Cluster:
             stopped_us = stopped_us or (0 if host in running else after_us)
             started_us = started_us or (after_us if any(node != host for node in running) else 0)
         coordinator = self.world.machines[min(self.world.hosts.keys() - {host})]
-        until_us = coordinator.host.to_simulation_time_us(coordinator.node.controller._role.holds.lost_hosts.until_us)
+        until_us = coordinator.host.to_simulation_time_us(coordinator.node.controller.managers.engine_report.stopping_until_us)
         self.waits_ms.append((until_us - begun_us) // US_PER_MS)
         engines = (each.engine for node, each in self.world.hosts.items() if node != host and each.engine is not None)
         self.has_answered_ping.append(any(engine._detector.peers[host].has_answered_ping for engine in engines))

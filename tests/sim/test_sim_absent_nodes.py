@@ -114,10 +114,21 @@ def test_restarted_manager_does_not_wait_for_a_lost_peer_as_for_an_unseen_one(lo
     assert cluster.running() == [B]
 
 
-def test_restarted_manager_gives_a_peer_that_has_shut_down_the_time_to_start() -> None:
+@pytest.mark.parametrize("loss", [("stop 1", 2000), ("power 1", SETTLE_MS)], ids=str)
+def test_restarted_managers_do_not_fence_a_peer_that_is_known_to_be_down(loss: tuple[str | int, ...]) -> None:
     cluster = pair(fencing=True)
-    cluster.play("stop 1", 2000, "kill-manager 2", 10_000)
-    assert not cluster.world.recorder.trace.entries(Seen.FENCING)
+    cluster.play(*loss)
+    fencings = len(cluster.world.recorder.trace.entries(Seen.FENCING))
+    cluster.play("kill-manager 2", 3000, "kill-manager 2", DEADTIME_MS + 3000)
+    assert len(cluster.world.recorder.trace.entries(Seen.FENCING)) == fencings
+    assert cluster.running() == [B]
+
+
+def test_restarted_manager_fences_a_returned_peer_that_dies_before_it_has_reported() -> None:
+    """The peer is neither still down nor unseen, so its fencing does not wait for dc-deadtime."""
+    cluster = pair(fencing=True)
+    cluster.play("stop 1", 2000, "start 1", 5000, "kill-manager 2", "power 1", SETTLE_MS)
+    assert cluster.world.recorder.trace.entries(Seen.FENCING)
 
 
 def test_absent_node_in_maintenance_that_ran_nothing_holds_nothing_up() -> None:

@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.controller.coordinator.absences import Standing
+from standfast.controller.coordinator.waits import WAITS, Wait, Work
 from standfast.engine.engine_effects import PingAnswered
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
 from tests.repeats import repeats
@@ -63,7 +64,7 @@ def test_newly_booted_coordinator_waits_for_the_isolated_host_to_stop_its_servic
 
 @pytest.mark.slow
 def test_invariant_checker_detects_a_service_started_before_the_isolated_host_stopped_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(StartDelayAfterHostLoss, StartDelayAfterHostLoss.find_hold.__name__, lambda *_: None)
+    monkeypatch.setitem(WAITS, (Standing.STOPPING, Work.SERVICE), Wait(0))
     cluster = Cluster(1, QUIET)
     with pytest.raises(InvariantViolated, match="R1: svc runs twice"):
         cluster.cut_off_often()

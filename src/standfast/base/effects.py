@@ -35,7 +35,6 @@ class ControllerTimer(Enum):
     BROADCAST = auto()
     DAMPENING = auto()
     DATA_RECORD = auto()
-    DEADTIME = auto()
     DEFERRED_REQUESTS = auto()
     ELECTION = auto()
     FENCING_REQUESTS = auto()

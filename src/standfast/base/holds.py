@@ -18,6 +18,9 @@ class HoldReason(StrEnum):
     NODE_IS_BEING_FENCED = "node-is-being-fenced"
     QUORUM_MAY_RETURN = "quorum-may-return"
     DATA_IS_OLD = "data-is-old"
+    NODE_MAY_RETURN = "node-may-return"
+    NODE_IS_NOT_LISTED = "node-is-not-listed"
+    FENCER_IS_ISOLATED = "fencer-is-isolated"
 
 
 _AWAITED_EVENTS: dict[str, str] = {
@@ -29,6 +32,9 @@ _AWAITED_EVENTS: dict[str, str] = {
     HoldReason.NODE_IS_BEING_FENCED: "the fencing of {} has ended",
     HoldReason.QUORUM_MAY_RETURN: "quorum has been lost for {}",
     HoldReason.DATA_IS_OLD: "that node has caught up with {}",
+    HoldReason.NODE_MAY_RETURN: "{} has had time to return",
+    HoldReason.NODE_IS_NOT_LISTED: "corosync.conf lists it; if it is gone for good: crm node delete {}",
+    HoldReason.FENCER_IS_ISOLATED: "the coordinator's own network is back ({})",
 }
 
 

@@ -17,6 +17,8 @@ A manager message is handled in four steps:
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.byte_reader import Malformed
@@ -34,8 +36,10 @@ from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import AddressGate, GateChanged, SetClusterProperty, SetPermanentAttributes
 from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages, status_records
+from standfast.controller.coordinator.absences import absences, nodes_found_down
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.coordinator.lone_boot import LoneRunJudge
+from standfast.controller.coordinator.waits import Work
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.node.attribute_updates import Dampener
 from standfast.controller.node.keeper_policy import KeeperPolicy
@@ -139,7 +143,7 @@ class Controller:
     @property
     def is_no_host_lost(self) -> bool:
         """Return True if every node is online, or is known to have shut down or to have been fenced."""
-        return self.is_cib_synced and self._role.holds.lost_hosts.is_no_host_lost(self.cib.root)
+        return self.is_cib_synced and not self._role.holds.must_wait(Work.ROUTE_MOVE)
 
     def node_names_by_id(self) -> dict[str, str]:
         """Return the names of the members and the configured nodes. Events right after the start carry only ids."""
@@ -167,6 +171,8 @@ class Controller:
     def check(self) -> None:
         for part in (self.managers, self._out, self._repeated, self._node, self._role):
             part.check()
+        for absence in absences(self.managers, self._replica, self._out.now.us):
+            absence.check()
 
     # ---- Inputs ----
 
@@ -289,6 +295,7 @@ class Controller:
                 self._on_view_installed(event)
             case QuorumChanged(quorum):
                 self.managers.set_quorum(quorum)
+                self.managers.engine_report.on_quorum_changed(event)
                 self._role.holds.on_membership_event(event)
                 self._node.on_quorum_changed(quorate=quorum.quorate)
                 self._review_doubt()
@@ -299,7 +306,8 @@ class Controller:
             case NodesDeclaredLost():
                 if event.cut_off:
                     self._node.rejoining.on_carrier_lost()
-                self._role.on_nodes_lost(event)
+                self.managers.engine_report.on_nodes_declared_lost(self._out.now.us, event)
+                self._role.on_nodes_declared_lost()
             case CongestionChanged(congested, why):
                 self._tools.congestion = event if congested else None
                 if congested and why:
@@ -307,7 +315,10 @@ class Controller:
 
     def _answer_engine(self) -> None:
         self._last_answer = self._answer_for_engine()
-        self._out.add(node_effects.ToEngine(self._last_answer))
+        report = self.managers.engine_report
+        report.down_members = nodes_found_down(self.cib.root, self.managers)
+        view_seq = self.view_number if report.down_members else 0
+        self._out.add(node_effects.ToEngine(replace(self._last_answer, down_members=report.down_members, view_seq=view_seq)))
 
     def _answer_for_engine(self) -> Alive:
         settings, node = self.managers.settings, self._node
@@ -340,7 +351,7 @@ class Controller:
 
         managers.configured_names = dict(cib_queries.configured_nodes(self.cib.root))
         managers.engine_names = dict(event.names)
-        managers.lost_members = event.lost_members
+        managers.engine_report.on_view_installed(self._out.now.us, event)
         managers.install(self._out.now.us, view, quorum)
         reason = managers.put_node_names_in_text(quorum.reason)
 

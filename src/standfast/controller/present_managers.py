@@ -16,9 +16,10 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Report
 from standfast.clouds.cloud_contract import AddressGate, NoCloud
+from standfast.controller.engine_report import EngineReport
 from standfast.controller.node_effects import Now
 from standfast.controller.rejoin.merge import Merge, merges_partitions
-from standfast.engine.engine_contract import NodesDeclaredLost, Quorum, View
+from standfast.engine.engine_contract import Quorum, View
 from standfast.scheduler.settings import Settings
 
 CLOCK_JUMP_THRESHOLD_S = 5
@@ -127,8 +128,7 @@ class PresentManagers:
     """Node names from the CIB, used for display until each manager has announced its own name."""
     engine_names: Mapping[NodeId, str] = field(default_factory=dict)
     """The name or address by which the cluster layer knows each node."""
-    lost_members: tuple[NodeId, ...] = ()
-    """The missing nodes that the engine has seen fail. Unlike the CIB's status, this survives a restart of the manager."""
+    engine_report: EngineReport = field(default_factory=EngineReport)
     incarnations: dict[NodeId, str] = field(default_factory=dict)
     """The id of the latest manager process on each node. A manager gets a new id each time that it starts."""
     without_journal: dict[NodeId, str] = field(default_factory=dict)
@@ -260,6 +260,11 @@ class PresentManagers:
         return self.coordinator == self.local
 
     @property
+    def has_two_node_quorum(self) -> bool:
+        """Return True if either node of a pair may have quorum alone, by `two_node` of votequorum(5)."""
+        return self.quorum is not None and "2Node" in self.quorum.flags
+
+    @property
     def members(self) -> tuple[NodeId, ...]:
         if self.view is None:
             return ()
@@ -389,52 +394,3 @@ def _is_address(text: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-class FencingGracePeriod:
-    """Delays the fencing of a missing node until the cluster engine reports it as lost (engine/embedded/lost_nodes.py).
-
-    An engine that sends no such reports is assumed to have waited long enough already. A node that is still a member gets no
-    grace period, so a failed stop leads to fencing at once.
-    """
-
-    def __init__(self, managers: PresentManagers) -> None:
-        self._managers = managers
-        self._last_report: NodesDeclaredLost | None = None
-        self._awaited: dict[NodeId, None] = {}
-
-    def reason_to_delay_fencing(self, node: str, node_name: str) -> str:
-        """Return the reason why `node` may not be fenced yet, or "" if it may.
-
-        A node that must wait is remembered, so that `on_lost_nodes` can report when its wait is over.
-        """
-        said = self._last_report
-        key = NodeId(int(node)) if node.isdecimal() else None
-        if said is None or key is None or not self._is_outside_membership(key) or (key in said.nodes and not said.cut_off):
-            return ""
-        self._awaited[key] = None
-        if said.cut_off:
-            return f"{node_name} is not fenced from here: this host itself is cut off ({said.cut_off})"
-        return f"{node_name} is lost: it will be fenced unless it returns shortly"
-
-    def on_lost_nodes(self, report: NodesDeclaredLost) -> bool:
-        """Store the cluster layer's report of lost nodes. Return True if a postponed fencing may proceed as a result."""
-        self._last_report = report
-        if report.cut_off:
-            return False
-        may = [node for node in report.nodes if node in self._awaited]
-        for node in may:
-            del self._awaited[node]
-        return bool(may)
-
-    @property
-    def nodes_not_yet_fenceable(self) -> tuple[str, ...]:
-        """Return the names of the missing nodes that may not be fenced yet."""
-        if self._last_report is None:
-            return ()
-        lost = () if self._last_report.cut_off else self._last_report.nodes
-        known = {**self._managers.configured_names, **self._managers.names}
-        return tuple(name for node, name in known.items() if node not in lost and self._is_outside_membership(node))
-
-    def _is_outside_membership(self, node: NodeId) -> bool:
-        return self._managers.view is not None and node not in self._managers.view.members

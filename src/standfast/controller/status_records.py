@@ -524,6 +524,8 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
         elif not member and managers.has_witness_served_others and cib_queries.expected_node_state(root, node) == "down":
             # The node has been up since. A full third node would have brought that news in its CIB, but a witness has none.
             out += mark_manager_offline(node, name, member=False, expected="member")
+        elif node in managers.engine_report.down_members and not cib_queries.expected_node_state(root, node):
+            out += mark_manager_offline(node, name, member=False)  # An earlier manager knew that, and its status is lost.
         elif node not in managers.present_node_ids and not cib_queries.is_offline(root, node, member=member):
             expected = cib_queries.expected_node_state(root, node)
             if not (managers.settings.option("fencing-enabled") == "true" or managers.address_gate.cuts_off_lost_nodes(root)):

@@ -15,8 +15,9 @@ from standfast.agents.ip.admission import Admission, Silence
 from standfast.agents.ip.ip_effects import ReachabilitySurveyDone
 from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
 from standfast.base.cib_values import INFINITY
-from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.controller.coordinator.action_holds import ActionHolds
 from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
+from standfast.controller.coordinator.waits import Wait
 from standfast.engine.embedded.lossy_link import LossyLinkDetector
 from standfast.scheduler.cluster_model import Node, Resource
 from standfast.scheduler.placement import choose_node
@@ -64,6 +65,10 @@ def _never_delays_best_node(result: bool, rsc: Resource, node: Node) -> bool:
     return result and (node.id not in rsc.allowed or max(others, default=INFINITY) > rsc.allowed[node.id].score)
 
 
+def _never_waits_for_stop(result: bool, _holds: ActionHolds, _action: object, wait: Wait, _node_name: str) -> bool:
+    return result and wait is not Wait.STOP
+
+
 GUESSES = {
     "silent-neighbours": (
         Switch(IsolationCheck, "result", _never_cut_off),
@@ -75,7 +80,7 @@ GUESSES = {
     "settling-link": (Switch(IsolationCheck, "is_link_settling", _always(False)),),
     "deaf-peer": (Switch(IsolationCheck, "on_one_way_cut_changed", would_act=_begins_cut),),
     "foreign-veto": (Switch(admission, "_judge_silence", _only_nodes_veto),),
-    "lost-host-wait": (Switch(StartDelayAfterHostLoss, "_may_lost_host_be_stopping", _always(False)),),
+    "lost-host-wait": (Switch(ActionHolds, "_does_wait_concern", _never_waits_for_stop),),
     "late-failback": (Switch(choose_node, "is_failback_to_node_delayed", _never_delays_best_node),),
     "lossy-link-test": (Switch(LossyLinkDetector, "is_lossy", _always(False)),),
     "prepared-takeover": (Switch(PreparedTakeover, "on_takeover_expected"),),

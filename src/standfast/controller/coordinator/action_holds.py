@@ -2,35 +2,31 @@
 
 A rule is a function from an action to a `Hold` or None. It keeps no queue and sets no timer: the transition asks before it
 starts an action, and again after every event (running_transition.py). A held action has not started, so an abort drops it.
+Every wait for a missing node comes from the table in waits.py.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from itertools import islice
 
-from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT
-from standfast.base.assumptions import BLIP_US_MAX, with_drift_margin_us
+from standfast.base.agent_names import FAILOVER_IP
+from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.holds import HeldAction, Hold, HoldReason
-from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.report import notice
 from standfast.cib.address_lookup import nodes_running_resource
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import AddressStart
-from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS, DEFAULT_MEMBERSHIP_LEASE_MS
 from standfast.controller import cib_queries
-from standfast.controller.coordinator.lone_boot import serves_without_peer
-from standfast.controller.coordinator.lost_host_start_delay import (
-    DELAYED_OPERATIONS,
-    TWO_NODE_QUORUM_FLAG,
-    StartDelayAfterHostLoss,
-    is_service_start_or_promote,
-)
+from standfast.controller.coordinator.absences import NEVER_US, Absence, Standing, absences
+from standfast.controller.coordinator.waits import WAITS_FOR_OWN_NODE, Wait, Work, open_waits, works_of
 from standfast.controller.manager_messages import ActionsHeld
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import QuorumChanged, ViewInstalled
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
-from standfast.scheduler.plan_result import FENCING_OPERATION, Action
+from standfast.scheduler.plan_result import Action
 
 HELD_ACTIONS_SHOWN_MAX = 256
 """The maximum number of held actions in the status. It keeps the message that lists them small."""
@@ -38,36 +34,46 @@ HELD_ACTIONS_SHOWN_MAX = 256
 CLONE_STOP_DELAY_US = BLIP_US_MAX + 2 * US_PER_S
 """How long plain clones run on after quorum is lost. It covers a blip, and the time that the nodes then need to rejoin."""
 
-MEMBERSHIP_BEYOND_TIMEOUT_US = with_drift_margin_us((DEFAULT_MEMBERSHIP_LEASE_MS - DEFAULT_FAILURE_TIMEOUT_FLOOR_MS) * US_PER_MS)
-"""How long a node's membership lease can last after it was declared down. A longer timeout lengthens it equally."""
-
 _OPERATION_NAMES_FOR_USERS = {"stonith": "fencing", "do_shutdown": "shutdown"}
+
+_REASONS = {
+    Wait.CATCH_UP: HoldReason.DATA_IS_OLD,
+    Wait.STOP: HoldReason.LOST_HOST_MAY_RUN_IT,
+    Wait.LEASE: HoldReason.LOST_HOST_MAY_RUN_IT,
+    Wait.REPORT: HoldReason.MEMBER_IS_LATE,
+    Wait.HOLDER: HoldReason.MEMBER_IS_LATE,
+    Wait.BLIP: HoldReason.MEMBER_IS_LATE,
+    Wait.VERDICT: HoldReason.NODE_IS_BEING_FENCED,
+    Wait.GRACE: HoldReason.MEMBER_IS_LATE,
+}
+"""How the status shows each wait that can hold an action."""
 
 
 class ActionHolds:
-    """Asks the rules whether an action must wait. `shown` is the coordinator's latest list of held actions."""
+    """Asks the rules whether an action must wait. `shown` is the coordinator's latest list of held actions.
+
+    `being_fenced` returns the targets of the pending fencings. `current_nodes` returns the nodes that have missed nothing of what
+    an action would serve, or None if it serves no guarded data.
+    """
 
     def __init__(
-        self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages, is_being_fenced: Callable[[str], bool]
+        self,
+        managers: PresentManagers,
+        replica: ReplicatedCib,
+        out: OutgoingMessages,
+        being_fenced: Callable[[], Collection[str]],
+        current_nodes: Callable[[Action], Collection[NodeId] | None],
     ) -> None:
-        self._is_being_fenced = is_being_fenced
+        self._being_fenced = being_fenced
+        self._current_nodes = current_nodes
         self._is_quorate = True  # A restarted manager cannot know whether quorum was lost only a moment ago.
         self._clones_run_until_us = 0
-        self._lost_membership_end_us = 0
-        self._first_view_us: int | None = None
         self._managers = managers
         self._replica = replica
         self._out = out
-        self.lost_hosts = StartDelayAfterHostLoss(managers, out)
         self.shown: tuple[HeldAction, ...] = ()
 
     def on_membership_event(self, event: ViewInstalled | QuorumChanged) -> None:
-        self.lost_hosts.on_membership_event(event)
-        if isinstance(event, ViewInstalled):
-            end_us = min(self._out.now.us + MEMBERSHIP_BEYOND_TIMEOUT_US, event.stopping_until_us)
-            self._lost_membership_end_us = end_us if event.is_lost_host_up else 0
-        if self._first_view_us is None:
-            self._first_view_us = self._out.now.us
         was_quorate, self._is_quorate = self._is_quorate, event.quorum.quorate
         if self._is_quorate:
             self._clones_run_until_us = 0
@@ -76,17 +82,15 @@ class ActionHolds:
 
     def find_hold(self, action: Action) -> Hold | None:
         """Return why `action` must not start now, or None if it may."""
-        root = self._replica.cib.root
-        return (
-            self._hold_for_cloud(action)
-            or self.lost_hosts.find_hold(root, action)
-            or self._hold_for_routed_holder(action)
-            or self._hold_for_late_member(action)
-            or self._hold_for_unseen_node(action)
-            or self._hold_for_startup_fencing(action)
-            or self._hold_for_fencing(action)
-            or self._hold_for_returning_quorum(action)
-        )
+        works = works_of(action, self._managers.settings, len(cib_queries.configured_nodes(self._replica.cib.root)))
+        if not works:
+            return self._hold_for_returning_quorum(action)
+        nodes = absences(self._managers, self._replica, self._out.now.us, self._being_fenced(), self._current_nodes(action))
+        return self._hold_for_cloud(action) or self._hold_for_isolation(works, nodes) or self._hold_for_node(action, works, nodes)
+
+    def must_wait(self, work: Work) -> bool:
+        """Return True if a missing node rules out `work`, which is no action of a plan."""
+        return any(open_waits(work, absences(self._managers, self._replica, self._out.now.us), self._out.now.us))
 
     def _hold_for_cloud(self, action: Action) -> Hold | None:
         if action.operation != "start" or tuple(action.agent) != FAILOVER_IP:
@@ -94,87 +98,48 @@ class ActionHolds:
         start = AddressStart(action.resource, dict(action.attributes).get("ip", ""), action.node)
         return self._managers.address_gate.find_hold(self._out.now.us, self._replica.cib.root, start, self._out.log)
 
-    def _hold_for_routed_holder(self, action: Action) -> Hold | None:
-        """Hold the start of an address that a provider routes, while a lost host that answers pings may still have it.
+    def _hold_for_isolation(self, works: tuple[Work, ...], nodes: tuple[Absence, ...]) -> Hold | None:
+        """Hold a service while this host has no network, whatever the quorum policy, unless no other node can be running it.
 
-        No probe would find that holder. Its keeper removes the address when the membership lease ends. The wait is pointless
-        if the host can renew its membership lease by itself, as with `two_node`.
+        This host reaches no client. A replica that was promoted here would diverge, and would need a full resynchronization.
         """
-        managers, root = self._managers, self._replica.cib.root
-        if self._out.now.us >= self._lost_membership_end_us or action.operation != "start" or not action.uses_builtin_ipaddr2:
+        report, now_us = self._managers.engine_report, self._out.now.us
+        if works[0] not in (Work.SERVICE, Work.HARMLESS_CLONE) or not report.is_isolated(now_us):
             return None
-        if not dict(action.attributes).get("routed_by") and action.resource not in managers.settings.addresses_moved_by_agents:
-            return None
-        if managers.quorum is None or TWO_NODE_QUORUM_FLAG in managers.quorum.flags:
-            return None
-        if managers.settings.keeps_resources_without_quorum or self.lost_hosts.is_no_host_lost(root):
-            return None
-        lost = [name for node, name in cib_queries.configured_nodes(root) if node not in managers.members]
-        return Hold(HoldReason.LOST_HOST_MAY_RUN_IT, ", ".join(lost), self._lost_membership_end_us)
+        lost = ", ".join(node.name for node in nodes if node.standing in (Standing.STOPPING, Standing.MAY_SERVE))
+        recheck_us = report.rejoin_until_us if now_us < report.rejoin_until_us else None
+        return Hold(HoldReason.HOST_IS_ISOLATED, lost, recheck_us) if lost else None
 
-    def _hold_for_late_member(self, action: Action) -> Hold | None:
-        """Hold the start or promotion of a service while a member that may be running it has not announced itself.
+    def _hold_for_node(self, action: Action, works: tuple[Work, ...], nodes: tuple[Absence, ...]) -> Hold | None:
+        """Return the first of the table's waits that is not over, with all nodes that it is for."""
+        ends_us: dict[Wait, dict[str, int]] = {}
+        for work in works:
+            for wait, node, end_us in open_waits(work, nodes, self._out.now.us):
+                if self._does_wait_concern(action, wait, node.name):
+                    ends_us.setdefault(wait, {})[node.name] = end_us
+        if not ends_us:
+            return None
+        wait = min(ends_us, key=lambda each: each.value)
+        names, end_us = ", ".join(ends_us[wait]), min(ends_us[wait].values())
+        if wait is Wait.CATCH_UP:
+            current = ", ".join(map(self._managers.name, self._current_nodes(action) or ()))
+            return Hold(_REASONS[wait], current, is_indefinite=True)
+        if wait is Wait.GRACE and end_us == NEVER_US:
+            return self._hold_until_declared_lost(action)
+        return Hold(_REASONS[wait], names, None if end_us == NEVER_US else end_us)
 
-        The coordinator records such a member as offline. Without fencing, the plan then starts the member's services elsewhere,
-        although the member has quorum and stops nothing. A slow disk is enough to make a member late.
+    def _does_wait_concern(self, action: Action, wait: Wait, node_name: str) -> bool:
+        if wait is Wait.HOLDER:  # Probes would not protect that node, because they miss it in a blip and behind a route.
+            return node_name in nodes_running_resource(self._replica.cib.root, action.resource)
+        return wait not in WAITS_FOR_OWN_NODE or node_name == action.node
 
-        A failover IP waits only for a member that last had it, so that a late bystander delays no takeover. Probes would not
-        protect that member, because they miss it during a blip and behind a provider's route.
-        """
-        managers, root = self._managers, self._replica.cib.root
-        late = managers.members_still_awaited(self._out.now.us, self._replica.members_without_manager)
-        if action.operation == "start" and action.uses_builtin_ipaddr2:
-            late = tuple(node for node in late if managers.name(node) in nodes_running_resource(root, action.resource))
-        elif not is_service_start_or_promote(action):
-            return None
-        if not late:
-            return None
-        return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(map(managers.name, late)), managers.join_announcement_deadline_us)
-
-    def _hold_for_unseen_node(self, action: Action) -> Hold | None:
-        """Hold a start or promotion just after this node has started, because a blip may hide its peers.
-
-        This concerns only a node that serves without a majority. As in Pacemaker, the wait lasts for `dc-deadtime`.
-        A failover IP waits with its service, because it would only draw the clients from a hidden peer meanwhile.
-        Any other address waits for the tolerated silence, in which its holder may miss the probes too, unless `lone-boot=serve`.
-        """
-        managers, root = self._managers, self._replica.cib.root
-        if self._first_view_us is None or managers.quorum is None:
-            return None
-        is_address_start = action.operation == "start" and action.uses_builtin_ipaddr2
-        if not (is_address_start or is_service_start_or_promote(action)):
-            return None
-        if managers.quorum.quorate and TWO_NODE_QUORUM_FLAG not in managers.quorum.flags:
-            return None
-        if managers.settings.stake is None or _runs_on_every_node(action, len(cib_queries.configured_nodes(root))):
-            return None
-        wait_us = managers.settings.duration_ms("dc-deadtime") * US_PER_MS
-        if is_address_start and not action.waits_for_peer:
-            wait_us = 0 if serves_without_peer(root, managers) else min(wait_us, managers.timeout_us)
-        until_us = self._first_view_us + wait_us
-        if self._out.now.us >= until_us:
-            return None
-        seen = {*managers.members, *managers.lost_members, *managers.incarnations}
-        unseen = [name for node, name in cib_queries.configured_nodes(root) if node not in seen]
-        return Hold(HoldReason.MEMBER_IS_LATE, ", ".join(unseen), until_us) if unseen else None
-
-    def _hold_for_startup_fencing(self, action: Action) -> Hold | None:
-        """Hold the fencing of the peer for `dc-deadtime` after a lone boot.
-
-        A fencing that is refused as too early would abort the transition, and with it the starts that need no fencing.
-        """
-        if action.operation != FENCING_OPERATION or self._first_view_us is None or self._managers.lost_members:
-            return None
-        until_us = self._first_view_us + self._managers.settings.duration_ms("dc-deadtime") * US_PER_MS
-        if self._out.now.us >= until_us or not serves_without_peer(self._replica.cib.root, self._managers):
-            return None
-        return Hold(HoldReason.MEMBER_IS_LATE, action.node, until_us)
-
-    def _hold_for_fencing(self, action: Action) -> Hold | None:
-        """Hold a start on a node that has come back too late to cancel its fencing. The fencing may need a device to start."""
-        if action.operation not in DELAYED_OPERATIONS or action.agent[0] == "stonith" or not self._is_being_fenced(action.node):
-            return None
-        return Hold(HoldReason.NODE_IS_BEING_FENCED, action.node)
+    def _hold_until_declared_lost(self, fencing: Action) -> Hold:
+        """Return the hold of a fencing that the engine does not allow yet, and say whether it ever will by itself."""
+        if int(fencing.node_id) not in self._managers.engine_names:
+            return Hold(HoldReason.NODE_IS_NOT_LISTED, fencing.node, is_indefinite=True)
+        if cut_off := self._managers.engine_report.cut_off:
+            return Hold(HoldReason.FENCER_IS_ISOLATED, cut_off, is_indefinite=True)
+        return Hold(HoldReason.NODE_MAY_RETURN, fencing.node)
 
     def _hold_for_returning_quorum(self, action: Action) -> Hold | None:
         """Hold the stop of a clone instance just after a fast cluster has lost quorum, because that may be a blip.
@@ -190,9 +155,11 @@ class ActionHolds:
         return Hold(HoldReason.QUORUM_MAY_RETURN, f"{CLONE_STOP_DELAY_US // US_PER_S} s", self._clones_run_until_us)
 
     def publish(self, held: Iterable[tuple[Action, Hold]]) -> None:
-        """Send the coordinator's held actions to the other nodes, if they have changed."""
+        """Send the coordinator's held actions to the other nodes, if they have changed. Log why a fencing waits."""
         shown = tuple(_describe(action, hold) for action, hold in islice(held, HELD_ACTIONS_SHOWN_MAX))
         if shown != self.shown:
+            for fencing in (each for each in shown if each.operation == "fencing" and each not in self.shown):
+                self._out.log(notice("controller.fencing-held", fencing.sentence().removesuffix(".").replace("The", "the", 1)))
             self.shown = shown
             self._out.propose(event=ActionsHeld(shown))
 
@@ -205,15 +172,6 @@ def _may_quorum_return_soon(loss: ViewInstalled | QuorumChanged) -> bool:
     """Return True if quorum has gone with a lost node, the witness or the engine, and not with a node that left gracefully."""
     is_witness_lost = isinstance(loss, ViewInstalled) and not loss.view.left
     return bool(loss.stopping_until_us) or is_witness_lost or NO_CLUSTER_LAYER_FLAG in loss.quorum.flags
-
-
-def _runs_on_every_node(action: Action, node_count: int) -> bool:
-    """Return True if the action is for a check, a notify script or a plain clone, of which a second copy does no harm."""
-    meta = dict(action.attributes)
-    is_plain = meta.get("CRM_meta_globally_unique") == "false" and "CRM_meta_promoted_max" not in meta
-    return action.agent in (HEALTH_CHECK_AGENT, NOTIFY_AGENT) or (
-        is_plain and int(meta.get("CRM_meta_clone_max", 0)) >= node_count
-    )
 
 
 def _describe(action: Action, hold: Hold) -> HeldAction:

@@ -25,14 +25,13 @@ from standfast.controller.coordinator.fencing_actions import FencingActions
 from standfast.controller.coordinator.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
 from standfast.controller.coordinator.scheduler_client import SchedulerProcessClient
+from standfast.controller.coordinator.waits import Work
 from standfast.controller.node import fail_counts, keeper_policy
 from standfast.controller.node_effects import PlanMade, ToolPlanId
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_operations import PendingOperations
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
-from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.executor.load_throttling import parse_action_limit
-from standfast.fencing.fencing_effects import FencingPhase
 from standfast.scheduler.plan_result import FENCING_OPERATION, Action, ActionKind, Plan
 
 ACTIONS_PER_LOG_LINE_MAX = 5
@@ -54,18 +53,18 @@ class CoordinatorRole:
         self._out = out
         self.data = DataRecorder(managers, replica, out, self._unfinished_operations)
         self.election = CoordinatorElection(identity.cluster_name, managers, replica, out, self.data)
-        self.holds = ActionHolds(managers, replica, out, self._is_being_fenced)
         self.pending = PendingOperations(managers)
         self._coordinator = Coordinator(identity.boot, self._find_hold, self._transition_delay_us)
         self.scheduler = SchedulerProcessClient(identity.name, identity.cluster_name, managers, replica, out)
         self.takeover = PreparedTakeover(managers, replica, out)
         self.fencing = FencingActions(identity.boot, managers, replica, out, self._coordinator.is_action_in_progress)
+        self.holds = ActionHolds(managers, replica, out, self.fencing.pending_targets, self.data.current_nodes)
         self._settled_waiters: list[tuple[NodeId, int]] = []
         self._logged_cycles: tuple[str, ...] = ()
         self._logged_duplicates: tuple[Report, ...] = ()
 
     def _find_hold(self, action: Action) -> Hold | None:
-        return self.data.find_hold(action) or self.holds.find_hold(action)
+        return self.holds.find_hold(action)
 
     def _unfinished_operations(self) -> Iterator[tuple[str, str]]:
         """Yield (resource, operation) for each operation that is in progress, or that the running transition has yet to start."""
@@ -293,14 +292,8 @@ class CoordinatorRole:
             self.abandon_plan()  # This node has been fenced, so it must not send the plan's remaining commands.
         self._feed_back_to_planning_loop(feedback)
 
-    def on_nodes_lost(self, event: NodesDeclaredLost) -> None:
-        """Handle a report about unreachable nodes: which of them may be fenced, and whether this host itself is cut off."""
-        self.holds.lost_hosts.on_nodes_lost(event)
-        self._feed_back_to_planning_loop(self.fencing.on_nodes_lost(event))
-
-    def _is_being_fenced(self, node_name: str) -> bool:
-        records = self.fencing.history.records()
-        return any(each.target == node_name and each.phase is FencingPhase.PENDING and each.action != "on" for each in records)
+    def on_nodes_declared_lost(self) -> None:
+        self._feed_back_to_planning_loop(self.fencing.on_nodes_declared_lost())
 
     def review_holds(self) -> None:
         """Start the held actions whose wait is over, and publish the rest. The controller calls this after each event."""
@@ -322,8 +315,6 @@ class CoordinatorRole:
                 self._perform_effects(self._coordinator.on_timer(self._out.now.us))
             case ControllerTimer.FENCING_REQUESTS:
                 self._feed_back_to_planning_loop(self.fencing.on_timer())
-            case ControllerTimer.DEADTIME if self._managers.is_coordinator:
-                self._feed_back_to_planning_loop([planning_loop.PlanAgain("nodes that were never seen may now be fenced")])
             case ControllerTimer.LATE_MEMBER if self._managers.is_coordinator and self._managers.unannounced_members:
                 self._feed_back_to_planning_loop([planning_loop.PlanAgain("a member has not reported in time")])
             case ControllerTimer.PREPARE_PLANS if self._coordinator.is_cluster_idle:
@@ -409,7 +400,7 @@ class CoordinatorRole:
             self._feed_back_to_planning_loop(self.fencing.execute_action(action, start.key))
             return
         # `handover` lets a failover IP start without ARP probes, because its stop on another node is confirmed.
-        handover = start.handover and not self.holds.lost_hosts.may_lost_host_hold_addresses(self._replica.cib.root)
+        handover = start.handover and not self.holds.must_wait(Work.HANDOVER)
         try:
             router = self._managers.present_node_id_by_name(action.router_node)
             is_restart = keeper_policy.is_stop_part_of_ip_restart(action, self._coordinator.plan)
@@ -444,7 +435,7 @@ class CoordinatorRole:
         if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.unannounced_members:
             return 0
         root = self._replica.cib.root
-        if self.holds.lost_hosts.may_lost_host_hold_addresses(root) or self._managers.address_gate.may_hold_starts(root):
+        if self.holds.must_wait(Work.HANDOVER) or self._managers.address_gate.may_hold_starts(root):
             return 0
         start = self._coordinator.find_start_waiting_only_for(stop)
         if start is None or start.node == stop.node or not start.uses_builtin_ipaddr2:

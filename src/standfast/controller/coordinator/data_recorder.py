@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from standfast.base.data_record import DATA_RECORD_CODEC, DataRecord, Stamp
 from standfast.base.effects import ControllerTimer, SetTimer
-from standfast.base.holds import Hold, HoldReason
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import DATA_RECORD_LEVEL
 from standfast.base.report import notice, warning
@@ -28,7 +27,6 @@ from standfast.controller.coordinator import current_copies
 from standfast.controller.coordinator.awaited_results import primitive_id
 from standfast.controller.coordinator.copy_evidence import Instance, does_replica_follow, instance_on
 from standfast.controller.coordinator.current_copies import REMOTE_NODES, CopyState, Knowledge, Partition, States
-from standfast.controller.coordinator.lost_host_start_delay import TWO_NODE_QUORUM_FLAG
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
@@ -127,15 +125,16 @@ class DataRecorder:
             self._has_kept_quorum = not is_in_doubt and self._managers.local in self._replica.data_record.members
         return is_in_doubt
 
-    def find_hold(self, action: Action) -> Hold | None:
-        """Hold a start or promotion that a plan has put on a node with old data, until the next plan."""
+    def current_nodes(self, action: Action) -> tuple[NodeId, ...] | None:
+        """Return the nodes that have missed nothing of what `action` would serve, or None if it serves no guarded data.
+
+        A plan that is older than the record may have put the action on another node. waits.py then holds it.
+        """
         resource = self._resource_served_by(action)
-        if resource is None or not action.node_id.isdecimal() or (outlook := self._outlook()) is None:
+        if resource is None or (outlook := self._outlook()) is None:
             return None
         copies = outlook.knowledge.copies.get(resource.id)
-        if copies is None or int(action.node_id) in copies.current:
-            return None
-        return Hold(HoldReason.DATA_IS_OLD, ", ".join(map(self._managers.name, copies.current)), is_indefinite=True)
+        return None if copies is None else copies.current
 
     @property
     def _record(self) -> DataRecord:
@@ -150,7 +149,7 @@ class DataRecorder:
     def _resources(self) -> _GuardedResources:
         managers = self._managers
         # The quorum rule of a plain pair makes a service wait already, and no-quorum-policy=ignore asks for no wait.
-        is_pair = managers.quorum is not None and TWO_NODE_QUORUM_FLAG in managers.quorum.flags
+        is_pair = managers.has_two_node_quorum
         is_supported = managers.decodable_protocol_level >= DATA_RECORD_LEVEL
         key = managers.settings, is_pair, is_supported
         if self._guarded is None or self._guarded.key != key:

@@ -19,13 +19,14 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import ControllerTimer, SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
-from standfast.base.ids import US_PER_MS, NodeId
+from standfast.base.ids import NodeId
 from standfast.base.quoting import quoted
 from standfast.base.report import LogReport, Refused, error, warning
 from standfast.base.unknown_names import no_such_node
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
+from standfast.controller.coordinator.absences import NEVER_US, Absence, Standing, absences
 from standfast.controller.coordinator.manual_fencing import ManualRequest, ManualRequests
 from standfast.controller.coordinator.planning_loop import CoordinatorFeedback, FencingFailed, PlanAgain
 from standfast.controller.manager_messages import (
@@ -39,9 +40,8 @@ from standfast.controller.manager_messages import (
     RunFencing,
 )
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.present_managers import MEMBER_ANNOUNCE_TIMEOUT_US, FencingGracePeriod, PresentManagers
+from standfast.controller.present_managers import PresentManagers
 from standfast.controller.requests.pending_answers import Requester
-from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing
 from standfast.fencing.fencing_effects import FencingPhase
@@ -87,14 +87,12 @@ class FencingActions:
         self._out = out
         self._is_under_way = is_under_way
         self._requests = Requests(boot)
-        self._grace = FencingGracePeriod(managers)
         self._planned: dict[str, _PlannedFencing] = {}
         self._failures: dict[str, int] = {}
         self._against_this_node: set[str] = set()
         self._open_requests: dict[int, FencingRequested] = {}
         self._manual = ManualRequests()
         self._has_planned_as_coordinator = False
-        self._first_plan_us: int | None = None
         self._last_coordinator: NodeId | None = None
         self._is_blocked_by_other_fencing = False
         self._blocking_operation_id = ""
@@ -107,8 +105,6 @@ class FencingActions:
 
         Also add to the fencing history the successful jobs that a previous coordinator node assigned but did not record.
         """
-        if self._first_plan_us is None:
-            self._first_plan_us = self._out.now.us
         if plan is not None:
             self._requests.configuration = effective_fencing_config(plan.fencing, self._replica.cib.root, self._managers.settings)
         if not self._managers.is_coordinator:
@@ -129,7 +125,11 @@ class FencingActions:
     def nodes_in_grace_period(self) -> tuple[str, ...]:
         """The missing nodes of corosync.conf that may still return without being fenced."""
         listed = {self._managers.name(node) for node in self._managers.engine_names}
-        return tuple(name for name in self._grace.nodes_not_yet_fenceable if name in listed)
+        return tuple(node.name for node in self._absences() if self._out.now.us < node.fenceable_us and node.name in listed)
+
+    def pending_targets(self) -> list[str]:
+        """Return the names of the nodes whose fencing is under way."""
+        return [each.target for each in self.history.records() if each.phase is FencingPhase.PENDING and each.action != "on"]
 
     def on_manager_present(self, present: ManagerPresent) -> None:
         """Merge what another node's manager announces about fencing: its fencing jobs, and which managers were fenced.
@@ -165,7 +165,7 @@ class FencingActions:
         self._broadcast_history()
         if not self._has_planned_as_coordinator:
             self._adopt_manual_fencing_under_way()
-        late_members = tuple(map(self._managers.name, self._members_awaiting_manager_start()))
+        late_members = tuple(node.name for node in self._absences() if node.standing is Standing.LATE)
         self._step_fencing_requests(
             fencing_effects.FencingExecutorNodesChanged(self._names_of_nodes_with_manager(), late_members)
         )
@@ -236,28 +236,7 @@ class FencingActions:
             self._out.propose(event=FencingHistoryShared(records))
 
     def execute_action(self, action: Action, key: TransitionKey) -> tuple[CoordinatorFeedback, ...]:
-        """Start the fencing operation for a plan's `stonith` action, or fail the action if the target may not be fenced yet."""
-        node = NodeId(int(action.node_id)) if action.node_id.isdecimal() else None
-        is_unseen = node is not None and not (
-            node in self._managers.lost_members or cib_queries.expected_node_state(self._replica.cib.root, node)
-        )
-        deadtime_ms = self._managers.settings.duration_ms("dc-deadtime")
-        deadtime_ends_us = (self._first_plan_us or 0) + deadtime_ms * US_PER_MS
-        if is_unseen and self._out.now.us < deadtime_ends_us:
-            self._out.add(SetTimer(deadtime_ends_us, ControllerTimer.DEADTIME))
-            reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {deadtime_ms / 1000:g} s"
-            return (FencingFailed(action.id, reason, again=False),)
-        if node in self._members_awaiting_manager_start():
-            self._out.add(SetTimer(self._managers.join_announcement_deadline_us, ControllerTimer.LATE_MEMBER))
-            timeout_s = MEMBER_ANNOUNCE_TIMEOUT_US // 10**6
-            reason = f"{action.node} is slow to report, perhaps because of its disk: it has {timeout_s} s for that"
-            return (FencingFailed(action.id, reason, again=False),)
-        if obstacle := self._grace.reason_to_delay_fencing(action.node_id, action.node):
-            if node not in self._managers.engine_names:  # The engine will never declare it lost.
-                remedy = f"if it is gone for good: crm node delete {quoted(action.node)}"
-                obstacle = f"{action.node} is not fenced, because corosync.conf does not list it; {remedy}"
-            return (FencingFailed(action.id, obstacle, again=False),)
-
+        """Start the fencing operation for a plan's `stonith` action. Its hold (waits.py) has ended."""
         meta = dict(action.attributes)
         delay = meta.get("CRM_meta_priority_fencing_delay", "0")
         who = f"{GRAPH}:{key}"
@@ -275,12 +254,11 @@ class FencingActions:
         self._step_fencing_requests(want)
         return self._drain_feedback_for_planning_loop()
 
-    def on_nodes_lost(self, event: NodesDeclaredLost) -> tuple[CoordinatorFeedback, ...]:
-        """Handle the membership layer's report of which nodes have been missing for long enough to be fenced."""
-        if self._grace.on_lost_nodes(event):
-            self._feedback.append(PlanAgain("a lost node has not come back"))
+    def on_nodes_declared_lost(self) -> tuple[CoordinatorFeedback, ...]:
+        """Cancel the unstarted fencings of nodes that the engine hears again."""
         if self._managers.is_coordinator:
-            self._step_fencing_requests(fencing_effects.NodesRejoining(self._grace.nodes_not_yet_fenceable))
+            returning = tuple(node.name for node in self._absences() if node.fenceable_us == NEVER_US)
+            self._step_fencing_requests(fencing_effects.NodesRejoining(returning))
         return self._drain_feedback_for_planning_loop()
 
     def on_timer(self) -> tuple[CoordinatorFeedback, ...]:
@@ -570,8 +548,8 @@ class FencingActions:
                     values[f"#{name}"] = value
         return tuple(status_records.set_transient_attribute(key, target, name, value) for name, value in values.items())
 
-    def _members_awaiting_manager_start(self) -> tuple[NodeId, ...]:
-        return self._managers.members_still_awaited(self._out.now.us, self._replica.members_without_manager)
+    def _absences(self) -> tuple[Absence, ...]:
+        return absences(self._managers, self._replica, self._out.now.us)
 
     def _names_of_nodes_with_manager(self) -> tuple[str, ...]:
         return tuple(self._managers.name(node) for node in self._managers.present_node_ids)

@@ -19,7 +19,6 @@ from standfast.cib.booted_alone import has_booted_alone
 from standfast.cib.change_format import Operation
 from standfast.cib.element_lookup import nvpair_value
 from standfast.controller import cib_queries, status_records
-from standfast.controller.coordinator.lost_host_start_delay import TWO_NODE_QUORUM_FLAG
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import LoneRunRule, Quorum
@@ -137,7 +136,7 @@ def _is_alone_since_boot(root: Element, managers: PresentManagers) -> bool:
     No expected state is kept on disk, so a peer without one has not been seen.
     """
     flags = () if managers.quorum is None else managers.quorum.flags
-    if len(managers.members) != 1 or TWO_NODE_QUORUM_FLAG not in flags or NO_CLUSTER_LAYER_FLAG in flags:
+    if len(managers.members) != 1 or not managers.has_two_node_quorum or NO_CLUSTER_LAYER_FLAG in flags:
         return False
     peers = _missing_peers(root, managers)
     if not peers:  # This CIB has never met the peer, as on a container's empty volume. During a join, this host has quorum.

@@ -1,0 +1,147 @@
+"""Answers one question for the whole controller: what do we know about that node?
+
+`absences` is the only reader of the evidence, which is the view, the managers' announcements, the CIB's status and the engine's
+report. waits.py says what each kind of work makes of the answer. docs/protocol.md shows both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from enum import Enum, auto
+from typing import NamedTuple
+
+from lxml.etree import _Element as Element
+
+from standfast.base.ids import US_PER_MS, NodeId
+from standfast.cib.address_lookup import resources_running_on
+from standfast.cib.replicated_cib import ReplicatedCib
+from standfast.controller import cib_queries
+from standfast.controller.coordinator.lone_boot import serves_without_peer
+from standfast.controller.present_managers import PresentManagers
+
+NEVER_US = 1 << 62
+"""The time of something that only an event can bring about."""
+
+
+class Standing(Enum):
+    """Why the cluster cannot count on a node. A node that is present and fit to serve has no standing."""
+
+    LATE = auto()
+    """A member whose manager still has time to announce itself. It has quorum, so it stops nothing."""
+    UNSEEN = auto()
+    """A node of which nothing is known. It may be off, booting, or serving behind a blip."""
+    STOPPING = auto()
+    """A lost node that needs quorum, and therefore stops its services by itself."""
+    MAY_SERVE = auto()
+    """A lost node that needs no quorum, or a member without a manager. No wait makes its services stop."""
+    DOWN = auto()
+    """A node that has shut down or was fenced, and cannot have served since."""
+    BEING_FENCED = auto()
+    """A node that has come back too late to cancel its fencing."""
+    BEHIND = auto()
+    """A node that has come back, and has missed what another node has served (current_copies.py)."""
+
+
+class Absence(NamedTuple):
+    """All that is known about one node that has a standing. A time of 0 has passed, and `NEVER_US` never comes."""
+
+    name: str
+    standing: Standing
+    since_us: int = 0
+    """Since when this manager has known the standing. It is 0 for a node that has come back."""
+    heard_us: int = 0
+    """By when the node answers probes for its addresses, if only a blip hides it."""
+    reported_us: int = 0
+    """By when the node has reported what it runs, if it is up."""
+    services_gone_us: int = 0
+    """By when the node has stopped its services."""
+    address_gone_us: int = 0
+    """By when its host, which answers pings, has removed its addresses."""
+    fenceable_us: int = 0
+    """From when the node may be fenced."""
+
+    def check(self) -> None:
+        assert self.heard_us <= self.reported_us, "a node reports before it is heard"
+        assert self.address_gone_us <= self.services_gone_us, "an address outlasts the services"
+        assert self.standing is not Standing.DOWN or not self.services_gone_us, "a node that is down has services"
+        assert self.standing is not Standing.MAY_SERVE or self.services_gone_us == NEVER_US, "a node that may serve stops"
+
+
+def absences(
+    managers: PresentManagers,
+    replica: ReplicatedCib,
+    now_us: int,
+    being_fenced: Collection[str] = (),
+    current: Collection[NodeId] | None = None,
+) -> tuple[Absence, ...]:
+    """Return one value for each node that has a standing. In a healthy cluster, there is none.
+
+    `being_fenced` names the targets of the pending fencings. `current` lists the nodes that have missed nothing of the resource
+    in question, or is None if no data is at stake.
+    """
+    root, present = replica.cib.root, managers.present_node_ids
+    late = managers.members_still_awaited(now_us, replica.members_without_manager)
+    found = {name: Absence(name, Standing.BEING_FENCED) for name in being_fenced}
+    for node, name in cib_queries.configured_nodes(root):
+        if node in late:
+            until_us = managers.join_announcement_deadline_us
+            found[name] = Absence(name, Standing.LATE, managers.since_us, 0, until_us, NEVER_US, 0, until_us)
+        elif node not in present:
+            found[name] = _absence_of_silent_node(root, managers, node, name)
+        elif current is not None and node not in current:
+            found[name] = Absence(name, Standing.BEHIND)
+    return tuple(found.values())
+
+
+def _absence_of_silent_node(root: Element, managers: PresentManagers, node: NodeId, name: str) -> Absence:
+    report, is_member = managers.engine_report, node in managers.members
+    expected = cib_queries.expected_node_state(root, node)
+    fenceable_us = 0 if is_member or report.allows_fencing(node) else NEVER_US
+    lost = Absence(name, Standing.MAY_SERVE, report.view_us, services_gone_us=NEVER_US, fenceable_us=fenceable_us)
+
+    # A CIB from before a boot, a restart or a split may show a node as down that has served since.
+    if expected != "member" and managers.is_node_state_current(node):
+        return lost._replace(standing=Standing.DOWN, services_gone_us=0)
+    if not is_member and _does_lost_node_stop(managers):
+        lease_end_us = 0 if managers.has_two_node_quorum else report.lease_end_us  # Such a host renews its own lease.
+        lost = lost._replace(standing=Standing.STOPPING, services_gone_us=report.stopping_until_us, address_gone_us=lease_end_us)
+    if expected or node in report.lost_members or node in managers.incarnations:
+        return lost
+    return _as_unseen(root, managers, lost)
+
+
+def _does_lost_node_stop(managers: PresentManagers) -> bool:
+    """Return True if a node that is cut off stops its services by itself."""
+    if managers.quorum is None or managers.settings.keeps_resources_without_quorum:
+        return False
+    # With two_node, a host that is cut off keeps quorum. A host that answers pings has a hung engine, and stops.
+    return not managers.has_two_node_quorum or managers.engine_report.is_lost_host_up
+
+
+def _as_unseen(root: Element, managers: PresentManagers, lost: Absence) -> Absence:
+    """Return `lost` with the time that an unseen node gets to appear, which is `dc-deadtime` as in Pacemaker.
+
+    Only a partition without a majority has to wait for a report, because only then can the unseen node have quorum too.
+    """
+    since_us = managers.engine_report.first_view_us or 0
+    until_us = since_us + managers.settings.duration_ms("dc-deadtime") * US_PER_MS
+    unseen = lost._replace(standing=Standing.UNSEEN, since_us=since_us, fenceable_us=max(lost.fenceable_us, until_us))
+    has_majority = managers.quorum is not None and managers.quorum.quorate and not managers.has_two_node_quorum
+    if has_majority or managers.settings.stake is None:
+        return unseen
+    heard_us = 0 if serves_without_peer(root, managers) else min(until_us, since_us + managers.timeout_us)
+    return unseen._replace(heard_us=heard_us, reported_us=until_us)
+
+
+def nodes_found_down(root: Element, managers: PresentManagers) -> tuple[NodeId, ...]:
+    """Return the missing nodes that have shut down or were fenced, and have left nothing running.
+
+    The CIB's status ends with the last manager of a partition. The engine keeps these nodes for the next manager, which would
+    otherwise fence them as unseen. Until a coordinator has recorded the view, the CIB may be about an earlier one.
+    """
+    known = managers.engine_report.down_members
+    if managers.coordinator is None:
+        return known
+    missing = (node for node, _ in cib_queries.configured_nodes(root) if node not in (*managers.members, *known))
+    down = (node for node in missing if cib_queries.expected_node_state(root, node) == "down")
+    return (*known, *(node for node in down if not any(resources_running_on(root, node))))
