@@ -8,6 +8,7 @@ from standfast.base.ids import NodeId
 from standfast.engine.engine_effects import OperatorCommand
 from tests.checker.trace import Seen
 from tests.repeats import long_repeats
+from tests.sim.runs.written_day import trace_without_findings
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 
@@ -144,3 +145,11 @@ def test_node_that_regains_qnetd_no_longer_relies_on_having_seen_its_peer_shut_d
     assert controller.is_no_host_lost
     cluster.play("qnetd cut 2", 25_000, "qnetd mend 2", 25_000)
     assert (cluster.running(), controller.is_no_host_lost) == ([B], False)
+
+
+def test_host_that_has_just_booted_waits_for_the_lease_of_a_routed_holder_whose_engine_hangs() -> None:
+    """The new engine has pinged nobody, so it cannot know that the holder's host is up."""
+    trace_without_findings(
+        "nodes=2 resources=vip+app clients=0 parts=routing-provider+single-address-card setup=init witness=yes;"
+        "at 7s cast app; at 7s stop B; at 12s pause A engine until 25s resume A; at 13500ms start B; safety 26s"
+    )

@@ -32,7 +32,7 @@ class EngineReport:
     is_lost_host_up: bool = False
     """True if the host of a lost node answers pings."""
     lease_end_us: int = 0
-    """When the membership lease of such a host has ended."""
+    """When the membership lease of a lost node has ended."""
     declared: NodesDeclaredLost | None = None
     """The nodes that may be fenced. It stays None with an engine that has waited long enough before it drops a node."""
     rejoin_until_us: int = 0
@@ -46,7 +46,7 @@ class EngineReport:
         self.down_members = event.down_members
         self.stopping_until_us = event.stopping_until_us
         self.is_lost_host_up = event.is_lost_host_up
-        self.lease_end_us = min(now_us + MEMBERSHIP_BEYOND_TIMEOUT_US, event.stopping_until_us) if event.is_lost_host_up else 0
+        self.lease_end_us = min(now_us + MEMBERSHIP_BEYOND_TIMEOUT_US, event.stopping_until_us)
         self.rejoin_until_us = 0
 
     def on_quorum_changed(self, event: QuorumChanged) -> None:

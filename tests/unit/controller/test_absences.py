@@ -146,8 +146,9 @@ def test_unseen_node_is_awaited_only_without_a_majority() -> None:
 @pytest.mark.parametrize(
     ("facts", "waits"),
     [
-        ({"is_lost_host_up": True}, True),
-        ({}, False),
+        ({"is_lost_host_up": True, "lost_members": (1,)}, True),
+        ({"lost_members": (1,)}, False),
+        ({"expected": "", "was_seen": False}, True),
         ({"is_lost_host_up": True, "flags": ("2Node",)}, False),
         ({"is_lost_host_up": True, "expected": "down"}, False),
     ],

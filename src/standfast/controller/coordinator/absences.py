@@ -56,7 +56,7 @@ class Absence(NamedTuple):
     services_gone_us: int = 0
     """By when the node has stopped its services."""
     address_gone_us: int = 0
-    """By when its host, which answers pings, has removed its addresses."""
+    """By when its host has removed its addresses. It is 0 for a host that has stopped answering pings."""
     fenceable_us: int = 0
     """From when the node may be fenced."""
 
@@ -103,7 +103,9 @@ def _absence_of_silent_node(root: Element, managers: PresentManagers, node: Node
     if expected != "member" and managers.is_node_state_current(node):
         return lost._replace(standing=Standing.DOWN, services_gone_us=0)
     if not is_member and _does_lost_node_stop(managers):
-        lease_end_us = 0 if managers.has_two_node_quorum else report.lease_end_us  # Such a host renews its own lease.
+        # The engine pings only a node that it has seen fail. With two_node, a host renews its own lease.
+        may_be_up = report.is_lost_host_up or node not in report.lost_members
+        lease_end_us = report.lease_end_us if may_be_up and not managers.has_two_node_quorum else 0
         lost = lost._replace(standing=Standing.STOPPING, services_gone_us=report.stopping_until_us, address_gone_us=lease_end_us)
     if expected or node in report.lost_members or node in managers.incarnations:
         return lost
