@@ -17,7 +17,7 @@ from typing import Any
 
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
-from standfast.base.report import Refused, error
+from standfast.base.report import Refused, Report, error, warning
 from standfast.crm_language.format_objects import quote
 from standfast.executor.agent_metadata import AgentMetadata
 
@@ -95,6 +95,8 @@ class Script:
     actions: tuple[ScriptAction, ...] = ()
     is_complete: bool = True
     """False if some parameters are unknown because an included agent is not installed here."""
+    warnings: tuple[Report, ...] = ()
+    """What the user is told at each use of this script, or of one that includes it."""
 
 
 def read_script(name: str, data: Any, load_script: ScriptLoader, get_metadata: AgentMetadataLookup) -> Script:
@@ -135,7 +137,17 @@ def read_script(name: str, data: Any, load_script: ScriptLoader, get_metadata: A
         tuple(parts),
         actions,
         all(part.script.is_complete for part in parts),
+        (*_parse_warning(data, name), *(each for part in parts for each in part.script.warnings)),
     )
+
+
+def _parse_warning(data: Yaml, name: str) -> tuple[Report, ...]:
+    """Return the script's own warning, if it has one. The key `warning` is not part of crmsh's format."""
+    given = data.get("warning")
+    if not isinstance(given, Mapping):
+        return ()
+    what, why, remedy = (_yaml_scalar_text(given.get(key)) for key in ("what", "why", "remedy"))
+    return (warning("script.warning", f"script {name}: {what}", why, remedy),)
 
 
 def _build_script_for_agent(name: str, include: Yaml, agent: str, metadata: AgentMetadata | None) -> Script:

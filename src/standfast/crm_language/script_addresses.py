@@ -39,7 +39,7 @@ class FailoverAddress(NamedTuple):
 
 
 class ScriptPlan(NamedTuple):
-    """The steps of a script, and what the user should know about the address that they use."""
+    """The steps of a script, and what the user should know about the script and its address."""
 
     steps: tuple[ScriptStep, ...]
     reports: tuple[Report, ...] = ()
@@ -134,21 +134,21 @@ def plan_script_with(script: Script, parameter_values: Mapping[str, str], book: 
     if part is not None or script.name == ADDRESS_SCRIPT:
         parameter_values = _with_prefix_split_off(parameter_values, f"{part.name}:" if part else "")
     if part is None:
-        return ScriptPlan(expand_script_steps(script, parameter_values))
+        return ScriptPlan(expand_script_steps(script, parameter_values), script.warnings)
     named = resolve_parameter_names(script, parameter_values, [])
     prefix = f"{part.name}:"
     wanted = {name.removeprefix(prefix): value for name, value in named.items() if name.startswith(prefix)}
     default_id = expand_placeholders(dict(part.defaults).get("id", ""), named)
     address = _address_to_adopt(part, wanted, default_id, book)
     if address is None:
-        return ScriptPlan(expand_script_steps(script, parameter_values))
+        return ScriptPlan(expand_script_steps(script, parameter_values), script.warnings)
 
     if address.id != wanted.get("id", default_id) or "ip" not in wanted:  # Otherwise, this very command may have created it.
         script = replace(script, parameters=(*script.parameters, _ADOPTED))
     without_actions = replace(part, script=replace(part.script, actions=()))
     script = replace(script, parts=tuple(without_actions if each is part else each for each in script.parts))
     steps = expand_script_steps(script, {**parameter_values, f"{prefix}id": address.id, f"{prefix}ip": address.ip})
-    reports = [Report("script.adopted", Severity.INFO, f"using the failover IP {address.id} ({address.ip})")]
+    reports = [*script.warnings, Report("script.adopted", Severity.INFO, f"using the failover IP {address.id} ({address.ip})")]
     if prerequisite := _new_prerequisite("\n".join(step.text for step in steps), address, book):
         what = f"{address.id} will be down whenever {prerequisite} is, and until that has started"
         if not wanted and book.is_in_use(address):

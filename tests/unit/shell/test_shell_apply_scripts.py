@@ -120,6 +120,20 @@ def test_doctor_warns_of_the_script_rabbitmq_until_its_line_is_replaced(tmp_path
     assert findings() == []
 
 
+@pytest.mark.parametrize("address", ["ip=192.0.2.77", ""], ids=["new address", "adopted address"])
+def test_script_rabbitmq_warns_of_its_loss_and_names_the_safe_way(tmp_path: Path, address: str) -> None:
+    typed, declared = initialised(tmp_path), initialised(tmp_path)
+    words = ["rabbitmq", "id=mq", *address.split()]
+    for is_good, _, errors in (
+        typed.run("script", "verify", *words),
+        typed.run("script", "run", *words),
+        declared.apply(f"{ADDRESS}script {' '.join(words)}\n"),
+    ):
+        assert is_good
+        assert "all queues and messages are lost" in errors
+        assert "use the script followed-ip" in errors
+
+
 def short_file_of(page: str) -> str:
     return "".join(re.findall(r"(?m)^script .*\n", (ROOT / page).read_text()))
 
