@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from xml.etree import ElementTree
 
+from standfast.diagnosis.findings.under_way import QUIET_S_MAX
 from tests.live.data_faults.cluster import Cluster
 from tests.live.data_faults.guide import REBUILD
 from tests.live.data_faults.machines import Machine
@@ -15,6 +17,10 @@ PATIENCE_S = 15.0
 WHOLE_S = 420.0
 """When the owner gives up. It covers an agent's start that times out, and then a new copy of the data."""
 MOST_REPAIRS = 4
+UNDER_WAY = "UNDER WAY:"
+"""Begins doctor's output if the only problem is one that the cluster is about to end. The exit code is 0 then."""
+UNDER_WAY_S = QUIET_S_MAX + PATIENCE_S
+"""How long doctor may say that of an idle cluster. Its own bound counts from the last operation, and in whole seconds."""
 
 
 class Owner:
@@ -22,7 +28,7 @@ class Owner:
 
     def __init__(self, cluster: Cluster, log: Callable[[str], None]) -> None:
         self.false_oks: list[str] = []
-        """What was wrong each time that doctor said OK."""
+        """What was wrong each time that doctor said OK, or "under way" for too long."""
         self.rebuilds = 0
         self.owed: list[str] = []
         """Commands that lift a standby or a pin. They may have been typed without quorum, so the owner repeats them."""
@@ -31,18 +37,28 @@ class Owner:
     def make_whole(self) -> str:
         """Return "" once the cluster is whole, or doctor wrongly says so. Otherwise return the problem that remains."""
         begun_s = watched_since_s = time.monotonic()
+        under_way_until_s = math.inf
         repairs = 0
         while problem := self._cluster.problem(begun_s) or self._cluster_problem():
             if time.monotonic() - begun_s > WHOLE_S:
                 return problem
             self._cluster.waits.sleep(1)
-            if time.monotonic() - watched_since_s < PATIENCE_S or not self._is_idle():
+            if time.monotonic() - watched_since_s < PATIENCE_S:
+                continue
+            if not self._is_idle():
+                under_way_until_s = math.inf
                 continue
             problem_before = self._cluster.problem(begun_s)
             doctor = self._cluster.console(self._cluster.primary()).type("crm doctor")
             if not (problem := self._cluster.problem(begun_s)):
-                watched_since_s = time.monotonic()
+                watched_since_s, under_way_until_s = time.monotonic(), math.inf
                 continue
+            if doctor.output.startswith(UNDER_WAY):
+                under_way_until_s = min(under_way_until_s, time.monotonic() + UNDER_WAY_S)
+                if time.monotonic() < under_way_until_s:
+                    watched_since_s = time.monotonic()
+                    continue
+                problem += f", after {UNDER_WAY_S:.0f} s in which a change was said to be under way"
             if problem_before and doctor.exit_code == 0:
                 self.false_oks.append(problem)
                 self._log(f"doctor says OK, but {problem}")
@@ -52,7 +68,7 @@ class Owner:
             self._log(f"the owner repairs the cluster, because {problem}")
             self._repair(doctor.output, is_first_try=repairs == 0)
             repairs += 1
-            watched_since_s = time.monotonic()
+            watched_since_s, under_way_until_s = time.monotonic(), math.inf
         self._tidy_up()
         return ""
 
