@@ -74,6 +74,16 @@ def test_has_ra_advised_op_completes_primitives_and_clones(crm_conf: Path) -> No
     assert "clone dbs db meta promotable=true interleave=true" in shown
 
 
+@pytest.mark.parametrize("command", [("load", "update"), ("apply",)])
+def test_file_that_is_loaded_or_applied_is_never_completed(crm_conf: Path, command: tuple[str, ...]) -> None:
+    crm_conf.write_text("[core]\nhas_ra_advised_op = yes\n")
+    file = crm_conf.with_name("cluster.crm")
+    file.write_text(STATEMENTS.format("", ""))
+    shell = shell_rig.Shell()
+    assert shell.run("configure", *command, str(file))[0]
+    assert "primitive db ocf:site:Database\nclone dbs db\n" in shell.run("configure", "show")[1]
+
+
 def test_completion_keeps_what_was_typed(crm_conf: Path) -> None:
     crm_conf.write_text("[core]\nhas_ra_advised_op = yes\n")
     shown, _ = typed(STATEMENTS.format(" op monitor role=Unpromoted interval=3s op start timeout=1min", " meta promotable=false"))

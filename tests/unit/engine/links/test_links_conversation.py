@@ -70,6 +70,13 @@ def test_messages_of_every_size_arrive_intact(size: int) -> None:
     assert max(len(flight.data) for flight in lab.recorded) <= 1400
 
 
+@pytest.mark.parametrize("count", [1, 1000])
+def test_no_datagram_shows_the_text_of_a_whole_or_fragmented_message(count: int) -> None:
+    lab, word = pair(), b"password"
+    assert lab.say(A, B, word * count) == [word * count]
+    assert not any(word in flight.data for flight in lab.recorded)
+
+
 def test_session_id_of_messages_changes_when_the_sender_restarts() -> None:
     lab = pair()
     lab.say(A, B, b"first life")
