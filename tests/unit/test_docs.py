@@ -152,7 +152,7 @@ def is_there(name: str, page: Path) -> bool:
 EXPECTED_ABSENT = {
     # Paths that a page names although they are not in the repository: planned, removed, or created on a running host.
     "CONTRIBUTING.md": {"build/", "build/scheduler-suite", "../shared/scheduler-suite"},  # created by ./run
-    "docs/operations.md": {"engine/ran-alone"},  # in the state directory of a host
+    "docs/adr/0024-levels.md": {"engine/ran-alone"},  # in the state directory of a host
     "README.md": {"dist/", "dist/standfast_*.deb"},  # created by ./run package
     "packaging/README.md": {"dist/", "build/hosts/bookworm-base", "build/repository/"},
 }
