@@ -100,7 +100,7 @@ class Controller:
         self._out = out
         self._role = CoordinatorRole(identity, managers, replica, out)
         self._node = LocalNode(identity, managers, replica, out, self._role.fencing, self._role.pending)
-        self._lone_run = LoneRunJudge(managers, out)
+        self._lone_run = LoneRunJudge(managers, replica, out)
         self._settings = SettingsCache()
         self._keeper_policy = KeeperPolicy(managers, replica, out)
         self._dampener = Dampener(managers, replica, out)
@@ -316,7 +316,7 @@ class Controller:
     def _answer_engine(self) -> None:
         self._last_answer = self._answer_for_engine()
         report = self.managers.engine_report
-        report.down_members = nodes_found_down(self.cib.root, self.managers)
+        report.down_members = nodes_found_down(self.managers, self._replica, self._out.now.us)
         view_seq = self.view_number if report.down_members else 0
         self._out.add(node_effects.ToEngine(replace(self._last_answer, down_members=report.down_members, view_seq=view_seq)))
 

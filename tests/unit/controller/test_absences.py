@@ -226,9 +226,9 @@ def test_handover_waits_for_the_lost_nodes_stop_and_a_route_until_it_is_down(nee
 )
 def test_next_manager_is_told_only_of_nodes_that_are_down_and_run_nothing(facts: dict[str, object], found: tuple[int]) -> None:
     partition = Partition(**facts)
-    assert nodes_found_down(partition.root, partition.managers) == found
+    assert nodes_found_down(partition.managers, partition.replica, NOW_US) == found
     partition.managers.coordinator = None
-    assert nodes_found_down(partition.root, partition.managers) == ()
+    assert nodes_found_down(partition.managers, partition.replica, NOW_US) == ()
 
 
 def test_manual_shows_every_cell_of_the_table() -> None:

@@ -14,10 +14,11 @@ from lxml.etree import _Element as Element
 
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.cib.address_lookup import resources_running_on
+from standfast.cib.booted_alone import has_booted_alone
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries
-from standfast.controller.coordinator.lone_boot import serves_without_peer
 from standfast.controller.present_managers import PresentManagers
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 
 NEVER_US = 1 << 62
 """The time of something that only an event can bring about."""
@@ -59,6 +60,8 @@ class Absence(NamedTuple):
     """By when its host has removed its addresses. It is 0 for a host that has stopped answering pings."""
     fenceable_us: int = 0
     """From when the node may be fenced."""
+    was_last_down: bool = False
+    """True if its last record is a shutdown or a fencing, so that nobody will fence it. Unlike DOWN, that may be outdated."""
 
     def check(self) -> None:
         assert self.heard_us <= self.reported_us, "a node reports before it is heard"
@@ -85,7 +88,9 @@ def absences(
     for node, name in cib_queries.configured_nodes(root):
         if node in late:
             until_us = managers.join_announcement_deadline_us
-            found[name] = Absence(name, Standing.LATE, managers.since_us, 0, until_us, NEVER_US, 0, until_us)
+            found[name] = Absence(
+                name, Standing.LATE, managers.since_us, reported_us=until_us, services_gone_us=NEVER_US, fenceable_us=until_us
+            )
         elif node not in present:
             found[name] = _absence_of_silent_node(root, managers, node, name)
         elif current is not None and node not in current:
@@ -95,21 +100,32 @@ def absences(
 
 def _absence_of_silent_node(root: Element, managers: PresentManagers, node: NodeId, name: str) -> Absence:
     report, is_member = managers.engine_report, node in managers.members
-    expected = cib_queries.expected_node_state(root, node)
+    was_last_down = cib_queries.expected_node_state(root, node) == "down"
     fenceable_us = 0 if is_member or report.allows_fencing(node) else NEVER_US
-    lost = Absence(name, Standing.MAY_SERVE, report.view_us, services_gone_us=NEVER_US, fenceable_us=fenceable_us)
+    lost = Absence(
+        name,
+        Standing.MAY_SERVE,
+        report.view_us,
+        services_gone_us=NEVER_US,
+        fenceable_us=fenceable_us,
+        was_last_down=was_last_down,
+    )
 
     # A CIB from before a boot, a restart or a split may show a node as down that has served since.
-    if expected != "member" and managers.is_node_state_current(node):
+    if was_last_down and managers.is_node_state_current(node):
         return lost._replace(standing=Standing.DOWN, services_gone_us=0)
     if not is_member and _does_lost_node_stop(managers):
         # The engine pings only a node that it has seen fail. With two_node, a host renews its own lease.
         may_be_up = report.is_lost_host_up or node not in report.lost_members
         lease_end_us = report.lease_end_us if may_be_up and not managers.has_two_node_quorum else 0
         lost = lost._replace(standing=Standing.STOPPING, services_gone_us=report.stopping_until_us, address_gone_us=lease_end_us)
-    if expected or node in report.lost_members or node in managers.incarnations:
-        return lost
-    return _as_unseen(root, managers, lost)
+    return _as_unseen(root, managers, lost) if _is_unseen(root, managers, node) else lost
+
+
+def _is_unseen(root: Element, managers: PresentManagers, node: NodeId) -> bool:
+    """Return True if neither this manager, its engine nor the CIB knows the node. No status is kept on disk."""
+    has_met = node in managers.incarnations or node in managers.engine_report.lost_members
+    return not (has_met or cib_queries.expected_node_state(root, node))
 
 
 def _does_lost_node_stop(managers: PresentManagers) -> bool:
@@ -135,15 +151,29 @@ def _as_unseen(root: Element, managers: PresentManagers, lost: Absence) -> Absen
     return unseen._replace(heard_us=heard_us, reported_us=until_us)
 
 
-def nodes_found_down(root: Element, managers: PresentManagers) -> tuple[NodeId, ...]:
+def is_alone_since_boot(root: Element, managers: PresentManagers) -> bool:
+    """Return True if this host is one of a pair, and its peer has been unseen since the boot or was fenced as such."""
+    quorum = managers.quorum
+    if quorum is None or len(managers.members) != 1 or not managers.has_two_node_quorum or NO_CLUSTER_LAYER_FLAG in quorum.flags:
+        return False
+    peers = [node for node, _ in cib_queries.configured_nodes(root) if node not in managers.members]
+    # A CIB may never have met the peer, as on a container's empty volume. During a join, this host has quorum.
+    is_peer_unseen = any(_is_unseen(root, managers, peer) for peer in peers) if peers else not quorum.quorate
+    return is_peer_unseen or has_booted_alone(root)
+
+
+def serves_without_peer(root: Element, managers: PresentManagers) -> bool:
+    """Return True if this host may hold failover IPs without quorum, because it has booted alone."""
+    return managers.settings.option("lone-boot") == "serve" and is_alone_since_boot(root, managers)
+
+
+def nodes_found_down(managers: PresentManagers, replica: ReplicatedCib, now_us: int) -> tuple[NodeId, ...]:
     """Return the missing nodes that have shut down or were fenced, and have left nothing running.
 
     The CIB's status ends with the last manager of a partition. The engine keeps these nodes for the next manager, which would
     otherwise fence them as unseen. Until a coordinator has recorded the view, the CIB may be about an earlier one.
     """
-    known = managers.engine_report.down_members
-    if managers.coordinator is None:
-        return known
-    missing = (node for node, _ in cib_queries.configured_nodes(root) if node not in (*managers.members, *known))
-    down = (node for node in missing if cib_queries.expected_node_state(root, node) == "down")
-    return (*known, *(node for node in down if not any(resources_running_on(root, node))))
+    known, root = managers.engine_report.down_members, replica.cib.root
+    down = {each.name for each in absences(managers, replica, now_us) if each.was_last_down and managers.coordinator is not None}
+    new = (node for node, name in cib_queries.configured_nodes(root) if name in down and node not in (*managers.members, *known))
+    return (*known, *(node for node in new if not any(resources_running_on(root, node))))

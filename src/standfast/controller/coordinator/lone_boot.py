@@ -18,7 +18,9 @@ from standfast.cib.address_lookup import resources_promoted_on, resources_runnin
 from standfast.cib.booted_alone import has_booted_alone
 from standfast.cib.change_format import Operation
 from standfast.cib.element_lookup import nvpair_value
+from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
+from standfast.controller.coordinator.absences import absences, is_alone_since_boot
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import LoneRunRule, Quorum
@@ -32,14 +34,9 @@ _Work = frozenset[tuple[str, Role]]
 """The primitives that run, each with its roles."""
 
 
-def serves_without_peer(root: Element, managers: PresentManagers) -> bool:
-    """Return True if this host may hold failover IPs without quorum, because it has booted alone."""
-    return managers.settings.option("lone-boot") == "serve" and _is_alone_since_boot(root, managers)
-
-
 def update_booted_alone_attribute(root: Element, managers: PresentManagers) -> Iterator[Operation]:
     """Yield the operations that set BOOTED_ALONE_ATTRIBUTE on this node, or delete it from all nodes once it is outdated."""
-    if _is_alone_since_boot(root, managers):
+    if is_alone_since_boot(root, managers):
         yield status_records.set_transient_attribute(managers.local, managers.name(managers.local), BOOTED_ALONE_ATTRIBUTE, "1")
     elif has_booted_alone(root):
         for node, _ in cib_queries.configured_nodes(root):
@@ -53,7 +50,8 @@ class LoneRunJudge:
     counts as the last only while it runs all that the pair was running. A stop that an operator asks for changes nothing.
     """
 
-    def __init__(self, managers: PresentManagers, out: OutgoingMessages) -> None:
+    def __init__(self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
+        self._replica = replica
         self._managers = managers
         self._out = out
         self._has_peer = False
@@ -68,7 +66,7 @@ class LoneRunJudge:
         had_peer, self._has_peer = self._has_peer, len(self._managers.members) > 1
         if not had_peer or self._has_peer or self._managers.settings.option("lone-boot") != "serve":
             return
-        self._work_of_pair = _work_on(root, (self._managers.local, *_missing_peers(root, self._managers)))
+        self._work_of_pair = _work_on(root, (node for node, _ in cib_queries.configured_nodes(root)))
         self._has_run_everything = False
         self._settled_us = self._out.now.us + LONE_RUN_SETTLING_US
         self._out.add(SetTimer(self._settled_us, ControllerTimer.LONE_RUN))
@@ -84,12 +82,13 @@ class LoneRunJudge:
         managers = self._managers
         if self._has_peer or managers.settings.option("lone-boot") != "serve":
             return LoneRunRule.NEVER
-        peers = _missing_peers(root, managers)
-        are_peers_down = all(cib_queries.expected_node_state(root, peer) == "down" for peer in peers)
+        peers = {node: name for node, name in cib_queries.configured_nodes(root) if node not in managers.members}
+        missing = absences(managers, self._replica, self._out.now.us)
+        are_peers_down = all(each.was_last_down for each in missing if each.name in peers.values())
         if managers.settings.option("fencing-enabled") == "true":
             if not are_peers_down:
                 return LoneRunRule.NEVER
-            return LoneRunRule.AT_CLEAN_STOP if _is_alone_since_boot(root, managers) else LoneRunRule.AT_ONCE
+            return LoneRunRule.AT_CLEAN_STOP if is_alone_since_boot(root, managers) else LoneRunRule.AT_ONCE
         if are_peers_down and not _work_on(root, peers):
             return LoneRunRule.AT_ONCE
         if self._work_of_pair is None:
@@ -128,21 +127,3 @@ def _banned_resources(root: Element, node_name: str) -> set[str]:
 def _is_on_standby(root: Element, node: NodeId) -> bool:
     places = f"configuration/nodes/node[@id='{node}'] | status/node_state[@id='{node}']/transient_attributes"
     return any(is_true(nvpair_value(place, "standby") or "") for place in root.xpath(places))
-
-
-def _is_alone_since_boot(root: Element, managers: PresentManagers) -> bool:
-    """Return True if this host is one of a pair, and has not seen its peer since the manager started.
-
-    No expected state is kept on disk, so a peer without one has not been seen.
-    """
-    flags = () if managers.quorum is None else managers.quorum.flags
-    if len(managers.members) != 1 or not managers.has_two_node_quorum or NO_CLUSTER_LAYER_FLAG in flags:
-        return False
-    peers = _missing_peers(root, managers)
-    if not peers:  # This CIB has never met the peer, as on a container's empty volume. During a join, this host has quorum.
-        return has_booted_alone(root) or not (managers.quorum and managers.quorum.quorate)
-    return has_booted_alone(root) or any(not cib_queries.expected_node_state(root, peer) for peer in peers)
-
-
-def _missing_peers(root: Element, managers: PresentManagers) -> list[NodeId]:
-    return [node for node, _ in cib_queries.configured_nodes(root) if node not in managers.members]

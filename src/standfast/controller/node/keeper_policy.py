@@ -12,7 +12,7 @@ from standfast.agents.ip.ipaddr2_parameters import parse_ip_only
 from standfast.base.configuration_reader import LocalTime
 from standfast.cib import element_lookup
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller.coordinator.lone_boot import serves_without_peer
+from standfast.controller.coordinator.absences import serves_without_peer
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import CLOCK_JUMP_THRESHOLD_S, PresentManagers
 from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG
