@@ -11,7 +11,7 @@ from standfast.base.ids import NodeId
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.checker.trace import Seen
 from tests.repeats import repeats
-from tests.sim.guides.choices import Case
+from tests.sim.guides.choices import Case, scripts
 from tests.sim.guides.story import Story
 
 pytestmark = pytest.mark.slow
@@ -142,33 +142,75 @@ def test_check_of_another_service_is_still_asked_on_the_standby(tmp_path: Path) 
     assert {each.node for each in story.cluster.doctor()} == {"n1", "n2"}
 
 
+NEW_IDS = {"id=app": "id=site", "id=vip": "id=front", "id=web": "id=page"}
+REDIS, MARIADB = "redis", "mariadb password=secret"
 RENAMES = [
-    (EVERYWHERE, "id=app", "id=site"),
-    (ONCE, "id=app", "id=site"),
-    (ONCE, "id=vip", "id=front"),
-    ("nginx runs=once device=/dev/sdb fstype=xfs directory=/srv", "id=app", "id=site"),
+    (MARIADB, tuple(NEW_IDS)),
+    *((script, tuple(NEW_IDS)) for script in scripts() if script != MARIADB),
+    *((script, (old,)) for script in (EVERYWHERE, ONCE, REDIS) for old in NEW_IDS),
 ]
 
 
-@pytest.mark.parametrize(("script", "old", "new"), repeats(RENAMES, quick=1))
-def test_new_id_interrupts_nothing_and_keeps_a_move(tmp_path: Path, script: str, old: str, new: str) -> None:
+def rename(story: Story, file: Path, *old_words: str) -> str:
+    """Change the ids in the file, apply it, and return what the command has said."""
+    for old in old_words:
+        file.write_text(file.read_text().replace(old, NEW_IDS[old]))
+    story.cluster.service_id = "site" if "id=app" in old_words else "app"
+    is_good, said = story.cluster.crm(f"configure apply {file}")
+    assert is_good, said
+    return said
+
+
+@pytest.mark.parametrize(("script", "old_words"), repeats(RENAMES, quick=1))
+def test_new_id_interrupts_nothing_and_keeps_a_move(tmp_path: Path, script: str, old_words: tuple[str, ...]) -> None:
     story = set_up(tmp_path, script, check="plain")
     story.type("resource move vip n2")
     cluster, file = story.cluster, tmp_path / "cluster.crm"
-    for machine in cluster.world.machines.values():
-        machine.agents.running |= {"site-fs": True} if "app-fs" in machine.agents.running else {}  # It is the same mount.
+    cluster.run(3)
     began_s = cluster.now_s
-    file.write_text(file.read_text().replace(old, new))
-    is_good, said = cluster.crm(f"configure apply {file}")
-    assert is_good
-    assert "Nothing starts, stops or moves." in said
-    assert holders_during(story, 5) == [B]
+    assert "Nothing starts, stops or moves." in rename(story, file, *old_words)
+    assert holders_during(story, 8) == [B]
     calls = cluster.world.recorder.trace.entries(Seen.CALL)
-    assert not [each for each in calls if each.begin_s >= began_s and each.action in ("start", "stop")]
+    assert not [each for each in calls if each.begin_s >= began_s and each.action in ("start", "stop", "promote", "demote")]
     assert not cluster.doctor()
-    name = "front" if new == "id=front" else "vip"
+    assert "master-app" not in cluster.answer("cib.query", {})["xml"] or "id=app" not in old_words
+    name = "front" if "id=vip" in old_words else "vip"
     assert cluster.crm(f"configure apply {file}")[1].splitlines() == [
         "The cluster already matches the text.",
         f"INFO: by hand, and still in force: {name} is moved to n2 (to undo it: crm resource clear {name})",
     ]
     assert "Removed" in cluster.crm(f"resource clear {name}")[1]
+
+
+@pytest.mark.parametrize(
+    ("script", "cluster"), repeats([(REDIS, "witness"), ("redis nodes=n1,n2", "trio"), (ONCE, "witness")], quick=1)
+)
+def test_host_that_has_missed_data_still_waits_after_a_rename(tmp_path: Path, script: str, cluster: str) -> None:
+    story = set_up(tmp_path, script, cluster=cluster)
+    world = story.cluster.world
+    world.power_off(B)
+    story.cluster.run(10)
+    rename(story, tmp_path / "cluster.crm", "id=app")
+    assert '<copies id="site" current="n1"' in story.cluster.answer("cib.query", {})["xml"]
+    world.power_off(A)
+    world.boot(B)
+    story.cluster.run(40)
+    assert not story.cluster.is_serving(B, "app")
+    world.boot(A)
+    story.expect_service()
+
+
+def test_rename_of_a_stopped_database_keeps_the_record_of_its_data(tmp_path: Path) -> None:
+    story = set_up(tmp_path, MARIADB, cluster="witness")
+    story.type("node attribute n2 set app-data-status DISCONNECT")
+    story.type("node standby n2")
+    story.type("resource stop app-clone")
+    story.cluster.service_id = "site"
+    for line in ("configure rename app site", "node standby n1", "node online n2", "resource start app-clone"):
+        story.cluster.crm(line)
+    story.cluster.run(10)
+    assert story.cluster.nodes_running("app") == [B]
+    assert not story.cluster.is_serving(B, "app")
+    shown = story.cluster.crm("configure show")[1]
+    assert "site-data-status=DISCONNECT" in shown
+    assert "reader_attribute=site-follows" in shown

@@ -41,12 +41,14 @@ class Copies(Struct, frozen=True, array_like=True):
     - `current` lists those nodes. Only they may become its primary or, if it runs once, start it.
     - `primary` is the node that was promoted last, or 0.
     - `given_up` lists the nodes whose newer data an operator has given up. A node leaves that list when it is current again.
+    - `identity` finds the entry after the resource has got another id (base/service_identity.py).
     """
 
     resource: str
     current: _Nodes
     primary: NodeId = NodeId(0)
     given_up: _Nodes = ()
+    identity: str = ""
 
 
 class WitnessNote(Struct, frozen=True):

@@ -18,6 +18,9 @@ IN_SYNC = "STREAMING|SYNC"
 DISCONNECTED = "DISCONNECT"
 """The data status of a server that may lack acknowledged writes."""
 
+LAST_PRIMARY_SUFFIX = "_REPL_INFO"
+"""Ends the name of the property in which the agents mysql and redis record the node that was promoted last."""
+
 UNVERIFIED_SUFFIX = "-unverified"
 """Ends the name of a permanent node attribute, which says that MariaDB's servers may differ although their GTIDs agree.
 

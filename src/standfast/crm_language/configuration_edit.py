@@ -21,6 +21,7 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.base.secret_values import SECRET_MASK, masked_value, secret_spans
 from standfast.base.unknown_names import did_you_mean
 from standfast.crm_language import configuration_text, grammar_tables
+from standfast.crm_language.agent_records import keep_current_records, rename_reader_attribute, rename_records
 from standfast.crm_language.configuration import (
     ConfigObject,
     Configuration,
@@ -130,6 +131,8 @@ def load(
     if method is not LoadMethod.REPLACE:
         remove(draft, [item for item in gone if item.keyword not in first])
     _check_references(draft.document, {definition.ident: definition.where for definition in definitions})
+    if method is LoadMethod.REPLACE:
+        keep_current_records(configuration.root, draft.document.root)
     return draft.finish(), tuple(draft.notices)
 
 
@@ -226,6 +229,8 @@ def rename(configuration: Configuration, old: str, new: str, running: Collection
     if not ID.fullmatch(new) or new in draft.used:
         raise Refused(error("crm.bad-id", f"{new!r} is already in use or cannot be an id"))
     _refuse_if_resources_run(draft, resources_stopped_by_deleting(item), "rename")
+    rename_records(draft.document.root, {old: new})
+    rename_reader_attribute(item.element, old, new)
     item.element.set("id", new)
     for found in draft.document.configuration.iter(etree.Element):
         replace_id_references(found, old, new)

@@ -4,10 +4,11 @@ The text replaces the whole configuration, as in `load replace`, or only the obj
 know is carried over from the running cluster:
 
 - What operators do from day to day: standby, maintenance, stopped and unmanaged resources, moves, bans, drills and secrets.
-- What the cluster and its agents write: node attributes, and properties that are not options for users.
+- What the cluster and its agents write: node attributes, properties that are not options for users, and bans of old data.
 
-A value that the text states wins over a carried one, with one exception. A text never ends standby or maintenance, because
-somebody is working on that host or service, and most exported texts contain `maintenance-mode=false` by accident.
+A value that the text states wins over a carried one, with two exceptions. A text never ends standby or maintenance, because
+somebody is working on that host or service, and most exported texts contain `maintenance-mode=false` by accident. Nor does it
+change which copy of a database is the newest.
 
 Invariant: applying a text to its own result changes nothing.
 """
@@ -28,6 +29,7 @@ from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Report, notice
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.crm_language import configuration_edit, configuration_text, grammar_tables
+from standfast.crm_language.agent_records import is_ban_of_old_data, keep_current_records
 from standfast.crm_language.configuration import (
     ConfigObject,
     Configuration,
@@ -81,6 +83,7 @@ def configuration_declared_by(
         wanted, reports = configuration_edit.load(present, statements, configuration_edit.LoadMethod.REPLACE)
     else:
         wanted, reports = _with_owned_part_replaced(present, statements, owned)
+        keep_current_records(present.root, wanted.root)
     for pair in wanted.configuration.findall("crm_config/*/nvpair"):
         if pair.get("name") in NVPAIR_NAMES_WRITTEN_BY_CLUSTER:
             remove_from_parent(pair)
@@ -90,7 +93,7 @@ def configuration_declared_by(
     ids_in_use = used_ids(wanted.root)
     wanted.build_index()
     for item in present.objects():
-        if item.keyword == "location" and item.ident.startswith((PREFER, BAN, DRILL_CONSTRAINT_ID_PREFIX)):
+        if item.keyword == "location" and _is_temporary(item):
             _carry_move(item, wanted)
         else:
             notices += _carry_values(item, wanted, ids_in_use)
@@ -160,6 +163,10 @@ def _with_option_sets_joined(definitions: Sequence[Definition]) -> list[Definiti
         else:
             sets[definition.ident] = definition
     return [*others, *sets.values()]
+
+
+def _is_temporary(location: ConfigObject) -> bool:
+    return location.ident.startswith((PREFER, BAN, DRILL_CONSTRAINT_ID_PREFIX)) or is_ban_of_old_data(location.element)
 
 
 def _carry_move(constraint: ConfigObject, wanted: Configuration) -> None:

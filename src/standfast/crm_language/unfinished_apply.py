@@ -4,7 +4,7 @@ The stop is a commit of its own, because deleted resources would stop all at onc
 also records how to undo it. Every plan starts from the configuration with the stop undone, so no later command takes the
 stop's `target-role` for an operator's wish.
 
-A rename is committed together with maintenance mode, which lasts until the nodes have found the services under their new ids. The
+A rename is committed in maintenance mode, which lasts until the nodes have found the services under their new ids. The
 same record undoes that.
 
 Invariant: `undo_stop` after `begin_stop` or `begin_rename` restores every statement of the configuration.

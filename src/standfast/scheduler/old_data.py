@@ -16,6 +16,8 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.configuration_reader import WallTime
 from standfast.base.durations import interval_ms
 from standfast.base.ids import NodeId
+from standfast.base.primitive_settings import ParameterReader
+from standfast.base.service_identity import identity_of
 from standfast.cib.data_copies import Doubt, read_data_copies
 from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Resource, Variant, primitives, walk_resources
 from standfast.scheduler.cluster_options import Role
@@ -48,6 +50,7 @@ class ResourceWithData(NamedTuple):
     - `nodes` are the cluster nodes that may have a copy of the data. A node that is banned for good has none.
     - `waits` is the value of `old-data`, or None if that attribute is not set.
     - `monitor_ms` is the longest interval of the resource's monitors.
+    - `identity` is the digest of the first primitive's agent and parameters, which outlasts a rename.
     """
 
     primitives: tuple[str, ...]
@@ -57,6 +60,7 @@ class ResourceWithData(NamedTuple):
     agent: str = ""
     is_managed: bool = True
     monitor_ms: int = 0
+    identity: str = ""
 
     @property
     def id(self) -> str:
@@ -95,13 +99,14 @@ def _unpack_configuration(root: Element, now: WallTime) -> Cluster:
 
 
 def _resources_with_data(cluster: Cluster) -> Iterator[ResourceWithData]:
+    reader = ParameterReader()
     for top in cluster.resources:
         if top.variant in (Variant.PRIMITIVE, Variant.GROUP):
             services = [rsc for rsc in primitives(top) if _may_have_data(rsc)]
             nodes = _nodes_with_a_copy(cluster, top) if services else frozenset()
-            yield from (_describe([rsc], nodes, has_primary=False) for rsc in services)
+            yield from (_describe([rsc], nodes, reader, has_primary=False) for rsc in services)
         elif _has_one_primary(top):
-            yield _describe(list(primitives(top.children[0])), _nodes_with_a_copy(cluster, top), has_primary=True)
+            yield _describe(list(primitives(top.children[0])), _nodes_with_a_copy(cluster, top), reader, has_primary=True)
 
 
 def _may_have_data(rsc: Resource) -> bool:
@@ -124,7 +129,9 @@ def _nodes_with_a_copy(cluster: Cluster, top: Resource) -> frozenset[NodeId]:
     return frozenset(NodeId(int(node.id)) for node in allowed if node.kind == "member" and node.id.isdecimal())
 
 
-def _describe(members: list[Resource], nodes: frozenset[NodeId], *, has_primary: bool) -> ResourceWithData:
+def _describe(
+    members: list[Resource], nodes: frozenset[NodeId], reader: ParameterReader, *, has_primary: bool
+) -> ResourceWithData:
     first = members[0]
     choice = first.meta.get(OLD_DATA)
     monitors = (op for rsc in members for op in rsc.ops_xml if op.get("name") == "monitor")
@@ -136,6 +143,7 @@ def _describe(members: list[Resource], nodes: frozenset[NodeId], *, has_primary:
         agent=first.agent[2],
         is_managed=first.managed,
         monitor_ms=max((interval_ms(op.get("interval") or "0") for op in monitors), default=0),
+        identity=identity_of(first.agent, reader.parameters_of(first.xml)),
     )
 
 

@@ -162,7 +162,7 @@ class PostgreSQL(Database):
         """Return True if the primary streams to a replica in the configured mode, and the agent rates that replica promotable."""
         asks = ["psql", "-wqAth", ADDRESS, "-U", "postgres", "-c", "select state, sync_state from pg_stat_replication"]
         said = next(iter(lab.hosts.values())).type("crm_mon -1A", check=False)
-        return f"streaming|{self.mode}" in _said(lab, asks) and re.search(r"master-postgresql\s*: 100\s", said) is not None
+        return f"streaming|{self.mode}" in _said(lab, asks) and re.search(r"master-\w+\s*: 100\s", said) is not None
 
 
 class MariaDB(Database):

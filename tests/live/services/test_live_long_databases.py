@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import re
+import time
 from pathlib import Path
 
 import pytest
 
+from standfast.lab import engine_clusters
 from standfast.lab.lab_network import is_possible
 from tests.live.rigs import earlier_release
 from tests.live.rigs.database_cluster import DatabaseCluster
-from tests.live.rigs.databases import DATABASES
+from tests.live.rigs.databases import ADDRESS, DATABASES
+from tests.live.rigs.durations import holds_for
 
 pytestmark = [
     pytest.mark.live,
@@ -48,6 +52,34 @@ def test_disconnected_replica_resumes_replication_by_itself(name: str) -> None:
         for for_s in (3, 25, 8):
             cluster.cut_replica(for_s)
             assert cluster.primary() == primary
+        assert cluster.writer.lost() == []
+
+
+@pytest.mark.parametrize("name", DATABASES)
+def test_new_id_restarts_no_server_and_a_switchover_follows(name: str) -> None:
+    database = DATABASES[name]
+    if why := database.missing():
+        pytest.skip(why)
+    with DatabaseCluster(database) as cluster:
+        cluster.settle()
+        primary, host, since_s = cluster.primary(), cluster.host(), time.monotonic()
+        servers = [min(each.named(database.process)) for each in cluster.lab.hosts.values()]
+        line = database.script.replace(f"id={name}", "id=shop")
+        others = host.read(engine_clusters.CRM_PATH)
+        host.write("/run/new.crm", f"{others}\nscript {line}\n".encode())
+        said = host.type("crm --wait configure apply /run/new.crm")
+        assert f"{name} is renamed to shop" in said
+        holds_for("the primary stays", 12, lambda: cluster.lab.holders(ADDRESS) == [primary])
+        cluster.settle()
+        print(said, f"longest gap: {cluster.writer.longest_gap_s(since_s):.1f} s", flush=True)
+        assert [min(each.named(database.process)) for each in cluster.lab.hosts.values()] == servers
+        assert not re.findall(f'name="(?:fail-count-|master-{name}|{name}[-_]|rmq-.*-{name})[^"]*', host.type("cibadmin -Q"))
+
+        host.type("crm configure save /run/saved.crm")
+        cluster.switch_over()
+        primary = cluster.primary()
+        host.type("crm --wait configure load replace /run/saved.crm")
+        holds_for("the saved file changes no role", 12, lambda: cluster.lab.holders(ADDRESS) == [primary])
         assert cluster.writer.lost() == []
 
 

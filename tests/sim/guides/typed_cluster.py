@@ -10,6 +10,7 @@ import json
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from unittest import mock
@@ -42,6 +43,8 @@ class TypedCluster:
     - On a node in `broken`, it fails to start.
     - On a node in `hung`, it answers no client until it is restarted.
     - On a node in `sick`, it runs, but only serves errors.
+
+    `service_id` is the id that the configuration gives that service. Its agent finds it under any id.
     """
 
     def __init__(self, case: Case) -> None:
@@ -52,6 +55,7 @@ class TypedCluster:
         self.broken: set[NodeId] = set()
         self.hung: set[NodeId] = set()
         self.sick: set[NodeId] = set()
+        self.service_id = FIRST_SERVICE
         self.transcript: list[str] = []
         for node in world.members:
             machine = world.machines[node]
@@ -94,6 +98,8 @@ class TypedCluster:
         return node in self.nodes_running(FIRST_SERVICE) and node not in self.hung | self.sick
 
     def _run_agent(self, node: NodeId, run_healthy_agent: Any, process: AgentProcess) -> tuple[int, bytes]:
+        if process.resource.startswith(self.service_id):
+            process = replace(process, resource=FIRST_SERVICE + process.resource.removeprefix(self.service_id))
         if process.resource != FIRST_SERVICE:
             return run_healthy_agent(process)
         if process.action == "start" and node in self.broken:
@@ -111,7 +117,7 @@ class TypedCluster:
     def _write_promotion_score(self, node: NodeId) -> None:
         agents = self.world.machines[node].agents
         score = "1000" if FIRST_SERVICE in agents.promoted else "100" if FIRST_SERVICE in agents.running else "-INFINITY"
-        xml = build_attribute_update_xml(transient_attribute_location(f"n{node}", str(node)), f"master-{FIRST_SERVICE}", score)
+        xml = build_attribute_update_xml(transient_attribute_location(f"n{node}", str(node)), f"master-{self.service_id}", score)
         operation = {"kind": "modify", "scope": "status", "xml": xml, "allow_create": True}
         self.world.machines[node].ask(lambda _answer: None, "cib.apply", {"operations": [operation]})
 

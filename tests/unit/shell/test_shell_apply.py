@@ -53,6 +53,8 @@ def test_check_shows_the_changed_value_and_the_plan_and_commits_nothing(cluster:
         "resource move vip test-node-2",
         "resource ban data test-node-1",
         "configure location cli-drill-7f-vip vip inf: test-node-2",
+        "configure location db-awaits-copy-on-test-node-2 data -inf: test-node-2",
+        "configure location drbd-fence-by-handler-r0-data data rule -inf: #uname ne test-node-1",
         "resource param db set state lrm://",
         "configure property last-lrm-refresh=17",
     ],
@@ -71,6 +73,22 @@ def test_state_that_an_agent_keeps_in_a_property_set_stays(cluster: Cluster) -> 
     assert cluster.apply(TEXT.replace("property no-quorum-policy=ignore\n", ""))[0]
     assert "db_REPL_INFO=x" in cluster.shown()
     assert "no-quorum-policy" not in cluster.shown()
+
+
+@pytest.mark.parametrize("command", ["apply", "apply --source site", "load replace"])
+def test_saved_text_does_not_name_the_primary_of_its_day(cluster: Cluster, tmp_path: Path, command: str) -> None:
+    def record(primary: str, status_of_first: str) -> None:
+        pair = f'<nvpair id="a" name="db_REPL_INFO" value="{primary}"/>'
+        xml = f'<crm_config><cluster_property_set id="mysql">{pair}</cluster_property_set></crm_config>'
+        cluster.session.cluster.apply([{"kind": "modify", "scope": "crm_config", "xml": xml, "allow_create": True}])
+        assert cluster.run("node", "attribute", "test-node-1", "set", "db-data-status", status_of_first)[0]
+
+    record("test-node-1", "LATEST")
+    (saved := tmp_path / "saved.crm").write_text(cluster.shown())
+    record("test-node-2", "DISCONNECT")
+    assert cluster.run("configure", *command.split(), str(saved))[0]
+    assert "db-data-status=DISCONNECT" in cluster.shown()
+    assert "db_REPL_INFO=test-node-2" in cluster.shown()
 
 
 def test_exported_text_ends_neither_standby_nor_maintenance(cluster: Cluster) -> None:

@@ -14,9 +14,12 @@ time, they count as having died together.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from standfast.base.data_record import Copies, DataRecord, Stamp, WitnessNote
 from standfast.base.ids import NodeId
@@ -74,8 +77,7 @@ class Knowledge(NamedTuple):
 def knowledge_of(record: DataRecord, partition: Partition, resources: Iterable[ResourceWithData]) -> Knowledge:
     """Return what follows from the newest record that the partition has, before any look at what is running."""
     resources = tuple(resources)
-    recorded = {each.resource: each for each in record.copies}
-    copies = {each.id: recorded[each.id] for each in resources if each.id in recorded}
+    copies = recorded_copies(record, resources)
     missing = partition.nodes - partition.managers
     note = partition.note
 
@@ -89,6 +91,26 @@ def knowledge_of(record: DataRecord, partition: Partition, resources: Iterable[R
     if missing & informed and note is None and not (partition.has_own_quorum or partition.has_kept_quorum):
         return _awaiting(missing, informed, Doubt.UNKNOWN, copies, resources)
     return Knowledge(copies)
+
+
+def recorded_copies(record: DataRecord, resources: Sequence[ResourceWithData]) -> dict[str, Copies]:
+    """Return the record's entry of each resource that has one, by the resource's present id.
+
+    A resource without an entry takes over that of a resource which is gone, if only that entry has its identity. So a rename
+    keeps the entry, whichever tool makes it, and even if the record comes from a node that has missed the rename.
+    """
+    ids = {each.id for each in resources}
+    by_id = {each.resource: each for each in record.copies}
+    left_by_identity = defaultdict(list)
+    for entry in (each for each in record.copies if each.identity and each.resource not in ids):
+        left_by_identity[entry.identity].append(entry)
+
+    found = {}
+    for resource in resources:
+        entries = [by_id[resource.id]] if resource.id in by_id else left_by_identity[resource.identity]
+        if len(entries) == 1:
+            found[resource.id] = Copies(resource.id, entries[0].current, entries[0].primary, entries[0].given_up)
+    return found
 
 
 def _awaiting(
@@ -153,7 +175,7 @@ def next_record(
     record: DataRecord,
     copies: Mapping[str, Copies],
     partition: Partition,
-    resources: Iterable[ResourceWithData],
+    resources: Sequence[ResourceWithData],
     *,
     is_override: bool = False,
 ) -> DataRecord:
@@ -161,12 +183,14 @@ def next_record(
     behind = {node for each in resources if each.id in copies for node in each.nodes.difference(copies[each.id].current)}
     # The other side of a split may be writing too. A record that says nothing new about the data must not outrank that one.
     members = _sorted(partition.managers) if partition.is_exclusive else ()
-    content = members, _sorted(partition.nodes - behind), tuple(copies[name] for name in sorted(copies))
+    identities = {each.id: each.identity for each in resources}
+    entries = tuple(replace(copies[name], identity=identities.get(name, "")) for name in sorted(copies))
+    content = members, _sorted(partition.nodes - behind), entries
     last = max(record.stamp, partition.note.stamp) if partition.note else record.stamp
     if content == (record.members, record.complete, record.copies) and last == record.stamp and not is_override:
         return record
 
-    primaries = {each.resource: each.primary for each in record.copies}
+    primaries = {name: each.primary for name, each in recorded_copies(record, resources).items()}
     is_takeover = any(each.primary != primaries.get(name, each.primary) for name, each in copies.items())
     view_seq = max(last.view_seq, partition.view_seq) if partition.is_exclusive or is_takeover else last.view_seq
     return DataRecord(Stamp(last.overrides + is_override, view_seq, last.changes + 1), *content)

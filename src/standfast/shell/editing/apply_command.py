@@ -15,13 +15,14 @@ from standfast.base.cib_values import is_false
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.cli.option_parser import option, parse_options
 from standfast.client.local_files import selected_cib_file
+from standfast.crm_language.agent_records import rename_reader_attribute
 from standfast.crm_language.commands_in_force import CommandInForce, commands_in_force
 from standfast.crm_language.configuration import ConfigObject, Configuration
 from standfast.crm_language.declaration_plan import Consent, DeclaredObjects, Plan, abridged_list, needed_consent, plan_change
 from standfast.crm_language.declared_configuration import ObjectChange
 from standfast.crm_language.removed_resources import removed_resources
-from standfast.crm_language.renamed_resources import needs_maintenance, rename_in
-from standfast.crm_language.unfinished_apply import begin_rename, begin_stop, undo_stop, unfinished_apply
+from standfast.crm_language.renamed_resources import rename_in
+from standfast.crm_language.unfinished_apply import begin_stop, undo_stop, unfinished_apply
 from standfast.crm_language.untie_resources import stoppable_before_deletion
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import providers
@@ -32,6 +33,7 @@ from standfast.shell.editing.configuration_faults import problems_after_change
 from standfast.shell.editing.configuration_files import APPLY_USAGE, empty_file_error
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.editing.declared_text import read_declared_statements, with_initial_address, with_statements
+from standfast.shell.editing.running_rename import agents_paused, finish_rename, prepare_commit
 from standfast.shell.simulate_command import new_errors_that_disable_resources
 from standfast.shell.why_and_what_if import current_scheduler_input
 
@@ -39,9 +41,6 @@ EXIT_WOULD_CHANGE = 2
 """The exit code of `apply --check` if the cluster differs from the text, as in `terraform plan -detailed-exitcode`."""
 DELETES_ALL_CODE = "crm.deletes-all"
 """The code of the error for a change that needs --force. Each entrance names its own equal of that option."""
-
-RENAME_WAIT_S = 30.0
-"""The longest wait for the probes of renamed resources. Nothing fails over meanwhile."""
 
 _OPTIONS = (
     option("check", "check"),
@@ -127,18 +126,17 @@ def carry_out(
 ) -> bool:
     """Commit the plan that `show_plan` has made of the declaration. `amend` may add to it, in the same commit."""
     present, removed = plan.present, _deleted_objects(plan)
-    former_ids = _running_former_ids(session, plan)
     stopping = _resources_to_stop(session, plan)
-    with _stopped_in_order(session, stopping):
-        if stopping:
+    with _stopped_in_order(session, stopping), agents_paused(session, plan) as former_ids:
+        if stopping or former_ids:
             plan = replan(session, declared, plan)
         amend(plan.wanted)
-        if former_ids:
-            begin_rename(plan.wanted, former_ids, session.cluster.status()["local_node"])
+        outdated = prepare_commit(session, plan, former_ids)
         edit = EditState(plan.present, plan.wanted)
         is_done = session.run_and_wait(lambda: edit.commit(session.cluster, is_forced=session.options.is_forced))
+    finish_rename(session, former_ids, outdated)
     if former_ids:
-        is_done = _finish_rename(session, former_ids)
+        is_done = session.change(undo_stop)
     commit_checks.warn_of_running_orphans(session, removed)
     commit_checks.report_changed_patience(session, present, edit.base)
     return is_done
@@ -146,26 +144,6 @@ def carry_out(
 
 def _deleted_objects(plan: Plan) -> dict[str, ConfigObject]:
     return {name: item for name, item in removed_resources(plan.present, plan.wanted).items() if name not in plan.renames}
-
-
-def _running_former_ids(session: CommandContext, plan: Plan) -> list[str]:
-    """Return the old ids of the running resources that the plan renames, or that an interrupted command has renamed."""
-    earlier = unfinished_apply(plan.present)
-    former_ids = [name for name in plan.renames if needs_maintenance(plan.present, name)]
-    former_ids += earlier.former_ids if earlier else ()
-    return sorted(_running_resources(session).intersection(former_ids)) if former_ids else []
-
-
-def _finish_rename(session: CommandContext, former_ids: Sequence[str]) -> bool:
-    """Let the nodes find the services under their new ids, make them forget the old ones, and end the maintenance.
-
-    The cluster would otherwise stop each old id, which stops the service itself. Ctrl-C only cuts the wait short.
-    """
-    with contextlib.suppress(KeyboardInterrupt):
-        session.cluster.wait(RENAME_WAIT_S)
-    for name in former_ids:
-        session.cluster.call("resource.cleanup", resource=name, refresh=True)
-    return session.change(undo_stop)
 
 
 def _running_resources(session: CommandContext) -> frozenset[str]:
@@ -229,8 +207,11 @@ def _forecast(session: CommandContext, plan: Plan) -> list[str]:
 
     now, wanted = current_scheduler_input(session), plan.wanted
     if plan.renames:
-        now = replace(now, root=deepcopy(now.root))
+        now, wanted = replace(now, root=deepcopy(now.root)), wanted.copy()
         rename_in(now.root, plan.renames)
+        for old, new in plan.renames.items():
+            if (renamed := wanted.find_resource(new)) is not None:
+                rename_reader_attribute(renamed, new, old)  # The history has the digest of the old value.
     primitives = set(plan.present.configuration.xpath("resources//primitive/@id"))
     renames = [f"{old} is renamed to {new}" for old, new in plan.renames.items() if old in primitives]
     forecast = forecast_with_known_obstacles(now, simulate_configuration_change(now, wanted.configuration, ""))
