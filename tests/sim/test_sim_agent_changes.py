@@ -5,8 +5,11 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import NodeId
+from tests.repeats import repeats
+from tests.sim.old_data_rig import FAILOVER_MS, A, B, DataPair
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
+from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 from tests.sim.world.simulated_people import SERVICE
 
 pytestmark = pytest.mark.slow
@@ -112,3 +115,24 @@ def test_node_without_quorum_still_takes_transient_attributes_and_an_administrat
     cluster.play(500)
     assert [answer["exit_code"] for (answer,) in (transient, unchanged, changed, typed)] == [0, 0, REFUSED, 0]
     assert stored(cluster, 1) == "TYPED"
+
+
+@pytest.mark.parametrize("setup", repeats(["qnetd", "witness", "third node"], 1))
+def test_agent_of_a_replaced_primary_changes_nothing_although_its_node_regains_quorum(setup: str) -> None:
+    """The agent calls before its node knows that it was paused."""
+    pair = DataPair(setup)
+    pair.play(f"freeze {A}", 3 * FAILOVER_MS, f"thaw {A}")
+    assert pair.primaries() == [A, B]
+    answers = call(pair, A, "-v", "DISCONNECT", resource=DATABASE)
+    pair.play(FAILOVER_MS)
+    assert ([answer["exit_code"] for answer in answers], stored(pair, B)) == ([REFUSED], "")
+
+
+def test_agent_of_a_replaced_primary_is_refused_until_its_demotion() -> None:
+    pair = DataPair("qnetd")
+    pair.world.machines[A].agents.behaviours[DATABASE] = AgentBehaviour(slow_ms=18_000)
+    pair.play(f"freeze {A}", 3 * FAILOVER_MS, f"thaw {A}", 100)
+    assert (pair.primaries(), pair.copies(A).by_resource[DATABASE].primary) == ([A, B], "n2")
+    answers = call(pair, A, "-v", "DISCONNECT", resource=DATABASE)
+    pair.play(500)
+    assert ([answer["exit_code"] for answer in answers], stored(pair, B)) == ([REFUSED], "")

@@ -18,6 +18,8 @@ A node on which one of their failover IPs is suspended comes last, because it se
 a suspension does not count, and being cut off counts last, because the node that serves now may have the older data. A copy that
 is still starting, or already stopping, does not count as running.
 
+Whatever else holds, a primary that the data record lists as current wins against one that it does not list (old_data.py).
+
 A node that is only starting or stopping failover IPs also comes last, whatever the size of its partition. It has taken nothing
 over, and its start cannot succeed while the other node answers for the address.
 
@@ -38,6 +40,7 @@ from standfast.base.report import notice
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints.unpack_constraints import unpack_constraints
+from standfast.scheduler.old_data import record_id
 from standfast.scheduler.plan import schedule, set_variant_methods, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph, Plan, dependent_action_ids
 from standfast.scheduler.suspended_addresses import is_address_suspended_on
@@ -207,7 +210,7 @@ def _last_nonrecurring_operations(cluster: Cluster, rsc: Resource, node: Node) -
 
 def _surviving_copy_sort_key(
     cluster: Cluster, resources: list[Resource], node: Node, partitions: FormerPartitions, clocks: NodeClocks
-) -> tuple[bool, int, int, bool, int, bool, str]:
+) -> tuple[bool, bool, int, int, bool, int, bool, str]:
     """Return the sort key that decides which node keeps a duplicated resource. The lowest key wins."""
     active = [one for rsc in resources for one in _parts_limited_to_one_node(rsc) if node in _nodes_running_resource(one)]
     # The age of a promoted instance is ignored, because it does not show which instance has the newer data.
@@ -219,7 +222,9 @@ def _surviving_copy_sort_key(
     was_cut_off = node.name in partitions.cut_off_nodes
     has_only_pending_addresses = not running and all(one.uses_builtin_ipaddr2 for one in active)
     serves_nobody = is_suspended or has_only_pending_addresses
+    has_old_data = any(rsc.promotable and not cluster.data_copies.is_current(record_id(rsc), node.name) for rsc in resources)
     return (
+        has_old_data,
         serves_nobody,
         -partitions.sizes.get(node.name, 1),
         -len(running),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
+from standfast.cib.data_copies import DataCopies, NamedCopies
 from standfast.scheduler.duplicates_after_split_brain import plan_to_stop_duplicates
 from standfast.scheduler.plan_result import Plan
 
@@ -40,6 +41,7 @@ def plan(
     transitions: dict[str, int] | None = None,
     clock_offsets_s: dict[str, int] | None = None,
     cut_off_nodes: tuple[str, ...] = (),
+    copies: DataCopies | None = None,
 ) -> Plan | None:
     """Return the plan that stops duplicate resources. `runs` holds the start time of each resource on each node.
 
@@ -59,6 +61,7 @@ def plan(
             f'<node_state id="{number}" uname="{node}" in_ccm="true" crmd="online" join="member" expected="member">'
             f'<lrm id="{number}"><lrm_resources>{history}</lrm_resources></lrm></node_state>'
         )
+    states += copies.xml() if copies else ""
     nodes = "".join(f'<node id="{number}" uname="{node}"/>' for number, node in enumerate(runs, 1))
     cib = etree.fromstring(
         f'<cib have-quorum="1" dc-uuid="1"><configuration><crm_config>{options}</crm_config><nodes>{nodes}</nodes>'
@@ -207,6 +210,15 @@ def test_of_two_primaries_that_nothing_else_tells_apart_the_one_that_was_cut_off
     clone = f'<clone id="ha">{meta}{dummy("db").replace("Dummy", "Stateful")}</clone>'
     made = plan(clone, {"n1": {"db": 5}, "n2": {"db": 9}}, promoted="db", cut_off_nodes=(cut_off,))
     assert stops(made) == [f"db_demote_0 {cut_off}", f"db_stop_0 {cut_off}"]
+
+
+@pytest.mark.parametrize(("current", "loser"), [(("n1",), "n2"), (("n1", "n2"), "n1")])
+def test_primary_that_has_missed_data_stops_even_if_its_partition_had_quorum(current: tuple[str, ...], loser: str) -> None:
+    meta = '<meta_attributes id="dm"><nvpair id="dm-p" name="promotable" value="true"/></meta_attributes>'
+    clone = f'<clone id="ha">{meta}{dummy("db").replace("Dummy", "Stateful")}</clone>'
+    copies = DataCopies({"db": NamedCopies(current, "n1")})
+    made = plan(clone, {"n1": {"db": 5}, "n2": {"db": 9}}, promoted="db", came_with={"n1": 0}, copies=copies)
+    assert stops(made) == [f"db_demote_0 {loser}", f"db_stop_0 {loser}"]
 
 
 def test_dependents_of_a_duplicate_primary_stop_before_it_is_demoted() -> None:

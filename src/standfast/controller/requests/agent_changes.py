@@ -19,12 +19,14 @@ from standfast.cib.change_format import Change, Operation, OpKind
 from standfast.cib.cib_diff import make_patchset_between_elements
 from standfast.cib.cib_document import Cib, compact_xml
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller import cib_queries
+from standfast.controller.coordinator.absences import Standing, absences
+from standfast.controller.coordinator.copy_evidence import Instance, instance_on
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_operations import PendingOperations
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.requests.pending_answers import NO_REQUESTER, ChangeProgress, RequestMustWait
 from standfast.executor.executor_effects import AbortOperation
+from standfast.scheduler.old_data import ResourceWithData
 
 _ACTIONS_THAT_GIVE_UP = ("demote", "stop")
 
@@ -35,6 +37,7 @@ class _Obstacle(Enum):
     NO_QUORUM = "this node has no quorum"
     NO_COORDINATOR = "the nodes have not yet agreed on who is missing"
     UNFENCED_NODE = "a lost node may have quorum too, and has not been fenced"
+    REPLACED = "another node has become the primary in place of this one"
     EARLIER_CHANGE = "the other nodes have not confirmed its last change"
 
 
@@ -43,6 +46,7 @@ class AgentChanges:
 
     Invariants:
     - An agent's change succeeds only while no other partition can take over (`_obstacle`).
+    - The agent of a replaced primary changes nothing, even if its node has quorum again. It would mark its successor as outdated.
     - An agent does not read back an unconfirmed change. A node may apply a change before any peer has received it, so the
       agent's next requests wait. If quorum is lost meanwhile, the change is undone.
     - A refused change delays no demotion or stop. Agents repeat such a change for hours, so the operation is aborted.
@@ -74,6 +78,8 @@ class AgentChanges:
         """
         if _touches_only_status(change.operations) or self._is_giving_up(resource):
             return False
+        if self._is_replaced_primary(resource):
+            raise self._abort(resource, _Obstacle.REPLACED)
         obstacle = _Obstacle.EARLIER_CHANGE if resource in self._unconfirmed else self._obstacle
         if obstacle is not None and obstacle is not _Obstacle.NO_QUORUM:
             if may_wait:
@@ -88,7 +94,7 @@ class AgentChanges:
         return True
 
     def review(self, *, is_congested: bool) -> None:
-        """Forget the changes that are confirmed, and undo those that have lost their quorum.
+        """Forget the changes that are confirmed, and undo those that have lost their quorum or their primary.
 
         Call this after each input, before any change is confirmed to its client. While the cluster layer is congested, a
         change may still be on its way although its client has had an answer.
@@ -96,24 +102,26 @@ class AgentChanges:
         if not self._unconfirmed:
             return
         obstacle = self._obstacle
-        self._out.answers.may_confirm_agent_changes = obstacle is None
+        replaced = [resource for resource in self._unconfirmed if self._is_replaced_primary(resource)]
+        self._out.answers.may_confirm_agent_changes = obstacle is None and not replaced
         if is_congested or self._managers.view is None or not self._replica.is_synced:
             return
         for resource in list(self._unconfirmed):
             progress = self._out.answers.progress_of_agent_change(resource)
-            if obstacle is None and progress is ChangeProgress.ANSWERED:
+            own_obstacle = _Obstacle.REPLACED if resource in replaced else obstacle
+            if own_obstacle is None and progress is ChangeProgress.ANSWERED:
                 del self._unconfirmed[resource]
-            elif obstacle is _Obstacle.NO_QUORUM and progress is not ChangeProgress.SENT:
-                self._undo(resource)
+            elif own_obstacle in (_Obstacle.NO_QUORUM, _Obstacle.REPLACED) and progress is not ChangeProgress.SENT:
+                self._undo(resource, own_obstacle)
 
-    def _undo(self, resource: str) -> None:
+    def _undo(self, resource: str, obstacle: _Obstacle) -> None:
         """Refuse the change of `resource`, and send the operation that undoes it. Forget it once nothing is left to undo."""
         answers = self._out.answers
         unconfirmed = self._unconfirmed.pop(resource)
         if unconfirmed is None:
-            answers.refuse_agent_change(resource, _refusal(resource, _Obstacle.NO_QUORUM))
+            answers.refuse_agent_change(resource, _refusal(resource, obstacle))
             return
-        self._out.answer(answers.refuse_agent_change(resource, self._abort(resource, _Obstacle.NO_QUORUM)))
+        self._out.answer(answers.refuse_agent_change(resource, self._abort(resource, obstacle)))
         change, undo = unconfirmed
         if _is_in_effect(self._replica.cib, change):
             number = self._out.send(Change((undo,), self._out.cib_change_origin()))
@@ -133,6 +141,17 @@ class AgentChanges:
         actions = [each.action for each in self._pending.own if each.resource == resource]
         return bool(actions) and all(action in _ACTIONS_THAT_GIVE_UP for action in actions)
 
+    def _is_replaced_primary(self, resource: str) -> bool:
+        """Return True if `resource` is still promoted on this node, which has missed what a later primary has served."""
+        name, local = resource.partition(":")[0], self._managers.local
+        copies = next((each for each in self._replica.data_record.copies if each.resource == name), None)
+        if copies is None or not copies.primary or local in (copies.primary, *copies.current):
+            return False
+        instance = instance_on(self._replica.cib.root, local, ResourceWithData((name,), has_primary=True, nodes=frozenset()))
+        # Right after a merge, the CIB lacks this node's history, although its monitors continue.
+        is_probing = any(each.resource == resource and each.action == "monitor" for each in self._pending.own)
+        return instance is Instance.PROMOTED or (instance is Instance.UNPROBED and not is_probing)
+
     @property
     def _obstacle(self) -> _Obstacle | None:
         """Return why another partition may take over, or None if none can or if the configuration accepts a split brain."""
@@ -144,9 +163,10 @@ class AgentChanges:
         is_majority = quorum.is_sole or 2 * quorum.votes > quorum.expected_votes
         if (quorum.quorate and is_majority) or not is_true(settings.option("stonith-enabled")):
             return None
-        root = self._replica.cib.root
-        missing = (node for node, _ in cib_queries.configured_nodes(root) if node not in self._managers.members)
-        is_any_unfenced = any(cib_queries.expected_node_state(root, node) == "member" for node in missing)
+        absent = absences(self._managers, self._replica, self._out.now.us)
+        is_any_unfenced = any(
+            each.standing in (Standing.STOPPING, Standing.MAY_SERVE) and not each.was_last_down for each in absent
+        )
         return _Obstacle.UNFENCED_NODE if is_any_unfenced else None
 
 
