@@ -21,7 +21,8 @@ class QueryFailed(Exception):
 class MariadbClient:
     """A client that logs in as the replication user of a mysql resource: on `host`, or by the local socket if that is empty."""
 
-    def __init__(self, parameters: Mapping[str, str], host: str = "") -> None:
+    def __init__(self, parameters: Mapping[str, str], host: str = "", timeout_s: float = QUERY_TIMEOUT_S) -> None:
+        self._timeout_s = timeout_s
         self.environment = {"PATH": os.environ.get("PATH", os.defpath), "MYSQL_PWD": parameters["replication_passwd"]}
         self.options = ["--no-defaults", f"--user={parameters['replication_user']}"]
         if host:
@@ -30,7 +31,7 @@ class MariadbClient:
         else:
             self.options.append(f"--socket={parameters['socket']}")
 
-    def query(self, sql: str, timeout_s: float = QUERY_TIMEOUT_S) -> dict[str, str]:
+    def query(self, sql: str, timeout_s: float | None = None) -> dict[str, str]:
         """Run the statements, and return the columns of all their results by name. Raise QueryFailed if one fails."""
         command = ["mariadb", *self.options, f"--connect-timeout={CONNECT_TIMEOUT_S}", "--vertical"]
         try:
@@ -42,9 +43,11 @@ class MariadbClient:
                 text=True,
                 errors="replace",
                 env=self.environment,
-                timeout=timeout_s,
+                timeout=timeout_s or self._timeout_s,
             )
-        except (OSError, subprocess.TimeoutExpired) as fault:
+        except subprocess.TimeoutExpired as fault:
+            raise QueryFailed(f"the server has not answered within {fault.timeout:g} s") from fault
+        except OSError as fault:
             raise QueryFailed(str(fault)) from fault
         if done.returncode:
             # The lines before the last repeat the statement, which may contain the password.

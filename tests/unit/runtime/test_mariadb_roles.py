@@ -93,6 +93,8 @@ class Pair:
         self.servers = {name: Server(self, number) for number, name in enumerate(names, 1)}
         self.attributes: dict[str, dict[str, str]] = {name: {} for name in ("", *names)}
         self.acknowledged: list[Row] = []
+        self.current = ""
+        """The nodes that the cluster would promote, or "" if it keeps no record of them."""
         self.has_quorum = True
         for name in names:
             self.restart(name)
@@ -108,6 +110,8 @@ class Pair:
                 ElementTree.SubElement(nodes, "node", uname=name) if name else ElementTree.SubElement(configuration, "crm_config")
             )
             owner.extend([ElementTree.Element("nvpair", name=key, value=value) for key, value in values.items()])
+        copies = ElementTree.SubElement(ElementTree.SubElement(cib, "status"), "data_copies")
+        ElementTree.SubElement(copies, "copies", id="db", current=self.current)
         records = Records("db", cib, self._write)
         return MariadbRoles(node, records, lambda host: cast("MariadbServer", self.servers[host or node]))
 
@@ -203,6 +207,26 @@ def test_restarted_replica_waits_for_the_last_primary_unless_an_administrator_ac
     pair.attributes["n2"]["db-data-status"] = "LATEST"
     pair.monitor("n2")
     assert pair.promotable() == ["n2"]
+
+
+@pytest.mark.parametrize(("current", "promotable"), [("n2", ["n1", "n2"]), ("n1 n2", ["n1"])])
+def test_replica_whose_promotion_has_failed_can_take_over_once_it_has_copied_the_last_primary(
+    current: str, promotable: list[str]
+) -> None:
+    """The cluster has dropped n1 from its record, although n2 has lost its relay log before it applied that."""
+    pair = Pair()
+    assert pair.insert("n1")
+    pair.crash("n1")
+    pair.current = current
+    pair.restart("n2")
+    assert pair.promotable() == []
+    pair.restart("n1")
+    pair.monitor("n2")
+    assert pair.promotable() == ["n1"], "n2 has only received the row"
+    replica = pair.servers["n2"]
+    replica.applied, replica.relay_log = replica.applied + replica.relay_log, []
+    pair.monitor("n2")
+    assert pair.promotable() == promotable
 
 
 def test_replica_with_a_transaction_of_its_own_is_reported_and_not_promoted() -> None:

@@ -28,7 +28,7 @@ from standfast.base.database_records import (
 )
 from standfast.base.report import Refused
 from standfast.client.daemon_connection import Connection
-from standfast.host.mariadb_client import QueryFailed, has_reached
+from standfast.host.mariadb_client import QueryFailed, contains_history, has_reached
 from standfast.runtime.agents.helper_environment import (
     PARAMETER_PREFIX,
     agent_parameters,
@@ -81,7 +81,8 @@ class NodeRecord(NamedTuple):
 class Records:
     """The cluster's records about one database. They are read once, and then kept up to date with this process's own writes.
 
-    `last_primary` is the node that was promoted last, or "" before the first promotion.
+    `last_primary` is the node that was promoted last, or "" before the first promotion. `current` has the nodes that the
+    cluster would promote (cib/data_copies.py), and is empty if the cluster keeps no such record or doubts it.
     """
 
     def __init__(self, resource: str, cib: ElementTree.Element, write: Callable[..., None]) -> None:
@@ -100,6 +101,8 @@ class Records:
         options = {pair.get("name"): pair.get("value", "") for pair in cib.iterfind("configuration/crm_config//nvpair")}
         address = options.get(f"{resource}_REPL_INFO", "").partition("|")[0]
         self.last_primary = next((name for name, node in self.nodes.items() if node.address == address), address)
+        copies = (each for row in cib.iterfind("status/data_copies") if not row.get("doubt") for each in row)
+        self.current = [name for each in copies if each.get("id") == resource for name in each.get("current", "").split()]
 
     def set_status(self, node: str, status: str) -> None:
         if self.nodes[node].status != status:
@@ -141,6 +144,7 @@ class MariadbRoles:
       waits first and records IN_SYNC afterwards, and it records DISCONNECTED before it stops waiting. A primary without
       quorum cannot record anything, and its clients keep waiting.
     - Only the primary grants a replica its score. A replica gives the score up before it loses its relay log, as in a restart.
+      Without a primary, it regains the score only by copying all that the last primary has (`_catch_up_with_last_primary`).
     """
 
     def __init__(self, node: str, records: Records, server_at: Callable[[str], MariadbServer]) -> None:
@@ -187,6 +191,8 @@ class MariadbRoles:
                 records.set_score(node, PRIMARY_SCORE)
             elif records.nodes[node].status == DISCONNECTED or not records.nodes[node].score:
                 self.withdraw()
+            if node in records.current and not records.nodes[node].may_be_promoted:
+                self._catch_up_with_last_primary()
             return
 
         source = records.nodes[records.last_primary]
@@ -203,6 +209,22 @@ class MariadbRoles:
             records.set_score(node, REPLICA_SCORE if follows else NO_PROMOTION)
         elif records.nodes[node].status != IN_SYNC:
             records.set_score(node, NO_PROMOTION)
+
+    def _catch_up_with_last_primary(self) -> None:
+        """Make the local server fit for promotion, if the cluster refuses to promote the last primary.
+
+        The cluster drops a lost primary from its record when it orders the successor's promotion. If that promotion fails,
+        and the successor restarts, neither server could ever be promoted.
+        """
+        records, name = self._records, self._records.last_primary
+        if name in records.current or name not in records.nodes or (last := self._state_of(name)) is None:
+            return
+        if self._server.state().source_id != last.server_id:
+            self._server.follow(records.nodes[name].address)
+        if not last.is_writable and _wait_until(lambda: contains_history(self._server.state().history, last.history)):
+            records.set_status(self._node, IN_SYNC)
+            records.set_score(self._node, REPLICA_SCORE)
+            syslog.syslog(f"MariaDB has all rows of the last primary on {name}, and can take over")
 
     def _running_primary(self) -> ServerState | None:
         """Return the state of the last primary, if that is another server which accepts writes."""
@@ -337,7 +359,10 @@ class _Operation:
         self._agent, self._environment = agent, environment
         self._parameters = MYSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
         self._node = self._parameters["CRM_meta_on_node"]
+        self._timeout_s = int(self._parameters["CRM_meta_timeout"]) / 1000
         self._server = MariadbServer(self._parameters)
+        self._patient_server = MariadbServer(self._parameters, timeout_s=self._timeout_s)
+        """The local server, for queries whose failure fails the operation. A busy host may then use the whole timeout."""
 
     def start(self) -> int:
         roles = self._roles()
@@ -351,7 +376,7 @@ class _Operation:
         self._create_log_folder()
         if code := self._run_agent("start", options):
             return code
-        if self._server.state().is_writable:
+        if self._patient_server.state().is_writable:
             demote(self._server)  # The server was running already.
         with _logging_failures():
             self._roles().check_replica()
@@ -367,7 +392,7 @@ class _Operation:
             with _logging_failures():
                 self._roles().forget_score()
             return code
-        is_primary = self._server.state().is_writable
+        is_primary = self._patient_server.state().is_writable
         with _logging_failures():
             if is_primary:
                 self._roles().check_primary()
@@ -378,7 +403,7 @@ class _Operation:
     def promote(self) -> int:
         if not self._server.is_running():
             return NOT_RUNNING
-        self._roles().promote(int(self._parameters["CRM_meta_timeout"]) / 1000)
+        self._roles(self._patient_server).promote(self._timeout_s)
         return OK
 
     def demote(self) -> int:
@@ -413,14 +438,15 @@ class _Operation:
             os.mkdir(folder, 0o750)
             os.chown(folder, pwd.getpwnam(self._parameters["user"]).pw_uid, -1)
 
-    def _roles(self) -> MariadbRoles:
+    def _roles(self, local_server: MariadbServer | None = None) -> MariadbRoles:
         try:
             with contextlib.closing(Connection(timeout_s=CLUSTER_TIMEOUT_S)) as manager:
                 cib = ElementTree.fromstring(manager.call("cib.query")["xml"])  # noqa: S314 - our own manager wrote it
         except Refused as refused:
             raise RecordFailed(refused.reports[0].as_one_line()) from refused
         records = Records(resource_id(self._environment), cib, self._write_attribute)
-        return MariadbRoles(self._node, records, lambda host: MariadbServer(self._parameters, host))
+        local = local_server or self._server
+        return MariadbRoles(self._node, records, lambda host: MariadbServer(self._parameters, host) if host else local)
 
     def _write_attribute(self, *arguments: str) -> None:
         command = [f"{self._environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute", *arguments]

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from standfast.host.mariadb_client import MariadbClient, QueryFailed, contains_history, sql_string, tls_files
+from standfast.host.mariadb_client import QUERY_TIMEOUT_S, MariadbClient, QueryFailed, contains_history, sql_string, tls_files
 
 POLL_INTERVAL_S = 0.05
 ACK_TIMEOUT_S = 1.0
@@ -67,9 +67,9 @@ class ServerState(NamedTuple):
 class MariadbServer:
     """The server on `host`, or the local server if `host` is empty. Every method raises QueryFailed if the server fails it."""
 
-    def __init__(self, parameters: Mapping[str, str], host: str = "") -> None:
+    def __init__(self, parameters: Mapping[str, str], host: str = "", timeout_s: float = QUERY_TIMEOUT_S) -> None:
         self._parameters = parameters
-        self._query = MariadbClient(parameters, host).query
+        self._query = MariadbClient(parameters, host, timeout_s).query
 
     def state(self) -> ServerState:
         said = self._query(_STATE_QUERY)
@@ -158,6 +158,10 @@ class MariadbServer:
     def acknowledge_alone(self) -> None:
         """Stop waiting for a replica. This also acknowledges the commits that are waiting."""
         self._query(f"SET GLOBAL rpl_semi_sync_master_enabled = OFF; {_DURABLE_SETTINGS}")
+
+    def limit_wait_for_replica(self) -> None:
+        """Let this server give up on a lost replica by itself, as it must if nothing but the agent watches it."""
+        self._query("SET GLOBAL rpl_semi_sync_master_timeout = DEFAULT, rpl_semi_sync_master_wait_no_slave = OFF")
 
     def are_commits_stuck(self) -> bool:
         """Return True if commits wait for a replica, and none is confirmed within ACK_TIMEOUT_S."""
