@@ -67,8 +67,8 @@ class Host:
         folders = ("HA_RSCTMP", str(self.folder)), ("HA_SBIN_DIR", str(self.folder))
         environment = (*folders, *((f"OCF_RESKEY_{name}", value) for name, value in parameters.items()))
         effect = with_database_workarounds(RunAgent(1, (self.agent, action), environment))
-        assert effect.environment == environment
-        return subprocess.run(effect.argv, env=dict(environment), capture_output=True, text=True, check=True).stdout.strip()
+        done = subprocess.run(effect.argv, env=dict(effect.environment), capture_output=True, text=True, check=False)
+        return done.stderr.strip() if done.returncode else done.stdout.strip()
 
 
 @pytest.fixture
@@ -191,3 +191,55 @@ def test_server_that_a_demotion_has_stopped_is_started_once_if_the_cluster_expec
     assert host.start("notify") == "notify"
     assert host.start(action, interval_ms) == calls
     assert host.start("monitor", 4000) == "monitor", "a server that dies later has failed"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("status", "score", "said", "written"),
+    [
+        ("STREAMING|SYNC", "100", "promote", ["n2 -data-status DISCONNECT", "n1 -data-status LATEST"]),
+        ("DISCONNECT", "100", "it may lack rows that the last primary has acknowledged", ["n1 master- -INFINITY"]),
+        ("DISCONNECT", "1000", "promote", ["n2 -data-status DISCONNECT", "n1 -data-status LATEST"]),
+    ],
+)
+def test_outdated_replica_is_promoted_only_if_an_administrator_has_set_its_score(
+    host: Host, status: str, score: str, said: str, written: list[str]
+) -> None:
+    writes = host.folder / "writes"
+    host.program("psql", "echo t")
+    cases = f"*-v) echo $4 $6 $8 >> {writes} ;; forever*) echo '{status}' ;; *) echo {score}"
+    host.program("crm_attribute", f"case $2$7 in {cases}; esac")
+    assert host.start("promote") == said
+    assert writes.read_text().splitlines() == written
+
+
+@pytest.mark.parametrize(
+    ("awaited", "answer", "kept"),
+    [('"n2"', "true", '"n2"'), ('"n2"', "echo ERROR: the replica is behind >&2", ""), ("", "echo the replica is behind", "")],
+)
+def test_primary_keeps_waiting_only_for_a_replica_that_has_caught_up(host: Host, awaited: str, answer: str, kept: str) -> None:
+    mode_file, reloaded = host.folder / "rep_mode.conf", host.folder / "reloaded"
+    mode_file.write_text(f"synchronous_standby_names = '{awaited}'\n")
+    host.program("psql", answer)
+    host.program("pg_ctl", f"cat {mode_file} > {reloaded}")
+    host.program("resource.d/heartbeat/pgsql", 'sh -c "$OCF_RESKEY_pgctl -D data reload"')
+    host.start("monitor", 3000)
+    assert reloaded.read_text() == f"synchronous_standby_names = '{kept}'\n"
+
+
+@pytest.mark.parametrize(
+    ("kind", "promoted", "nodes", "said"),
+    [
+        ("demote", "N1", "n1 n2", ""),
+        ("demote", "", "n1 n2", "notify"),
+        ("demote", "N1", "n1 n2 n3", "notify"),
+        ("promote", "N1", "n1 n2", "-xlog-loc"),
+        ("promote", "n2", "n1 n2", "-xlog-loc\n-master-baseline"),
+    ],
+)
+def test_switchover_of_two_servers_does_not_wait_for_the_agents_notifications(
+    host: Host, kind: str, promoted: str, nodes: str, said: str
+) -> None:
+    host.program("crm_attribute", 'test $3 = -D && echo "$5"')
+    lists = {"CRM_meta_notify_type": "post", "CRM_meta_notify_operation": kind, "CRM_meta_notify_promote_uname": promoted}
+    assert host.start("notify", 0, node_list=nodes, **lists) == said

@@ -6,14 +6,15 @@ The helpers run as `python -m MODULE AGENT ACTION`, with the agent's environment
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from collections.abc import Mapping
 from dataclasses import replace
 
 from standfast.base.database_records import is_replicated_postgresql, is_scripted_mariadb
 from standfast.base.operations import RunAgent
-from standfast.runtime.agents import former_primary, mariadb_roles, redis_link
-from standfast.runtime.agents.helper_environment import agent_parameters, notification, resource_id
+from standfast.runtime.agents import former_primary, mariadb_roles, postgresql_sync, redis_link
+from standfast.runtime.agents.helper_environment import agent_parameters, notification, other_notified_nodes, resource_id
 
 _AGENT_FOLDER_SUFFIX = "/resource.d/heartbeat"
 _BASH = "/bin/bash"
@@ -28,14 +29,21 @@ def with_database_workarounds(effect: RunAgent) -> RunAgent:
         return effect
     if not os.access(effect.argv[0], os.X_OK):
         return effect  # The attempt to run the agent reports that it is not installed.
-    return replace(effect, argv=(*_helper_command(agent_type, effect.argv[1], dict(effect.environment)), *effect.argv))
+    action, environment = effect.argv[1], dict(effect.environment)
+    if helper := _helper_command(agent_type, action, environment):
+        return replace(effect, argv=(*helper, *effect.argv))
+    parameters = agent_parameters(environment)
+    if agent_type == "pgsql" and parameters.get("rep_mode") == "sync" and action in ("monitor", "notify"):
+        environment |= postgresql_sync.environment_that_awaits_replica(parameters)
+        return replace(effect, environment=tuple(environment.items()))
+    return effect
 
 
 def _helper_command(agent_type: str, action: str, environment: Mapping[str, str]) -> tuple[str, ...]:
     parameters = agent_parameters(environment)
     if is_replicated_postgresql(agent_type, parameters):
-        if action == "notify" and notification(parameters) == "pre-promote" and len(parameters.get("node_list", "").split()) == 2:
-            return _NOTHING  # The agent would only compare the replicas with each other.
+        if action == "notify" and (shortcut := _quick_pgsql_notification(environment)):
+            return shortcut
         return (sys.executable, "-m", former_primary.__name__) if former_primary.is_needed(action, environment) else ()
     if "CRM_meta_promoted_max" not in parameters and "CRM_meta_master_max" not in parameters:
         return ()
@@ -50,3 +58,21 @@ def _helper_command(agent_type: str, action: str, environment: Mapping[str, str]
     # The mysql agent expects `local` to clear a variable, which dash does not do. It then keeps a replication position that it
     # has just deleted from the server, and the replica follows nobody.
     return (_BASH,) if agent_type == "mysql" and os.access(_BASH, os.X_OK) else ()
+
+
+def _quick_pgsql_notification(environment: Mapping[str, str]) -> tuple[str, ...]:
+    """Return a command that replaces a notification to one of two PostgreSQL servers, or () if the agent is needed.
+
+    The clients wait for these notifications, and the agent starts over a hundred processes before it does anything.
+    """
+    parameters = agent_parameters(environment)
+    if len(parameters.get("node_list", "").split()) != 2:
+        return ()
+    kind = notification(parameters)
+    if kind == "pre-promote" or (kind == "post-demote" and parameters.get("CRM_meta_notify_promote_uname", "").strip()):
+        return _NOTHING  # The agent would only record and compare the positions of several replicas.
+    if kind != "post-promote":
+        return ()
+    names = ["xlog-loc", *(["master-baseline"] if other_notified_nodes(parameters, "promote") else [])]
+    delete = [f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute", "-l", "reboot", "-D", "-n"]
+    return ("/bin/sh", "-c", " && ".join(shlex.join([*delete, f"{resource_id(environment)}-{name}"]) for name in names))

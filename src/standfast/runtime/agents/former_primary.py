@@ -33,6 +33,7 @@ from xml.etree import ElementTree
 from standfast.base.cib_values import is_true
 from standfast.base.database_records import (
     DATA_STATUS_SUFFIX,
+    DISCONNECTED,
     LATEST,
     PGSQL_LOCK_FILE,
     PGSQL_PARAMETER_DEFAULTS,
@@ -46,6 +47,7 @@ from standfast.runtime.agents.helper_environment import (
     other_notified_nodes,
     resource_id,
 )
+from standfast.runtime.agents.postgresql_sync import local_psql_arguments
 
 COMMAND_TIMEOUT_S = 5.0
 PEER_QUERY_RETRY_DURATION_S_MAX = 20.0
@@ -56,6 +58,9 @@ Those servers, or the primary's IP address, may not be reachable at once.
 
 _PG_CTL_WAIT_S = {"demote": 2, "promote": 86_400}
 """The agent itself continues to wait for a shutdown, and then escalates. A promotion fails if pg_ctl gives up."""
+
+_REPLICA_SCORE, _NO_PROMOTION = "100", "-INFINITY"
+"""The promotion scores that the agent of a primary gives to a replica."""
 
 TimelineSwitches = dict[int, int]
 """Maps each earlier PostgreSQL timeline to the WAL position at which the server switched to the next timeline."""
@@ -158,14 +163,49 @@ def main(agent: str, action: str, environment: Mapping[str, str]) -> None:
         _unlock_if_safe(environment)
         if code := subprocess.call([agent, "start"], env=environment):
             sys.exit(code)
+    if action == "promote" and _query_own_server(parameters, "SELECT pg_is_in_recovery()") == "t":
+        _refuse_outdated_replica(environment)
+        _record_promotion(environment)
     os.execve(agent, [agent, action], {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(action, parameters)})
 
 
 def _write_checkpoint(parameters: Mapping[str, str]) -> None:
     """Write the dirty pages while the clients are still served. Otherwise they would wait for that during the shutdown."""
-    host = parameters.get("pghost") or parameters.get("socketdir")
-    server = ["-p", parameters["pgport"], *(["-h", host] if host else []), parameters.get("pgdb", "template1")]
-    _run_as_database_user(parameters, [parameters["psql"], "-Xwq", "-c", "CHECKPOINT", *server])
+    _query_own_server(parameters, "CHECKPOINT")
+
+
+def _query_own_server(parameters: Mapping[str, str], sql: str) -> str:
+    return _run_as_database_user(parameters, [parameters["psql"], *local_psql_arguments(parameters, sql)]).strip()
+
+
+def _refuse_outdated_replica(environment: Mapping[str, str]) -> None:
+    """Exit with a failure if the primary has recorded that this replica is out of date, but has left it its promotion score.
+
+    The agent keeps the score of a node that crm_mon does not show as online, as while the primary's manager restarts.
+    A score that an administrator has set to another value still forces the promotion.
+    """
+    parameters = _pgsql_parameters(environment)
+    own = parameters.get("CRM_meta_on_node", "").lower()
+    if _data_status(environment, own) in promotable_pgsql_statuses(parameters):
+        return
+    score = ("-l", "reboot", "-N", own, "-n", f"master-{resource_id(environment)}")
+    if _ask_cluster(environment, "crm_attribute", *score, "-G", "-q") == _REPLICA_SCORE:
+        _ask_cluster(environment, "crm_attribute", *score, "-v", _NO_PROMOTION)
+        sys.exit(f"{environment.get('OCF_EXIT_REASON_PREFIX', '')}it may lack rows that the last primary has acknowledged")
+
+
+def _record_promotion(environment: Mapping[str, str]) -> None:
+    """Write the data statuses that the agent would write during the promotion. If a write fails, the agent does the rest.
+
+    The agent sleeps for a tenth of a second after each write, and for another second if a disk has taken longer than that.
+    """
+    parameters = _pgsql_parameters(environment)
+    own = parameters.get("CRM_meta_on_node", "").lower()
+    others = [node for node in parameters.get("node_list", "").lower().split() if node != own]
+    name = resource_id(environment) + DATA_STATUS_SUFFIX
+    for node, status in (*((other, DISCONNECTED) for other in others), (own, LATEST)):
+        if _run_tool(environment, "crm_attribute", "-l", "forever", "-N", node, "-n", name, "-v", status) is None:
+            return
 
 
 def _waiting_pg_ctl(action: str, parameters: Mapping[str, str]) -> str:
@@ -237,11 +277,16 @@ def _data_status(environment: Mapping[str, str], node: str) -> str:
 
 def _ask_cluster(environment: Mapping[str, str], tool: str, *arguments: str) -> str:
     """Return the output of one of the cluster's tools, or "" if it fails."""
+    return _run_tool(environment, tool, *arguments) or ""
+
+
+def _run_tool(environment: Mapping[str, str], tool: str, *arguments: str) -> str | None:
+    """Return the output of one of the cluster's tools, or None if it fails."""
     command = [f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/{tool}", *arguments]
     try:
         return subprocess.run(command, capture_output=True, text=True, check=True, timeout=COMMAND_TIMEOUT_S).stdout.strip()
     except (OSError, subprocess.SubprocessError):
-        return ""
+        return None
 
 
 def _does_another_server_have_all_wal(parameters: Mapping[str, str], old_primary: CleanShutdownState) -> bool:
