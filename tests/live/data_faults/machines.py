@@ -1,6 +1,6 @@
 """Hosts with systemd that lose power, boot and pause, on a network that splits, with two clients and a power switch.
 
-A power cut here ends the processes and the links of a host. Its disk keeps all that was written, even without fsync(2).
+A power cut here ends the processes and the links of a host. On request, it also drops what was written without fsync(2).
 """
 
 from __future__ import annotations
@@ -22,10 +22,11 @@ from typing import NamedTuple
 from standfast.lab.lab_network import switch_port_name, wait_until
 from standfast.lab.namespaces import Space, ending_with_parent
 from tests.live.data_faults import product
+from tests.live.data_faults.disks import Disk
 from tests.live.rigs import power_switch
 from tests.live.rigs.databases import ADDRESS
 from tests.packages.systemd_hosts import PATH, UP_S
-from tests.packages.systems import BUILD, PACKAGING
+from tests.packages.systems import BUILD, PACKAGING, run_quietly
 
 SWITCH_FOLDER = "/var/lib/power-switch"
 """The folder on each host through which its fence agent talks to the power switch."""
@@ -161,10 +162,15 @@ class Site:
 
     One thread of its own changes the machines and the switch. That orders the faults and the fencings, and it keeps the hosts
     alive, because each ends with the thread that has started it.
+
+    With `drops_page_cache`, a power cut loses all that the host has not flushed, except for its journal.
     """
 
-    def __init__(self, names: Sequence[str], layers: Sequence[Path], log: Callable[[str], None]) -> None:
-        self._layers, self._log = layers, log
+    def __init__(
+        self, names: Sequence[str], layers: Sequence[Path], log: Callable[[str], None], *, drops_page_cache: bool = False
+    ) -> None:
+        self._layers, self._log, self._drops_page_cache = layers, log, drops_page_cache
+        self._disks: dict[Machine, Disk] = {}
         self._folder = BUILD / "hosts" / f"site-{uuid.uuid4().hex[:8]}"
         self.machines = [Machine(name, f"172.16.0.{10 * n}", self._folder / name, log) for n, name in enumerate(names, 1)]
         self.clients: list[Space] = []
@@ -198,6 +204,11 @@ class Site:
 
     def cut_power(self, machine: Machine) -> None:
         self._do(self._cut_power, machine)
+
+    def flush_disks(self) -> None:
+        """Write all cached data, as the kernel does within a minute."""
+        for disk in self._disks.values():
+            self._do(disk.flush)
 
     def set_paused(self, machine: Machine, *, is_paused: bool) -> None:
         """Pause or resume a host as a hypervisor does: no process runs, and its kernel answers no packet."""
@@ -244,7 +255,10 @@ class Site:
         self._ends.callback(shutil.rmtree, self._folder, ignore_errors=True)
         names = "".join(f"{machine.address} {machine.name}\n" for machine in self.machines)
         for machine in self.machines:
-            product.mount(self._layers, self._folder / f"{machine.name}.changes", machine.root)
+            if self._drops_page_cache:
+                self._disks[machine] = Disk(self._folder / f"{machine.name}.disk")
+                self._ends.callback(self._disks[machine].close)
+            self._mount_root(machine)
             self._ends.callback(subprocess.run, ["umount", "--lazy", machine.root], check=True)
             machine.write("/etc/hostname", f"{machine.name}\n")
             machine.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
@@ -254,6 +268,15 @@ class Site:
             _switch_folder(machine).mkdir()
         for machine in self.machines:
             self._boot(machine)
+
+    def _mount_root(self, machine: Machine) -> None:
+        if machine not in self._disks:
+            product.mount(self._layers, self._folder / f"{machine.name}.changes", machine.root)
+            return
+        product.mount(self._layers, self._disks[machine].folder / "changes", machine.root, is_durable=True)
+        journal = self._folder / f"{machine.name}.journal"
+        journal.mkdir(exist_ok=True)
+        run_quietly("mount", "--bind", journal, machine.root / "var/log/journal")
 
     def _wire(self, space: Space, address: str) -> None:
         """Give the namespace a card with this address. The card's MAC stays the same across reboots."""
@@ -293,7 +316,16 @@ class Site:
             return
         machine.freeze(is_frozen=True)  # Otherwise its processes would see the link go, and its kernel would close connections.
         self._configure_switch(f"link delete {switch_port_name(machine.name, 0)}")
+        disk = self._disks.get(machine)
+        if disk is not None and machine.has_halted:
+            disk.flush()  # In a container, systemd leaves that to the host.
+        if disk is not None:
+            disk.lose_power()
         machine.stop()
+        if disk is not None:
+            run_quietly("umount", "--lazy", machine.root)
+            disk.recover()
+            self._mount_root(machine)
         for request in _switch_folder(machine).glob("*.asked"):
             request.unlink()
 

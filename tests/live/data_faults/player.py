@@ -65,9 +65,10 @@ def play(history: History, product: Product, folder: Path, waits: Waits) -> Play
     with contextlib.ExitStack() as ends:
         site = None
         try:
-            site = ends.enter_context(Site(names_of(history.set_up), product.layers, log))
+            site = ends.enter_context(Site(names_of(history.set_up), product.layers, log, drops_page_cache=True))
             cluster = ends.enter_context(contextlib.closing(Cluster(site, guide, history.database, history.set_up, waits)))
             cluster.create(history.silence_ms)
+            site.flush_disks()
         except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
             verdict = Verdict(Result.STARVED if is_starved() else Result.NOT_PLAYED, f"set-up: {' '.join(str(error).split())}")
         else:

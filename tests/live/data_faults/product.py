@@ -80,12 +80,22 @@ def prepare(commit: str = "", release: str = systems.OWN_RELEASE, other_servers:
     return Product(name, tuple(layers), guide)
 
 
-def mount(layers: Sequence[Path], changes: Path, root: Path) -> None:
-    """Mount the layers at `root`. What is written there goes into the folder `changes`."""
-    work = root.with_name(f"{root.name}.work")
+def released(commit: str) -> Product:
+    """Return an earlier release as its own packages install it. Raise RuntimeError if a step fails."""
+    debs = {deb.name: deb.read_bytes() for deb in sorted(systems.released_packages(commit, systems.OWN_RELEASE).glob("*.deb"))}
+    system = systems.system(systems.OWN_RELEASE, "databases")
+    return Product(
+        commit, (_layer([system], _INSTALL_PACKAGES, debs), system), _output("git", "show", f"{commit}:{GUIDE}").decode()
+    )
+
+
+def mount(layers: Sequence[Path], changes: Path, root: Path, *, is_durable: bool = False) -> None:
+    """Mount the layers at `root`. What is written there goes into the folder `changes`. Only `is_durable` lets fsync(2) work."""
+    work = changes.with_name(f"{changes.name}.work") if is_durable else root.with_name(f"{root.name}.work")
     for folder in (changes, work, root):
         folder.mkdir(parents=True, exist_ok=True)
-    options = f"lowerdir={':'.join(map(str, layers))},upperdir={changes},workdir={work},redirect_dir=on,volatile"
+    options = f"lowerdir={':'.join(map(str, layers))},upperdir={changes},workdir={work},redirect_dir=on"
+    options += "" if is_durable else ",volatile"
     systems.run_quietly("mount", "-t", "overlay", "-o", options, "overlay", root)
 
 

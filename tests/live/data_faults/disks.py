@@ -1,0 +1,57 @@
+"""A host's disk, which forgets at a power cut all that was not flushed to it."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import struct
+import subprocess
+from pathlib import Path
+
+from tests.packages.systems import run_quietly
+
+DISK_BYTES = 4 * 2**30
+"""The disk's size. Only the blocks in use take memory."""
+_EXT4_IOC_SHUTDOWN, _EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
+"""See "Ioctls" in the kernel's admin-guide/ext4. After this request, no data and no journal entry reaches the device."""
+
+
+class Disk:
+    """An ext4 file system in memory, mounted at `folder`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._image = os.memfd_create("disk")
+        self._path = f"/proc/{os.getpid()}/fd/{self._image}"
+        os.ftruncate(self._image, DISK_BYTES)
+        run_quietly("mke2fs", "-q", "-t", "ext4", "-N", "65536", "-J", "size=16", "-E", "lazy_itable_init=1", self._path)
+        folder.mkdir(parents=True)
+        self._mount()
+
+    def flush(self) -> None:
+        run_quietly("sync", "--file-system", self.folder)
+
+    def lose_power(self) -> None:
+        """Refuse all further writes, and discard those that are still in the page cache."""
+        descriptor = os.open(self.folder, os.O_RDONLY)
+        try:
+            fcntl.ioctl(descriptor, _EXT4_IOC_SHUTDOWN, struct.pack("I", _EXT4_GOING_FLAGS_NOLOGFLUSH))
+        finally:
+            os.close(descriptor)
+
+    def recover(self) -> None:
+        """Mount what has reached the disk before `lose_power`."""
+        run_quietly("umount", "--lazy", self.folder)
+        self._mount()
+
+    def close(self) -> None:
+        run_quietly("umount", "--lazy", self.folder)
+        os.close(self._image)
+
+    def _mount(self) -> None:
+        # Each mount needs a new loop device, because the mount namespaces of other hosts keep the old file system alive.
+        device = subprocess.check_output(["losetup", "--find", "--show", self._path], text=True).strip()
+        try:
+            run_quietly("mount", "-t", "ext4", "-o", "noinit_itable", device, self.folder)
+        finally:
+            run_quietly("losetup", "--detach", device)  # The kernel frees the device after its last unmount (losetup(8)).
