@@ -15,7 +15,9 @@ from pathlib import Path
 
 from lxml.etree import _Element as Element
 
+from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS, is_scripted_mariadb
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_INSUFFICIENT_PRIVILEGES, EXIT_IO
+from standfast.base.primitive_settings import parameters_of
 from standfast.base.report import Refused, Severity, error, notice
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover_newest_record
 from standfast.cli.option_parser import ParsedOptions, option, parse_options
@@ -34,8 +36,11 @@ from standfast.engine.view_numbers import (
     encode_view_number_file,
 )
 from standfast.host.atomic_file import sync_folder, write_file
+from standfast.host.mariadb_client import QueryFailed
+from standfast.host.secret_files import parameters_for_manual_run
+from standfast.runtime.agents.mariadb_server import MariadbServer
 from standfast.runtime.journal_file import JOURNAL_FILE_NAME, read_file
-from standfast.shell.hosts.node_services import has_systemd
+from standfast.shell.hosts.node_services import has_systemd, is_this_host_a_witness
 from standfast.shell.hosts.other_nodes import is_engine_running
 from standfast.tools.migrate import command
 from standfast.tools.migrate.move import UNFINISHED_MIGRATION_CIB_PATH, NodeMigration, wall_time
@@ -81,7 +86,7 @@ class OlderRelease(Standfast):
         self.is_started = True
         if found := shutil.which("cibadmin"):
             self.tools = os.path.dirname(found)
-        if has_systemd():
+        if has_systemd() and not is_this_host_a_witness():
             super().start()
         else:
             self.call("crm", "cluster", "start")
@@ -134,6 +139,8 @@ def _run_downgrade_command(argv: Sequence[str]) -> int:
         if is_running or UNFINISHED_MIGRATION_CIB_PATH.exists():
             checked = CheckedPlan.compute(cib, *wall_time()) if is_running else None
             _downgrade_running_node(config, install, timeout_s, checked)
+        elif is_this_host_a_witness() and is_engine_running():
+            _downgrade_running_witness(this_release, OlderRelease(config), install)
         else:
             _downgrade_stopped_node(install)
     except OSError as fault:
@@ -160,7 +167,22 @@ def _prepare_installation(options: ParsedOptions, packages: Sequence[str], confi
 
 def _install_older_release(install_command: str) -> None:
     reset_engine_state(Path(STATE_DIR, "engine"))
+    if UNFINISHED_MIGRATION_CIB_PATH.exists():
+        _hand_mariadb_back_to_its_agent(parse_cib(UNFINISHED_MIGRATION_CIB_PATH.read_bytes(), str(UNFINISHED_MIGRATION_CIB_PATH)))
     command.run_package_command(install_command, "remove the cause, then repeat this command")
+
+
+def _hand_mariadb_back_to_its_agent(cib: Element) -> None:
+    """Let the local MariaDB servers give up on a lost replica by themselves. No release before 0.9.0 would tell them to."""
+    for primitive in cib.iterfind("configuration/resources/*/primitive"):
+        name, parameters = primitive.get("id", ""), MYSQL_PARAMETER_DEFAULTS | parameters_of(primitive)
+        if not is_scripted_mariadb(primitive.get("type", ""), name, parameters) or not MariadbServer(parameters).is_running():
+            continue
+        try:
+            MariadbServer(parameters_for_manual_run(name, parameters, "monitor")).limit_wait_for_replica()
+        except QueryFailed as fault:
+            what, remedy = f"{name} would wait for a lost replica for good", "repair or stop its server, then repeat this command"
+            raise Refused(error("downgrade.mariadb", what, str(fault), remedy)) from None
 
 
 def reset_engine_state(folder: Path) -> None:
@@ -190,6 +212,13 @@ def _downgrade_running_node(
         if not older_release.is_started:
             raise
         raise Refused(*refused.reports, _HOW_TO_FINISH, exit_code=refused.exit_code) from None
+
+
+def _downgrade_running_witness(this_release: Standfast, older_release: OlderRelease, install: Callable[[], None]) -> None:
+    this_release.call("crm", "cluster", "stop")
+    install()
+    older_release.start()
+    say("This witness is downgraded. It votes again once the nodes are downgraded too.\n")
 
 
 def _downgrade_stopped_node(install: Callable[[], None]) -> None:

@@ -1,0 +1,149 @@
+"""Upgrades and downgrades a database beside a witness with the packages, as docs/upgrading.md says, while clients write."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import shutil
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
+from tests.live.data_faults import product, test_live_long_written_histories
+from tests.live.data_faults.cluster import NAMES, START_S, Cluster
+from tests.live.data_faults.guide import Guide
+from tests.live.data_faults.histories import SetUp
+from tests.live.data_faults.machines import Machine, Site
+from tests.live.data_faults.player import DEFAULT_SILENCE_S, SERVED_S, Log
+from tests.live.data_faults.waits import Waits
+from tests.packages import systems
+
+pytestmark = test_live_long_written_histories.pytestmark
+
+SEVENTH, EIGHTH = systems.ROLLING_COMMITS
+EIGHTH_LEVEL = 6
+PACKAGES = "./standfast_*.deb ./standfast-engine_*.deb"
+PRIMARY, REPLICA, WITNESS = range(3)
+
+
+@pytest.mark.parametrize(
+    ("commit", "database", "first"),
+    [
+        pytest.param(EIGHTH, "mariadb", PRIMARY, id="0.8.0-mariadb-primary"),
+        pytest.param(EIGHTH, "postgresql", REPLICA, id="0.8.0-postgresql-replica"),
+        pytest.param(EIGHTH, "postgresql", WITNESS, id="0.8.0-postgresql-witness"),
+        pytest.param(SEVENTH, "postgresql", PRIMARY, id="0.7.0-postgresql-primary"),
+        pytest.param(SEVENTH, "mariadb", REPLICA, id="0.7.0-mariadb-replica"),
+        pytest.param(SEVENTH, "mariadb", WITNESS, id="0.7.0-mariadb-witness"),
+    ],
+)
+def test_clients_are_served_through_an_upgrade_and_a_downgrade_whichever_host_goes_first(
+    commit: str, database: str, first: int
+) -> None:
+    with cluster_of_release(commit, database, f"release-{commit}-{database}-{first}") as cluster:
+        hosts = in_turn(cluster, first)
+        with undisturbed(cluster):
+            for host in hosts:
+                host.must(f"cd {upload(host, systems.DIST)}; apt-get install -y {PACKAGES}")
+                wait_for_all_votes(cluster)
+            wait_for_level(cluster, NEWEST_PROTOCOL_LEVEL)
+        cluster.console().must(f"crm database switchover {database} --yes")
+        assert_nothing_is_lost(cluster)
+
+        hosts = in_turn(cluster, first)
+        with undisturbed(cluster):
+            downgrade(cluster, hosts)
+            wait_for_all_votes(cluster)
+            wait_for_level(cluster, EIGHTH_LEVEL)
+        for host in hosts:
+            host.must("standfast version | grep -F 0.8.0")
+
+        cluster.site.cut_power(in_turn(cluster, REPLICA)[0])
+        lost_s = time.monotonic()
+        cluster.waits.until("the primary serves without its replica", SERVED_S, lambda: cluster.has_served(lost_s))
+
+
+@contextlib.contextmanager
+def cluster_of_release(commit: str, database: str, name: str) -> Iterator[Cluster]:
+    """Yield a pair with a witness that the release's own guide has set up. Keep the hosts' logs."""
+    older = product.released(commit)
+    logs = systems.BUILD / "data-faults" / name
+    logs.mkdir(parents=True, exist_ok=True)
+    with (
+        Site(NAMES, older.layers, Log(logs / "played.log")) as site,
+        contextlib.closing(Cluster(site, Guide(older.guide, database), database, SetUp.WITNESS, Waits())) as cluster,
+    ):
+        try:
+            cluster.create()
+            cluster.console().must("crm cluster wait-for-startup")
+            yield cluster
+        finally:
+            site.save_logs(logs)
+
+
+def in_turn(cluster: Cluster, first: int) -> list[Machine]:
+    """Return the primary, the replica and the witness, rotated so that `first` leads."""
+    primary = cluster.primary()
+    hosts = sorted(cluster.site.machines, key=lambda host: host is not primary)
+    return hosts[first:] + hosts[:first]
+
+
+def upload(host: Machine, packages: Path) -> str:
+    """Copy the packages to a new folder on the host, and return that folder."""
+    (host.root / "srv" / packages.name).mkdir()
+    for deb in packages.glob("*.deb"):
+        shutil.copy(deb, host.root / "srv" / packages.name)
+    return f"/srv/{packages.name}"
+
+
+def downgrade(cluster: Cluster, hosts: Sequence[Machine]) -> None:
+    """Downgrade the hosts in this order. A node's command ends only with the other node's, so they overlap."""
+    older = systems.released_packages(EIGHTH, systems.OWN_RELEASE)
+    with ThreadPoolExecutor() as pool:
+        commands = []
+        for host in hosts:
+            commands.append(pool.submit(host.must, f"cd {upload(host, older)}; standfast downgrade {PACKAGES}"))
+
+            def is_installed(host: Machine = host) -> bool:
+                is_started = "standfast version | grep -F 0.8.0 && systemctl is-active standfast-engine"
+                return commands[-1].done() or not host.type(is_started, is_logged=False).exit_code
+
+            cluster.waits.until(f"{host.name} runs the older release", START_S, is_installed)
+        for command in commands:
+            command.result()
+
+
+def wait_for_all_votes(cluster: Cluster) -> None:
+    def has_all_votes(node: Machine) -> bool:
+        return "Total votes:      3" in node.type("corosync-quorumtool -s", is_logged=False).output
+
+    cluster.waits.until("all three hosts vote", START_S, lambda: all(map(has_all_votes, cluster.nodes)))
+    cluster.console().must("crm cluster wait-for-startup")
+
+
+def wait_for_level(cluster: Cluster, level: int) -> None:
+    said = f"the cluster speaks level {level}, the newest"
+    cluster.waits.until(said, SERVED_S, lambda: said in cluster.console().type("crm cluster upgrade").output)
+
+
+@contextlib.contextmanager
+def undisturbed(cluster: Cluster) -> Iterator[None]:
+    """Assert that the block moves no primary, loses no write, and interrupts the writes for less than any failover would."""
+    primary, since_s = cluster.primary(), time.monotonic()
+    yield
+    assert_nothing_is_lost(cluster)
+    assert cluster.primary() is primary
+    times_s = sorted(write.acknowledged_s for write in cluster.writes() if write.acknowledged_s > since_s)
+    gap_s = max(later_s - earlier_s for earlier_s, later_s in itertools.pairwise([since_s, *times_s]))
+    print(f"{len(times_s)} writes, with a longest gap of {gap_s:.1f} s")
+    assert gap_s < DEFAULT_SILENCE_S
+
+
+def assert_nothing_is_lost(cluster: Cluster) -> None:
+    acknowledged = {write.value for write in cluster.writes()}
+    cluster.wait_until_whole()
+    assert acknowledged - (cluster.served() or set()) == set()
