@@ -18,6 +18,10 @@ from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Refused, error
 from standfast.crm_language.statement_parser import Definition
 
+_UNSTATED_INTERVAL = "0"
+"""What the parser gives an operation without an interval. It would keep the script's monitor from ever running."""
+_PLAIN_ROLE_BY_NAME = {"Master": "Promoted", "Slave": "", "Unpromoted": "", "Started": ""}
+
 
 def amended(made: Definition, stated: Definition) -> Definition:
     """Return the primitive that a script has `made`, with the settings of the `stated` one.
@@ -50,11 +54,19 @@ def _merge_part(primitive: etree._Element, part: etree._Element) -> None:
         return
     unmatched = list(own)
     for child in list(part):
-        same = next((each for each in unmatched if all(each.get(key) == child.get(key) for key in ("name", "role"))), None)
+        same = next((each for each in unmatched if _key_of(each) == _key_of(child)), None)
         if same is None:
             own.append(child)
             continue
         unmatched.remove(same)
+        if child.get("interval") == _UNSTATED_INTERVAL:
+            del child.attrib["interval"]
         same.attrib.update(child.attrib)
         if len(child):
             same[:] = list(child)
+
+
+def _key_of(setting: etree._Element) -> tuple[str, str]:
+    """Return the name of a value or an operation, and its role. An operation without a role is that of a replica."""
+    role = setting.get("role", "")
+    return setting.get("name", ""), _PLAIN_ROLE_BY_NAME.get(role, role)

@@ -22,15 +22,29 @@ KILL_MARGIN_S = 5
 """A command that has timed out gets a second to end, and a busy host needs some more."""
 
 _HOST_WITHOUT_SCHEME_PATTERN = re.compile(
-    r"(localhost|\d+(\.\d+){3}|\[[0-9a-f:]+\])(:\d+)?(/\S*)?|[\w-]+(\.[\w-]+)+(:\d+)?/\S*|[\w-]+:\d+/\S*", re.IGNORECASE
+    r"(localhost|\d+(\.\d+){3}|\[[0-9a-f:]+\])(:\d+)?(/\S*)?|[\w-]+(\.[\w-]+)+(:\d+)?/\S*|[\w-]+:\d+/\S*"
+    r"|www(\.[\w-]+)+",
+    re.IGNORECASE,
 )
 _HOST_AND_PORT_PATTERN = re.compile(r"[^/]*[^:/]:\d+")
+_PORT_WITHOUT_HOST_PATTERN = re.compile(r":?(\d+)")
+_HOST_AND_ANY_PORT_PATTERN = re.compile(r"([\w.-]+|\[[0-9a-fA-F:]+\]):(\w+)")
 
 
 def operation_timeout_s(check_timeout: str) -> int:
     """Return the timeout that the start and the monitor of a check with this `timeout` parameter need."""
     check_s = math.ceil((parse_ms(check_timeout) or 0) / 1000)
     return OPERATION_TIMEOUT_S if check_s < OPERATION_TIMEOUT_S else check_s + KILL_MARGIN_S
+
+
+def _host_and_port_meant_by(check: str) -> str:
+    """Return the right form of a check that lacks its host, or whose port is no port number. Return "" for any other."""
+    if bare := _PORT_WITHOUT_HOST_PATTERN.fullmatch(check):
+        return f"127.0.0.1:{bare[1]}"
+    both = _HOST_AND_ANY_PORT_PATTERN.fullmatch(check)
+    if both is None or (both[2].isdecimal() and 0 < int(both[2][:6]) < 65536):
+        return ""
+    return f"{both[1]}:PORT"
 
 
 def health_check_slips(
@@ -40,6 +54,10 @@ def health_check_slips(
     if _HOST_WITHOUT_SCHEME_PATTERN.fullmatch(check) and not _HOST_AND_PORT_PATTERN.fullmatch(check):
         what, why = f"{name}: {masked_text(check)} is run as a command", "it has no http://, so it will fail on every node"
         yield warning("check.no-scheme", what, why, f"write check=http://{masked_text(check)}")
+
+    if meant := _host_and_port_meant_by(check):
+        what, why = f"{name}: {check} is run as a command", "it is no valid HOST:PORT, so it will fail on every node"
+        yield warning("check.no-scheme", what, why, f"write check={meant}")
 
     timeout = parameters.get("timeout", "")
     for operation in ("start", "monitor"):

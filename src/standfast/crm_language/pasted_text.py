@@ -10,7 +10,9 @@ from __future__ import annotations
 
 import re
 
-_COMMAND_PREFIX_PATTERN = re.compile(r"[ \t]*(sudo +)?crm( +(-w|--wait))? +(configure +|(?=script +run\s))")
+_PROMPT = r"(\$|[\w@.:~/-]+[#$]|\[[^\]]+\][#$]) +"
+"""Matches a shell's prompt, as in `root@node1:~# `. A bare `#` is none, because that is how a line is commented out."""
+_COMMAND_PREFIX_PATTERN = re.compile(rf"[ \t]*({_PROMPT})?(sudo +)?(/\S*/)?crm( +(-w|--wait))? +(configure +|(?=script +run\s))")
 _PIECE_PATTERN = re.compile(r"""\\.|"(?:[^"\\]|\\.)*"|'[^']*'|(?P<open>["']).*|(?<!\S)(?P<hash>#\S*)|(?<!\S)(?P<rule>rule)\b""")
 """Matches the parts of a statement that decide where a comment begins: escapes, quoted texts, `#` words and the word `rule`."""
 _BUILT_IN_ATTRIBUTE_PATTERN = re.compile(r"#[\w-]+")
@@ -18,7 +20,7 @@ _BUILT_IN_ATTRIBUTE_PATTERN = re.compile(r"#[\w-]+")
 
 
 def without_prefixes_and_comments(text: str) -> str:
-    """Return the text without the `crm` before its statements, and without the comments after them."""
+    """Return the text without the prompt and the `crm` before its statements, and without the comments after them."""
     lines: list[str] = []
     statement = ""
     for original in text.split("\n"):

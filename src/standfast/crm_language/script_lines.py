@@ -84,6 +84,8 @@ def _parse_script_line(statement: Statement) -> ScriptLine:
         where = f"{statement.source}:{word.line}:{word.column}"
         if not name or not value.strip():
             remedy = 'write PARAMETER=VALUE, or PARAMETER="SEVERAL WORDS"'
+            if name in ("op", "meta"):
+                remedy = f"add a line of its own: primitive ID AGENT {name} ..."
             raise Refused(error("crm.syntax", f"{word.text[:60]!r} is not a parameter with a value", "", remedy, where))
         if name in values:
             raise Refused(error("crm.syntax", f"{name} is given twice", "", "", where))

@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
+from standfast.crm_language.amended_primitives import amended
+from standfast.crm_language.statement_parser import parse_text
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.readiness_report import UnitState
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
@@ -178,6 +180,7 @@ def test_line_without_an_address_keeps_the_one_above_it_when_another_is_added(tm
         ("script virtual-ip id=ha-vip ip=172.16.0.7", "defined twice"),
         ("script virtual-ip id=x ip=172.16.0.7/24 cidr_netmask=16", "contradicts"),
         ("script virtual-ip id=x ip=172.16.0.7/", "cidr_netmask"),
+        ("script service unit=nginx op monitor interval=5s", "primitive ID AGENT op ..."),
     ],
 )
 def test_faulty_line_changes_nothing_and_is_named(tmp_path: Path, line: str, message: str) -> None:
@@ -194,6 +197,10 @@ def test_faulty_line_changes_nothing_and_is_named(tmp_path: Path, line: str, mes
         "script service unit=nginx  # the owner's site",
         "script service unit=nginx #site",
         "crm script run service unit=nginx",
+        "test-node-1# crm script run service unit=nginx",
+        "root@web1:~# /usr/sbin/crm script run service unit=nginx",
+        "[root@web1 ~]# crm script run service unit=nginx",
+        "$ sudo crm script run service unit=nginx\n# crm script run service unit=haproxy",
         "  sudo crm -w script run service \\\n unit=nginx  # pasted",
         "script service unit=nginx\ncrm configure property lone-boot=serve  # it's a pair",
     ],
@@ -239,6 +246,23 @@ def test_primitive_beside_a_line_changes_only_what_it_states(tmp_path: Path, is_
 
 
 @pytest.mark.parametrize(
+    ("stated", "monitors"),
+    [
+        ("timeout=90s", ["interval=10s timeout=90s", "role=Promoted interval=5s timeout=60s"]),
+        ("role=Master interval=2s", ["interval=10s timeout=60s", "role=Master interval=2s timeout=60s"]),
+        ("role=Unpromoted timeout=90s", ["interval=10s timeout=90s role=Unpromoted", "role=Promoted interval=5s timeout=60s"]),
+    ],
+)
+def test_amended_monitor_keeps_its_interval_and_is_found_by_any_name_of_its_role(stated: str, monitors: list[str]) -> None:
+    own = "op monitor interval=10s timeout=60s op monitor role=Promoted interval=5s timeout=60s"
+    made, amendment = parse_text(
+        f"primitive db Dummy {own}\nprimitive db Dummy op monitor {stated}", "", lambda _type: ["heartbeat"]
+    )
+    found = [dict(op.items()) for op in amended(made, amendment).element.iter("op")]
+    assert found == [{"name": "monitor", **dict(word.split("=") for word in each.split())} for each in monitors]
+
+
+@pytest.mark.parametrize(
     ("command", "effect", "undo"),
     [
         ("resource stop nginx", "nginx is stopped", "resource start nginx"),
@@ -260,11 +284,22 @@ def test_apply_names_a_command_in_force_until_it_is_undone(tmp_path: Path, comma
     assert cluster.apply(text) == (True, UNCHANGED, "")
 
 
-@pytest.mark.parametrize("check", ["127.0.0.1/", "localhost:8080/health", "127.0.0.1", "[::1]/", "www.example.org/ok"])
+@pytest.mark.parametrize(
+    "check", ["127.0.0.1/", "localhost:8080/health", "127.0.0.1", "[::1]/", "www.example.org/ok", "www.example.org"]
+)
 def test_url_without_a_scheme_is_applied_with_a_warning(tmp_path: Path, check: str) -> None:
     is_good, _, errors = initialised(tmp_path).apply(f"{ADDRESS}script followed-ip id=web check={check}\n")
     assert is_good
     assert f"write check=http://{check}" in errors
+
+
+@pytest.mark.parametrize(
+    ("check", "meant"), [(":8080", "127.0.0.1:8080"), ("80", "127.0.0.1:80"), ("db:mysql", "db:PORT"), ("db:99999", "db:PORT")]
+)
+def test_faulty_host_and_port_is_applied_with_a_warning(tmp_path: Path, check: str, meant: str) -> None:
+    is_good, _, errors = initialised(tmp_path).apply(f"{ADDRESS}script followed-ip id=web check={check}\n")
+    assert is_good
+    assert f"write check={meant}" in errors
 
 
 @pytest.mark.parametrize("check", ["127.0.0.1:80", "[::1]:80", "/usr/bin/true", "./probe", "bin/probe", "http://127.0.0.1/"])
