@@ -64,28 +64,42 @@ def _ingress_priority(zone: str) -> int:
     return int(found[1]) if found else 0
 
 
-def _source_bindings() -> Iterator[tuple[str, _Network]]:
-    """Yield each network that is bound to a zone, directly or through an ipset. MAC addresses are left out."""
+def _bindings(kind: str) -> Iterator[tuple[str, str]]:
+    """Yield each active zone with each of its "sources" or "interfaces"."""
     zone = ""
     for line in _firewall_cmd("--get-active-zones").stdout.splitlines():
-        first, *sources = line.split() or [""]
+        first, *bound = line.split() or [""]
         if not line.startswith(" "):
             zone = first
-        for source in sources if first == "sources:" else ():
-            ipset = source.removeprefix("ipset:")
-            for entry in [source] if ipset == source else _firewall_cmd(f"--ipset={ipset}", "--get-entries").stdout.split():
-                with contextlib.suppress(ValueError):
-                    yield zone, ip_network(entry, strict=False)
+        elif first == f"{kind}:":
+            yield from ((zone, each) for each in bound)
+
+
+def _source_bindings() -> Iterator[tuple[str, _Network]]:
+    """Yield each network that is bound to a zone, directly or through an ipset. MAC addresses are left out."""
+    for zone, source in _bindings("sources"):
+        ipset = source.removeprefix("ipset:")
+        for entry in [source] if ipset == source else _firewall_cmd(f"--ipset={ipset}", "--get-entries").stdout.split():
+            with contextlib.suppress(ValueError):
+                yield zone, ip_network(entry, strict=False)
 
 
 def _zone_bound_to_address(address: str) -> str:
     """Return the zone to which the interface with this address is bound, or "" if there is none."""
-    for interface in host_interfaces():
-        if any(each.text == address for each in interface.addresses):
-            found = _firewall_cmd(f"--get-zone-of-interface={interface.name}")
-            if found.returncode == 0:
-                return found.stdout.strip()
-    return ""
+    names = (interface.name for interface in host_interfaces() if any(each.text == address for each in interface.addresses))
+    return next(filter(None, map(_zone_of_interface, names)), "")
+
+
+def _zone_of_interface(name: str) -> str:
+    """Return the zone that gets the interface's packets, or "" if it is bound to none.
+
+    `--get-zone-of-interface` would miss a wildcard such as `eth+`. Of several zones, firewalld tries the one with the lowest
+    priority first, and among equals the first by name.
+    """
+    zones = [
+        zone for zone, bound in _bindings("interfaces") if name == bound or (bound.endswith("+") and name.startswith(bound[:-1]))
+    ]
+    return min(zones, key=lambda zone: (_ingress_priority(zone), zone), default="")
 
 
 def zones_for_health_probes() -> list[str]:

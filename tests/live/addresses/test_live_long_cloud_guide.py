@@ -54,7 +54,7 @@ FIREWALL_CMD = b"""#!/bin/sh
 for word; do
   port=${word#*=}; rule="${port#*/} dport ${port%/*} accept"
   case $word in
-    --get-*zone|--get-zone-of-*) echo public ;;
+    --get-default-zone) echo public ;;
     --query-port=*) nft list table inet firewalld | grep -q "$rule" || exit 1 ;;
     --add-port=*) nft add rule inet firewalld filter_IN_public_allow $rule ;;
   esac

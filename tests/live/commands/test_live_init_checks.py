@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.timeout(200)]
 FIREWALL_CMD = """\
 #!/bin/sh
 case "$*" in
---get-zone-of-interface=eth0) echo internal ;;
+--get-active-zones) echo internal; echo '  interfaces: eth0' ;;
 *--query-port*) exit 1 ;;
 *-port=*) echo "$*" >> /tmp/firewall ;;
 esac

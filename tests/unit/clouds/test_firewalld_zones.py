@@ -71,6 +71,14 @@ def test_interfaces_zone_with_a_lower_ingress_priority_outranks_that_of_the_send
     assert firewalld.zones_for_traffic("10.0.1.10", ["10.0.1.20"]) == [zone]
 
 
+@pytest.mark.parametrize(("interface", "zone"), [("eth0", "public"), ("eth1", "work"), ("ens3", "")])
+def test_interface_is_bound_by_its_name_or_by_a_wildcard(interface: str, zone: str, monkeypatch) -> None:
+    monkeypatch.setitem(ANSWERS, "--get-active-zones", "work\n  interfaces: eth+\npublic (default)\n  interfaces: eth0\n")
+    for name in ("public", "work"):
+        monkeypatch.setitem(ANSWERS, f"--info-zone={name}", "")
+    assert firewalld._zone_of_interface(interface) == zone
+
+
 @pytest.mark.parametrize(
     ("rule", "is_open"),
     [
