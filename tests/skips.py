@@ -74,6 +74,7 @@ LACKS = (
     package("groff", r"groff", "groff-base"),
     package("gpg or dpkg-dev", r"no gpg", "gnupg dpkg-dev"),
     package("openssl", r"openssl", "openssl"),
+    package("sshd or sudo", r"sshd", "openssh-server sudo"),
     package("Chromium", r"chromium", "chromium"),
     package("Redis", r"(?i)redis", "redis-server"),
     package("keepalived", r"keepalived", "keepalived haproxy"),

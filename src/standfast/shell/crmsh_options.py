@@ -12,7 +12,8 @@ from standfast.base.dataclass import dataclass
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.routed_by import DRIVER_SYNTAX
-from standfast.cli.option_parser import ParsedOptions, option, parse_options
+from standfast.cli.option_parser import option, parse_options
+from standfast.shell.hosts.ssh_logins import without_user
 
 INIT_HELP = f"""\
 usage: crm cluster init [OPTIONS]
@@ -223,14 +224,10 @@ def parse_join_arguments(words: Sequence[str], usage: str) -> JoinArguments:
     given = parse_options(words, _JOIN_OPTIONS)
     if given.rest and given.rest[0] in CRMSH_JOIN_STAGES and "member" in given:
         what = f"{given.rest[0]} is not a separate stage here"
-        raise Refused(
-            error(
-                "shell.elsewhere", what, "", f"crm cluster join -c {quoted(_host_from_cluster_node_option(given))} does them all"
-            )
-        )
+        raise Refused(error("shell.elsewhere", what, "", f"crm cluster join -c {quoted(given.value('member'))} does them all"))
     if len(given.rest) > (0 if "member" in given else 1):
         raise Refused(error("shell.usage", "wrong usage", "", f"usage: {usage}"))
-    member = _host_from_cluster_node_option(given)
+    member = given.value("member")
     interfaces = tuple(given.values("address"))
     return JoinArguments("".join(given.rest), member, "replace" in given, given.value("watchdog"), "yes" in given, interfaces)
 
@@ -247,12 +244,8 @@ def parse_remove_arguments(words: Sequence[str]) -> RemoveArguments:
     """Parse the arguments of `cluster remove`. Raise Refused if they are invalid."""
     given = parse_options(words, _REMOVE_OPTIONS)
     _refuse_unsupported_options([key for key, _ in given.given])
-    names = tuple(dict.fromkeys([*given.rest, *filter(None, [_host_from_cluster_node_option(given)])]))
+    names = tuple(dict.fromkeys([*given.rest, *filter(None, [without_user(given.value("member"))])]))
     return RemoveArguments(names, "yes" in given, "force" in given)
-
-
-def _host_from_cluster_node_option(parsed_options: ParsedOptions) -> str:
-    return parsed_options.value("member").rpartition("@")[2]
 
 
 def _refuse_unsupported_options(words: Sequence[str]) -> None:

@@ -233,7 +233,7 @@ def test_init_parses_sbd_disk_and_watchdog_options() -> None:
 
 def test_cluster_join_and_remove_parse_the_command_line_options_of_crmsh() -> None:
     typed = ["-y", "-c", "root@node1", "-i", "eth0", "-i", "eth1", "-w", "/dev/watchdog"]
-    assert crmsh_options.parse_join_arguments(typed, "") == ("", "node1", False, "/dev/watchdog", True, ("eth0", "eth1"))
+    assert crmsh_options.parse_join_arguments(typed, "") == ("", "root@node1", False, "/dev/watchdog", True, ("eth0", "eth1"))
     assert crmsh_options.parse_join_arguments(["--replace", "token"], "") == ("token", "", True, "", False, ())
     assert crmsh_options.parse_remove_arguments(["node2", "-yF"]) == (("node2",), True, True)
     assert crmsh_options.parse_remove_arguments(["n2", "n3", "-c", "n4"]) == (("n2", "n3", "n4"), False, False)

@@ -25,6 +25,11 @@ def test_login_comes_from_the_typed_host_or_from_crm_conf(node: str, setting: st
     assert find_login(node, setting, "n1.example.test", may_switch_user=True) == login
 
 
+@pytest.mark.parametrize(("node", "local_user"), [("bob@n2", "alice"), ("root@n2", ""), ("n2", "")])
+def test_keys_of_the_user_who_called_sudo_serve_only_for_a_typed_user(node: str, local_user: str) -> None:
+    assert find_login(node, "", "n1", may_switch_user=True, sudo_user="alice").local_user == local_user
+
+
 def test_only_a_user_other_than_root_needs_sudo() -> None:
     assert SshLogin("n2", "root").argv("a && b")[-2:] == ("root@n2", "a && b")
     argv = SshLogin("n2", "bob", "alice").argv("a && b")

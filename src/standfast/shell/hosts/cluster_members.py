@@ -51,6 +51,7 @@ from standfast.shell.hosts.node_services import NODE_SYSTEMD_UNITS, control_syst
 from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes
 from standfast.shell.hosts.own_networks import addresses_of_interface, own_addresses, own_networks
 from standfast.shell.hosts.pacemaker_files import restore_remote_key
+from standfast.shell.hosts.ssh_logins import without_user
 from standfast.shell.levels.corosync import is_two_node, read_cluster_config, require_host_in_a_cluster
 from standfast.shell.shell_output import Output, unreadable_file_error, unwritable_file_error
 
@@ -444,7 +445,7 @@ def _fetch_join_token_over_ssh(member: str) -> str:
     # Search for the token, because root's shell startup files on the other host may print text around it.
     token = re.search(rb'"token": ?"([^"]*)"', done.out)
     if done.code or token is None:
-        remedy = f"run crm cluster invite on {member}, then run the command it prints here"
+        remedy = f"run crm cluster invite on {without_user(member)}, then run the command it prints here"
         raise Refused(error("join.ssh", f"{member} returned no token over ssh", done.err, remedy))
     return token[1].decode(errors="replace")
 
@@ -513,13 +514,13 @@ def add_hosts(session: CommandContext, hosts: Sequence[str], *, is_agreed: bool 
     local = host_name()
     are_in = True
     for host in dict.fromkeys(hosts):
-        if host in (local, local.partition(".")[0]):
+        if without_user(host) in (local, local.partition(".")[0]):
             continue
         with Connection("engine") as engine:
             token = str(engine.call("engine.invite", count=1, ttl_s=DEFAULT_TOKEN_TTL_S)["token"])
         (done,) = run_command_on_nodes((host,), "", "crm cluster join" + " --yes" * is_agreed, typed=f"{token}\n".encode())
         if done.code:
-            remedy = f"crm cluster invite here, then run the command it prints on {host}"
+            remedy = f"crm cluster invite here, then run the command it prints on {without_user(host)}"
             session.output.say(error("cluster.not-added", f"{host} has not joined", done.err or f"exit code {done.code}", remedy))
             are_in = False
         else:

@@ -41,6 +41,7 @@ from standfast.shell.hosts.own_networks import (
     own_networks,
     second_link_address,
 )
+from standfast.shell.hosts.ssh_logins import without_user
 from standfast.shell.levels.corosync import read_cluster_config, read_corosync_conf
 
 DEFAULT_CLUSTER_NAME = "hacluster"
@@ -210,7 +211,7 @@ def initial_crm_text(arguments: InitArguments, hosts: Mapping[str, str]) -> str:
 
 def _addresses_of_hosts(others: Sequence[str]) -> dict[str, str]:
     """Return the name of the owner for each address of this host and of the hosts `others`, as far as they resolve."""
-    names = [host.rpartition("@")[2] for host in others]
+    names = [without_user(host) for host in others]
     found = {resolve_host_name(name, version) or "": name for name in names for version in ("ipv4", "ipv6")}
     return found | dict.fromkeys((*own_addresses(), *(str(each.ip) for each in own_networks())), "this host")
 

@@ -87,7 +87,8 @@ def _copy_file_to_node(node: str, path: str) -> NodeResult:
 def _login(node: str) -> SshLogin:
     preferences = Preferences()
     may_switch_user = os.geteuid() == 0 and not preferences.is_enabled("no-generating-ssh-key")
-    return find_login(node, preferences.get("hosts"), socket.gethostname(), may_switch_user=may_switch_user)
+    sudo_user = os.environ.get("SUDO_USER", "")
+    return find_login(node, preferences.get("hosts"), socket.gethostname(), may_switch_user=may_switch_user, sudo_user=sudo_user)
 
 
 def _run_on_nodes_in_parallel(nodes: Sequence[str], run_on_node: Callable[[str], NodeResult]) -> list[NodeResult]:

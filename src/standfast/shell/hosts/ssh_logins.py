@@ -1,7 +1,8 @@
 """As whom `crm` logs in to another node.
 
 Clouds often forbid root to log in. crmsh then records a user for each host in crm.conf (`hosts = alice@n1, alice@n2`), connects
-with the keys of the local host's user, and runs its commands with sudo. A host may also be typed as `alice@n2`.
+with the keys of the local host's user, and runs its commands with sudo. A host may also be typed as `alice@n2`. The
+keys are then those of the user who has called sudo.
 """
 
 from __future__ import annotations
@@ -32,17 +33,25 @@ class SshLogin(NamedTuple):
         return (*as_local_user, "ssh", *SSH_OPTIONS, "--", target, remote_command)
 
 
-def find_login(node: str, hosts_setting: str, local_host: str, *, may_switch_user: bool) -> SshLogin:
+def find_login(node: str, hosts_setting: str, local_host: str, *, may_switch_user: bool, sudo_user: str = "") -> SshLogin:
     """Return the login for `node`, which is HOST or USER@HOST. `hosts_setting` is `hosts` of crm.conf's section `core`.
 
-    `may_switch_user` is False if the caller is not root, or if its own ssh agent has the keys.
+    `may_switch_user` is False if the caller is not root, or if its own ssh agent has the keys. `sudo_user` is the user who has
+    become root through sudo, if any.
     """
     entries = (entry.strip().rpartition("@") for entry in hosts_setting.split(","))
     users = {_short_name(host): user for user, _, host in entries if user}
     typed_user, _, host = node.rpartition("@")
     local_user = users.get(_short_name(local_host), "")
+    if not local_user and typed_user not in ("", "root"):
+        local_user = sudo_user
     remote_user = typed_user or users.get(_short_name(host), local_user)
     return SshLogin(host, remote_user, local_user if may_switch_user and local_user != "root" else "")
+
+
+def without_user(node: str) -> str:
+    """Return the host of HOST or USER@HOST."""
+    return node.rpartition("@")[2]
 
 
 def _short_name(host: str) -> str:

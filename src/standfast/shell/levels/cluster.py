@@ -27,6 +27,7 @@ from standfast.shell.command_table import (
 from standfast.shell.hosts import node_services, other_nodes
 from standfast.shell.hosts.node_services import control_systemd_unit, run_systemctl, systemd_units
 from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes, selected_nodes_and_local_name
+from standfast.shell.hosts.ssh_logins import without_user
 from standfast.shell.levels.corosync import CorosyncLevel, require_host_in_a_cluster
 
 if TYPE_CHECKING:
@@ -234,7 +235,7 @@ class ClusterLevel(Level):
             return False
         # Look up the members, because an interrupted `cluster init` may already have added some of the requested nodes.
         members = self.cluster.configuration().node_names()
-        others = [node for node in wanted.nodes if node not in members]
+        others = [node for node in wanted.nodes if without_user(node) not in members]
         is_whole = add_hosts(self.session, others, is_agreed=is_agreed) if wanted.nodes else issue_join_token(self.session)
         is_whole = is_whole and (not (sbd.disks or sbd.is_diskless) or self._set_up_sbd(sbd, is_agreed=is_agreed))
         if is_whole:
