@@ -28,6 +28,7 @@ CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. Rele
 MATCHED_REFERENCES_LEVEL = 7  # A modification matches an element without an id by its `id-ref`.
 ASKED_CHECKS_LEVEL = 7  # A node says in `#stage-CHECK` how a check fares with a service that runs once.
 SHORT_DEVICE_DECISION_LEVEL = 7  # `token` no longer lengthens the time for which a node waits for the quorum device.
+REMOTE_WATCHDOG_LEVEL = 7  # A member answers the SBD watcher of a remote host (base/remote_watchdog.py).
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""

@@ -21,7 +21,7 @@ from standfast.cib.cib_document import Version
 from standfast.clouds.cloud_contract import CloudCall, CloudReply, RecordClaim
 from standfast.engine.engine_contract import ClientEvent, ClientRequest
 from standfast.executor.executor_effects import PostponeFenceMonitors, RunSystemdJob, WatchInheritedProcess
-from standfast.remote.remote_effects import ConnectionEffect, ConnectionEvent, ManagerRepliedToTool
+from standfast.remote.remote_effects import ConnectionEffect, ConnectionEvent, ManagerRepliedToTool, RemoteWatcherEvent
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.plan_result import Action, Plan
 from standfast.sharing.sharing_effects import SharingEvent, SharingRequest
@@ -188,6 +188,7 @@ HelperEvent = (
     | CloudReply
     | ConnectionEvent
     | ManagerRepliedToTool
+    | RemoteWatcherEvent
     | SharingEvent
 )
 """Events from agents, the address keeper, health checks, the cloud and remote hosts."""

@@ -66,6 +66,14 @@ def is_node_running(run_dir: Path) -> bool:
         raise Refused(error("node.lock-file", what, f"{path}: {fault.strerror}", remedy)) from None
 
 
+def last_role(run_dir: Path) -> str:
+    """Return the role of the process that holds or last held the lock, or "" if that is unknown."""
+    try:
+        return (run_dir / _LOCK_FILE).read_text()
+    except OSError:
+        return ""
+
+
 def _is_locked_by_another_process(descriptor: int) -> bool:
     try:
         os.lockf(descriptor, os.F_TEST, 0)

@@ -24,6 +24,8 @@ SERVANT_PROCESS_TITLE = "sbd: watcher: {} - slot:"
 
 The child takes this title after it has read the disk, and exits at the first failed read (servant_md in sbd-md.c).
 """
+SUFFICIENT_WATCHDOG_TIMEOUT_S_MIN = 3
+"""The shortest watchdog timeout with which a host without disks is reset within twice that timeout."""
 DISK_STATE_WRITE_INTERVAL_S = 1
 """How often Standfast's SBD daemon writes the file that says which SBD disks it can read."""
 
@@ -66,11 +68,20 @@ def read_watcher_state() -> WatcherState:
     except Refused:
         return WatcherState()
     name = running_watcher_name(settings.pid_file)
-    guards = name == STANDFAST_WATCHER and settings.asks_cluster and settings.watchdog_device and not settings.devices
-    if not guards or _is_config_newer_than_watcher(settings_file(), settings.pid_file):
+    if name != STANDFAST_WATCHER or _is_config_newer_than_watcher(settings_file(), settings.pid_file):
         return WatcherState(bool(name))
+    return WatcherState(is_there=True, resets_in_s=guaranteed_reset_s(settings))
+
+
+def guaranteed_reset_s(settings: SbdSettings) -> int:
+    """Return how soon Standfast's watcher resets a host for which the cluster no longer vouches, or 0 if it may never do so."""
+    if settings.devices or not (settings.asks_cluster and settings.watchdog_device):
+        return 0
+    timeout_s = settings.watchdog_timeout_s
+    # With a very short timeout, the watcher keeps feeding for one read timeout and one loop (WatcherSettings in sbd/watcher.py).
+    feeds_s = timeout_s if timeout_s >= SUFFICIENT_WATCHDOG_TIMEOUT_S_MIN else settings.read_timeout_s + 2
     dump_s = settings.crashdump_timeout_s if settings.action == "crashdump" else 0
-    return WatcherState(is_there=True, resets_in_s=2 * settings.watchdog_timeout_s + dump_s)
+    return feeds_s + timeout_s + dump_s
 
 
 def is_watcher_running() -> bool:

@@ -157,6 +157,7 @@ _INTERNAL_EFFECTS = (
     | SetNodeAttribute
     | remote.RemoteInput
     | remote.RemoteNodeEvent
+    | remote.RemoteWatcherEvent
     | StartMayBeRetried
     | ListSecrets
 )

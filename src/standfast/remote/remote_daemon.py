@@ -32,6 +32,7 @@ from standfast.base.operations import (
     RunId,
     RunNativeOperation,
 )
+from standfast.base.remote_watchdog import WATCHER_OPERATION, WATCHER_VERB
 from standfast.base.report import LogReport, Report, notice, warning
 from standfast.base.status_reply import StatusReply
 from standfast.executor import executor_effects as ex
@@ -61,12 +62,14 @@ from standfast.remote.client_requests import (
 )
 from standfast.remote.command_requests import CommandForwarder, SendToClusterNode
 from standfast.remote.remote_session import (
+    CLIENT_NAME,
     LRMD_PROTOCOL_VERSION,
     NOTIFY_ONLY_REQUESTER_OPTION,
     MessageReader,
     build_xml_element,
     encode_as_tls_records,
 )
+from standfast.remote.watcher_relay import WatcherRelay
 
 CLIENTS_MAX = 64
 RESOURCES_MAX = 8192
@@ -107,6 +110,7 @@ class RemoteDaemon:
         """
         self._operations = ClientOperationRunner(settings)
         self._sessions = CommandForwarder(token)
+        self._watcher = WatcherRelay()
         self._status_of = status_of
         self._start_state = start_state
         self._clients: dict[int, _Client] = {}
@@ -131,12 +135,17 @@ class RemoteDaemon:
                 self._on_data(client, data)
             case ClientConnectionClosed(client, reason):
                 self._on_disconnect(client, reason)
+            case LocalRequestReceived(caller, request) if request["verb"] == WATCHER_VERB:
+                self._apply_forwarder_effects(self._watcher.on_question(caller, request))
+                self._exit_if_shutdown_complete()
             case LocalRequestReceived(caller, request, user):
                 talk = command_requests.serve_api_request(request, self._status_of)
                 way = self._ipc_providers[-1] if self._ipc_providers else None
                 self._apply_forwarder_effects(self._sessions.begin_forwarding_request(now_us, way, caller, request, user, talk))
             case LocalCallerDisconnected(caller):
                 self._apply_forwarder_effects(self._sessions.on_command_disconnected(caller))
+                self._watcher.on_caller_disconnected(caller)
+                self._exit_if_shutdown_complete()
             case AgentExited() | InheritedOperation():
                 self._apply_operation_effects(self._operations.step(now_us, wall_s, event))
             case TimerFired():
@@ -182,10 +191,16 @@ class RemoteDaemon:
         if gone.name:
             self._log_report(notice("remote.disconnected", f"{gone.name} on {gone.where} has disconnected", reason))
         self._apply_forwarder_effects(self._sessions.on_cluster_node_disconnected(client))
+        self._update_watchers_member()
         if not self._clients:
             for resource in [name for name, known in self._known.items() if known.drops_repeated]:
                 self._apply_operation_effects(self._operations.cancel_recurring_operations(self._now_us, self._wall_s, resource))
         self._exit_if_shutdown_complete()
+
+    def _update_watchers_member(self) -> None:
+        """Direct the SBD watcher's questions to the cluster node that connected last, unless that node runs Pacemaker."""
+        newest = [client for client in self._ipc_providers[-1:] if self._clients[client].name == CLIENT_NAME]
+        self._apply_forwarder_effects(self._watcher.on_member_changed(newest[0] if newest else None))
 
     # ---- client requests --------------------------------------------------------------------------------------------
 
@@ -193,6 +208,9 @@ class RemoteDaemon:
         self._call_id += 1
         if request.message.tag == "lrmd_ipc_proxy":
             self._answer_ipc_proxy_request(client, request)
+            return
+        if request.operation == WATCHER_OPERATION:
+            self._apply_forwarder_effects(self._watcher.on_answer(client, request.message))
             return
         if request.operation == "lrmd_check":
             return  # Pacemaker expects no reply to `lrmd_check`, which only tells sbd the stonith-watchdog-timeout.
@@ -211,10 +229,12 @@ class RemoteDaemon:
         is_way = request.message.get("lrmd_is_ipc_provider") == "true"
         if is_way:
             self._ipc_providers = [*(way for way in self._ipc_providers if way != client), client]
+            self._update_watchers_member()
         self._log_report(notice("remote.connected", f"{known.name} on {known.where} has connected" + " for its cluster" * is_way))
         assert self._began_us is not None
         more = {"lrmd_clientid": str(client), "lrmd_protocol_version": LRMD_PROTOCOL_VERSION, "lrmd_op": "register"}
         more["uptime"] = str((self._now_us - self._began_us) // 1_000_000)
+        more[WATCHER_OPERATION] = "true"
         if self._start_state:
             more["node_start_state"] = self._start_state
         return requests.build_reply(0, self._call_id, **more)
@@ -332,7 +352,7 @@ class RemoteDaemon:
         self._exit_if_shutdown_complete()
 
     def _exit_if_shutdown_complete(self) -> None:
-        if self._is_stopping and not self._ipc_providers:
+        if self._is_stopping and not (self._ipc_providers or self._watcher.owes_release):
             self._out.append(ExitDaemon())
 
     # ---- what is sent -------------------------------------------------------------------------------------------------

@@ -19,6 +19,7 @@ from standfast.base.operations import (
     RunNativeOperation,
     StartMayBeRetried,
 )
+from standfast.base.remote_watchdog import Verdict, WatcherQuestion
 from standfast.base.report import LogReport
 from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
@@ -103,6 +104,22 @@ class ManagerRepliedToTool:
     reply: ApiMessage
 
 
+@dataclass(frozen=True, slots=True)
+class AnswerRemoteWatcher:
+    """Event: the cluster's verdict on the question `number` of the remote node's SBD watcher."""
+
+    node: str
+    number: int
+    verdict: Verdict
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseRemoteWatcher:
+    """Event: the connection is about to stop, and no managed service is recorded as active on the remote node."""
+
+    node: str
+
+
 ConnectionEvent = ConnectionOpened | ConnectionDataReceived | ConnectionClosed
 RemoteInput = (
     RunNativeOperation
@@ -111,6 +128,8 @@ RemoteInput = (
     | ResendRemoteNodeConnectedEvents
     | RequestRemoteOperation
     | RemoteShutdownDecided
+    | AnswerRemoteWatcher
+    | ReleaseRemoteWatcher
     | ManagerRepliedToTool
     | ConnectionEvent
     | AgentExited
@@ -186,12 +205,35 @@ class RemoteOperationFinished:
     result: Result
 
 
+@dataclass(frozen=True, slots=True)
+class RemoteWatcherAsked:
+    """Effect: the remote node's SBD watcher waits for an `AnswerRemoteWatcher` with this `number`."""
+
+    node: str
+    number: int
+    question: WatcherQuestion
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteVerdictDue:
+    """The controller's note to itself that this node's membership was confirmed after the watcher's question `number`.
+
+    `may_release` is True if the deletion of the node's reset time was requested before that confirmation.
+    """
+
+    node: str
+    number: int
+    may_release: bool
+
+
+RemoteWatcherEvent = RemoteWatcherAsked | RemoteVerdictDue
 ConnectionEffect = OpenConnection | WriteToConnection | CloseConnection
 RemoteNodeEvent = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
 RemoteEffect = (
     ConnectionEffect
     | ForwardToolRequestToManager
     | RemoteNodeEvent
+    | RemoteWatcherAsked
     | StartMayBeRetried
     | SetTimer
     | LogReport

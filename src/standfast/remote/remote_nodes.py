@@ -31,6 +31,7 @@ from standfast.base.operations import (
     RunNativeOperation,
     StartMayBeRetried,
 )
+from standfast.base.remote_watchdog import Verdict
 from standfast.base.report import LogReport, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
@@ -43,9 +44,11 @@ from standfast.remote.member_metadata import MemberMetadata
 from standfast.remote.remote_effects import RemoteOperationFinished
 from standfast.remote.remote_session import (
     DEFAULT_REMOTE_DAEMON_PORT,
+    UNASKED_RELEASE_NUMBER,
     OtherClientConnected,
     RemoteSession,
     ToolMessage,
+    WatcherAsked,
     parse_number_or_zero,
 )
 from standfast.remote.tool_sessions import ForwardToolRequestToManager, MessageToTool, ToolSessions, UnsupportedRequestReport
@@ -100,6 +103,8 @@ class _Connection:
     polls: list[int] = field(default_factory=list)
     """The ids of the monitor operations that are waiting for the remote daemon's reply."""
     has_monitor: bool = False
+    has_missed_ping: bool = False
+    """True from the timeout of a monitor until the daemon answers again."""
     trouble: str = ""
     """The reason why the connection is down, or ""."""
     is_reconnecting: bool = False
@@ -204,9 +209,9 @@ class RemoteConnectionResources:
             case fx.RequestRemoteOperation(node, order):
                 self._submit_remote_operation(self._connections.get(node), node, order)
             case fx.RemoteShutdownDecided(node, accepted):
-                connection = self._connections.get(node)
-                if connection is not None and connection.session is not None:
-                    connection.session.answer_shutdown_request(accepted=accepted)
+                self._answer_shutdown_request(node, accepted=accepted)
+            case fx.AnswerRemoteWatcher() | fx.ReleaseRemoteWatcher():
+                self._answer_watcher(event)
             case fx.ManagerRepliedToTool(number, reply):
                 connection = self._connections.get(self._questions.pop(number, ""))
                 if connection is not None:
@@ -308,8 +313,28 @@ class RemoteConnectionResources:
         for connection in tuple(self._connections.values()):
             if run_id in connection.polls:
                 connection.polls.remove(run_id)
+                connection.has_missed_ping = True
             elif connection.start == run_id:
                 self._disconnect(connection)
+
+    def _answer_shutdown_request(self, node: str, *, accepted: bool) -> None:
+        connection = self._connections.get(node)
+        if connection is not None and connection.session is not None:
+            connection.session.answer_shutdown_request(accepted=accepted)
+
+    def _answer_watcher(self, event: fx.AnswerRemoteWatcher | fx.ReleaseRemoteWatcher) -> None:
+        """Pass a verdict on to the remote host's SBD watcher.
+
+        The stop of a connection releases no watcher if another node takes over. Nor does it if the daemon has stopped answering,
+        because the services on its host may not have been probed yet.
+        """
+        connection = self._connections.get(event.node)
+        if connection is None or connection.session is None:
+            return
+        if isinstance(event, fx.AnswerRemoteWatcher):
+            connection.session.answer_watcher(event.number, event.verdict)
+        elif not (connection.is_handed_over or connection.has_missed_ping):
+            connection.session.answer_watcher(UNASKED_RELEASE_NUMBER, Verdict.RELEASED)
 
     def _report_operation_result(self, run_id: int, rc: Rc, reason: str = "") -> None:
         self._out.append(NativeOperationDone(run_id, rc, reason))
@@ -374,6 +399,7 @@ class RemoteConnectionResources:
                 if run is not None:
                     self._report_operation_result(run, Rc.OK)
             case remote_session.DaemonPingAnswered():
+                connection.has_missed_ping = False
                 polls, connection.polls = connection.polls, []
                 for run in polls:
                     self._report_operation_result(run, Rc.OK)
@@ -384,6 +410,8 @@ class RemoteConnectionResources:
                 self._on_socket_lost(connection, "another cluster, or another part of this one, has connected to its host")
             case remote_session.RemoteSessionFailed(reason):
                 self._on_socket_lost(connection, reason)
+            case WatcherAsked(number, question):
+                self._out.append(fx.RemoteWatcherAsked(connection.name, number, question))
             case ToolMessage("shutdown_req"):
                 self._out.append(fx.RemoteHostStopping(connection.name))
             case ToolMessage():

@@ -21,6 +21,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.operations import NativeOperationDone, OperationRequest, OpStatus, Rc
 from standfast.base.releases import FEATURE_SET
+from standfast.base.remote_watchdog import WATCHER_OPERATION, Verdict, WatcherQuestion
 
 LRMD_PROTOCOL_VERSION = "1.1"
 """The version of the Pacemaker Remote protocol that this node announces.
@@ -28,6 +29,8 @@ LRMD_PROTOCOL_VERSION = "1.1"
 It stays below 1.2, because from that version on the remote host would ask the cluster for schema files.
 """
 CLIENT_NAME = "standfast"
+UNASKED_RELEASE_NUMBER = 0
+"""The question number in the verdict that releases the SBD watcher when the connection stops. No question has this number."""
 
 
 NOTIFY_ONLY_REQUESTER_OPTION = 2
@@ -39,12 +42,22 @@ _OP_STATUS_BY_NUMBER = {int(status): status for status in OpStatus}
 class RemoteDaemonReply:
     """The daemon's reply to request `number`. A negative `rc` is an errno, and any other value means success.
 
-    The reply to the registration has the host's PCMK_node_start_state in `start_state`.
+    The reply to the registration has the host's PCMK_node_start_state in `start_state`. It also says whether the daemon
+    `relays_watcher`, which only Standfast's does.
     """
 
     number: int
     rc: int
     start_state: str = ""
+    relays_watcher: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class WatcherAsked:
+    """The question `number` of the host's SBD watcher."""
+
+    number: int
+    question: WatcherQuestion
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +82,7 @@ class ToolMessage:
     message: Element | None
 
 
-Message = RemoteDaemonReply | NativeOperationDone | OtherClientConnected | ToolMessage
+Message = RemoteDaemonReply | NativeOperationDone | OtherClientConnected | ToolMessage | WatcherAsked
 
 _IPC_FLAG_WANTS_REPLY = 512  # Pacemaker's IPC flag for a request that expects a response (crm_ipc_client_response).
 
@@ -116,7 +129,7 @@ def parse_message(message: Element) -> Message | None:
     """Parse a message from the daemon. Return None for kinds that we ignore."""
     if message.tag == "lrmd_reply":
         number, rc = _int_attribute(message, "lrmd_remote_msg_id"), _int_attribute(message, "lrmd_rc")
-        return RemoteDaemonReply(number, rc, message.get("node_start_state", ""))
+        return RemoteDaemonReply(number, rc, message.get("node_start_state", ""), message.get(WATCHER_OPERATION) == "true")
     if message.tag == "lrmd_ipc_proxy":
         return _parse_tool_message(message)
     if message.tag != "lrmd_notify":
@@ -124,6 +137,9 @@ def parse_message(message: Element) -> Message | None:
     operation = message.get("lrmd_op")
     if operation == "lrmd_rsc_new_client":
         return OtherClientConnected()
+    if operation == WATCHER_OPERATION:
+        question = WatcherQuestion(parse_number_or_zero(message.get("resets_in_s")), message.get("is_leaving") == "true")
+        return WatcherAsked(_int_attribute(message, "number"), question)
     if operation != "lrmd_rsc_exec":
         return None
     status = _OP_STATUS_BY_NUMBER.get(_int_attribute(message, "lrmd_exec_op_status"), OpStatus.ERROR)
@@ -219,7 +235,15 @@ class RemoteSessionFailed:
     reason: str
 
 
-Event = RemoteHostReady | DaemonPingAnswered | NativeOperationDone | OtherClientConnected | ToolMessage | RemoteSessionFailed
+Event = (
+    RemoteHostReady
+    | DaemonPingAnswered
+    | NativeOperationDone
+    | OtherClientConnected
+    | ToolMessage
+    | WatcherAsked
+    | RemoteSessionFailed
+)
 
 
 class RemoteSession:
@@ -237,6 +261,7 @@ class RemoteSession:
         self._state = _HandshakeStage.REGISTERING
         self.start_state = ""
         """The host's PCMK_node_start_state."""
+        self._has_watcher_relay = False
         self._number = 0
         self._outgoing: list[bytes] = []
         self._pokes: set[int] = set()
@@ -308,6 +333,12 @@ class RemoteSession:
         """
         self._send(self._build_ipc_proxy_message("0", "shutdown_ack" if accepted else "shutdown_nack"))
 
+    def answer_watcher(self, number: int, verdict: Verdict) -> None:
+        """Send the verdict on the question `number` of the host's SBD watcher, unless the daemon would not understand it."""
+        if self._has_watcher_relay:
+            about = {"lrmd_op": WATCHER_OPERATION, "number": str(number), "verdict": verdict.value}
+            self._send(_build_request_element("lrmd_command", self._next_request_number(), about))
+
     def on_data(self, data: bytes) -> list[Event]:
         """Process bytes from the host, and return the resulting events."""
         out: list[Event] = []
@@ -332,6 +363,7 @@ class RemoteSession:
                     return [RemoteSessionFailed(f"it refuses the registration (error {-reply.rc})")]
                 self._state = _HandshakeStage.LOOKING
                 self.start_state = reply.start_state
+                self._has_watcher_relay = reply.relays_watcher
                 self._send(
                     _build_lrmd_request(
                         "lrmd_rsc_info", self._next_request_number(), {"lrmd_rsc_id": RESTART_DETECTION_RESOURCE_ID}

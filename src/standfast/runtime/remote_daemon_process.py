@@ -21,6 +21,7 @@ from standfast.base.api_message import ApiMessage
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
+from standfast.base.remote_watchdog import WATCHER_VERB
 from standfast.base.report import LogReport, Refused, Report, error, warning
 from standfast.executor.executor_effects import InheritedOperation, RunSystemdJob, WatchInheritedProcess
 from standfast.remote.client_requests import (
@@ -123,7 +124,8 @@ class RemoteDaemonProcessRunner:
 
     def _on_api_request(self, caller: Caller, request: ApiMessage) -> None:
         refused = permissions.permission_error_for_verb(request["verb"], caller.uid, caller.gid, self._admin_gid)
-        if refused is not None:
+        is_watcher = request["verb"] == WATCHER_VERB and caller.uid == 0
+        if refused is not None and not is_watcher:
             self._api.send(caller.connection, failure(request, refused, exit_code=EXIT_INSUFFICIENT_PRIVILEGES))
         else:
             self._pass_event_to_daemon(LocalRequestReceived(caller.connection, request, caller.user))

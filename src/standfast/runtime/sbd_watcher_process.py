@@ -20,9 +20,11 @@ from pathlib import Path
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
+from standfast.base.remote_watchdog import WATCHER_VERB, Verdict, WatcherQuestion, parse_verdict
 from standfast.base.report import LogReport, Refused, Report, error, notice
 from standfast.client.daemon_connection import Connection
 from standfast.engine.engine_protocols import ConfirmedMembership
+from standfast.host.node_lock import REMOTE, last_role
 from standfast.host.sbd_disk import SbdDisk
 from standfast.host.sbd_host import DISK_STATE_WRITE_INTERVAL_S, publish_disk_states
 from standfast.runtime.host_watchdog import WatchdogDevice
@@ -39,6 +41,7 @@ from standfast.sbd.watcher import (
     Event,
     FeedWatchdog,
     ManagerAnswered,
+    RemoteVerdictReceived,
     ResetHost,
     ShutdownRequested,
     ThisHostFencingDetector,
@@ -95,11 +98,15 @@ class SbdWatcherRunner:
         def from_thread(event: Event) -> None:
             loop.call_soon_threadsafe(self._pass_event_to_watcher, event)
 
+        def next_question() -> WatcherQuestion:
+            # Read on the main thread, so that the question reflects every verdict that was passed on before.
+            return asyncio.run_coroutine_threadsafe(self._question(), loop).result()
+
         engine = None
         if self._rules.asks_cluster:
-            self._pass_event_to_watcher(ClusterServicesMayRun(has_node_started_marker(self._run_dir)))
+            self._pass_event_to_watcher(_event_without_answer(self._run_dir, last_role(self._run_dir)))
             patience_s = self._rules.disk_read_validity_us / US_PER_S
-            reader = partial(_poll_manager, self._run_dir, from_thread, self._rules.loop_s, patience_s)
+            reader = partial(_poll_manager, self._run_dir, from_thread, next_question, self._rules.loop_s, patience_s)
             threading.Thread(target=reader, name="manager", daemon=True).start()
             engine = loop.create_task(
                 receive_membership_confirmations(self._run_dir, self._on_engine_connected, self._pass_event_to_watcher)
@@ -112,6 +119,9 @@ class SbdWatcherRunner:
         finally:
             if engine is not None:
                 engine.cancel()
+
+    async def _question(self) -> WatcherQuestion:
+        return self._watcher.question
 
     def _start_disk_readers(self, on_event: OnEvent) -> None:
         """Start one thread for each SBD disk, to read this node's mailbox on that disk.
@@ -278,20 +288,44 @@ def _header_timeouts(header: Header) -> tuple[int, int, int, int]:
     return header.watchdog_s, header.allocate_s, header.loop_s, header.msgwait_s
 
 
-def _poll_manager(run_dir: Path, on_event: OnEvent, loop_s: int, timeout_s: float) -> None:
-    """Keep asking the local manager whether the cluster is fencing this host, and pass the answers to `on_event`.
+def _poll_manager(
+    run_dir: Path, on_event: OnEvent, next_question: Callable[[], WatcherQuestion], loop_s: int, timeout_s: float
+) -> None:
+    """Keep asking the local manager or remote daemon whether the cluster is fencing this host. Pass the answers to `on_event`.
 
     Each request times out after `timeout_s` seconds.
     """
     inherit_main_thread_priority()
     fencing = ThisHostFencingDetector()
+    role = ""
     while True:
         try:
-            with Connection("manager", str(run_dir), timeout_s) as manager:
-                poll_for_fencing_of_this_host(manager, fencing, on_event, loop_s)
-        except (OSError, Refused, ValueError):  # The manager is down, too slow, or died in the middle of a reply.
-            on_event(ClusterServicesMayRun(has_node_started_marker(run_dir)))
+            with Connection("manager", str(run_dir), timeout_s) as daemon:
+                role = last_role(run_dir)
+                if role == REMOTE:
+                    _poll_remote_daemon(daemon, on_event, next_question, loop_s)
+                else:
+                    poll_for_fencing_of_this_host(daemon, fencing, on_event, loop_s)
+        except (OSError, Refused, ValueError):  # The daemon is down, too slow, or died in the middle of a reply.
+            role = last_role(run_dir) or role  # The file is empty for a moment while a daemon starts.
+            on_event(_event_without_answer(run_dir, role))
         time.sleep(loop_s)
+
+
+def _event_without_answer(run_dir: Path, role: str) -> Event:
+    """Return what the watcher knows about the cluster while no daemon answers."""
+    if role == REMOTE:
+        return RemoteVerdictReceived(_now_us(), Verdict.UNKNOWN)
+    return ClusterServicesMayRun(has_node_started_marker(run_dir))
+
+
+def _poll_remote_daemon(daemon: Connection, on_event: OnEvent, next_question: Callable[[], WatcherQuestion], loop_s: int) -> None:
+    while True:
+        question, asked_us = next_question(), _now_us()
+        reply = daemon.call(WATCHER_VERB, resets_in_s=question.resets_in_s, is_leaving=question.is_leaving)
+        on_event(RemoteVerdictReceived(asked_us, parse_verdict(reply.get("verdict"))))
+        if next_question() == question:  # The cluster must learn at once that it can count on the watchdog.
+            time.sleep(loop_s)
 
 
 def poll_for_fencing_of_this_host(manager: Connection, detector: ThisHostFencingDetector, on_event: OnEvent, loop_s: int) -> None:

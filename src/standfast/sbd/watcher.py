@@ -14,6 +14,9 @@ stop of the cluster on this host, nothing is left to fence, so the cluster vouch
 With disks, either source is enough, so losing the disks is harmless while the cluster is healthy. Without disks, the cluster
 alone decides, but only once it has vouched for the first time. A booting host therefore has no deadline.
 
+On a remote node, the cluster vouches through the member that holds the connection (base/remote_watchdog.py). Only that member can
+end the watch there, because the host cannot tell whether the cluster is counting on its reset.
+
 Guarantee: let T be the time at which another node writes `reset` to the disks, or the cluster declares this host down or
 starts to fence it. Nothing vouches after T + `disk_read_validity_us`, so the watchdog is not fed after that and resets the
 host before T + msgwait. That is when the other nodes proceed. Without disks, msgwait is twice the watchdog timeout, and
@@ -29,6 +32,7 @@ from typing import Any
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
+from standfast.base.remote_watchdog import Verdict, WatcherQuestion
 from standfast.base.report import LogReport, Report, Severity, error, notice, warning
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sbd.disk_format import FENCING_MESSAGES, Message
@@ -43,7 +47,7 @@ class WatcherSettings:
     """The SBD watcher's settings, from the SBD configuration and the disk headers.
 
     `is_continued` is True if this watcher replaces one that crashed since the host booted. A fencing message on a disk is then
-    current, rather than left over from before the boot.
+    current, rather than left over from before the boot. `resets_in_s` is the reset time that a remote host reports.
     """
 
     disks: tuple[str, ...] = ()
@@ -58,6 +62,7 @@ class WatcherSettings:
     is_continued: bool = False
     action: str = "reboot"
     flushes: bool = True
+    resets_in_s: int = 0
 
     @property
     def watchdog_timeout_us(self) -> int:
@@ -137,6 +142,8 @@ class Watcher:
         self._manager = ManagerAnswered(-FOREVER_US)
         self._is_running = rules.is_continued
         self._has_vouched = rules.is_continued
+        self._is_remote = False
+        self._is_leaving = False
         self._is_warned = False
         self._relies_on_cluster = False
 
@@ -157,8 +164,15 @@ class Watcher:
             case ManagerAnswered():
                 self._manager = event
             case ClusterServicesMayRun(is_running):
+                self._is_remote = False
                 self._is_running = is_running
                 self._has_vouched = self._has_vouched and is_running
+            case RemoteVerdictReceived():
+                self._on_remote_verdict(event, out)
+            case ShutdownRequested() if self._is_remote and self._is_bound:
+                self._is_leaving = True
+                what = "the watcher exits when the cluster no longer counts on this host's watchdog"
+                out.append(LogReport(notice("sbd.leaving", what, "without a connection to the cluster, this host is reset")))
             case ShutdownRequested():
                 self._disarm_or_reset_host(out, DisarmAndExit(0))
 
@@ -170,6 +184,16 @@ class Watcher:
     def has_finished(self) -> bool:
         """Return True if the watcher has finished, because it is resetting the host or exiting."""
         return self.state is WatcherState.ENDED
+
+    @property
+    def question(self) -> WatcherQuestion:
+        """Return what the watcher of a remote host tells the cluster with its next question."""
+        return WatcherQuestion(self._rules.resets_in_s if self._is_bound else 0, self._is_leaving)
+
+    @property
+    def _is_bound(self) -> bool:
+        """True if the host is reset unless the cluster keeps vouching."""
+        return self._has_vouched and not self._rules.disks and self.state is WatcherState.WATCHING
 
     def check(self, now_us: int) -> None:
         assert self.state is not WatcherState.WATCHING or now_us < self._fed_us + self._rules.watchdog_timeout_us, (
@@ -239,6 +263,23 @@ class Watcher:
         if _is_sole_quorate_partition(membership) and membership.until_us > now_us:
             self._longest_membership_lease_us = max(self._longest_membership_lease_us, membership.until_us - now_us)
             self._confirmed_us = max(self._confirmed_us, membership.until_us - self._longest_membership_lease_us)
+
+    def _on_remote_verdict(self, event: RemoteVerdictReceived, out: list[Effect]) -> None:
+        self._is_remote = True
+        match event.verdict:
+            case Verdict.VOUCHED:
+                self._is_running = self._has_vouched = True
+                self._confirmed_us = event.asked_us
+                self._manager = ManagerAnswered(event.asked_us)
+            case Verdict.FENCED:
+                self._manager = ManagerAnswered(self._manager.asked_us, is_fenced=True)
+            case Verdict.RELEASED:
+                self._is_running = self._has_vouched = False
+                self._confirmed_us = -FOREVER_US
+                if self._is_leaving:
+                    self._disarm_or_reset_host(out, DisarmAndExit(0))
+        # The cluster can fence through the disks at any time, so a host that cannot read them always needs a verdict.
+        self._is_running |= bool(self._rules.disks)
 
     # ---- disks -----------------------------------------------------------------------------------------------------
 
@@ -345,6 +386,8 @@ class Watcher:
         told = self._membership
         if self._manager.is_fenced:
             return "the cluster fences this host"
+        if self._is_remote:
+            return "no member with quorum answers"
         if told.is_manager_absent or self._confirmed_us > self._manager.asked_us:
             return "its manager does not answer"
         if told.until_us > now_us or not told.is_quorate:
@@ -389,6 +432,14 @@ class ManagerAnswered:
 
 
 @dataclass(frozen=True, slots=True)
+class RemoteVerdictReceived:
+    """The outcome of the question that the watcher of a remote host sent at `asked_us`."""
+
+    asked_us: int
+    verdict: Verdict
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterServicesMayRun:
     """An event that tells the watcher whether cluster services may be running on this host.
 
@@ -408,6 +459,7 @@ Event = (
     | DiskFailed
     | ConfirmedMembership
     | ManagerAnswered
+    | RemoteVerdictReceived
     | ClusterServicesMayRun
     | TimerFired
     | ShutdownRequested

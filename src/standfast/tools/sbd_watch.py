@@ -17,6 +17,7 @@ from standfast.base.report import Refused, Report, error, warning
 from standfast.client.local_files import RUN_DIR
 from standfast.config.cluster_config import LoggingConfig
 from standfast.config.service_defaults import SbdSettings
+from standfast.host.sbd_host import guaranteed_reset_s
 from standfast.runtime.host_watchdog import HostReset, WatchdogDevice
 from standfast.runtime.local_host import lock_memory_and_raise_priority
 from standfast.runtime.logs import SubsystemLogger
@@ -166,6 +167,7 @@ def _build_watcher_settings(settings: SbdSettings, header: Header, *, is_continu
         is_continued=is_continued,
         action=settings.action,
         flushes=settings.flushes,
+        resets_in_s=guaranteed_reset_s(settings),
     )
 
 

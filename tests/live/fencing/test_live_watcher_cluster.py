@@ -11,6 +11,7 @@ import pytest
 from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Lab, wait_until
+from tests.live.rigs import remote_hosts
 from tests.live.rigs.debian_sbd_hosts import MSGWAIT_S, WATCHDOG_S, SbdHosts, missing, sbd_hosts
 from tests.live.rigs.durations import holds_for
 from tests.live.rigs.live_faults import ThreeHosts
@@ -23,6 +24,12 @@ pytestmark = [
     pytest.mark.skipif(not lab_network.is_possible(), reason="hosts are built out of namespaces: that needs root"),
 ]
 DEVICE = "primitive fence-disk stonith:fence_sbd params pcmk_delay_max=2 op monitor interval=15 timeout=15\n"
+GUARDED_REMOTE_NODE = """\
+property stonith-enabled=true stonith-watchdog-timeout=10s
+primitive far ocf:pacemaker:remote params server=172.16.0.150 op monitor interval=10s
+primitive web ocf:heartbeat:Dummy params state=/run/web.state op monitor interval=10s
+location web-on-far web 1000: far
+"""
 
 
 class OurHosts(SbdHosts):
@@ -89,3 +96,36 @@ def test_diskless_sbd_resets_only_the_isolated_host() -> None:
         finally:
             for each in watched.values():
                 each.watchdog.close()
+
+
+@pytest.mark.timed
+def test_service_of_a_silent_remote_node_is_recovered_after_its_watchdog_has_reset_it() -> None:
+    with Lab(["test-node-1", "test-node-2", "test-node-3"], others=(remote_hosts.NAME,)) as lab:
+        stack = ThreeHosts(lab)
+        stack.prepare()
+        remote_hosts.share_key(lab)
+        first, far = lab.hosts["test-node-1"], lab.others[remote_hosts.NAME]
+        watched = Watched(far, lab.folder, remote_hosts.NAME)
+        try:
+            watched.watch("")
+            far.start(["standfast", "remote"], lab.folder / "far.out")
+            stack.boot()
+            stack.wait_until_ready()
+            (lab.folder / "far.crm").write_text(GUARDED_REMOTE_NODE)
+            first.type(f"crm --force --wait configure load update {lab.folder}/far.crm")
+            reset_time = "crm_attribute -N far -n watchdog-reset-s -G -q"
+            wait_until("the reset time is recorded", lambda: first.type(reset_time, check=False) == f"{MSGWAIT_S}\n", 30, 0.5)
+            wait_until("the service runs", lambda: far.type("ls /run/web.state", check=False) == "/run/web.state\n", 30, 0.5)
+            first.type("crm --wait resource move far test-node-2")
+            holds_for("the host is not reset", MSGWAIT_S + 1, watched.is_up)
+
+            def is_recovered() -> bool:
+                return any(host.run(["test", "-e", "/run/web.state"], check=False).returncode == 0 for host in lab.hosts.values())
+
+            cut_s = time.monotonic()
+            lab.silence(remote_hosts.NAME)
+            assert WATCHDOG_S < watched.down_after_s(cut_s, 3 * WATCHDOG_S) < MSGWAIT_S + 0.5
+            assert (watched.watchdog.is_disarmed, is_recovered()) == (False, False)
+            wait_until("a member runs the service", is_recovered, 60, 0.5)
+        finally:
+            watched.watchdog.close()

@@ -16,12 +16,14 @@ from enum import Enum, auto
 from standfast import __version__
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import AddressesRevoked, LeaveAddressesUp, RunIpOperation
+from standfast.base.agent_names import REMOTE_CONNECTION_AGENT
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
 from standfast.base.operations import STARTING_ACTIONS, OperationRequest, OpStatus, Rc, StartMayBeRetried
+from standfast.base.remote_watchdog import Verdict
 from standfast.base.report import Report, error, notice, warning
 from standfast.cib.apply_change import ChangeOutcome
 from standfast.cib.change_format import Operation
@@ -46,6 +48,7 @@ from standfast.controller.manager_messages import (
 )
 from standfast.controller.node import node_commands
 from standfast.controller.node.own_status import LocalOperationHistory, OwnAttributeBackup
+from standfast.controller.node.remote_watchdogs import RemoteWatchdogs
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_operations import PendingOperations
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
@@ -64,10 +67,13 @@ from standfast.fencing.fencing_effects import (
 )
 from standfast.fencing.fencing_requests import jobs_to_announce
 from standfast.remote.remote_effects import (
+    AnswerRemoteWatcher,
     RemoteHostStopping,
     RemoteNodeConnected,
     RemoteNodeDisconnected,
     RemoteOperationFinished,
+    RemoteVerdictDue,
+    RemoteWatcherAsked,
     RequestRemoteOperation,
 )
 
@@ -117,6 +123,7 @@ class LocalNode:
         self.attributes = OwnAttributeBackup(identity.id, identity.name, self._operations)
         self.orders = node_commands.StaleCommandGuard(managers, out)
         self.remote = node_commands.RemoteNodeRelay(managers, replica, out)
+        self._remote_watchdogs = RemoteWatchdogs(managers, replica, out, self.orders, fencing.history)
 
         self._stale_keys: frozenset[str] = frozenset()
         """The ids of the operations (their transition keys) and fencing jobs that were pending when this node lost contact.
@@ -166,6 +173,8 @@ class LocalNode:
                 self.remote.on_connection_event(event)
             case RemoteNodeConnected() | RemoteNodeDisconnected() | RemoteHostStopping():
                 self.remote.on_connection_event(event)
+            case RemoteWatcherAsked() | RemoteVerdictDue():
+                self._remote_watchdogs.on_event(event)
             case SetPermanentAttributes() | SetNodeAttribute() | node_effects.WatchdogStatus():
                 self._record_node_info_in_cib(event)
             case StartMayBeRetried(resource, reason):
@@ -285,6 +294,8 @@ class LocalNode:
             case ExecuteOperation(target, request):
                 if target == local:
                     self._operations.record_pending(request, self.identity.name, self._out.now.wall_s)
+                    if (request.agent.parts, request.action) == (REMOTE_CONNECTION_AGENT, "stop"):
+                        self._remote_watchdogs.before_connection_stop(request.resource)
                     self.orders.submit(request)
                 elif request.successor == local:
                     self._prepare_to_take_over_ip(request)
@@ -342,6 +353,8 @@ class LocalNode:
                 case RequestRemoteOperation(_, OperationRequest() as request):
                     self._pending.on_own_operation_over(request.transition_key)
                     self.remote.needs_resend = True
+                case RemoteVerdictDue(node, number):
+                    self._out.add(AnswerRemoteWatcher(node, number, Verdict.UNKNOWN))
                 case FencingApproved(job):
                     self._out.add(FencingDenied(job, "the view changed before it began"))
                 case _:

@@ -30,12 +30,14 @@ from standfast.executor import lrm_rsc_op
 from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.fencing.fencing_effects import FencingApproved
 from standfast.remote.remote_effects import (
+    ReleaseRemoteWatcher,
     RemoteHostStopping,
     RemoteNodeConnected,
     RemoteNodeDisconnected,
     RemoteNodeReady,
     RemoteOperationFinished,
     RemoteShutdownDecided,
+    RemoteVerdictDue,
     RequestRemoteOperation,
     ResendRemoteNodeConnectedEvents,
     ResourceHistoryDeleted,
@@ -43,7 +45,7 @@ from standfast.remote.remote_effects import (
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.unpack.history_entries import read_history
 
-LocalCommand = OperationRequest | RequestRemoteOperation | FencingApproved
+LocalCommand = OperationRequest | RequestRemoteOperation | FencingApproved | RemoteVerdictDue | ReleaseRemoteWatcher
 
 
 @dataclass(slots=True)
@@ -181,13 +183,17 @@ def _is_harmful_if_stale(command: LocalCommand) -> bool:
 
 
 def _command_target(command: LocalCommand) -> tuple[str, str]:
-    """Return what the command acts on, as (kind, name): a resource, a remote node or a fencing job.
+    """Return what the command acts on, as (kind, name): a resource, a remote node, its watcher or a fencing job.
 
     Commands with the same result are executed in the order in which they arrived.
     """
     match command:
         case OperationRequest():
             return "resource", command.resource
+        case ReleaseRemoteWatcher(connection):
+            return "resource", connection
+        case RemoteVerdictDue(node):
+            return "watcher", node
         case RequestRemoteOperation(node):
             return "node", node
         case FencingApproved(job):
@@ -351,6 +357,8 @@ class RemoteNodeRelay:
                 elif is_new and (standby := _STANDBY_BY_START_STATE.get(start_state)):
                     attributes = status_records.set_permanent_attributes(node, node, {"standby": standby})
                     needs_plan = True
+                if is_new:  # The host may have booted without its SBD watcher. A watcher reports its reset time again.
+                    attributes += status_records.set_watchdog_timeout(root, node, 0)
                 self._out.propose((*status_records.mark_remote_online(node, is_new=is_new), *attributes), expected=not needs_plan)
                 self._out.add(RemoteNodeReady(node, cib_queries.highest_call_id(root, node) + 1))
             case RemoteNodeDisconnected(node):
