@@ -536,7 +536,7 @@ class LocalNode:
 
     def _begin_node_shutdown(self, *, again: bool) -> None:
         view = self.managers.view
-        is_alone = view is None or len(view.members) == 1
+        is_alone = view is not None and len(view.members) == 1  # Without a view, the engine may only be restarting.
         may_run_services = self._replica.is_synced or self.rejoining.has_announced or self.identity.is_node_started
         has_never_joined = view is None and not self.rejoining.has_announced
         if has_never_joined or (is_alone and again) or not may_run_services:
