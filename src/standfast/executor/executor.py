@@ -56,6 +56,7 @@ from standfast.executor.executor_effects import (
     FenceDeviceReleased,
     InheritedOperation,
     PostponeFenceMonitors,
+    ResourcesLeftRunning,
     Result,
     RunSystemdJob,
     SetActionLimits,
@@ -237,6 +238,8 @@ class Executor:
             case SetActionLimits(node_action_limit, load_threshold):
                 self._limit.node_action_limit = node_action_limit
                 self._limit.load_threshold = load_threshold
+            case ResourcesLeftRunning(resources):
+                self._stopped.inherit(resources)
             case SecretsAwaited():
                 self._secrets = event
             case PostponeFenceMonitors(duration_ms):
@@ -404,7 +407,7 @@ class Executor:
         self._assign_new_run_id(run)
         argv = (agent_environment.agent_path(job.request.agent, self._settings), METADATA_ACTION)
         environment = agent_environment.ocf_environment(job.request, self._settings)
-        self._out.append(RunAgent(run.id, argv, environment, b"", run.queue.resource, run.deadline_us))
+        self._out.append(RunAgent(run.id, argv, environment, b"", run.queue.resource, run.deadline_us, prints_metadata=True))
 
     def _on_run_timeout(self, run: JobExecution) -> None:
         job = run.pending_job

@@ -92,6 +92,13 @@ class AbortOperation:
 
 
 @dataclass(frozen=True, slots=True)
+class ResourcesLeftRunning:
+    """The resources that the previous manager of this node may have left running."""
+
+    resources: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
 class SetActionLimits:
     """Set the cluster options `node-action-limit` (0 for no limit) and `load-threshold` (in percent)."""
 
@@ -119,6 +126,7 @@ ExecutorInput = (
     | AgentExited
     | NativeOperationDone
     | NativeResourceStateChanged
+    | ResourcesLeftRunning
     | SetActionLimits
     | PostponeFenceMonitors
     | FenceDeviceReleased

@@ -69,18 +69,30 @@ class StoppedResources:
     An agent is unusable if it is missing, is not executable or is refused. Its probe or start then fails, and a stop follows
     that would fail too. That stop succeeds if the resource was last seen stopped, and no agent has been launched for it since.
     A resource that this node has never seen running counts as stopped if its probe cannot be launched, as Pacemaker assumes for
-    a missing agent.
+    a missing agent. That does not hold for a resource that the previous manager left running.
     """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._stopped: set[str] = set()
         self._maybe_running: set[str] = set()
+        self._inherited: set[str] = set()
+        """The resources that the previous manager left running, until their first operation."""
+
+    def inherit(self, resources: frozenset[str]) -> None:
+        for resource in resources:
+            self._add(self._maybe_running, resource)
+            self._add(self._inherited, resource)
 
     def amended(self, request: OperationRequest, outcome: Outcome) -> Outcome:
         """Note what `outcome` shows about the resource. Return it, or a success for a stop that has nothing to stop."""
         resource = request.resource
+        is_inherited = resource in self._inherited
+        self._inherited.discard(resource)
         if not outcome.was_launched:
+            if request.is_probe and is_inherited and outcome.status is OpStatus.NOT_INSTALLED:
+                # The scheduler would take "not installed" for "stopped". After a cleanup, that is the administrator's word.
+                return replace(outcome, status=OpStatus.ERROR, rc=Rc.UNKNOWN_ERROR)
             if request.is_probe and resource not in self._maybe_running:
                 self._add(self._stopped, resource)
             is_needless = request.action == "stop" and resource in self._stopped

@@ -174,3 +174,17 @@ def test_agent_that_became_unusable_fences_only_the_node_where_its_service_runs(
     cluster.meet()
     assert fenced_hosts(cluster) == ["n1"]
     assert cluster.part(Services).nodes_of("app") in ("n3", "n4")
+
+
+@pytest.mark.parametrize("fault", [NoExitCodeReason.DENIED, pytest.param(NoExitCodeReason.MISSING, marks=pytest.mark.thorough)])
+def test_service_whose_agent_became_unusable_does_not_start_twice_after_its_manager_restarts(fault: NoExitCodeReason) -> None:
+    cluster = crm_cluster(service("app", on="n2"), parts=[UnusableAgent()])
+    cluster.part(UnusableAgent).faults = {"n2": fault, "n3": fault}
+    for node in ("n2", "n3", "n2"):
+        cluster.restart_manager(node)
+        cluster.run(3)
+        assert cluster.part(Services).nodes_of("app") == "n2"
+    cluster.shell.define(FENCING)
+    assert fenced_hosts(cluster) == ["n2"]
+    cluster.meet()
+    assert cluster.part(Services).nodes_of("app") == "n1"

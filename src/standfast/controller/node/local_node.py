@@ -55,7 +55,7 @@ from standfast.controller.present_managers import LocalNodeIdentity, PresentMana
 from standfast.controller.rejoin.rejoining import Rejoining
 from standfast.engine.engine_contract import LeaveCluster, View
 from standfast.executor import lrm_rsc_op
-from standfast.executor.executor_effects import CancelRecurring, DelayedStartsDropped, Result
+from standfast.executor.executor_effects import CancelRecurring, DelayedStartsDropped, ResourcesLeftRunning, Result
 from standfast.fencing.fencing_effects import (
     CancelUnstartedFencingJob,
     FencingApproved,
@@ -433,6 +433,8 @@ class LocalNode:
             self._out.add(*self._operations.forget_suspended_addresses())
         rewrites_fail_counts = bool(arrival.excused_resources)
         is_new_start = is_first and not own.is_node_started
+        if is_first and own.is_node_started:  # The announcement replaces the history that the previous manager recorded.
+            self._out.add(ResourcesLeftRunning(node_commands.resources_that_may_run(cib.root, own.id)))
 
         records = self._cib_operations_for_own_status(
             is_new_start=is_new_start, forgets_failures=rewrites_fail_counts or is_first

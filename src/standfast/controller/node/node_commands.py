@@ -11,6 +11,7 @@ from standfast.base.agent_names import FAILOVER_IP, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.operations import STARTING_ACTIONS, OperationRequest, OpStatus, Rc
+from standfast.cib import element_lookup
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.manager_messages import (
@@ -43,7 +44,7 @@ from standfast.remote.remote_effects import (
     ResourceHistoryDeleted,
 )
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
-from standfast.scheduler.unpack.history_entries import read_history
+from standfast.scheduler.unpack.history_entries import ResourceHistory, read_history
 
 LocalCommand = OperationRequest | RequestRemoteOperation | FencingApproved | RemoteVerdictDue | ReleaseRemoteWatcher
 
@@ -247,6 +248,22 @@ def _runs_elsewhere(root: Element, node: NodeKey, resource: str) -> bool:
                 if began > stopped:
                     return True
     return False
+
+
+def resources_that_may_run(root: Element, node: NodeKey) -> frozenset[str]:
+    """Return the ids of the histories on `node` that do not show their resource as stopped."""
+    state = element_lookup.node_state(root, str(node))
+    histories = () if state is None else map(read_history, state.iterfind("lrm/lrm_resources/lrm_resource"))
+    return frozenset(history.id or "" for history in histories if not _is_stopped(history))
+
+
+def _is_stopped(history: ResourceHistory) -> bool:
+    if not history.ordered or any(entry.status == OpStatus.PENDING for entry in history.entries):
+        return False
+    last = history.ordered[-1]
+    if last.is_probe:
+        return last.rc in (Rc.NOT_RUNNING, Rc.NOT_INSTALLED, Rc.INVALID_PARAM)
+    return (last.task, last.status, last.rc) == ("stop", OpStatus.DONE, Rc.OK)
 
 
 def build_operation_report(

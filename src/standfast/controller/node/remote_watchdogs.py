@@ -13,21 +13,16 @@ Pacemaker records nothing. Its remote daemon exits if sbd does not run (pcmk__va
 
 from __future__ import annotations
 
-from lxml.etree import _Element as Element
-
-from standfast.base.operations import OpStatus, Rc
 from standfast.base.releases import REMOTE_WATCHDOG_LEVEL
 from standfast.base.remote_watchdog import Verdict
-from standfast.cib import element_lookup
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator.awaited_results import primitive_id
-from standfast.controller.node.node_commands import StaleCommandGuard
+from standfast.controller.node.node_commands import StaleCommandGuard, resources_that_may_run
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.fencing.fencing_effects import FencingHistory, FencingPhase
 from standfast.remote.remote_effects import AnswerRemoteWatcher, ReleaseRemoteWatcher, RemoteVerdictDue, RemoteWatcherAsked
-from standfast.scheduler.unpack.history_entries import ResourceHistory, read_history
 
 
 class RemoteWatchdogs:
@@ -68,7 +63,7 @@ class RemoteWatchdogs:
 
         A failed connection is stopped too, before its host is fenced. Its services are then still recorded as active.
         """
-        active = _resources_that_may_run(self._replica.cib.root, node)
+        active = set(map(primitive_id, resources_that_may_run(self._replica.cib.root, node)))
         if active - set(self._managers.settings.unmanaged_resources(node)) or self._is_being_fenced(node):
             return
         if active:
@@ -104,19 +99,3 @@ class RemoteWatchdogs:
         if due := status_records.set_watchdog_timeout(self._replica.cib.root, node, resets_in_s):
             self._out.propose(due)
             self._out.flush()  # The change must precede the broadcast on which the verdict waits.
-
-
-def _resources_that_may_run(root: Element, node: str) -> set[str]:
-    """Return the ids of the primitives on `node` whose history does not show that they are stopped."""
-    state = element_lookup.node_state(root, node)
-    histories = () if state is None else map(read_history, state.iterfind("lrm/lrm_resources/lrm_resource"))
-    return {primitive_id(history.id or "") for history in histories if not _is_stopped(history)}
-
-
-def _is_stopped(history: ResourceHistory) -> bool:
-    if not history.ordered or any(entry.status == OpStatus.PENDING for entry in history.entries):
-        return False
-    last = history.ordered[-1]
-    if last.is_probe:
-        return last.rc in (Rc.NOT_RUNNING, Rc.NOT_INSTALLED, Rc.INVALID_PARAM)
-    return (last.task, last.status, last.rc) == ("stop", OpStatus.DONE, Rc.OK)
