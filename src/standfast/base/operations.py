@@ -151,6 +151,7 @@ class RunAgent:
     - `argv[0]` is the absolute path of the program.
     - `resource` and `deadline_us` are recorded, so that a restarted manager can adopt the running process.
     - `secrets_of` names the resource whose secret parameters (`lrm://`) are filled in. If it is empty, `resource` is used.
+    - `prints_metadata` raises the limit of the standard output that is kept whole to that of an agent's meta-data.
     """
 
     run: RunId
@@ -160,6 +161,7 @@ class RunAgent:
     resource: str = ""
     deadline_us: int = 0
     secrets_of: str = ""
+    prints_metadata: bool = False
 
 
 @dataclass(frozen=True, slots=True)

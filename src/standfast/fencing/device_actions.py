@@ -486,7 +486,8 @@ class FencingJobRunner:
         active_job.run = RunId(RunOwner.FENCING, self._next_run)
         self._next_run += 1
         active_job.limit_us = min(self._now_us + timeout_ms * 1000, active_job.deadline_us)
-        self._out.append(RunAgent(active_job.run, argv, self._environment, data, secrets_of=active_job.job.device))
+        device, is_metadata = active_job.job.device, stage is FencingJobStage.ABILITIES
+        self._out.append(RunAgent(active_job.run, argv, self._environment, data, secrets_of=device, prints_metadata=is_metadata))
 
     def _on_agent_exited(self, event: AgentExited) -> None:
         self._kill_us.pop(event.run, None)

@@ -54,7 +54,8 @@ class MemberMetadata:
         self._last_number += 1
         run = RunId(RunOwner.REMOTE, self._last_number)
         self._fetches[run] = _Fetch(agent, now_us + METADATA_TIMEOUT_MS * US_PER_MS)
-        yield RunAgent(run, (path, METADATA_ACTION), (*base_environment(self._settings), ("OCF_ROOT", self._settings.ocf_root)))
+        environment = (*base_environment(self._settings), ("OCF_ROOT", self._settings.ocf_root))
+        yield RunAgent(run, (path, METADATA_ACTION), environment, prints_metadata=True)
 
     def on_agent_exited(self, exited: AgentExited) -> None:
         if (fetch := self._fetches.pop(exited.run, None)) is not None:

@@ -37,7 +37,7 @@ from standfast.base.operations import (
 )
 from standfast.base.report import Refused
 from standfast.executor import agent_environment
-from standfast.executor.agent_metadata import parse
+from standfast.executor.agent_metadata import XML_BYTES_MAX, parse
 from standfast.executor.executor import Executor
 from standfast.executor.executor_effects import (
     AGENT_OUTPUT_BYTES_MAX,
@@ -1100,3 +1100,13 @@ def test_init_script_with_a_full_path_has_meta_data(tmp_path: Path, standard: st
     places = _places(tmp_path)
     agent = installed_agents.resolve_agent_name(f"{standard}:{places.init_dir}/web", places)
     assert installed_agents.read_parsed_metadata(agent).shortdesc == "A <web> server"
+
+
+@live
+async def test_metadata_at_its_limit_is_read_whole(tmp_path: Path) -> None:
+    head, tail = '<resource-agent name="large"><longdesc>', '</longdesc><actions><action name="reload"/></actions></resource-agent>'
+    (tmp_path / "xml").write_text(head + "x" * (XML_BYTES_MAX - len(head + tail)) + tail)
+    async with bench(tmp_path) as b:
+        b.processes.perform(RunAgent(1, ("/bin/cat", str(tmp_path / "xml")), (), prints_metadata=True))
+        printed = (await b.answer()).stdout
+    assert (len(printed), parse(printed).reload_action) == (XML_BYTES_MAX, "reload")

@@ -26,6 +26,7 @@ from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, 
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.base.secret_values import masked_text, secret_values_in
+from standfast.executor.agent_metadata import XML_BYTES_MAX
 from standfast.executor.executor_effects import AGENT_OUTPUT_BYTES_MAX
 from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import system_calls
@@ -60,22 +61,23 @@ _TRUNCATION_MARKER = b"\n[... output left out ...]\n"
 
 
 class CapturedOutput:
-    """Keeps the head and the tail of an output stream, at most AGENT_OUTPUT_BYTES_MAX in total.
+    """Keeps the head and the tail of an output stream, at most `bytes_max` in total.
 
     Both ends matter: meta-data starts at the head, and an exit reason is the last line. Invariant: memory use is bounded,
     however much the agent writes.
     """
 
-    __slots__ = ("_head", "_left_out", "_tail")
+    __slots__ = ("_half_bytes", "_head", "_left_out", "_tail")
 
-    def __init__(self) -> None:
+    def __init__(self, bytes_max: int = AGENT_OUTPUT_BYTES_MAX) -> None:
+        self._half_bytes = (bytes_max - len(_TRUNCATION_MARKER)) // 2
         self._head = bytearray()
         self._tail = bytearray()
         self._left_out = 0
 
     def add(self, data: bytes) -> None:
         """Append `data`, and discard the middle of the stream if it exceeds the limit."""
-        half = (AGENT_OUTPUT_BYTES_MAX - len(_TRUNCATION_MARKER)) // 2
+        half = self._half_bytes
         room = half - len(self._head)
         if room > 0:
             self._head += data[:room]
@@ -197,7 +199,8 @@ class AgentProcesses:
             _close_all([out_read, err_read])
             raise
 
-        child = _AgentProcess(effect, process, pidfd, [out_read, err_read], (CapturedOutput(), CapturedOutput()))
+        printed = CapturedOutput(XML_BYTES_MAX + 2 * len(_TRUNCATION_MARKER)) if effect.prints_metadata else CapturedOutput()
+        child = _AgentProcess(effect, process, pidfd, [out_read, err_read], (printed, CapturedOutput()))
         self._loop.add_reader(child.pidfd, self._on_main_process_exit, child)
         for which in (0, 1):
             self._loop.add_reader((out_read, err_read)[which], self._read_pipe, child, which)
