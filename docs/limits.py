@@ -1,4 +1,7 @@
-"""The table of input limits in docs/input-limits.md. tests/unit/test_limits.py exceeds each one and expects a refusal."""
+"""The table of input limits in docs/input-limits.md.
+
+tests/unit/test_limits.py exceeds each one and expects a refusal. tests/sim/test_sim_limits.py stays just within each one.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,7 @@ from standfast.base import secret_versions
 from standfast.base.ids import NODES_MAX
 from standfast.base.input_limits import (
     CIB_BYTES_MAX,
+    CONFIGURATION_BYTES_MAX,
     FAILOVER_IPS_MAX,
     IPV6_FAILOVER_IPS_MAX,
     LONG_LEASE_S_MIN,
@@ -20,6 +24,7 @@ from standfast.cib import change_format, cib_document
 from standfast.config import cluster_config
 from standfast.crm_language import lexer
 from standfast.crm_language.keepalived import syntax as keepalived_syntax
+from standfast.engine.embedded import cluster_reload
 from standfast.executor import agent_environment, agent_metadata
 from standfast.shell.editing import run_script
 from standfast.tools import fence_openstack, import_keepalived
@@ -27,6 +32,7 @@ from standfast.web import page_routes
 
 LIMITS = {
     "CIB, or any other XML file, after decompression": format_size(CIB_BYTES_MAX),
+    "configuration in the CIB, without indentation": format_size(CONFIGURATION_BYTES_MAX),
     "nesting of the CIB": f"{cib_document.XML_NESTING_DEPTH_MAX} elements",
     "XPath": f"{change_format.XPATH_CHARS_MAX:,} characters",
     "one change of a running cluster": f"{format_size(change_format.CHANGE_BYTES_MAX)} compressed, about ten times that as XML",
@@ -41,6 +47,7 @@ LIMITS = {
     "name of a resource or constraint in `crm`": f"{lexer.NAME_CHARS_MAX} characters",
     "cluster script": format_size(run_script.SCRIPT_BYTES_MAX),
     "corosync.conf": format_size(cluster_config.COROSYNC_CONF_BYTES_MAX),
+    "corosync.conf that `crm` sends to the other nodes": format_size(cluster_reload.CHANGED_FILE_BYTES_MAX),
     "line of corosync.conf": format_size(cluster_config.LINE_BYTES_MAX),
     "nesting of corosync.conf": f"{cluster_config.SECTION_NESTING_MAX} sections",
     "nodes in corosync.conf": f"{NODES_MAX}",

@@ -20,10 +20,17 @@ import pytest
 
 from standfast.api.request_fields import first_invalid_field_error
 from standfast.base.byte_reader import Malformed
+from standfast.base.ids import NodeId
 from standfast.base.operations import Agent, AgentClass, OperationRequest
+from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused
+from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
+from standfast.cib.cib_document import Cib
 from standfast.client.daemon_connection import Connection
+from standfast.engine.embedded.cluster_reload import ConfigReloadProtocol
+from standfast.engine.engine_effects import ReloadedSettings
+from standfast.engine.quorum_settings import QuorumSettings
 from standfast.executor import agent_environment, agent_metadata
 from standfast.host.secret_files import write_secret
 from standfast.shell.crm_command import main as crm
@@ -94,6 +101,17 @@ def encode(*operations: Operation) -> None:
     encode_change(Change(operations, Origin()))
 
 
+def grow_configuration(size_bytes: int) -> None:
+    tags = "".join(f'<nvpair id="p{n}" name="p{n}" value="{"x" * MIB}"/>' for n in range(size_bytes // MIB))
+    added = Operation(OpKind.CREATE, "crm_config", xml=f'<cluster_property_set id="large">{tags}</cluster_property_set>')
+    apply(Cib.empty(), Change((added,), Origin(level=NEWEST_PROTOCOL_LEVEL)))
+
+
+def send_corosync_conf(text: str) -> None:
+    protocol = ConfigReloadProtocol(NodeId(1), 1, {}, lambda *_: None)
+    protocol.request(0, ReloadedSettings(1000, 375, 0, (), (), (), QuorumSettings()), text)
+
+
 def run_agent(*parameters: tuple[str, str]) -> None:
     request = OperationRequest("db", Agent(AgentClass.OCF, "heartbeat", "Dummy"), "start", 0, 1000, parameters, (), "")
     agent_environment.ocf_environment(request, agent_environment.Settings("n1"))
@@ -150,6 +168,7 @@ CASES: dict[str, list[Callable[[], object]]] = {
         lambda: crm(["configure", "load", "update", endless_file()]),
         lambda: crm(["-f", endless_file()]),
     ],
+    "configuration in the CIB, without indentation": [lambda: grow_configuration(17 * MIB)],
     "nesting of the CIB": [
         lambda: crm_verify.main(["-x", file(CIB.format("<a>" * 70 + "</a>" * 70))]),
         lambda: cibadmin.main(["--replace", "-x", file(CIB.format("<a>" * 70 + "</a>" * 70))]),
@@ -168,6 +187,7 @@ CASES: dict[str, list[Callable[[], object]]] = {
     "name of a resource or constraint in `crm`": [lambda: load(f"primitive {'a' * 300} Dummy")],
     "cluster script": [lambda: crm(["script", "show", os.path.abspath(file("#" * 2 * MIB, "script.yml"))])],
     "corosync.conf": [lambda: config_check.main([endless_file()])],
+    "corosync.conf that `crm` sends to the other nodes": [lambda: send_corosync_conf("#" * 600_000)],
     "line of corosync.conf": [lambda: check_corosync_conf(f"logging {{\nlogfile: {'a' * 600}\n}}\n")],
     "nesting of corosync.conf": [lambda: check_corosync_conf("a {\n" * 20 + "}\n" * 20)],
     "nodes in corosync.conf": [

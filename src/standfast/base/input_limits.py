@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 MIB = 1024 * 1024
 CIB_BYTES_MAX = 32 * MIB
 """The largest CIB, after decompression. It is the same for every tool, so that no tool accepts a file that another refuses."""
+CONFIGURATION_BYTES_MAX = 16 * MIB
+"""The largest configuration that changes may build up. The rest of CIB_BYTES_MAX is left for the status and for indentation."""
 REQUEST_BYTES_MAX = 16 * MIB
 """The longest request to a local API. A change of this size would not fit into one message between nodes anyway."""
 FAILOVER_IPS_MAX = 2048

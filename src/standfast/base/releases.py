@@ -25,6 +25,7 @@ NEWEST_PROTOCOL_LEVEL = 7
 # Every behaviour that depends on the level. An entry goes, with the code for older nodes, once no supported node can be below it.
 DATA_RECORD_LEVEL = 7  # The cluster records who has missed nothing, and a witness keeps a note of it (base/data_record.py).
 CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. Release 0.7.0 sends level 3 while a manager is away.
+DOCUMENT_LIMITS_LEVEL = 7  # A change is refused if the nodes could not read the resulting CIB back.
 MATCHED_REFERENCES_LEVEL = 7  # A modification matches an element without an id by its `id-ref`.
 ASKED_CHECKS_LEVEL = 7  # A node says in `#stage-CHECK` how a check fares with a service that runs once.
 SHORT_DEVICE_DECISION_LEVEL = 7  # `token` no longer lengthens the time for which a node waits for the quorum device.

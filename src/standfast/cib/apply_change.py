@@ -23,7 +23,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
-from standfast.base.releases import CONFIGURATION_LIMITS_LEVEL, MATCHED_REFERENCES_LEVEL
+from standfast.base.releases import CONFIGURATION_LIMITS_LEVEL, DOCUMENT_LIMITS_LEVEL, MATCHED_REFERENCES_LEVEL
 from standfast.base.report import Refused
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
@@ -41,7 +41,7 @@ from standfast.cib.cib_document import (
     parse_xml,
     version_of,
 )
-from standfast.cib.configuration_limits import check_configuration_limits
+from standfast.cib.configuration_limits import check_configuration_limits, check_document_limits
 from standfast.cib.element_lookup import tag_name
 from standfast.cib.refusal import CibExitCode, refused
 from standfast.cib.schema_validation import CONFIGURATION_SECTION_TAGS, validate_schema
@@ -468,6 +468,8 @@ def _validate_and_bump_version(
     if given != before and given > _USER_SETTABLE_VERSION_MAX:
         raise refused("bad-version", CibExitCode.CONFIG, f"the version {given} leaves no room for later changes")
 
+    if change.origin.level >= DOCUMENT_LIMITS_LEVEL and not is_accepted:
+        check_document_limits(root, change, changes_configuration=_includes_configuration_section(edit.changed_sections))
     after = given
     if _includes_configuration_section(edit.changed_sections):
         if not is_accepted:

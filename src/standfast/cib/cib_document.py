@@ -308,6 +308,11 @@ def _strip_whitespace_and_reject_text(root: Element, where: str) -> None:
         element.text = None
         for child in element:
             child.tail = None
+    check_nesting(root, where)
+
+
+def check_nesting(root: Element, where: str) -> None:
+    """Raise Refused if the document has more than XML_NESTING_DEPTH_MAX levels."""
     for element in _elements_matching_xpath(root, _TOO_DEEP_ELEMENTS_XPATH)[:1]:
         raise refused(
             "too-deep", CibExitCode.DATA, f"more than {XML_NESTING_DEPTH_MAX} levels", where=_source_location_of(element, where)

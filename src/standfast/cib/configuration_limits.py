@@ -5,20 +5,49 @@ from __future__ import annotations
 from lxml.etree import _Element as Element
 
 from standfast.base.input_limits import (
+    CIB_BYTES_MAX,
+    CONFIGURATION_BYTES_MAX,
     FAILOVER_IPS_MAX,
     IPV6_FAILOVER_IPS_MAX,
     LONG_LEASE_S_MIN,
+    MIB,
     SHORT_LEASE_IPV6_FAILOVER_IPS_MAX,
+    format_size,
 )
 from standfast.base.primitive_settings import parameters_of, uses_builtin_ipaddr2
 from standfast.base.runnable_definitions import largest_values, problem_of_sizes
-from standfast.cib.change_format import Change
+from standfast.cib.change_format import Change, OpKind
+from standfast.cib.cib_document import XML_NESTING_DEPTH_MAX, check_nesting, compact_xml
 from standfast.cib.refusal import CibExitCode, refused
 
 _LARGE_RESOURCES_XPATH = "configuration/resources//*[instance_attributes/nvpair[position() = 200 or string-length(@value) > 200]]"
 """Preselects the few resources that are large enough to be measured."""
 
 _IPV6_PARAMETER_COUNT_XPATH = "count(configuration/resources//nvpair[@name = 'ip' and contains(@value, ':')])"
+
+_LARGE_CHANGE_CHARS_MIN = 256 * 1024
+"""Smaller changes of the status are too frequent to measure the whole CIB for each. One MiB is kept free for them."""
+_SECTION_DEPTH_MAX = 4
+
+
+def check_document_limits(root: Element, change: Change, *, changes_configuration: bool) -> None:
+    """Raise Refused if `change` has made the CIB under `root` too deep or too large for a journal or a joining node to read.
+
+    A deletion is always accepted, so that an oversized CIB can be repaired.
+    """
+    additions = [step for step in change.operations if step.xml and step.kind is not OpKind.DELETE]
+    if any(step.xpath or step.xml.count("</") >= XML_NESTING_DEPTH_MAX - _SECTION_DEPTH_MAX for step in additions):
+        check_nesting(root, "input")
+    if additions and changes_configuration:
+        _check_size("configuration", len(compact_xml(root.findall("configuration")[0])), CONFIGURATION_BYTES_MAX)
+    if sum(len(step.xml) for step in additions) >= _LARGE_CHANGE_CHARS_MIN:
+        _check_size("CIB", len(compact_xml(root)) + MIB, CIB_BYTES_MAX)
+
+
+def _check_size(subject: str, size_bytes: int, bytes_max: int) -> None:
+    if size_bytes > bytes_max:
+        why = f"it would need {size_bytes:,} bytes, and the limit is {format_size(bytes_max)}"
+        raise refused("too-large", CibExitCode.CONFIG, f"the {subject} would be too large", why, "keep large values in files")
 
 
 def check_configuration_limits(root: Element, change: Change) -> None:

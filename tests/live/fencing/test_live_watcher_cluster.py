@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import signal
 import subprocess
+import tempfile
 import time
+from pathlib import Path
 
 import pytest
 
@@ -106,8 +108,11 @@ def test_service_of_a_silent_remote_node_is_recovered_after_its_watchdog_has_res
         remote_hosts.share_key(lab)
         first, far = lab.hosts["test-node-1"], lab.others[remote_hosts.NAME]
         watched = Watched(far, lab.folder, remote_hosts.NAME)
+        # A manager finds its watcher by the default name of the pid file, sbd.pid.
+        members = [Watched(host, Path(tempfile.mkdtemp(dir=lab.folder)), "sbd") for host in lab.hosts.values()]
         try:
-            watched.watch("")
+            for each in (watched, *members):
+                each.watch("")
             far.start(["standfast", "remote"], lab.folder / "far.out")
             stack.boot()
             stack.wait_until_ready()
@@ -128,4 +133,5 @@ def test_service_of_a_silent_remote_node_is_recovered_after_its_watchdog_has_res
             assert (watched.watchdog.is_disarmed, is_recovered()) == (False, False)
             wait_until("a member runs the service", is_recovered, 60, 0.5)
         finally:
-            watched.watchdog.close()
+            for each in (watched, *members):
+                each.watchdog.close()

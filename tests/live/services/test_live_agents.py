@@ -1104,7 +1104,10 @@ def test_init_script_with_a_full_path_has_meta_data(tmp_path: Path, standard: st
 
 @live
 async def test_metadata_at_its_limit_is_read_whole(tmp_path: Path) -> None:
-    head, tail = '<resource-agent name="large"><longdesc>', '</longdesc><actions><action name="reload"/></actions></resource-agent>'
+    head, tail = (
+        '<resource-agent name="large"><longdesc>',
+        '</longdesc><actions><action name="reload"/></actions></resource-agent>',
+    )
     (tmp_path / "xml").write_text(head + "x" * (XML_BYTES_MAX - len(head + tail)) + tail)
     async with bench(tmp_path) as b:
         b.processes.perform(RunAgent(1, ("/bin/cat", str(tmp_path / "xml")), (), prints_metadata=True))

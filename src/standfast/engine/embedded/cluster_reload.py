@@ -64,7 +64,8 @@ RELOAD_CANCEL_RETRY_US = US_PER_S
 SETTING_DIGESTS_MAX = 8192
 SETTING_NAME_BYTES_MAX = 255
 REFUSAL_REASON_BYTES_MAX = 1000
-COROSYNC_CONF_BYTES_MAX = 512 * 1024
+CHANGED_FILE_BYTES_MAX = 512 * 1024
+"""The largest corosync.conf that a change can carry. It shares one message with the digests of the settings."""
 FIRST_RELOAD_MESSAGE_TYPE = 32
 """The first of the message type numbers that are used for reloading corosync.conf. Operator commands use lower numbers.
 
@@ -134,6 +135,10 @@ class ConfigReloadProtocol:
         """
         if self._own_request is not None or self._pending is not None:
             raise Refused(error("reload.under-way", "another reload is in progress", "", "wait a few seconds, then try again"))
+        if len(text.encode()) > CHANGED_FILE_BYTES_MAX:
+            why = f"the limit is {CHANGED_FILE_BYTES_MAX // 1024} KiB"
+            remedy = "copy it to every node, then run: corosync-cfgtool -R"
+            raise Refused(error("reload.too-large", "corosync.conf is too large to be sent to the other nodes", why, remedy))
         number = (self._boot + self._count) & 0xFFFF_FFFF_FFFF_FFFF
         try:
             self._broadcast(
@@ -367,7 +372,7 @@ def _decode_reload_message(payload: bytes) -> tuple[int, int, tuple[tuple[str, i
         count = reader.u16("reload.marks", SETTING_DIGESTS_MAX)
         digests = tuple((reader.text("reload.name", SETTING_NAME_BYTES_MAX), reader.u64("reload.mark")) for _ in range(count))
         if kind == _CHANGE:
-            text = reader.text("reload.file", COROSYNC_CONF_BYTES_MAX)
+            text = reader.text("reload.file", CHANGED_FILE_BYTES_MAX)
             confirm_s = reader.u16("reload.confirm")
     else:
         text = "".join(each if each.isprintable() else "?" for each in reader.text("reload.text", REFUSAL_REASON_BYTES_MAX))
