@@ -30,7 +30,7 @@ class Service:
 
     @property
     def leaders(self) -> VirtualRouter:
-        """Return the virtual router whose priorities and preemption stand for the whole service."""
+        """Return the virtual router whose priorities stand for the whole service."""
         return self.routers[0]
 
     @property

@@ -66,12 +66,19 @@ class Translation:
             self._clones[check_id] = self._out.clone(check_id, checks)
             self._attributes |= dict.fromkeys(checks.items(), check_id)
 
+    def _candidate(self, service: Service, host: str) -> Candidate:
+        """Return the host's part in the election. A sync group preempts only when all its instances do (vrrp_sync.c)."""
+        instances = [router[host] for router in service.routers]
+        return Candidate(
+            service.leaders[host].priority,
+            self._tracks(host, service.tracked[host]),
+            any(each.is_nopreempt for each in instances),
+            max(each.preempt_delay_ms for each in instances),
+        )
+
     def _write_service(self, service: Service, service_id: str) -> None:
         self._out.lines.append("")
-        candidates = {
-            host: Candidate(each.priority, self._tracks(host, service.tracked[host]), each.is_nopreempt, each.preempt_delay_ms)
-            for host, each in service.leaders.items()
-        }
+        candidates = {host: self._candidate(service, host) for host in service.leaders}
         preemption = scores.find_preemption(candidates)
         stickiness = scores.NOPREEMPT_STICKINESS if preemption is Preemption.NEVER else scores.TIE_STICKINESS
         followed = self._write_addresses(service, service_id, stickiness)
@@ -221,8 +228,8 @@ def _instance_parameters(router: VirtualRouter, host: str, candidate: Candidate,
         "track": _join(candidate.tracks),
         "routes": "; ".join(instance.routes),
         "rules": "; ".join(instance.rules),
-        "nopreempt": "true" if has_claims and instance.is_nopreempt else "",
-        "preempt_delay": duration(instance.preempt_delay_ms) if has_claims and instance.preempt_delay_ms else "",
+        "nopreempt": "true" if has_claims and candidate.is_nopreempt else "",
+        "preempt_delay": duration(candidate.preempt_delay_ms) if has_claims and candidate.preempt_delay_ms else "",
     }
 
 

@@ -270,3 +270,16 @@ def test_address_owner_ignores_a_weighted_script() -> None:
 def test_strict_mode_of_an_instance_overrides_the_global_one(line: str, is_strict: bool) -> None:
     result = imported("global_defs { vrrp_strict }\n" + instance(line))
     assert ("strict mode" in result.said(Severity.WARNING)) is is_strict
+
+
+@pytest.mark.parametrize("line", ["nopreempt", "preempt_delay 30"])
+def test_sync_group_preempts_only_when_every_instance_would(line: str) -> None:
+    def translated(first: str, second: str) -> str:
+        group = "vrrp_sync_group both {\ngroup { web db }\n}"
+        files = (
+            instance(priority, first) + instance(priority, second, name="db", address="192.0.2.7") + group
+            for priority in ("priority 110", "priority 100")
+        )
+        return imported(*files).text
+
+    assert translated("", line) == translated(line, line) != translated("", "")
