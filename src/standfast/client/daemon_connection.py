@@ -9,6 +9,7 @@ from __future__ import annotations
 import _socket  # The C module behind `socket`. It loads faster, without enum and selectors.
 import os
 import sys
+import time
 
 from standfast.api.api_protocol import JSON_LINE_BYTES_MAX
 from standfast.base.exit_codes import EXIT_DATA_ERROR, EXIT_DISCONNECTED, EXIT_TIMEOUT, lazy_import_refused_exception
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from standfast.base.report import Refused, Report
     from standfast.base.status_reply import StatusReply
 
+FULL_BACKLOG_RETRY_S = 0.02
 UCRED_BYTES = 12  # The size of struct ucred: pid, uid and gid (unix(7)).
 
 
@@ -82,10 +84,30 @@ class Connection:
         self._socket = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
         self._socket.settimeout(timeout_s)
         try:
-            self._socket.connect(self.path)
+            self._connect()
+        except BlockingIOError:
+            self._socket.close()
+            what = f"the {daemon} has accepted no connection within {timeout_s:g} s"
+            raise _no_reply_error("client.timeout", what, EXIT_TIMEOUT) from None
         except OSError as fault:
             self._socket.close()
             raise _daemon_unreachable_error(daemon, self.path, fault) from None
+
+    def _connect(self) -> None:
+        """Connect, and wait while the daemon's backlog is full. Raise BlockingIOError after the timeout.
+
+        A socket with a timeout does not block, and a Unix socket then fails at once with EAGAIN (connect(2)).
+        """
+        deadline_s = time.monotonic() + self.timeout_s
+        while True:
+            try:
+                self._socket.connect(self.path)
+            except BlockingIOError:
+                if time.monotonic() >= deadline_s:
+                    raise
+                time.sleep(FULL_BACKLOG_RETRY_S)
+            else:
+                return
 
     def call(self, verb: str, **arguments: Any) -> ApiMessage:
         """Send one request and return its reply. Raises Refused with the daemon's own reports when it refuses."""
