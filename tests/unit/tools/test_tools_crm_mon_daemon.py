@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import os
+import signal
+import subprocess
+import sys
 import threading
 from pathlib import Path
 
@@ -11,6 +14,7 @@ import pytest
 from standfast.api.event_json import event_to_json
 from standfast.base.cluster_events import OperationFinished
 from standfast.cli.option_parser import option, parse_options
+from standfast.lab.lab_network import wait_until
 from standfast.tools.pacemaker import crm_mon
 
 
@@ -51,3 +55,30 @@ def test_new_page_is_readable_by_everybody_despite_the_umask_of_an_agent(tmp_pat
     finally:
         os.umask(umask)
     assert (tmp_path / "page.html").stat().st_mode & 0o777 == 0o644
+
+
+def daemonize(folder: Path, pid_file: Path) -> subprocess.CompletedProcess[str]:
+    command = [Path(sys.executable).with_name("crm_mon"), "-d", "-i", "7", "-p", pid_file, "--as-html", folder / "page.html"]
+    environment = {**os.environ, "CIB_file": str(Path(__file__).with_name("three_nodes.xml"))}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stale", ["0", "4194304"])
+def test_daemon_replaces_a_stale_pid_file_and_keeps_a_page_that_reloads_itself(stale: str, tmp_path: Path) -> None:
+    pid_file, page = tmp_path / "pid", tmp_path / "page.html"
+    pid_file.write_text(stale)
+    assert daemonize(tmp_path, pid_file).returncode == 0
+    pid = pid_file.read_text().strip()
+    assert pid not in ("", stale)
+    try:
+        wait_until("the page is written", page.exists, 60, 0.05)
+        assert page.read_text().count('<meta http-equiv="refresh" content="7">') == 1
+    finally:
+        os.kill(int(pid), signal.SIGTERM)
+
+
+@pytest.mark.slow
+def test_daemon_that_cannot_write_its_pid_file_fails_in_the_foreground(tmp_path: Path) -> None:
+    done = daemonize(tmp_path, tmp_path / "missing/pid")
+    assert (done.returncode, "missing/pid cannot be written" in done.stderr) == (1, True)

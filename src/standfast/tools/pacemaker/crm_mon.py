@@ -244,8 +244,9 @@ def _run_crm_mon(options: ParsedOptions, words: Sequence[str]) -> int:
         write_status(error_result_xml(request, refused), path)
         return refused.exit_code
     interval_s = max(REFRESH_INTERVAL_S_MIN, parse_time_option_s(options.value("interval"), DEFAULT_REFRESH_INTERVAL_S))
+    refresh_s = max(1, round(interval_s))
     if "daemon" in options or "agent" in options:
-        return watch(options, interval_s, path, lambda: write_status(picture.render_status_or_outage(), path))
+        return watch(options, interval_s, path, lambda: write_status(picture.render_status_or_outage(refresh_s), path))
     is_once = bool({"once", "simple", "cgi"} & {key for key, _ in options.given}) or form in _XML_FORMATS
     if is_once or selected_cib_file() or not (sys.stdout.isatty() if path in {"", "-"} else "interval" in options):
         text, code = picture.fetch_and_render_status()
@@ -253,7 +254,7 @@ def _run_crm_mon(options: ParsedOptions, words: Sequence[str]) -> int:
         print_error_reports("crm_mon", picture.faults)
         return code
     while True:
-        write_status(picture.render_status_or_outage(refresh_s=round(interval_s)), path, clear=True)
+        write_status(picture.render_status_or_outage(refresh_s), path, clear=True)
         print_error_reports("crm_mon", picture.faults)
         time.sleep(interval_s)
 
@@ -442,21 +443,25 @@ def _crm_notify_variables(event: dict[str, Any], *, with_fencing: bool) -> dict[
 def _daemonize(pid_file: str) -> bool:
     """Fork into the background and write the pid file. Return True in the daemon and False in the parent.
 
-    Raise Refused if the pid file names a process that is still running.
+    Raise Refused if the pid file cannot be written, or names a process that is still running.
     """
-    with contextlib.suppress(OSError, ValueError), open(pid_file, encoding="ascii") as stream:
-        other = int(stream.read())
-        os.kill(other, 0)
+    if other := _running_pid_in(pid_file):
         raise Refused(
             error("crm_mon.running", f"crm_mon is already running as process {other}", pid_file, f"kill {quoted(other)}")
         )
-    if os.fork():
+    try:
+        descriptor = os.open(pid_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
+    except OSError as fault:
+        raise Refused(error("crm_mon.pid-file", f"{pid_file} cannot be written", fault.strerror or "")) from None
+    if child := os.fork():
+        os.close(descriptor)
+        os.waitpid(child, 0)  # ClusterMon's first monitor reads the pid file as soon as this process has ended.
         return False
     os.setsid()
-    if os.fork():
+    if daemon := os.fork():
+        os.write(descriptor, f"{daemon}\n".encode())
         os._exit(0)
-    with open(pid_file, "w", encoding="ascii") as stream:
-        stream.write(f"{os.getpid()}\n")
+    os.close(descriptor)
 
     def stop(number: int, frame: FrameType | None) -> None:  # noqa: ARG001
         with contextlib.suppress(OSError):
@@ -469,3 +474,13 @@ def _daemonize(pid_file: str) -> bool:
     for stream_number in (0, 1, 2):
         os.dup2(nowhere, stream_number)
     return True
+
+
+def _running_pid_in(pid_file: str) -> int:
+    """Return the pid in the file if that process exists, or 0. As in Pacemaker, the numbers up to 1 name no daemon."""
+    with contextlib.suppress(OSError, ValueError, OverflowError), open(pid_file, encoding="ascii") as stream:
+        pid = int(stream.read())
+        if pid > 1:
+            os.kill(pid, 0)
+            return pid
+    return 0
