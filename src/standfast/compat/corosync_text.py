@@ -60,17 +60,18 @@ def links_text(status: Status, *, brief: bool = False, only: str = "") -> str:
     nodes = sorted(status["peers"], key=lambda peer: int(peer["node"]))
     lines = [_local_node_header(status)]
     kind = "udp" if status["transport"] == "knet" else ""
-    for number, address in enumerate(node_link_addresses(status, local)):
+    for place, address in enumerate(node_link_addresses(status, local)):
+        number = _link_number(status, place)
         if only and only not in {str(number), address}:
             continue
         lines += [f"LINK ID {number} {kind}", f"\taddr\t= {address}"]
         if brief:
-            marks = "".join("n" if peer["node"] == local else "3" if _is_link_up(peer, number) else "1" for peer in nodes)
+            marks = "".join("n" if peer["node"] == local else "3" if _is_link_up(peer, place) else "1" for peer in nodes)
             lines.append(f"\tstatus\t= {marks}")
             continue
         lines.append("\tstatus:")
         for peer in nodes:
-            word = "localhost" if peer["node"] == local else "connected" if _is_link_up(peer, number) else "disconnected"
+            word = "localhost" if peer["node"] == local else "connected" if _is_link_up(peer, place) else "disconnected"
             lines.append(f"\t\tnodeid: {peer['node']:10d}:\t{word}")
     return "\n".join(lines) + "\n"
 
@@ -85,10 +86,11 @@ def cfgtool_nodes_text(status: Status) -> str:
         if peer["node"] == local or not peer["reachable"]:
             continue
         text += f"nodeid: {peer['node']} reachable" + ("   onwire (min/max/cur): 1, 1, 1" if is_knet else "") + "\n"
-        for number, (address, connected) in enumerate(peer["links"]):
-            own = mine[number] if number < len(mine) else ""
+        for place, (address, connected) in enumerate(peer["links"]):
+            own = mine[place] if place < len(mine) else ""
             ends = f"udp ({own}->{address})" if is_knet else f" ({address})"
-            found = dict(enumerate(peer.get("mtus", ()))).get(number) or mtu
+            found = dict(enumerate(peer.get("mtus", ()))).get(place) or mtu
+            number = _link_number(status, place)
             text += f"   LINK: {number} {ends} enabled{' connected' if connected else ''} mtu: {found}\n"
         text += "\n"
     return text
@@ -210,6 +212,13 @@ def _quorum_provider(status: Status) -> str:
     """
     keys: dict[str, str] = {key: value for key, _, value in status["cmap"]}
     return keys.get("quorum.provider", "" if any(key.startswith("totem.") for key in keys) else VOTEQUORUM_PROVIDER_NAME)
+
+
+def _link_number(status: Status, place: int) -> int:
+    """Return the number of the link at this place of a node's links. corosync.conf may skip numbers, alike for all nodes."""
+    keys = {key.rpartition(".")[2] for key, _, _ in status["cmap"] if key.startswith("nodelist.node.")}
+    numbers = [link for link in range(8) if f"ring{link}_addr" in keys]
+    return numbers[place] if place < len(numbers) else place
 
 
 def _is_link_up(peer: Mapping[str, Any], link: int) -> bool:

@@ -303,3 +303,14 @@ def test_options_are_read_as_gnu_getopt_does() -> None:
     ):
         with pytest.raises(Exception, match=str(said)):
             parse_options(list(words), spec)
+
+
+@pytest.mark.parametrize(("option_word", "label"), [("-s", "LINK ID"), ("-n", "LINK:")])
+def test_cfgtool_shows_links_under_their_own_numbers(
+    option_word: str, label: str, engine: Any, capsys: pytest.CaptureFixture[str]
+) -> None:
+    peers = [peer | {"links": [[f"10.{link}.0.{peer['node']}", True] for link in (1, 5)]} for peer in STATUS["peers"]]
+    keys = [["nodelist.node.0.nodeid", "u32", "1"], *([f"nodelist.node.0.ring{n}_addr", "str", f"10.{n}.0.1"] for n in (1, 5))]
+    engine.reply("engine.status", status=STATUS | {"peers": peers, "cmap": keys})
+    assert corosync_cfgtool.main([option_word]) == 0
+    assert [part.split()[0] for part in capsys.readouterr().out.split(label)[1:]] == ["1", "5"]
