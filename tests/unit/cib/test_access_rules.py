@@ -342,3 +342,10 @@ def test_user_without_any_permission_is_refused_even_a_write_that_changes_nothin
 
     with pytest.raises(Refused, match="Permission denied"):
         check_write_access(cib, cib.copy(), Caller("stranger"))
+
+
+def test_reader_cannot_give_itself_a_role_by_elements_that_have_only_an_id() -> None:
+    cib = cib_with(READ_ALL)
+    role = cib.root.xpath("string(//acl_role/@id)")
+    with pytest.raises(Refused, match="Permission denied"):
+        changed(cib, Operation(OpKind.CREATE, scope="acls", xml=f'<acl_target id="bob"><role id="{role}"/></acl_target>'))

@@ -117,3 +117,17 @@ def test_delay_applies_on_every_node_and_outlives_the_node_that_set_it(update: U
     update(cluster, "-N n2 -n link -B 3 -d 0")
     update(cluster, "-N n1 -n link -U 4")
     assert transient_attribute(cluster.root, "n1", "link") == "4"
+
+
+@pytest.mark.slow
+@pytest.mark.thorough
+def test_delay_keeps_its_length_on_a_node_that_has_copied_it() -> None:
+    cluster = connected()
+    call(cluster, "-N n2 -n pingd -B 100 -d 3s")
+    cluster.lose("n1")
+    cluster.power_on("n1")
+    call(cluster, "-N n1 -n pingd -U 7")
+    cluster.run(2)
+    assert transient_attribute(cluster.root, "n1", "pingd") is None
+    cluster.run(2)
+    assert transient_attribute(cluster.root, "n1", "pingd") == "7"

@@ -87,3 +87,52 @@ def test_crm_attribute_sets_the_attribute_of_a_remote_node(lifetime: str, sectio
     cluster.shell.tool(f"crm_attribute --node far --lifetime {lifetime} --name colour --update red")
     assert cluster.root.xpath(f"{section}[@id='far']//nvpair[@name='colour']/@value") == ["red"]
     assert cluster.root.xpath("configuration/nodes/node[@id='far']/@type") == ["remote"]
+
+
+def test_upgrade_of_the_schema_is_on_the_disk() -> None:
+    cluster = single_node()
+    assert cluster.configure("n1", "", '<cib validate-with="pacemaker-3.0"/>')["ok"]
+    cluster.shell.tool("cibadmin --upgrade --force")
+    upgraded = cluster.root.get("validate-with")
+    cluster.cut_power("n1")
+    cluster.start_again("n1")
+    assert cluster.host("n1").node.controller.cib.root.get("validate-with") == upgraded != "pacemaker-3.0"
+
+
+def test_power_cut_leaves_all_or_none_of_the_operations_of_a_change_on_the_disk() -> None:
+    cluster = single_node()
+    before = len(cluster.host("n1").disk.durable)
+    constraint = '<rsc_location id="new{}" rsc="db" node="n1" score="1"/>'
+    assert cluster.configure_all("n1", *(("constraints", constraint.format(n), "create") for n in range(3)))["ok"]
+    cluster.cut_power("n1")
+    lost, found = cluster.host("n1"), set()
+    for size in (*range(before, len(lost.disk.durable), 200), len(lost.disk.durable)):
+        root = cluster.boot(lost.id, lost.disk.durable[:size]).node.controller.cib.root
+        found.add(len(root.xpath("//rsc_location[starts-with(@id, 'new')]")))
+    assert found == {0, 3}
+
+
+@pytest.mark.parametrize("schema", ["pacemaker-3.9", "pacemaker-4.0"])
+def test_node_joins_with_a_newer_cib_while_the_cluster_changes_its_own(schema: str) -> None:
+    cluster = crm_cluster(service("db", on="n1"))
+    cluster.install(1, 2)
+    cluster.install(3)
+    assert cluster.configure("n3", "", f'<cib validate-with="{schema}" admin_epoch="5"/>')["ok"]
+    cluster.install(1, 2, 3, wait=False)
+    change = {"kind": "create", "scope": "constraints", "xml": '<rsc_location id="late" rsc="db" node="n1" score="1"/>'}
+    cluster.ask("n1", "cib.apply", wait=False, operations=[change])
+    cluster.run(5)
+    assert len({host.node.controller.cib.digest() for host in cluster.hosts.values()}) == 1
+    assert (cluster.root.get("admin_epoch"), cluster.root.xpath("//rsc_location[@id='late']/@score")) == ("5", ["1"])
+    assert all(cluster.node(name, "n1")["online"] for name in ("n2", "n3"))
+
+
+def test_cleanup_succeeds_beside_the_status_of_a_node_that_has_left_the_configuration() -> None:
+    cluster = single_node()
+    count = '<nvpair id="gone-count" name="fail-count-db#start_0" value="1"/>'
+    attributes = f'<transient_attributes id="9"><instance_attributes id="s9">{count}</instance_attributes></transient_attributes>'
+    assert cluster.configure("n1", "status", f'<node_state id="9" uname="gone">{attributes}</node_state>', "create")["ok"]
+    cluster.shell.tool("crm_resource --cleanup -r db")
+    cluster.shell.tool("crm_resource --refresh -r db")
+    cluster.run(1)
+    assert cluster.part(Services).nodes_of("db") == "n1"

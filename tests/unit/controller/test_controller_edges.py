@@ -443,3 +443,12 @@ def test_hanging_meta_data_call_holds_up_neither_other_resources_nor_a_shutdown(
     cluster.run(12)
     assert cluster.host("n2").left
     assert cluster.part(Services).nodes_of("db") in ("n1", "n3")
+
+
+@pytest.mark.thorough
+def test_failure_that_an_administrator_reports_is_newer_than_every_operation_before() -> None:
+    cluster = crm_cluster(service("db", on="n2"))
+    for count in (1, 2):
+        cluster.shell.tool("crm_resource --fail -r db -N n2")
+        cluster.run(2)
+        assert [len(cluster.part(Services).calls(action, "db")) for action in ("stop", "start")] == [count, count + 1]

@@ -507,3 +507,21 @@ def test_watchdog_does_not_claim_to_have_turned_a_node_on() -> None:
     cluster.lose("n3")
     cluster.run(12)
     assert not fence(cluster, "n3", "on")[0]["ok"]
+
+
+@pytest.mark.thorough
+def test_device_whose_secret_is_missing_on_one_node_starts_and_fences_on_another() -> None:
+    class MissingSecret(Part):
+        def touch(self, proceed: Proceed, host: Host, effect: Any) -> None:
+            if isinstance(effect, RunAgent) and host.name == "n1" and b"passwd" in effect.stdin:
+                failure = AgentExited(effect.run, None, b"", b"", "the secret is not on this host", NoExitCodeReason.OTHER)
+                self.cluster.step_later(0, host.id, failure)
+            else:
+                proceed(host, effect)
+
+    devices = Devices()
+    switch = device("a", f"{ALL} passwd=x")
+    cluster = crm_cluster(service("db", on="n3"), switch, "property stonith-enabled=true", parts=[MissingSecret(), devices])
+    assert cluster.where()["a"] != "n1"
+    assert recovery_s(cluster) is not None
+    assert devices.acts() == ["n2 a reboot"]

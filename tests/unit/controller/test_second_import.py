@@ -46,15 +46,19 @@ class Commands(Part):
 
     def __init__(self) -> None:
         self.calls: list[str] = []
+        self.failing_hosts: set[str] = set()
 
     def touch(self, proceed: Proceed, host: Host, effect: Any) -> None:
         command = dict(effect.environment).get(COMMAND_VARIABLE) if isinstance(effect, RunAgent) else None
         if command is None:
             proceed(host, effect)
             return
+        if "10.9.0.0/16" in command and "route prepend" in command:
+            self.cluster.ran.append(command)
         if "INSTANCE" in command or "GROUP" in command:
             self.calls.append(f"{host.name} {command.split()[-2]}")
-        self.cluster.step_later(5_000, host.id, AgentExited(effect.run, 0, b"", b""))
+        rc = int(host.name in self.failing_hosts and "alive" in command)
+        self.cluster.step_later(5_000, host.id, AgentExited(effect.run, rc, b"", b""))
 
 
 class Pair:
@@ -267,3 +271,38 @@ def test_import_into_a_cluster_in_maintenance_mode_says_so(tmp_path: Path) -> No
     pair = Pair(tmp_path, conf(A))
     pair.shell.force("configure property maintenance-mode=true")
     assert "crm configure property maintenance-mode=false" in pair.load(conf(A))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (conf(A), conf(A, B)),
+        (conf(A), conf(A, interval_s=3)),
+        (conf(A), conf(A, name="www")),
+        (conf(A, weight=-220), conf(A, weight=-230)),
+    ],
+    ids=["address", "interval", "name", "weight"],
+)
+def test_preferred_host_whose_check_fails_does_not_get_the_address_by_a_second_import(
+    first: str, second: str, tmp_path: Path
+) -> None:
+    pair = Pair(tmp_path, first)
+    pair.scripts.failing_hosts = {"n1"}
+    pair.forget()
+    pair.load(first.replace("nopreempt", ""))
+    pair.load(second.replace("nopreempt", ""))
+    assert [change for change in pair.address_changes if A in change] == []
+    pair.scripts.failing_hosts = set()
+    pair.cluster.run(15)
+    assert pair.cluster.holders() == ["n1"]
+
+
+@pytest.mark.thorough
+def test_route_whose_source_is_a_new_address_is_added_after_that_address(tmp_path: Path) -> None:
+    route = "virtual_routes {{\nsrc {} 10.9.0.0/16 dev eth0\n}}"
+    pair = Pair(tmp_path, conf(A, check="", lines=route.format(A)))
+    pair.load(conf(A, B, check="", lines=route.format(B)))
+    steps = [step for step in pair.cluster.ran if B in step]
+    assert steps[0] == f"n2 + {B}"
+    assert "route prepend" in steps[1]

@@ -20,6 +20,8 @@ from standfast.base.operations import (
     RunAgent,
 )
 from standfast.cib.cib_document import Cib
+from standfast.cli.manager_client import ManagerClient
+from standfast.client.cib_file import status_reply_for_cib
 from standfast.executor.agent_environment import Settings
 from standfast.remote.client_requests import (
     ClientConnected,
@@ -45,6 +47,7 @@ from standfast.remote.remote_session import (
     encode_as_tls_records,
 )
 from standfast.remote.tool_sessions import ForwardToolRequestToManager, MessageToTool, ToolSessions
+from standfast.tools.pacemaker import crm_mon, crm_node
 
 DUMMY = Agent(AgentClass.OCF, "pacemaker", "Dummy")
 CIB = Cib.parse(
@@ -413,3 +416,14 @@ def test_each_operation_gets_exactly_one_result_in_random_event_sequences(seed: 
     host.wait(100)
     told += [key for key, *_ in results(node.heard())]
     assert sorted(int(key or 0) for key in told) == list(range(1, ordered + 1))
+
+
+def test_crm_node_and_crm_mon_list_the_members_on_a_remote_node(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    host = Host()
+    host.daemon = RemoteDaemon(Settings("host"), "token", status_reply_for_cib)
+    status = type_command(host, Member(host, 1), verb="status")
+    monkeypatch.setattr(ManagerClient, "status", lambda _: status)
+    assert (crm_node.main(["-l"]), capsys.readouterr().out) == (0, "1 n1 lost\n")
+    assert (crm_mon.main(["-1"]), "n1" in capsys.readouterr().out) == (0, True)

@@ -83,3 +83,7 @@ def test_script_with_a_user_inherits_only_the_variables_that_every_user_may_read
     assert "AWS_SECRET_ACCESS_KEY=hidden" in environment_of("")
     assert "https_proxy=http://proxy" in environment_of("nobody")
     assert "hidden" not in environment_of("nobody")
+
+
+def test_agents_do_not_inherit_the_socket_on_which_systemd_is_notified() -> None:
+    assert "NOTIFY_SOCKET" not in dict(variables_for_agents({"NOTIFY_SOCKET": "/run/systemd/notify"}, {}, ()))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import bz2
 import re
 import tarfile
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -188,3 +190,18 @@ def test_report_includes_the_system_log_of_its_period_with_secrets_masked(
 
     assert crm_report.main(["-S", "-M", "-d", str(tmp_path / "less")]) == 0
     assert [*tmp_path.glob("less/*/journal.log"), *tmp_path.glob("less/*/syslog")] == []
+
+
+@pytest.mark.slow
+def test_report_keeps_the_inputs_of_the_scheduler_and_the_errors_of_a_command(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    saved = tmp_path / "pe-input-1.bz2"
+    saved.write_bytes(bz2.compress(b"<cib/>"))
+    monkeypatch.setattr(crm_report, "SavedSchedulerInputs", lambda: SimpleNamespace(files=[saved]))
+    monkeypatch.setattr(crm_report, "COMMANDS_BY_FILE", {"quorum.txt": ("sh", "-c", "echo no engine >&2; exit 1")})
+    monkeypatch.setattr(crm_report, "read_cluster_log", lambda _span, _now_s: "")
+    assert crm_report.main(["-S", "-M", "-d", str(tmp_path / "night")]) == 0
+    (node,) = (path for path in (tmp_path / "night").iterdir() if path.is_dir())
+    assert ((node / "quorum.txt").read_text(), (node / "pengine" / saved.name).exists()) == ("no engine\n", True)
+    assert capfd.readouterr().err == ""

@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import pty
 import re
 import shlex
 import shutil
+import socket
 import subprocess
 import sys
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
+from standfast.base.exit_codes import EXIT_TIMEOUT
+from standfast.base.report import Refused, error
+from standfast.client.daemon_connection import Connection
+from standfast.tools.pacemaker import crmadmin
 from tests.unit.tools.tool_rig import run
 
 if TYPE_CHECKING:
@@ -238,3 +245,118 @@ def test_stonith_admin_sends_its_tag_and_its_timeout_in_seconds(manager: FakeDae
     manager.reply("fence", delegate="node2")
     assert run(["stonith_admin", "--reboot", "node1", "-T", "pcs", "-t", "30"], capsys) == ""
     assert [(each["client"].endswith("pcs"), each["timeout_s"]) for each in manager.asked] == [(True, 30)]
+
+
+@contextlib.contextmanager
+def full_backlog(run_dir: Path) -> Iterator[socket.socket]:
+    """Yield the socket of a manager that is paused, and at which as many tools wait as the kernel allows."""
+    path = str(run_dir / "manager.sock")
+    with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as waiting:
+        listener.bind(path)
+        listener.listen(0)
+        waiting.connect(path)
+        yield listener
+
+
+def test_tool_connects_once_a_busy_manager_has_room_for_it(run_dir: Path) -> None:
+    with full_backlog(run_dir) as listener:
+
+        def accept_one() -> None:
+            listener.accept()[0].close()
+
+        resume = threading.Timer(0.05, accept_one)
+        resume.start()
+        try:
+            Connection("manager", str(run_dir)).close()
+        finally:
+            resume.join()
+
+
+def test_tool_does_not_take_a_paused_manager_for_a_stopped_cluster(run_dir: Path) -> None:
+    with full_backlog(run_dir), pytest.raises(Refused) as refusal:
+        Connection("manager", str(run_dir), timeout_s=0.05)
+    assert refusal.value.exit_code == EXIT_TIMEOUT
+
+
+@pytest.mark.usefixtures("manager")
+def test_crmadmin_gives_up_after_30_seconds_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
+    timeouts_s = []
+
+    def time_out(connection: Connection, *_: object) -> None:
+        timeouts_s.append(connection.timeout_s)
+        raise Refused(error("client.timeout", "no answer"), exit_code=EXIT_TIMEOUT)
+
+    monkeypatch.setattr(Connection, "_send", time_out)
+    assert (crmadmin.main(["-D"]), timeouts_s) == (EXIT_TIMEOUT, [30])
+
+
+@pytest.mark.parametrize(
+    ("state", "said"), [("starting", "Pacemaker daemons are starting"), ("stopping", "Pacemaker daemons are shutting down")]
+)
+def test_crmadmin_names_the_state_of_the_daemons(
+    state: str, said: str, cluster: CibManager, capsys: pytest.CaptureFixture[str]
+) -> None:
+    status = cluster.answers["status"]
+    cluster.answers["status"] = lambda request: {**status(request), "local_state": state}
+    assert said in run(["crmadmin", "-P"], capsys)
+
+
+def test_crm_resource_passes_every_option_to_the_agent(answer: Answer, run_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (run_dir / "agent").write_text(f'#!/bin/sh\necho "$OCF_RESKEY_a $OCF_RESKEY_b" > {run_dir}/seen\n')
+    (run_dir / "agent").chmod(0o755)
+    monkeypatch.setattr("standfast.executor.agent_environment.agent_path", lambda *_: str(run_dir / "agent"))
+    monkeypatch.setattr("standfast.host.installed_agents.list_agents", lambda *_: ("Any",))
+    monkeypatch.setattr("standfast.host.installed_agents.list_agent_classes", lambda: ("ocf",))
+    answer("crm_resource --validate --class ocf --provider site --agent Any --option a=1 --option b=x=y")
+    assert (run_dir / "seen").read_text() == "1 x=y\n"
+    answer("crm_resource -r report --force-stop a=3 b=4")
+    assert (run_dir / "seen").read_text() == "3 4\n"
+
+
+def test_crm_simulate_leaves_no_shadow_file(answer: Answer, run_dir: Path) -> None:
+    before = sorted(run_dir.iterdir())
+    assert "Transition Summary" in answer("crm_simulate -S -x cib.xml --node-down db1")
+    assert sorted(run_dir.iterdir()) == before
+
+
+def test_crm_shadow_shortens_a_long_name_in_its_prompt(answer: Answer, monkeypatch: pytest.MonkeyPatch) -> None:
+    prompts = []
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("os.execv", lambda *_: prompts.append(os.environ["PS1"]))
+    answer(f"SHELL=/bin/sh PS1= crm_shadow -c {'a' * 100}")
+    assert prompts == [f"shadow[{'a' * 40}] # "]
+
+
+SETS = "crm -F configure colocation sets inf: ( cron queue ) report"
+SIMULATE_TICKET = "crm_simulate -x cib.xml -O new.xml --ticket-{} ticketA ;; CIB_file=new.xml crm_ticket -t ticketA -G {}"
+
+
+@pytest.mark.slow
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("line", "pattern"),
+    [
+        ("crm_resource --help", "!\n= "),
+        ("crm_resource --no-such-option", "= 64\n"),
+        ("crm_attribute -n missing -G", "= 105\n"),
+        ("cibadmin -C -o resources -X '<primitive'", r"^! .*= \d\d\n"),
+        ("crm_node -l", "1 db1 member"),
+        (SIMULATE_TICKET.format("revoke", "granted"), "^false"),
+        (SIMULATE_TICKET.format("grant", "granted"), "^true"),
+        (SIMULATE_TICKET.format("standby", "standby"), "^true"),
+        (SIMULATE_TICKET.format("activate", "standby"), "^false"),
+        ("crm -F configure delete report ;; cibadmin -Q -o constraints", "!report"),
+        (
+            "crm -F configure primitive new Dummy description=first op stop description=last ;; crm configure show new",
+            "first.*last",
+        ),
+        ("crm -F configure location l cron rule 5: a eq 1 and a eq 1 ;; crm configure show l", "a eq 1 and a eq 1"),
+        (f"{SETS} ;; cibadmin -Q -o constraints", 'resource_set[^>]*sequential="false"'),
+        ("crm -F configure modgroup web add cron ;; crm configure show web", "group web .* cron"),
+        ("crm -F configure op_defaults timeout=77s ;; crm_attribute -t op_defaults -n timeout -G -q", "^77s"),
+        ("crm configure primitive new IPaddr2 params nic=eth0", r"\bip\b.*= 1\n"),
+        ("crm ra info ocf:standfast:check", "Parameters"),
+    ],
+)
+def test_tools_do_what_early_releases_of_pacemaker_got_wrong(line: str, pattern: str, answer: Answer) -> None:
+    assert matches(pattern, said := answer(line)), said

@@ -352,3 +352,9 @@ def test_secrets_never_appear_in_a_repr() -> None:
     assert "***" in shown
     assert repr(bytes(range(128)))[2:30] not in shown
     assert bytes(range(128)).hex()[:16] not in shown
+
+
+def test_datagram_from_an_address_outside_the_nodelist_is_dropped() -> None:
+    lab = pair()
+    (data,) = lab.nodes[A].send(lab.now_us, B, b"x")
+    assert len(lab.nodes[B].receive(lab.now_us, 0, ("10.0.0.77", 5405), data.data).messages) == 0
