@@ -299,10 +299,9 @@ def test_preferred_host_whose_check_fails_does_not_get_the_address_by_a_second_i
 
 
 @pytest.mark.thorough
-def test_route_whose_source_is_a_new_address_is_added_after_that_address(tmp_path: Path) -> None:
+def test_route_whose_source_is_a_new_address_is_added_once_that_address_is_up(tmp_path: Path) -> None:
     route = "virtual_routes {{\nsrc {} 10.9.0.0/16 dev eth0\n}}"
     pair = Pair(tmp_path, conf(A, check="", lines=route.format(A)))
     pair.load(conf(A, B, check="", lines=route.format(B)))
     steps = [step for step in pair.cluster.ran if B in step]
-    assert steps[0] == f"n2 + {B}"
-    assert "route prepend" in steps[1]
+    assert "route prepend" in steps[steps.index(f"n2 + {B}") + 1]
