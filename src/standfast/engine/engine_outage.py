@@ -82,8 +82,8 @@ class EngineOutageHandler:
             self._deadline_us = now_us + (terms.wait_us or max(self._grace_us, terms.restart_us))
             self._is_deadline_binding = terms.wait_us > 0
             self._was_extended = False
-        if terms.due_us:
-            self._deadline_us = min(self._deadline_us, max(now_us, terms.due_us))
+        for due_us in filter(None, (terms.due_us, terms.hung_us)):  # An engine may hang for a while before it is killed.
+            self._deadline_us = min(self._deadline_us, max(now_us, due_us))
         return (SetTimer(max(now_us, self._deadline_us), Timer.ENGINE_GRACE),)
 
     def on_engine_event(self, now_us: int, event: ClientEvent) -> tuple[SetTimer, ...]:
