@@ -193,6 +193,17 @@ def test_hung_keeper_is_replaced_before_its_address_expires() -> None:
     trace_without_findings("nodes=3 fencing=yes; at 6s cast vip; at 6s pause A keeper until 20s resume A; safety 21s")
 
 
+@pytest.mark.parametrize("cluster", ["nodes=2 witness=yes", "nodes=3 resources=vip+app fencing=yes"])
+def test_address_of_a_keeper_that_cannot_be_killed_moves_when_its_lease_ends(cluster: str) -> None:
+    trace_without_findings(f"{cluster} clients=1; at 7s cast vip; at 7s wedge-keeper A until 19s resume A; safety 22s")
+
+
+def test_engine_that_is_killed_after_a_hang_gets_no_new_grace_period() -> None:
+    trace_without_findings(
+        "nodes=3 resources=vip+app; at 4s cast app; at 4s pause A engine; at 9s restart-engine A 9000; safety 16s"
+    )
+
+
 @pytest.mark.slow
 def test_node_that_loses_qnetd_before_it_gives_up_its_peer_has_a_cause_to_stop() -> None:
     trace = trace_without_findings("""nodes=2 qnetd=yes resources=vip+app

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+import ctypes
+import os
 import signal
 import time
+from collections.abc import Iterator
 
 import pytest
 
@@ -15,6 +19,8 @@ from tests.live.rigs.durations import holds_for
 from tests.repeats import repeats
 
 pytestmark = pytest.mark.live
+
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, PTRACE_O_TRACEEXIT = 17, 0x4206, 0x4207, 0x40
 
 
 @pytest.mark.slow
@@ -73,3 +79,32 @@ def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:
         # By now the kernel has removed the address unless it was renewed.
         holds_for("the address stays up", 4.5, lambda: cluster.watch.lost_s(holder.name, since_s) is None)
         assert cluster.probe.served_by(since_s) == [holder.name]
+
+
+@contextlib.contextmanager
+def unkillable(pid: int) -> Iterator[None]:
+    """Stop the process. After SIGKILL it stays in the kernel with its sockets open, as in a stuck system call (ptrace(2))."""
+    ptrace = ctypes.CDLL(None, use_errno=True).ptrace
+    ptrace.argtypes = [ctypes.c_long] * 4
+    assert ptrace(PTRACE_SEIZE, pid, 0, PTRACE_O_TRACEEXIT) == 0, os.strerror(ctypes.get_errno())
+    try:
+        ptrace(PTRACE_INTERRUPT, pid, 0, 0)
+        yield
+    finally:
+        ptrace(PTRACE_DETACH, pid, 0, 0)
+
+
+@pytest.mark.timed
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", repeats(list(ON_ENGINES), quick=1))
+def test_address_of_a_keeper_that_cannot_be_killed_moves_when_its_lease_ends(engine: str) -> None:
+    if reason := ON_ENGINES[engine].missing() or ("" if is_possible() else "hosts are built out of namespaces: that needs root"):
+        pytest.skip(reason)
+    with Rig(ON_ENGINES[engine]) as cluster:
+        holder = cluster.lab.hosts[cluster.start()]
+        (hung,), since_s = holder.named("sf-keeper"), time.monotonic()
+        with unkillable(hung):
+            # An operation would time out only after 20 s.
+            wait_until("another host serves", lambda: set(cluster.probe.served_by(since_s)) - {holder.name}, 13)
+            assert holder.named("sf-keeper") == [hung]
+        wait_until("another keeper", lambda: holder.named("sf-keeper") not in ([], [hung]), 10)

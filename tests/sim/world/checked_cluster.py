@@ -275,6 +275,8 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         self.recorder.observe()
 
     def resume_processes(self, node: NodeId) -> None:
+        if self.machines[node].keeper.is_being_killed and not self.machines[node].is_frozen:
+            self.kill_keeper(node)
         super().resume_processes(node)
         self.recorder.observe()
 
@@ -418,9 +420,20 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
             self.recorder.observe()
 
     def wedge_keeper(self, node: NodeId) -> None:
-        """Make the address keeper hang in a system call, where it cannot be killed."""
+        """Make the address keeper hang in a system call, where it cannot be killed. It dies when it resumes."""
         self.machines[node].keeper.pause()
+        self.at(HUNG_KEEPER_US, partial(self._signal_wedged_keeper, node, self.hosts[node].life))
         self.recorder.observe()
+
+    def _signal_wedged_keeper(self, node: NodeId, engine_life: int) -> None:
+        engine, machine = self.hosts[node], self.machines[node]
+        if not (machine.keeper.is_paused and engine.is_up and engine.life == engine_life):
+            return  # A hung keeper connects to no new engine.
+        if engine.is_paused:
+            self.at(HUNG_KEEPER_US, partial(self._signal_wedged_keeper, node, engine_life))
+        else:
+            machine.keeper.is_being_killed = True
+            machine.disconnect_from_keeper()
 
     def back_up(self, node: NodeId) -> None:
         """Save a copy of the node's disk, which `replace_disk` can restore."""

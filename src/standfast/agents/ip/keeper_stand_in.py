@@ -1,4 +1,6 @@
-"""Answers for the address keeper while that process keeps dying or does not start, so that its node hands the addresses over.
+"""Answers for the address keeper while no such process works, so that its node hands the addresses over.
+
+The keeper may keep dying or fail to start. It may also hang in the kernel after it was killed, which counts as disconnected.
 
 Without answers, the status would show expired addresses as started, and their stops would time out and block the failover. The
 stand-in runs in the manager. It changes nothing on the host, and only reports which addresses the kernel has.
@@ -22,7 +24,7 @@ RESTART_WAIT_US = 2 * US_PER_S
 STEADY_CONNECTION_US = 5 * US_PER_S
 """A keeper that dies after it has been connected for this long gets the whole RESTART_WAIT_US again."""
 
-_REASON = "the address keeper of this node keeps dying or does not start (journalctl -u standfast-keeper)"
+_REASON = "the address keeper of this node hangs, keeps dying or does not start (journalctl -u standfast-keeper)"
 
 
 class KeeperStandIn:

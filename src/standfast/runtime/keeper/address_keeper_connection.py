@@ -39,7 +39,7 @@ from standfast.engine.engine_contract import EngineReportLogged
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.host.atomic_file import write_file
 from standfast.runtime.keeper import kernel_dumps
-from standfast.runtime.manager.engine_connection import HangDetectingWriter
+from standfast.runtime.manager.engine_connection import HangDetectingWriter, is_being_killed, peer_pid
 
 KEEPER_SOCKET_NAME = "keeper.sock"
 FRAME_BYTES_MAX = 16 << 20
@@ -89,6 +89,8 @@ class KeeperConnection:
         self._log = on_report
         self._start_keeper = start_keeper
         self._line: HangDetectingWriter | None = None
+        self._writer: asyncio.StreamWriter | None = None
+        self._keeper_pid = 0
         self._stand_in = KeeperStandIn(time.monotonic_ns() // 1000)
         self._unsent: list[bytes] = []
         self._is_in_burst = False
@@ -102,6 +104,9 @@ class KeeperConnection:
         while True:
             for answer_in_its_place in self._ask_stand_in():
                 on_answer(answer_in_its_place)
+            if is_being_killed(self._keeper_pid):  # Its socket still accepts connections, and no new keeper can start.
+                await asyncio.sleep(RECONNECT_INTERVAL_S)
+                continue
             try:
                 reader, writer = await asyncio.open_unix_connection(self._path)
             except OSError:
@@ -111,7 +116,11 @@ class KeeperConnection:
                     self._start_keeper()
                 await asyncio.sleep(RECONNECT_INTERVAL_S)
                 continue
-            self._line = HangDetectingWriter(writer, self._log)
+            self._keeper_pid = peer_pid(writer)
+            if is_being_killed(self._keeper_pid):
+                writer.close()
+                continue
+            self._writer, self._line = writer, HangDetectingWriter(writer, self._log)
             self._stand_in.on_connected(time.monotonic_ns() // 1000)
             on_connected()
             buffer = FrameBuffer(FRAME_BYTES_MAX)
@@ -125,9 +134,14 @@ class KeeperConnection:
                 self._log(notice("manager.keeper-connection", "the connection to the address keeper broke", str(fault)))
             finally:
                 writer.close()
-                self._line = None
+                self._writer = self._line = None
                 self._stand_in.on_disconnected(time.monotonic_ns() // 1000)
             start_at_s = time.monotonic() + KEEPER_START_DELAY_S
+
+    def disconnect_from_killed_keeper(self) -> None:
+        """End the connection if the engine has killed the keeper. A keeper that hangs in the kernel never closes its end."""
+        if self._writer is not None and is_being_killed(self._keeper_pid):
+            self._writer.transport.abort()
 
     def _ask_stand_in(self) -> list[NativeOperationDone | NativeResourceStateChanged]:
         if self._stand_in.is_needed(time.monotonic_ns() // 1000):

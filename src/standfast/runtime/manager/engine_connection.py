@@ -157,6 +157,18 @@ def kill_peer_process(writer: asyncio.StreamWriter, name: str) -> int:
     return 0
 
 
+def is_being_killed(pid: int) -> bool:
+    """Return True if the process has been sent SIGKILL, but still hangs in the kernel. It will run none of its code again."""
+    with contextlib.suppress(OSError):  # The process has exited.
+        # ShdPnd is the mask of the signals that are pending for the whole process (proc_pid_status(5)).
+        status = dict(line.split(b":", 1) for line in Path(f"/proc/{pid}/status").read_bytes().splitlines())
+        is_pending = int(status.get(b"ShdPnd", b"0"), 16) >> (signal.SIGKILL - 1) & 1
+        return bool(is_pending) and not status[b"State"].strip().startswith(b"Z")
+    return False
+
+
+KEEPER_HANGS_CODE = "engine.keeper-hangs"
+
 KEEPER_HANG_TIMEOUT_S = 0.7
 """The engine kills the address keeper process if the keeper has not read from its socket for this long.
 
@@ -208,5 +220,5 @@ class HangDetectingWriter:
 
     def _drop_hung_reader(self) -> None:
         if pid := kill_peer_process(self._writer, "sf-keeper"):
-            self._tell(warning("engine.keeper-hangs", "the address keeper hangs: replacing it", f"process {pid} is not reading"))
+            self._tell(warning(KEEPER_HANGS_CODE, "the address keeper hangs: replacing it", f"process {pid} is not reading"))
         self._writer.transport.abort()  # Discard the queued frames, which are stale by now.

@@ -65,6 +65,7 @@ from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
 from standfast.runtime.manager import scheduler_process as planning
 from standfast.runtime.manager.cib_file_copy import CibFileCopy
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
+from standfast.runtime.manager.engine_connection import KEEPER_HANGS_CODE
 from standfast.runtime.manager.finished_claims import record_claim
 from standfast.runtime.manager.journal_writer import JournalWriter
 from standfast.runtime.manager.observer_runner import ObserverRunner, read_clocks
@@ -399,6 +400,8 @@ class ManagerProcessRunner:
 
     def _on_engine_event(self, event: ClientEvent) -> None:
         if isinstance(event, EngineReportLogged):
+            if event.report.code == KEEPER_HANGS_CODE:
+                self._keeper.disconnect_from_killed_keeper()
             self._observers.feed(LogReport(event.report))
             return
         if self._membership is not None and self._membership.on_event(event):

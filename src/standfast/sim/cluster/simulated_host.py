@@ -14,6 +14,7 @@ from typing import Generic, Protocol, TypeVar
 
 from standfast.agents.check.health_checks import CheckResult, CheckTcpService
 from standfast.agents.ip import ip_effects as ip
+from standfast.agents.ip.keeper_stand_in import KeeperStandIn
 from standfast.base.api_message import ApiMessage
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired, TimerName
@@ -56,6 +57,7 @@ IPC_LATENCY_US = 40
 """The latency of a message between two processes on the same host."""
 
 ENGINE_RECONNECT_INTERVAL_US = 50 * US_PER_MS
+KEEPER_RECONNECT_INTERVAL_US = 50 * US_PER_MS
 FAILED_DISK_RETRY_INTERVAL_US = 5 * US_PER_S
 QUEUED_EVENTS_MAX = 100_000
 PARALLEL_OPERATIONS_MAX = 4
@@ -213,10 +215,12 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
     while the process runs.
     """
 
-    def __init__(self, manager: SimulatedProcess[fx.NodeInput, fx.NodeEffect]) -> None:
+    def __init__(self, manager: SimulatedHost) -> None:
         super().__init__(manager.world, manager.host, manager.kernel)
         self._manager = manager
         self.keeper: AddressKeeper | None = None
+        self.is_being_killed = False
+        """True if the process has been killed, but still hangs in the kernel."""
         self.held: dict[str, tuple[tuple[str, str], ...]] = {}
         self._membership = ConfirmedMembership()
         self._reported: ServingState | None = None
@@ -239,8 +243,10 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
     def end(self) -> None:
         """Kill the keeper, the process that manages the failover IPs. Those IPs stay in the kernel."""
         self.keeper = self._unreported = None
+        self.is_being_killed = False
         self._on_process_ended()
         self.kernel.watched.clear()
+        self._manager.disconnect_from_keeper()
 
     def on_membership(self, membership: ConfirmedMembership) -> None:
         """Deliver a new cluster membership to the address keeper, and save it for delivery after a restart of the keeper."""
@@ -352,6 +358,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.keeper = SimulatedKeeper(self)
         self._connected_lives = (0, 0)
         """The `life` of the manager and of the keeper that last connected. Without a connection, requests are dropped."""
+        self._stand_in = KeeperStandIn(0)
         self.scheduler = SimulatedScheduler()
         self.node: ManagerEventRouter | None = None
         self.refusal = ""
@@ -398,9 +405,12 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         )
         self.node = self._new_event_router(settings, ReplicatedCib(self.id, session, recovered))
         self._on_process_started()
+        self._stand_in = KeeperStandIn(self.now.us)
         self.perform(self.node.start(self.now))
-        if self.keeper.is_running:
+        if self.keeper.is_running and not self.keeper.is_being_killed:
             self.deliver_soon(fx.KeeperConnected())
+        else:
+            self._ask_stand_in()
         self._connect_to_engine()
 
     def end(self, *, is_restart: bool = False) -> None:
@@ -423,6 +433,25 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         if self.is_running:
             self.deliver_soon(fx.EngineLost("the engine closed it"))
             self._schedule(ENGINE_RECONNECT_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=True))
+
+    def disconnect_from_keeper(self) -> None:
+        """Let the stand-in answer for the keeper until the next one has connected."""
+        if self.is_running and self._is_keeper_connected:
+            self._connected_lives = (0, 0)
+            self._stand_in.on_disconnected(self.now.us)
+            self._schedule(IPC_LATENCY_US, self._ask_stand_in)
+
+    @property
+    def _is_keeper_connected(self) -> bool:
+        return self._connected_lives == (self.life, self.keeper.life)
+
+    def _ask_stand_in(self) -> None:
+        if not self.is_running or self._is_keeper_connected:
+            return
+        if not self.is_paused and self._stand_in.is_needed(self.now.us):
+            for answer in self._stand_in.answer(self.kernel.held):
+                self.handle_or_queue_event(answer)
+        self._schedule(KEEPER_RECONNECT_INTERVAL_US, self._ask_stand_in)
 
     def on_engine_event(self, event: ClientEvent) -> None:
         self.deliver_soon(fx.EngineEvent(event))
@@ -473,8 +502,12 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
 
     def _decide(self, event: fx.NodeInput) -> tuple[fx.NodeEffect, ...]:
         assert self.node is not None
-        if isinstance(event, fx.KeeperConnected):
+        if isinstance(event, fx.KeeperConnected) and self.keeper.is_running and not self.keeper.is_being_killed:
             self._connected_lives = self.life, self.keeper.life
+            self._stand_in.on_connected(self.now.us)
+        elif isinstance(event, fx.KeeperConnected):
+            self._schedule(KEEPER_RECONNECT_INTERVAL_US, self._ask_stand_in)
+        self._stand_in.on_answer(event)
         effects = self.node.step(self.now, event)
         self.processor.add_cpu_work(self.world.now_us, manager_cpu_cost_us(event, effects))
         return effects
@@ -497,7 +530,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             case LogReport(report):
                 self.tell(report)
             case fx.ToKeeper(request):
-                if self._connected_lives == (self.life, self.keeper.life):
+                self._stand_in.on_request(request)
+                if self._is_keeper_connected:
                     self.keeper.deliver_soon(request)
             case RunAgent() | ex.RunSystemdJob() | ex.WatchInheritedProcess() | KillAgent():
                 self._perform_agent_effect(effect)
