@@ -112,6 +112,29 @@ def test_address_that_was_added_by_hand_beside_a_stopped_holder_has_one_holder_a
 
 
 @pytest.mark.slow
+def test_deleted_address_is_not_restored_beside_a_stopped_holder() -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+    cluster.play("maintenance 1 cluster true", 1000, "stop 1", 2000, "add-address 2", 500, "maintenance 2 cluster false", 8000)
+
+    cluster.play("delete-address 2", 12_000)
+    assert holders(cluster) == [1]
+
+    cluster.play("start 1", 8000)
+    assert len(holders(cluster)) == 1
+    assert is_leased(cluster, *holders(cluster))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("nodes", "steps", "restored_ms"), [(3, (), 5), (3, ("stop 3", 2000), 150), (2, ("stop 2", 2000), 150)])
+def test_deleted_address_is_probed_for_only_while_a_node_is_missing(nodes: int, steps: tuple[str, ...], restored_ms: int) -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=nodes, two_node=nodes == 2))
+
+    cluster.play(*steps, "delete-address 1", restored_ms)
+
+    assert holders(cluster) == [1]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["cluster", "vip", "n1"])
 def test_address_stays_up_on_a_node_that_restarts_in_maintenance_without_quorum(target: str) -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))

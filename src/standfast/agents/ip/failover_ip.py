@@ -203,7 +203,7 @@ class FailoverIp:
             assert isinstance(phase, Leased | Suspended), name
             assert now_us < phase.assignment.start_awaited_until_us, f"{name} was never started"
         if isinstance(phase, Held):
-            assert len(phase.restores_us) <= held.DELETED_ADDRESS_RESTORES_MAX, name
+            assert len(phase.assignment.restores_us) <= held.DELETED_ADDRESS_RESTORES_MAX, name
 
 
 Handler = Callable[[Step, Any, Any], Phase]

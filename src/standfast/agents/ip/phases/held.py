@@ -16,7 +16,7 @@ from standfast.agents.ip.ip_effects import (
     ReachabilitySurveyDone,
     SendAddressProbe,
 )
-from standfast.agents.ip.phases import announcing, assigned, conflicts, transitions, unmanaged
+from standfast.agents.ip.phases import announcing, assigned, conflicts, suspended, transitions, unmanaged
 from standfast.agents.ip.phases.phase_types import Held, Phase
 from standfast.agents.ip.phases.step import Step
 from standfast.base import exit_reasons
@@ -165,7 +165,7 @@ def on_network_change(step: Step, phase: Held, change: NetworkChanged) -> Phase:
 
 
 def _restore_deleted_address(step: Step, phase: Held) -> Phase:
-    """Add the address again after another program has deleted it."""
+    """Add the address again after another program has deleted it. Probe first if another node may have it."""
     ip, interface = phase.assignment.place.ip, phase.assignment.place.interface
     count = _count_restore(step, phase)
     window_s = ADDRESS_RESTORE_COUNT_WINDOW_US // US_PER_S
@@ -176,14 +176,29 @@ def _restore_deleted_address(step: Step, phase: Held) -> Phase:
         what = f"{ip} was deleted from {interface} by another program; adding it again ({count} in {window_s} s)"
         remedy = "ip monitor address shows it happen; look for a network manager that does not know the address"
         step.log(warning("ip.deleted", what, "", remedy, step.resource))
+    if _may_other_node_have_address(step, phase):
+        deleted = ExitReason(f"another program deleted it from {interface}")
+        return suspended.try_to_resume(step, transitions.suspend_after_deletion(step, phase, deleted))
     _renew(step, phase)
     announcing.restart(step, phase)
     return phase
 
 
+def _may_other_node_have_address(step: Step, phase: Held) -> bool:
+    """Return True if probes could find a copy that the cluster does not control, such as one that a stopped node has kept."""
+    assignment, isolation = phase.assignment, step.isolation
+    if step.is_routed_by_provider(assignment):
+        return False
+    if not places.can_probes_reach_peers(assignment.place, isolation.peers, step.network):
+        return False
+    is_node_missing = isolation.is_split_possible or step.context.lost_memberships is not None
+    return is_node_missing or isolation.is_peer_mac(assignment.claims.recent_claimant(step.now_us))
+
+
 def _count_restore(step: Step, phase: Held) -> int:
     """Record one restoration, and return how many there were within ADDRESS_RESTORE_COUNT_WINDOW_US."""
-    recent_us = tuple(at_us for at_us in phase.restores_us if step.now_us - at_us < ADDRESS_RESTORE_COUNT_WINDOW_US)
+    assignment = phase.assignment
+    recent_us = tuple(at_us for at_us in assignment.restores_us if step.now_us - at_us < ADDRESS_RESTORE_COUNT_WINDOW_US)
     if len(recent_us) < DELETED_ADDRESS_RESTORES_MAX:
-        phase.restores_us = (*recent_us, step.now_us)
+        assignment.restores_us = (*recent_us, step.now_us)
     return len(recent_us) + 1

@@ -38,6 +38,8 @@ class Assignment:
     """When the address is removed, unless the cluster has asked for it by then."""
     start_awaited_until_us: int | None = None
     """If the address was added ahead of the cluster's start operation, the deadline for that operation."""
+    restores_us: tuple[int, ...] = ()
+    """When the address was recently added again, because another program had deleted it."""
 
 
 @dataclass(slots=True)
@@ -135,8 +137,6 @@ class Held:
     unrouted_since_us: int | None = None
     searched_us: int = 0
     """When this node last asked whether another host has the address."""
-    restores_us: tuple[int, ...] = ()
-    """When the address was recently added again, because another program had deleted it."""
 
 
 @dataclass(slots=True)

@@ -132,6 +132,11 @@ def suspend_after_lapse(step: Step, phase: Leased, reason: ExitReason) -> Suspen
     return suspended
 
 
+def suspend_after_deletion(step: Step, phase: Leased, reason: ExitReason) -> Suspended:
+    """Probe for an address that another program has deleted. If it is back in a moment, the cluster has nothing to act on."""
+    return Suspended(phase.assignment, reason, HolderSearch(step.now_us), report_us=step.now_us + UNREPORTED_LAPSE_US_MAX)
+
+
 def _take_down(step: Step, phase: Assigned, reason: ExitReason, remedy: str) -> Suspended:
     ip = phase.assignment.place.ip
     if not isinstance(phase, Probing):
