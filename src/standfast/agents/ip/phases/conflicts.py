@@ -162,7 +162,12 @@ def _on_claim_of_peer(
 
 def _note_announcement_of_peer(step: Step, phase: Serving, mac: bytes) -> None:
     """Infer a one-way cut from a node that keeps announcing the address, but answers no survey."""
-    rival = phase.defence.unanswering_holder
+    rival, assignment = phase.defence.unanswering_holder, phase.assignment
+    if rival is None and assignment.announcer == mac and step.now_us < assignment.announcer_alive_until_us:
+        # This node has added the address since that node's last announcement, because its probes went unanswered.
+        announced_us = assignment.announcer_alive_until_us - transitions.PEER_ALIVE_AFTER_GRATUITOUS_ARP_US
+        rival = phase.defence.unanswering_holder = UnansweringHolder(mac, announced_us)
+        assignment.announcer_alive_until_us = 0
     if rival is None or rival.mac != mac or step.now_us - rival.since_us > UNANSWERING_HOLDER_US_MAX:
         phase.defence.unanswering_holder = UnansweringHolder(mac, step.now_us)
     elif step.now_us - rival.since_us >= LASTING_ONE_WAY_CUT_US_MIN:
