@@ -1,9 +1,11 @@
-"""A node with quorum takes over a failover IP while its switch port on the clients' network does not forward yet."""
+"""The carrier on the clients' network is back, but the switch port of a standby or of the holder does not forward yet."""
 
 from __future__ import annotations
 
 import pytest
 
+from tests.checker.trace import Seen
+from tests.sim.runs.written_day import trace_without_findings
 from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import ClusterSettings
 
@@ -69,3 +71,32 @@ def test_wait_that_outlasts_the_start_timeout_does_not_ban_the_node() -> None:
     cluster.play("carrier 3 off", "power 1", 36_000)
 
     assert cluster.world.invariants.counts.holders == [2]
+
+
+@pytest.mark.parametrize(
+    ("cluster", "moved_s"),
+    [
+        ("nodes=3 resources=vip+app parts=second-switch", 10),
+        ("nodes=2 two_node=yes parts=direct-cable", 4.7),
+        ("nodes=2 qnetd=yes resources=vip+app parts=management-network", 12),
+    ],
+)
+def test_address_leaves_a_holder_whose_port_blocks_after_a_bounce(cluster: str, moved_s: float) -> None:
+    trace = trace_without_findings(f"{cluster} clients=1; at 4s replug 1 30000; safety {int(moved_s) + 2}s")
+
+    assert 3.9 in trace.times(Seen.ADDRESS, node="n1")
+    assert moved_s in trace.times(Seen.ADDRESS, node="n2")
+
+
+@pytest.mark.parametrize(
+    "ports",
+    [
+        "at 4s replug 1 4500",
+        "at 4s carrier 1 off until 8s carrier 1 on 8000; at 4s carrier 2 off until 5s carrier 2 on 7000",
+    ],
+    ids=["short block", "the switch reboots"],
+)
+def test_blocked_port_moves_nothing_unless_the_standby_is_better_off_for_a_timeout(ports: str) -> None:
+    day = f"nodes=2 two_node=yes resources=vip+app clients=1 parts=direct-cable; {ports}; safety 19s"
+
+    assert [entry.node for entry in trace_without_findings(day).entries(Seen.ADDRESS)] == ["n1"]

@@ -134,6 +134,8 @@ class FailoverIps:
         """The kernel's state without the host's own copies of failover IPs (loopback_copies.py)."""
         self._is_network_known = False
         self._is_carrier_overdue = False
+        self._returning_links: dict[str, tuple[str, ...]] = {}
+        """For each link whose carrier is back but whose clients are not, the interfaces of the addresses that depend on it."""
         self._now_us = 0
         self._member_since_us = 0
         self._member_until_us = 0
@@ -187,6 +189,7 @@ class FailoverIps:
             self._early_probes.cancel_takeovers(now_us)
         self._advance_early_probes(is_timer=isinstance(event, TimerFired))
         self._report_stray_addresses()
+        self._report_returned_links()
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
         self._effects += self._isolation.start_due_surveys(now_us, interfaces, self._network, self._table.by_ip)
@@ -443,6 +446,8 @@ class FailoverIps:
         self._stray_ips = tuple(copy.ip for copy in self._externally_added_addresses())
 
     def _on_carrier_change(self, old: Interface | None, link: Interface) -> None:
+        if not link.carrier:
+            self._returning_links.pop(link.name, None)
         if old is None or old.carrier == link.carrier or not (old.is_up and link.is_up):
             return
         # The clients of a routed address on lo may arrive on any link, so it is unserved only if all links are dark.
@@ -454,14 +459,21 @@ class FailoverIps:
             return
         if link.carrier:
             self._effects.append(LogReport(notice("ip.carrier-back", f"{link.name} has its carrier again")))
-            for machine in machines:  # The history counts an outage for each.
-                report = Report("ip.reachable-again", Severity.DEBUG, "its link is back", where=machine.resource)
-                self._effects.append(LogReport(report))
+            self._returning_links[link.name] = dependent
             self._deliver([machine for machine in machines if machine.placement.interface == link.name], CarrierReturned())
         else:
             why = "its failover IPs move only if another node reaches their clients"
             report = warning("ip.blip", f"{link.name} has lost its carrier", why, "check cable and switch port")
             self._effects.append(LogReport(report))
+
+    def _report_returned_links(self) -> None:
+        """Tell the history that the outage of each address has ended, as soon as the switch port is known to forward."""
+        for name in [name for name in self._returning_links if not self._isolation.is_first_answer_awaited(name)]:
+            dependent = self._returning_links.pop(name)
+            for machine in self._addresses_in_phases(Held):
+                if machine.placement.interface in dependent:
+                    report = Report("ip.reachable-again", Severity.DEBUG, "its link is back", where=machine.resource)
+                    self._effects.append(LogReport(report))
 
     def _machines_affected_by(self, change: NetworkChanged, before: NetworkState) -> list[FailoverIp]:
         """Return the state machines that must see `change`. One failover IP that comes or goes does not affect the others."""

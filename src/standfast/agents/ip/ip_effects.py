@@ -697,8 +697,7 @@ class KeeperClusterSettings:
     - `is_allowed` is True if no-quorum-policy lets resources keep running without quorum.
     - `unmanaged` lists the resources that the cluster must leave alone.
     - Each of `groups` lists failover IPs that must run on the same node.
-    - `level` is the highest protocol level that all nodes support, or None if the manager does not know it yet. Only the keepers
-      of 0.7.0 and 0.8.0 read it.
+    - `level` is the highest protocol level that all nodes support, or None if the manager does not know it yet.
     - `routed_by_agents` lists the failover IPs for which a resource agent tells a provider.
     - `on_host_interfaces` lists the failover IPs with the meta attribute `host-interface`.
 

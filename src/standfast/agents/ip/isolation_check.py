@@ -191,6 +191,8 @@ class IsolationCheck:
         self._unasked_interfaces: set[str] = set()
         """Those of them on which a node's MAC may still be unknown."""
         self._networked_interfaces: set[str] = set()
+        self._peer_interfaces: set[str] = set()
+        """Those of them that share a network with another node."""
         self._answered_us: dict[str, int] = {}
         self._silent_until_us: dict[str, int] = {}
         """For each interface, when this node's ARP requests to neighbouring hosts last went unanswered there."""
@@ -302,6 +304,11 @@ class IsolationCheck:
         """
         return self.is_split_possible and interface in self.links.settling
 
+    def is_first_answer_awaited(self, interface: str) -> bool:
+        """Return True if the link has just come back and no host has answered yet, although one is known to be there."""
+        has_hosts = interface in self._peer_interfaces or interface in self._answered_us
+        return has_hosts and interface in self.links.settling and interface in self._networked_interfaces
+
     def may_switch_port_have_blocked(self, interface: str, at_us: int) -> bool:
         """Return True if the link has just come back, and no host had answered on it by `at_us`."""
         answered_us = self.links.answered_us(interface)
@@ -360,6 +367,8 @@ class IsolationCheck:
         """
         self._are_censuses_current = False
         self._networked_interfaces = _ethernet_interfaces_with_routable_address(after)
+        if (before.interfaces, before.routes) != (after.interfaces, after.routes):
+            self._peer_interfaces = {name for name in self._networked_interfaces if self._peer_ips_on_interface(name, after)}
         for name in self.links.on_network_changed(now_us, after, self.peers):
             self._censuses.pop(name, None)
             if name in self._surveys:
@@ -477,6 +486,8 @@ class IsolationCheck:
             ips = _unique_ips_up_to_neighbour_limit(*self._censuses[interface].expected, *peers)
             return SurveyReachability(interface, ips, window_ms, is_strict=True, served=tuple(failover_ips))
         window_ms = _SURVEY_TIMEOUT_MS_BY_RESULT.get(self.result(interface), SURVEY_TIMEOUT_MS)
+        if not self.is_split_possible and self.is_first_answer_awaited(interface):
+            window_ms = SURVEY_TIMEOUT_WHILE_CUT_OFF_MS  # A fast cluster may move the address after one timeout.
         return SurveyReachability(
             interface,
             _unique_ips_up_to_neighbour_limit(*survey.expected, *peers, *self._overheard.get(interface, ())),
@@ -589,6 +600,8 @@ class IsolationCheck:
         if event.answered or event.mirrored:
             self.links.on_answer(now_us, name, is_from_host=not set(event.answered) <= set(event.mirrored))
             self._forget_surveys_of_settled_links()
+        elif self.is_first_answer_awaited(name):
+            self.links.on_answer_missing(name)
         return event
 
     def on_survey_send_failed(self, now_us: int, interface: str) -> None:

@@ -4,6 +4,9 @@
     DARK -> SETTLING   the carrier is back, but the switch port may not forward yet
     SETTLING -> LIT    a host has answered on the link, or SWITCH_PORT_SETTLING_US has passed
 
+A settling link is *silent* once a survey has gone unanswered although some host should answer. Its switch port blocks, as under
+a spanning tree. The silence continues the loss of the carrier, and its end is a change like the carrier's return.
+
 Links flap and switches reconverge far more often than they fail. A change is therefore *damped* until it has lasted for the
 cluster's timeout, which is the silence that the engine tolerates from a node. Meanwhile the change moves no address (reach.py),
 and a lost carrier fails no operation (admission.py).
@@ -43,12 +46,21 @@ class _Link:
     is_carrier_awaited: bool = False
     is_lit_by_answer: bool = False
     silence_tolerated_until_us: int = 0
+    dark_since_us: int = 0
+    """While the link settles, when it had lost its carrier."""
+    is_silent: bool = False
+
+    def end_settling(self, now_us: int) -> None:
+        self.state, self.since_us = LinkState.LIT, now_us
+        if self.is_silent:
+            self.is_silent, self.changed_us = False, now_us
 
 
 class LinkStates:
     """The keeper's one record of each interface.
 
     Invariants (`check`): a carrier is awaited only while its loss is damped. A removed interface is known only for that long.
+    Only a settling link is silent.
     """
 
     def __init__(self) -> None:
@@ -64,6 +76,7 @@ class LinkStates:
     def check(self) -> None:
         for name, link in self._links.items():
             assert link.changed_us is not None or not link.is_carrier_awaited, (name, link)
+            assert link.state is LinkState.SETTLING or not link.is_silent, (name, link)
             assert link.changed_us is not None or name in self._network.interfaces_by_name, (name, link)
 
     # ---- Queries ----
@@ -75,6 +88,9 @@ class LinkStates:
     def is_carrier_awaited(self, interface: str) -> bool:
         """Return True while operations ride out a lost carrier, as if the link were lit."""
         return interface in self._links and self._links[interface].is_carrier_awaited
+
+    def is_silent(self, interface: str) -> bool:
+        return interface in self._links and self._links[interface].is_silent
 
     def is_silence_tolerated(self, now_us: int, interface: str) -> bool:
         return interface in self._links and now_us < self._links[interface].silence_tolerated_until_us
@@ -132,6 +148,7 @@ class LinkStates:
         link = self._links[interface]
         must_settle = link.state is not LinkState.NEW or any(each.state is LinkState.SETTLING for each in self._links.values())
         link.state = LinkState.SETTLING if must_settle else LinkState.LIT
+        link.dark_since_us = link.since_us
         link.since_us = link.changed_us = now_us
         link.is_carrier_awaited = False
 
@@ -152,7 +169,15 @@ class LinkStates:
         """End the settling of `interface`. The answer of a hypervisor's virtual switch says nothing about its uplink."""
         if interface in self.settling:
             link = self._links[interface]
-            link.state, link.since_us, link.is_lit_by_answer = LinkState.LIT, now_us, is_from_host
+            link.end_settling(now_us)
+            link.is_lit_by_answer = is_from_host
+            self._note_change()
+
+    def on_answer_missing(self, interface: str) -> None:
+        """Take a settling link for silent. Its damping then counts from the loss of the carrier."""
+        if interface in self.settling and not self.is_silent(interface):
+            link = self._links[interface]
+            link.is_silent, link.changed_us = True, link.dark_since_us
             self._note_change()
 
     def damp(self, now_us: int, interface: str) -> None:
@@ -171,7 +196,7 @@ class LinkStates:
         is_given_up = False
         for name, link in tuple(self._links.items()):
             if link.state is LinkState.SETTLING and now_us >= link.since_us + SWITCH_PORT_SETTLING_US:
-                link.state, link.since_us = LinkState.LIT, now_us
+                link.end_settling(now_us)
             if link.changed_us is not None and now_us >= link.changed_us + self._timeout_us:
                 link.changed_us = None
             if link.is_carrier_awaited and (is_impatient or link.changed_us is None):

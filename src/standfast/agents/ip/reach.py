@@ -3,6 +3,8 @@
 A link without a carrier is *dark*. An address stays up on a dark link, so that it serves the moment that the link is back. The
 keeper reports the dark links, and scheduler/placement/client_reach.py moves an address only to a node that is better off.
 
+A link also counts as dark while it is silent after the return of its carrier, because its switch port does not forward yet.
+
 A switch that reboots takes the carrier from all nodes, and gives it back port by port. No node may look better meanwhile, so a
 change that could move an address is reported only after its damping (link_states.py), and any other change at once:
 
@@ -61,7 +63,10 @@ class ClientReach:
     def __init__(self, machines: Mapping[str, FailoverIp], isolation: IsolationCheck) -> None:
         self.dark_links: DarkLinks = ()
         self.has_dark_link = False
-        """True without any delay if an address of this node has no usable link. On a standby, any known address counts."""
+        """True without any delay if an address of this node has no usable link, or one that no host has answered on yet.
+
+        On a standby, any known address counts.
+        """
         self.next_review_us: int | None = None
         self._machines = machines
         self._isolation = isolation
@@ -134,7 +139,7 @@ class ClientReach:
 
     def request_review(self, now_us: int) -> None:
         """Have the links reviewed soon, unless all is well and no link could be at fault."""
-        if self.next_review_us is None and (self._unusable or self._reported or self._faults or self._is_any_link_dark):
+        if self.next_review_us is None and (self._unusable or self._reported or self._faults or self._may_link_be_dark):
             self.next_review_us = max(now_us, self._reviewed_us + REVIEW_INTERVAL_US_MIN)
 
     # ---- The report ----
@@ -148,21 +153,23 @@ class ClientReach:
             return
         self._drop_ended_faults(now_us)
         self.next_review_us, self._reviewed_us, self._reviewed_revision = None, now_us, self._links.revision
-        unusable = self._unusable = self._unusable_interfaces()
-        self._update_report()
-        own = [resource for resource in self._machines if self._is_assigned(resource)] if unusable else []
-        self.has_dark_link = not unusable.keys().isdisjoint(own or unusable)
+        self._unusable, unanswered = self._unusable_interfaces(), self._unanswered_interfaces()
+        silent = {resource: interface for resource, interface in unanswered.items() if self._links.is_silent(interface)}
+        self._update_report(silent | self._unusable)
+        doubtful = self._unusable.keys() | unanswered.keys()
+        own = [resource for resource in self._machines if self._is_assigned(resource)] if doubtful else []
+        self.has_dark_link = not doubtful.isdisjoint(own or doubtful)
 
-    def _update_report(self) -> None:
-        """Apply the table in this module's docstring."""
+    def _update_report(self, dark_interfaces: dict[str, str]) -> None:
+        """Apply the table in this module's docstring. `dark_interfaces` maps each address without clients to its interface."""
         links = self._links
-        for resource, interface in self._unusable.items():
+        for resource, interface in dark_interfaces.items():
             if resource in self._reported or not self._is_assigned(resource) or not links.is_damped(interface):
                 self._reported[resource] = interface, self._fault_of(interface)
         resources_by_link: dict[tuple[str, LinkFault], list[str]] = defaultdict(list)
         for resource, (interface, fault) in sorted(self._reported.items()):
             is_unproven = links.is_damped(interface) or interface in links.settling
-            if resource in self._unusable or (is_unproven and not self._is_assigned(resource)):
+            if resource in dark_interfaces or (is_unproven and not self._is_assigned(resource)):
                 resources_by_link[interface, fault].append(resource)
             else:
                 del self._reported[resource]
@@ -184,6 +191,12 @@ class ClientReach:
                 unusable.setdefault(resource, interface)
         return unusable
 
+    def _unanswered_interfaces(self) -> dict[str, str]:
+        """Return the interface of each address whose link has come back, and still awaits its first answer."""
+        awaited = set(filter(self._isolation.is_first_answer_awaited, self._links.settling))
+        found = {resource: self._place(resource) for resource, each in self._parameters.items() if awaited and each.check_link}
+        return {resource: place.interface for resource, place in found.items() if place and place.interface in awaited}
+
     def _absent_interface(self, resource: str) -> str:
         """Return the name of the address's interface if that is missing or set down, and otherwise ""."""
         if resource not in self._parameters:
@@ -199,7 +212,9 @@ class ClientReach:
             return LinkFault.GONE
         if not link.is_up:
             return LinkFault.DOWN
-        return LinkFault.NO_ROUTE if link.carrier else LinkFault.NO_CARRIER
+        if not link.carrier:
+            return LinkFault.NO_CARRIER
+        return LinkFault.SILENT if self._links.is_silent(unusable_interface) else LinkFault.NO_ROUTE
 
     def _does_fault_last(self, resource: str, fault: _InterfaceFault) -> bool:
         parameters = self._parameters[resource]
@@ -256,6 +271,10 @@ class ClientReach:
     @property
     def _is_any_link_dark(self) -> bool:
         return any(link.is_up and not link.carrier for link in self._network.interfaces)
+
+    @property
+    def _may_link_be_dark(self) -> bool:
+        return self._is_any_link_dark or bool(self._links.settling)
 
     def _is_assigned(self, resource: str) -> bool:
         return resource in self._machines and isinstance(self._machines[resource].phase, Assigned)

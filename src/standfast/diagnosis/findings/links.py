@@ -46,6 +46,9 @@ def _advice(link: DarkLink, node: str) -> Advice:
     match link.fault:
         case LinkFault.NO_CARRIER:
             return Advice(f"check the cable and the switch port of {interface} on {node}", no_command=NEEDS_PHYSICAL_ACCESS_NOTE)
+        case LinkFault.SILENT:
+            what = f"make the switch port of {interface} on {node} an edge port (PortFast), and check its VLAN"
+            return Advice(what, no_command=NEEDS_PHYSICAL_ACCESS_NOTE)
         case LinkFault.DOWN:
             return Advice(f"on {node}, run: ip link set {quoted(interface)} up")
         case LinkFault.GONE:

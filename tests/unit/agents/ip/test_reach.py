@@ -17,6 +17,7 @@ from standfast.agents.ip.ip_effects import (
     Route,
     RunIpOperation,
 )
+from standfast.base.dark_links import as_earlier_releases_know_them
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import Rc
 from standfast.cib.cib_document import Cib
@@ -24,6 +25,7 @@ from standfast.controller.node.keeper_requests import KeeperRequestTracker
 from tests.unit.agents.ip.ip_rig import CLIENT, FOREIGN, MS, OWN, PEER, ROUTES, SEED, VIP, FailoverIpRig, S
 
 DARK = (("eth0", "no-carrier", ("vip",)),)
+SILENT = (("eth0", "silent", ("vip",)),)
 CABLE = Interface("eth1", 3, bytes.fromhex("020000000101"), is_up=True, carrier=False)
 
 
@@ -51,8 +53,9 @@ def test_holder_reports_a_dark_link_late_and_its_return_at_once(patience_us, dam
     rig.run(60 * S)
     rig.announced.clear()
     rig.set_link(carrier=True)
-    assert (rig.ips.reach.dark_links, rig.ips.reach.has_dark_link) == ((), False)
+    assert (rig.ips.reach.dark_links, rig.ips.reach.has_dark_link) == ((), True)  # No host has answered yet.
     rig.run(60 * MS)
+    assert (rig.ips.reach.dark_links, rig.ips.reach.has_dark_link) == ((), False)
     assert (rig.is_up, rig.changed, bool(rig.announced)) == (True, [], True)
     assert not any("drop" in line for line in rig.log)
 
@@ -74,10 +77,28 @@ def test_standby_stays_dark_while_its_switch_port_blocks():
     rig.cut = True
     rig.set_link(carrier=True)
     rig.run(30 * S)
-    assert rig.ips.reach.dark_links == DARK
+    assert rig.ips.reach.dark_links == SILENT
     rig.cut = False
+    rig.run(4 * S)  # The holder's port may forward a moment later.
+    assert rig.ips.reach.dark_links == SILENT
     rig.run(2 * S)
     assert rig.ips.reach.dark_links == ()
+
+
+def test_holder_counts_a_blocked_switch_port_from_the_loss_of_its_carrier():
+    rig = node().started()
+    rig.set_link(carrier=False)
+    rig.cut = True
+    rig.run(3 * S)
+    rig.set_link(carrier=True)
+    rig.run(2 * S - MS)
+    assert rig.ips.reach.dark_links == ()
+    rig.run(MS)
+    assert rig.ips.reach.dark_links == SILENT
+    assert as_earlier_releases_know_them(rig.ips.reach.dark_links) == DARK
+    rig.cut = False
+    rig.run(400 * MS)
+    assert (rig.ips.reach.dark_links, rig.is_up) == ((), True)
 
 
 def test_ignored_carrier_is_never_reported():
