@@ -299,7 +299,9 @@ class FaultCommands:
         for pair in ((a, b), (b, a)):
             self.world.segment.restore_path(*pair)
             for link in range(self.world.links):
-                self.world.mend_wire(NodeId(pair[0]), NodeId(pair[1]), link)
+                is_on_lan = link == 0 and self.world.settings.lan == "shared" and all(n in self.world.machines for n in pair)
+                mend = self._mend_if_plugged_in if is_on_lan else self.world.mend_wire
+                mend(NodeId(pair[0]), NodeId(pair[1]), link)
 
     def _others(self, node: NodeId) -> list[int]:
         world = self.world
