@@ -164,6 +164,26 @@ def failed_call(facts: Facts, role: Role, node: str) -> Times:
 
 
 @cause_to_stop
+def companion_cannot_start(facts: Facts, role: Role, node: str) -> Times:
+    """A failed start bans a resource from the node. While it runs nowhere, what it is tied to leaves for a peer that is fit."""
+    found = []
+    for each in (each for each in _moves_with(facts, role) if each != role and facts.configuration.roles[each]):
+        banned = {host: _banned_by_failed_start(facts, each, host) for host in facts.nodes}
+        fit = union(
+            facts.engines.together(node, peer) - banned[peer] - facts.surely(f"standby {peer}", node)
+            for peer in facts.workers
+            if peer != node and banned[node]
+        )
+        found.append((banned[node] & fit) - union(facts.ready(each, host) for host in facts.workers))
+    return _until_acted_on(facts, role, node, union(found))
+
+
+def _banned_by_failed_start(facts: Facts, role: Role, node: str) -> Times:
+    failures = facts.failures(role.resource, node, "start")
+    return between(failures.begins, facts.cleanups.ends + facts.reboots(node).begins)
+
+
+@cause_to_stop
 def overloaded_monitor(facts: Facts, role: Role, node: str) -> Times:
     timeouts = union(
         _monitors_timed_out(facts, each, host) & _had(facts, each, host) for each, host in _copies(facts, role, node)
@@ -195,7 +215,10 @@ def lost(facts: Facts, node: str, at_least_s: float = 0) -> Times:
     departed = facts.times(Fault.POWER_OFF) | facts.times(Fault.SHUTDOWN).extended(1)
     news = union(facts.reboots(each).first(facts.configuration.timeout_s + REPAIR_S) for each in facts.nodes)
     gone = departed & outside.touching(news | facts.times(Fault.SHUTDOWN).extended(1))
-    return (facts.outlasting(outside, at_least_s) | gone) - facts.before_boot
+    # A node that has no clients when it gives its peers up cannot know that it lost the clients later than the peers.
+    split = facts.outlasting(facts.alone(node), at_least_s)
+    unheard = split & facts.unreachable(node).touching(instants(split.begins))
+    return (facts.outlasting(outside, at_least_s) | gone | unheard) - facts.before_boot
 
 
 def _third_vote_outlasts_server(facts: Facts, peer: str, node: str) -> Times:
@@ -279,6 +302,8 @@ def silent_node(facts: Facts, node: str) -> Times:
     engines = facts.members.without(is_ridden_out)
     missed, missed_despite_stalls = _missed(engines, node), _missed(engines.without(is_stall_of_a_peer), node)
     counted = missed_despite_stalls.bridged(1).after(facts.configuration.silence_s, missed_despite_stalls - missed)
+    # Heavy loss does not prove that the peers were apart, so they may have missed a node that had a fault of its own.
+    missed |= _missed(engines.without(lambda fault: fault.kind is Fault.PACKET_LOSS), node)
     silent = facts.outlasting(missed) | counted | (facts.outlasting(facts.members.unwell(node)) & missed)
     return silent and silent - _has_the_only_quorum(facts, node)
 
