@@ -10,7 +10,7 @@ change that could move an address is reported only after its damping (link_state
 
 | this node | its link goes dark | its link returns |
 |---|---|---|
-| has the address | after the damping | at once |
+| has the address | after the damping | at the first answer, or at once if no host is known there |
 | does not have it | at once | after the damping, once the link has settled |
 
 An interface that is missing or set down counts only if the address has met that fault here. On a standby it may be normal,
@@ -21,7 +21,7 @@ because another resource makes the interface before the address starts, or becau
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple
 
 from standfast.agents.ip import address_place as places
@@ -155,12 +155,12 @@ class ClientReach:
         self.next_review_us, self._reviewed_us, self._reviewed_revision = None, now_us, self._links.revision
         self._unusable, unanswered = self._unusable_interfaces(), self._unanswered_interfaces()
         silent = {resource: interface for resource, interface in unanswered.items() if self._links.is_silent(interface)}
-        self._update_report(silent | self._unusable)
+        self._update_report(silent | self._unusable, unanswered)
         doubtful = self._unusable.keys() | unanswered.keys()
         own = [resource for resource in self._machines if self._is_assigned(resource)] if doubtful else []
         self.has_dark_link = not doubtful.isdisjoint(own or doubtful)
 
-    def _update_report(self, dark_interfaces: dict[str, str]) -> None:
+    def _update_report(self, dark_interfaces: dict[str, str], unanswered: Container[str]) -> None:
         """Apply the table in this module's docstring. `dark_interfaces` maps each address without clients to its interface."""
         links = self._links
         for resource, interface in dark_interfaces.items():
@@ -169,7 +169,7 @@ class ClientReach:
         resources_by_link: dict[tuple[str, LinkFault], list[str]] = defaultdict(list)
         for resource, (interface, fault) in sorted(self._reported.items()):
             is_unproven = links.is_damped(interface) or interface in links.settling
-            if resource in dark_interfaces or (is_unproven and not self._is_assigned(resource)):
+            if resource in dark_interfaces or resource in unanswered or (is_unproven and not self._is_assigned(resource)):
                 resources_by_link[interface, fault].append(resource)
             else:
                 del self._reported[resource]

@@ -43,7 +43,7 @@ def standby(parameters=SEED):
 
 
 @pytest.mark.parametrize(("patience_us", "damping_us"), [(5 * S, 5 * S), (0, 375 * MS)])
-def test_holder_reports_a_dark_link_late_and_its_return_at_once(patience_us, damping_us):
+def test_holder_reports_a_dark_link_late_and_its_return_at_the_first_answer(patience_us, damping_us):
     rig = node(patience_us).started()
     rig.set_link(carrier=False)
     rig.run(damping_us - MS)
@@ -53,7 +53,7 @@ def test_holder_reports_a_dark_link_late_and_its_return_at_once(patience_us, dam
     rig.run(60 * S)
     rig.announced.clear()
     rig.set_link(carrier=True)
-    assert (rig.ips.reach.dark_links, rig.ips.reach.has_dark_link) == ((), True)  # No host has answered yet.
+    assert (rig.ips.reach.dark_links, rig.ips.reach.has_dark_link) == (DARK, True)  # No host has answered yet.
     rig.run(60 * MS)
     assert (rig.ips.reach.dark_links, rig.ips.reach.has_dark_link) == ((), False)
     assert (rig.is_up, rig.changed, bool(rig.announced)) == (True, [], True)
