@@ -10,14 +10,19 @@ groups:
           summary: "{{ $labels.instance }} is in no quorate part of its cluster"
           remedy: "corosync-quorumtool -s; corosync-cfgtool -s shows who is reachable"
       - alert: AddressNotServed
-        expr: max by (job, resource) (ha_cluster_pacemaker_resources{agent=~".*:IPaddr2?",status="active"}) == 0
+        # A start, move or takeover that is under way holds this alert and the next one back, for at most five minutes.
+        expr: >-
+          max by (job, resource) (ha_cluster_pacemaker_resources{agent=~".*:IPaddr2?",status="active"}) == 0
+          unless on (job, resource) (standfast_service_under_way unless on (job, resource) standfast_service_fault offset 5m)
         for: 15s
         labels: { severity: critical }
         annotations:
           summary: "no node serves {{ $labels.resource }}"
           remedy: "crm resource why {{ $labels.resource }}"
       - alert: ServiceFault
-        expr: max by (job, resource, fault) (standfast_service_fault) == 1
+        expr: >-
+          max by (job, resource, fault) (standfast_service_fault) == 1
+          unless on (job, resource) (standfast_service_under_way unless on (job, resource) standfast_service_fault offset 5m)
         for: 1m
         labels: { severity: critical }
         annotations:

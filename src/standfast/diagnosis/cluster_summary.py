@@ -22,13 +22,9 @@ if TYPE_CHECKING:
 
 def cluster_status_headline(status: StatusReply, situation: ObservedClusterState, problem_findings: Sequence[Finding]) -> str:
     """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
-    here, found, problems = (
-        str(status["local_node"]),
-        unavailable_services(situation),
-        sum(not each.under_way for each in problem_findings),
-    )
-    if (changes := changes_under_way(problem_findings)) and all(each.under_way for each in problem_findings if each.is_outage):
-        return f"Under way: {changes[0]}"
+    here, found = str(status["local_node"]), unavailable_services(situation)
+    if is_only_changing(problem_findings):
+        return f"Under way: {changes_under_way(problem_findings)[0]}"
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""
         return f"{_service_names_with_is_or_are(down)} not running{place}"
@@ -49,7 +45,13 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
         runs = f"{_service_names_with_is_or_are([each.id for each in off])} {word} by an administrator"
     else:
         runs = "All services are running" if services else "No services are configured"
+    problems = len(problem_findings)
     return f"{runs}; {problems} {'problem needs' if problems == 1 else 'problems need'} attention" if problems else runs
+
+
+def is_only_changing(findings: Sequence[Finding]) -> bool:
+    """Return True if a change is under way, and it ends every outage."""
+    return any(each.under_way for each in findings) and all(each.under_way for each in findings if each.is_outage)
 
 
 def changes_under_way(findings: Sequence[Finding]) -> list[str]:
@@ -118,7 +120,7 @@ def node_status_notes(facts: Facts) -> list[str]:
         *(finding.state for finding in (*network.isolated_host(facts), *rejoining)),
         *witness_status_lines(facts.engine),
         *_failback_notes(facts.situation),
-        *(finding.as_one_line() for finding in replicas.unusable_replicas(facts)),
+        *(each.under_way or each.as_one_line() for each in replicas.unusable_replicas(facts)),
         *(f"{route['resource']}: {route['text']}" for route in facts.status.get("routes", ())),
         *(finding.as_one_line() for finding in routes.route_faults(facts) if finding.node),
     ]

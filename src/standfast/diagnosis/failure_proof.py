@@ -26,7 +26,6 @@ from standfast.base.agent_names import ADDRESS_AGENTS, FAILOVER_IP, HEALTH_CHECK
 from standfast.base.cib_values import parse_int_or_default
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.dataclass import dataclass
-from standfast.base.durations import interval_ms
 from standfast.base.node_attributes import resource_of_failure_attribute
 from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.diagnosis.evidence import TakeoverEvidence, doubt_text, no_readiness_results_text
@@ -43,6 +42,7 @@ from standfast.diagnosis.outage_time import FailoverDelays, OutageEstimator, ope
 from standfast.diagnosis.readiness_plan import (
     ACCEPTED_HOST_LOSS,
     READINESS_IGNORE_SETTING,
+    has_recurring_monitor,
     instances_by_id,
     resource_dependencies,
 )
@@ -477,8 +477,7 @@ class _FaultSimulator:
         self.cluster = self._question.unpack()
         self.services = _nodes_by_service(self.cluster, ())
         self.primitives = {
-            rsc.xml_id: rsc
-            for rsc in sorted(_running_service_primitives(self.cluster), key=lambda rsc: rsc.role == Role.PROMOTED)
+            rsc.xml_id: rsc for rsc in sorted(running_service_primitives(self.cluster), key=lambda rsc: rsc.role == Role.PROMOTED)
         }
         """Maps the id of each running primitive to one of its instances, which is the promoted one in a promotable clone."""
         clones = {name for name, places in self.services.items() if len(places) > 1}
@@ -519,8 +518,7 @@ class _FaultSimulator:
 
     def predict_resource_failure(self, resource_id: str, rsc: Resource) -> FaultPrediction:
         fault = FaultPrediction(SERVICE, resource_id)
-        is_watched = any(op.get("name") == "monitor" and interval_ms(op.get("interval")) for op in rsc.ops_xml)
-        if not (is_watched or rsc.uses_builtin_ipaddr2 or rsc.bundle()):
+        if not is_watched(rsc):
             why = "it has no monitor operation, so the failure goes unnoticed"
             return (
                 replace(fault, effect=DOWN, resources=(resource_id,), why=why) if len(self.services[resource_id]) == 1 else fault
@@ -797,7 +795,12 @@ def _restarts_in_place(rsc: Resource) -> bool:
     return rsc.ban_after_failures > 1 and not has_failed and rsc.active_nodes[0].is_available()
 
 
-def _running_service_primitives(cluster: Cluster) -> Iterator[Resource]:
+def is_watched(rsc: Resource) -> bool:
+    """Return True if the cluster would notice the death of the primitive."""
+    return has_recurring_monitor(rsc) or rsc.uses_builtin_ipaddr2 or rsc.bundle() is not None
+
+
+def running_service_primitives(cluster: Cluster) -> Iterator[Resource]:
     """Yield the healthy, running primitives that serve clients. Fencing devices and remote connections are excluded."""
     for rsc in walk_resources(cluster.resources):
         is_service = not (rsc.children or rsc.removed or rsc.fence_device or rsc.agent == REMOTE_CONNECTION_AGENT)
@@ -814,7 +817,7 @@ def _why_resource_is_down(scheduler_input: SchedulerInput, resource: str, failed
 def _nodes_by_service(cluster: Cluster, lost_nodes: Collection[str]) -> ServicePlacements:
     """Return where each service runs, ignoring lost nodes. A clone or bundle counts as one service."""
     found: ServicePlacements = {}
-    for rsc in _running_service_primitives(cluster):
+    for rsc in running_service_primitives(cluster):
         for node in rsc.active_nodes:
             if node.name not in lost_nodes and not node.unclean:
                 places = found.setdefault((rsc.bundle() or rsc).xml_id, {})

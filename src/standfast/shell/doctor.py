@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from standfast.api.status_json import cluster_state_from_json
+from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.ids import US_PER_S
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity
@@ -37,7 +38,14 @@ from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
 from standfast.host.secret_ledger import delete_command
 from standfast.shell.command_context import CommandContext
-from standfast.shell.health_checks import authkey_faults, finding_of, run_health_checks, state_directory_disk_faults
+from standfast.shell.health_checks import (
+    UNDER_WAY_LABEL,
+    UNMONITORED_CODE,
+    authkey_faults,
+    finding_of,
+    run_health_checks,
+    state_directory_disk_faults,
+)
 from standfast.shell.hosts.node_services import hung_manager_pid
 from standfast.shell.hosts.secret_checks import unused_secrets
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
@@ -47,10 +55,14 @@ OK, WARNING, CRITICAL, UNKNOWN = range(4)
 """The exit codes of a monitoring plugin (Nagios, Icinga, Checkmk)."""
 _NAGIOS_STATE_NAMES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 LINE_WIDTH = 110
-_COMMAND_AT_END = re.compile(r"(?<=: )crm [^,;:]+$")
+_PROGRAMS = (
+    r"crm\w*|corosync-\w+|cib\w+|standfast|\w+ctl|chronyc|firewall-cmd|mysql|redis-cli|sbd|ip|ss|ssh|scp|df|du|rm|chmod|chown"
+)
+_COMMAND = re.compile(rf"(?<![\w/.-])(?:{_PROGRAMS}) .*?(?=[,;.)`] |$)")
+"""Matches a command within a sentence, up to the end of its clause."""
 _NO_BREAK_SPACE = "\N{NO-BREAK SPACE}"
 HINTS_MAX = 3
-_CODES_OF_HINTS = (LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, UNSUPERVISED_CODE, RENTED_CODE)
+_CODES_OF_HINTS = (LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, UNSUPERVISED_CODE, UNMONITORED_CODE, RENTED_CODE)
 """The warnings that are shown in full, because `crm verify` does not show them."""
 
 
@@ -108,13 +120,12 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     under_way = changes_under_way(found)
     found = [*(each for each in found if not each.under_way), *map(finding_of, errors)]
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
-    online = sum(node.online for node in situation.nodes)
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
     stopped = [each.id for each in resources_with_restricting_target_role(situation)]
-    runs = "all services are running" + " except those that an administrator has stopped" * bool(stopped)
-    runs = runs if situation.resources else "no services are configured"
-    runs = "a change is under way" if under_way else runs
-    summary = _summarize_findings(found) if found else f"{runs}, and {online} {'node is' if online == 1 else 'nodes are'} online"
+    if found:
+        summary = _summarize_findings(found)
+    else:
+        summary = under_way[0] if under_way else _summarize_calm_cluster(situation, stopped, notes)
     # ACLs may hide the constraint that ties a service to the address.
     strays = [] if session.cluster.is_cib_partial else list(stray_services(configuration, situation))
     engine = engine_status()
@@ -122,6 +133,15 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     return Diagnosis(
         code, summary, found, stopped, notes, strays, silence, unused_secrets(session, configuration.root), under_way
     )
+
+
+def _summarize_calm_cluster(situation: ObservedClusterState, stopped: Sequence[str], notes: Sequence[Report]) -> str:
+    """Return the summary of a cluster without problems. It does not vouch for a service that nothing monitors."""
+    unwatched = "".join(f", but {each.what}" for each in notes if each.code == UNMONITORED_CODE)
+    runs = f"all {'monitored ' * bool(unwatched)}services are running" if situation.resources else "no services are configured"
+    runs += " except those that an administrator has stopped" * bool(stopped)
+    online = sum(node.online for node in situation.nodes)
+    return f"{runs}, and {online} {'node is' if online == 1 else 'nodes are'} online{unwatched}"
 
 
 def _witness_diagnosis(engine: EngineFacts) -> Diagnosis:
@@ -200,8 +220,10 @@ def _group_by_remedy(findings: Sequence[Finding]) -> list[list[Finding]]:
 
 
 def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
-    yield f"{_NAGIOS_STATE_NAMES[diagnosis.code]}: {diagnosis.summary}"
-    yield from (f"Under way: {change}" for change in diagnosis.under_way)
+    # A change is no alarm, but clients may not be served during it, so the line does not say OK.
+    state = UNDER_WAY_LABEL if diagnosis.under_way and diagnosis.code == OK else _NAGIOS_STATE_NAMES[diagnosis.code]
+    yield f"{state}: {diagnosis.summary}"
+    yield from (f"Under way: {change}" for change in diagnosis.under_way if change != diagnosis.summary)
     for number, case in enumerate(_group_by_remedy(diagnosis.findings), 1):
         advice = case[0].advice
         yield ""
@@ -253,9 +275,9 @@ def _suggested_resource_why_command(findings: Sequence[Finding]) -> str:
 
 
 def _wrap_text_after_label(label: str, text: str, indent: int = 12) -> list[str]:
-    """Wrap the text. A command at its end stays on one line, so that it can be pasted."""
+    """Wrap the text. Each command in it stays on one line, so that it can be pasted."""
     first, rest = label.ljust(indent), " " * indent
-    text = _COMMAND_AT_END.sub(lambda command: command[0].replace(" ", _NO_BREAK_SPACE), text)
+    text = _COMMAND.sub(lambda command: command[0].replace(" ", _NO_BREAK_SPACE), text)
     lines = textwrap.wrap(
         text, LINE_WIDTH, initial_indent=first, subsequent_indent=rest, break_long_words=False, break_on_hyphens=False
     )

@@ -22,13 +22,17 @@ from standfast.client.local_files import STATE_DIR, is_disk_full, selected_cib_f
 from standfast.compat.corosync_text import qdevice_summary_line
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_check import check
+from standfast.diagnosis.cluster_summary import changes_under_way
 from standfast.diagnosis.engine_facts import EngineFacts
+from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, NO_FENCING_CODE, Advice
+from standfast.diagnosis.failure_proof import is_watched, running_service_primitives
 from standfast.diagnosis.fault_reports import absent_node_ids_by_address
 from standfast.diagnosis.findings.checks import without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import members_to_ping
+from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
 from standfast.host.address_networks import network_reports
 from standfast.host.host_interfaces import local_link_problems
@@ -46,7 +50,10 @@ from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_file
 from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_reports_with_unit_faults
 from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_two_node, read_cluster_config
 from standfast.shell.readiness_command import problems_and_risks
+from standfast.shell.why_and_what_if import current_scheduler_input
 
+UNDER_WAY_LABEL = "UNDER WAY"
+UNMONITORED_CODE = "health.unmonitored"
 AUTHKEY_PERMISSION_REPORT_CODES = ("authkey.mode", "authkey.owner")
 """The error codes for an authkey file with the wrong mode or owner. Each such error has a shell command as its remedy.
 
@@ -106,6 +113,18 @@ def _systemd_units(host: HostFacts) -> Iterator[Finding | Report]:
         yield warning(each.code, each.state, each.detail, each.advice.first) if is_hint else each
 
 
+def unmonitored_services(host: HostFacts) -> Iterator[Report]:
+    """Warn of the running services whose death nothing would notice. Some owners want that, so it is no finding."""
+    if host.is_for_drill or host.session.cluster.is_cib_partial:  # ACLs may hide a monitor.
+        return
+    running = running_service_primitives(current_scheduler_input(host.session).unpack())
+    if names := [*dict.fromkeys(rsc.xml_id for rsc in running if not is_watched(rsc))]:
+        shown = names[:LISTED_NAMES_MAX]
+        what = f"nothing monitors {english_list(names) if names == shown else f'{len(names)} services'}"
+        remedy = "; ".join(f"crm configure monitor {quoted(name)} 30s" for name in shown)
+        yield warning(UNMONITORED_CODE, what, "a service without a monitor is shown as running even if it has died", remedy)
+
+
 HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     _lost_quorum_device,
     lambda host: secret_findings(host.session, host.configuration.root),
@@ -115,6 +134,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     _lone_boot,
     _next_boot,
     _systemd_units,
+    unmonitored_services,
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),
     lambda _host: state_directory_disk_faults(),
@@ -127,16 +147,20 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
 
 
 def show_cluster_health(session: CommandContext) -> bool:
-    """Print each health problem with its remedy. Return True if the cluster is healthy."""
-    wrong, reports = run_health_checks(session)
+    """Print each health problem with its remedy. Return True if there is none. A change under way is none."""
+    found, reports = run_health_checks(session)
+    wrong, changes = [each for each in found if not each.under_way], changes_under_way(found)
     for finding in wrong:
         session.output.write(f"WRONG: {finding.as_one_line()}")
+    for change in changes:
+        session.output.write(f"{UNDER_WAY_LABEL}: {change}")
     session.output.print_reports(reports)
     if wrong or any(report.severity is Severity.ERROR for report in reports):
         session.output.info("crm doctor shows the causes, and the commands to type")
         return False
-    online = sum(node["online"] for node in session.cluster.status()["situation"]["nodes"])
-    session.output.write(f"OK: {online} nodes online, quorum, no failures, no errors in the configuration")
+    if not changes:
+        online = sum(node["online"] for node in session.cluster.status()["situation"]["nodes"])
+        session.output.write(f"OK: {online} nodes online, quorum, no failures, no errors in the configuration")
     return True
 
 

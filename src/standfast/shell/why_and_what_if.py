@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from copy import deepcopy
 from dataclasses import asdict, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
@@ -14,10 +15,10 @@ from typing import TYPE_CHECKING, Any
 from standfast.base.holds import HeldAction
 from standfast.base.primitive_settings import fencing_devices
 from standfast.base.quoting import quoted
-from standfast.base.report import warning
+from standfast.base.report import Refused, error, warning
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import selected_cib_file
-from standfast.diagnosis.engine_facts import EngineFacts
+from standfast.diagnosis.engine_facts import EngineFacts, EnginePeer, EngineQuorum
 from standfast.diagnosis.fault_reports import failed_fencings, faults_of_absent_nodes
 from standfast.shell.past_decisions import SavedSchedulerInputs, parse_scheduler_input, parse_time
 
@@ -37,6 +38,7 @@ COMMIT_ANALYSIS_CPU_S_MAX = 3.0
 """The CPU time limit for the failure analysis before a commit. It is short, because the user is waiting."""
 FAULT_TOLERANCE_WARNINGS_SHOWN_MAX = 5
 HELD_ACTIONS_SHOWN_MAX = 5
+_WITNESS_EVENTS = {"down": "crashes", "leaves": "leaves the cluster cleanly", "online": "comes back"}
 _FIELDS_OMITTED_FROM_JSON = (
     "edit", "brief", "deletes_constraint", "guarded_command", "failure", "without_details",
     "predicate", "plural", "is_promoted", "is_interrupted", "deleted",
@@ -177,15 +179,36 @@ def _explanation_as_json(explanation: Explanation) -> dict[str, Any]:
 
 
 def predict_node_event(session: CommandContext, name: str, event: str, *, is_json: bool = False) -> bool:
+    return _print_forecast(session, *suppose_node_event(session, name, event), is_json=is_json)
+
+
+def suppose_node_event(session: CommandContext, name: str, event: str) -> tuple[SchedulerInput, HypotheticalEvent]:
+    """Return the cluster as it is, and after the event. A running cluster adds its real votes and its failed fencings."""
     from standfast.diagnosis.explain.what_if import simulate_node_event
 
-    question, keeps_quorum = current_scheduler_input(session), None
-    if not selected_cib_file():
-        status = session.cluster.status()
-        question = replace(question, unfenceable=frozenset(failed_fencings(status)))
-        keeps_quorum = _has_quorum_without(status, name)
-    supposed = simulate_node_event(question, name, event, keeps_quorum=keeps_quorum)
-    return _print_forecast(session, question, supposed, is_json=is_json)
+    question = current_scheduler_input(session)
+    if selected_cib_file():
+        return question, simulate_node_event(question, name, event)
+    status, engine = session.cluster.status(), EngineFacts.from_json(engine_status())
+    question = replace(question, unfenceable=frozenset(failed_fencings(status)))
+    if witness := next((each for each in engine.witnesses if each.name == name), None):
+        return question, _suppose_witness_event(question, engine.quorum, witness, event)
+    return question, simulate_node_event(question, name, event, keeps_quorum=_has_quorum_without(status, name))
+
+
+def _suppose_witness_event(question: SchedulerInput, quorum: EngineQuorum, witness: EnginePeer, event: str) -> HypotheticalEvent:
+    """Return the event for a witness, which the CIB does not list. Only its one vote matters."""
+    from standfast.diagnosis.explain.what_if import HypotheticalEvent
+
+    if event not in _WITNESS_EVENTS:
+        what = f"{witness.name} is a witness, which only votes"
+        raise Refused(error("what-if.event", what, "", f"one of {', '.join(_WITNESS_EVENTS)}"))
+    votes = quorum.votes - witness.member + (event == "online")
+    root = deepcopy(question.root)
+    root.set("have-quorum", str(int(votes >= quorum.votes_needed)))
+    note = f"(votes: {votes}, and quorum needs {quorum.votes_needed}"
+    note += ", so the loss of any node would then end it)" if votes == quorum.votes_needed else ")"
+    return HypotheticalEvent((f"Suppose the witness {witness.name} {_WITNESS_EVENTS[event]}:", note), root)
 
 
 def _has_quorum_without(status: StatusReply, lost: str) -> bool | None:

@@ -41,10 +41,13 @@ from standfast.compat.ha_cluster_metrics import (
     pacemaker_metric_families,
     sbd_metric_families,
 )
+from standfast.compat.status_text_resources import all_primitives
 from standfast.compat.status_xml import render_xml
 from standfast.diagnosis.engine_facts import EngineFacts
-from standfast.diagnosis.findings.outages import unavailable_services, unserved_addresses
+from standfast.diagnosis.findings.facts import Facts
+from standfast.diagnosis.findings.outages import NOT_PROMOTED, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.routes import misrouted_addresses
+from standfast.diagnosis.findings.under_way import is_at_work
 from standfast.history.failover_list import PlacementReconstructor, failovers, history_metrics, replay_placements
 from standfast.host.sbd_host import readability_by_disk
 
@@ -172,6 +175,7 @@ class ClusterCollector:
             *families,
             failed_health_check_metric(status),
             unavailable_services_metric(status),
+            services_under_way_metric(status),
             *route_metrics(status),
             *failure_forecast_metrics(status),
         ]
@@ -267,6 +271,31 @@ def unavailable_services_metric(status: StatusReply) -> MetricFamily:
     samples += [Sample({"resource": resource, "fault": "is not served"}, 1.0) for resource in sorted(unserved)]
     text = "A service is down, not served, or not promoted as it should be, and nobody has stopped it; crm status has the reason"
     return MetricFamily("standfast_service_fault", text, samples)
+
+
+def services_under_way_metric(status: StatusReply) -> MetricFamily:
+    """Return a metric for the faults of `unavailable_services_metric` that a change under way probably ends.
+
+    The exporter may not read the configuration, and so cannot know the plan as `crm doctor` does. It therefore leaves out every
+    service with a failure, and allows a long pause only while an agent chooses a primary.
+    """
+    facts = Facts(status)
+    lacks, lapses = unavailable_services(facts.situation), unserved_addresses(status, facts.situation)
+    tops = facts.situation.resources
+    ids = {
+        each.id: {leaf.id.partition(":")[0] for leaf in all_primitives([top])} for top in tops for each in (top, *top.children)
+    }
+    parts = {lack.resource: ids[lack.resource] for lack in lacks}
+    for lapse in lapses:
+        parts.setdefault(lapse["resource"], {lapse["resource"]}).add(lapse["subject"])
+    unled = {name for lack in lacks if lack.what == NOT_PROMOTED for name in ids[lack.resource]}
+    # A health check fails while its service is starting.
+    failures = (each for each in facts.situation.failures if ReasonCode.CHECK_FAILED not in each.parsed_exit_reason.codes)
+    failed = {each.resource.partition(":")[0] for each in failures}
+    is_changing = bool(parts) and is_at_work(facts, unled)
+    samples = [Sample({"resource": name}, 1.0) for name in sorted(parts) if is_changing and failed.isdisjoint(parts[name])]
+    text = "A service is down while the cluster carries out a start, a move or a takeover"
+    return MetricFamily("standfast_service_under_way", text, samples)
 
 
 def route_metrics(status: StatusReply) -> list[MetricFamily]:

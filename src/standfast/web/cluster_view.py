@@ -25,7 +25,7 @@ from standfast.compat.status_text_resources import (
     resource_state_flags,
 )
 from standfast.crm_language.move_constraints import move_and_ban_constraints
-from standfast.diagnosis.cluster_summary import cluster_status_headline, is_local_node_isolated
+from standfast.diagnosis.cluster_summary import cluster_status_headline, is_local_node_isolated, is_only_changing
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.fault_reports import seconds_until_rejoin_by_node_id
@@ -191,14 +191,15 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
     facts = Facts(status, sources.engine, sources.current_cib, skips_failback=is_failing_over)
     situation, found = facts.situation, find_problems(facts)
     services = _build_service_views(situation, sources.cib)
-    troubles = tuple(ProblemView(each, clock(each.failed_at_s * US_PER_S) if each.failed_at_s else "") for each in found)
+    problems = [each for each in found if not each.under_way]
+    troubles = tuple(ProblemView(each, clock(each.failed_at_s * US_PER_S) if each.failed_at_s else "") for each in problems)
     lapses = {lapse["resource"]: lapse["text"] for lapse in unserved_addresses(status, situation)}
     entries = sources.entries or ()
     record, now_us = PlacementReconstructor(entries), int(status["now_s"]) * US_PER_S
     # The cluster status gives the time only in whole seconds, so the newest history entry may seem to lie in the future.
     # In that case, use the entry's time as the current time.
     now_us = max(now_us, *(entry.at_us for entry in entries[-1:]), 0)
-    return ClusterView(
+    view = ClusterView(
         cluster=cluster_option(situation, "cluster-name") or str((sources.engine or {}).get("cluster_name", "")),
         here=str(status["local_node"]),
         now_us=now_us,
@@ -225,6 +226,14 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
         is_at_risk=any(kind == "host" for kind, *_ in (status.get("proof") or {}).get("harms", ())),
         witnesses=tuple(_witness_view(peer) for peer in (sources.engine or {}).get("peers", ()) if peer.get("is_witness")),
     )
+    return _without_alarm(view) if is_only_changing(found) else view
+
+
+def _without_alarm(view: ClusterView) -> ClusterView:
+    """Return the view of a cluster that is ending all its outages by itself. What is down still says so, but is not red."""
+    services = tuple(replace(each, tone=NOTE) if each.tone == BAD else each for each in view.services)
+    addresses = tuple(replace(each, tone=NOTE) if each.tone == BAD and len(each.holders) < 2 else each for each in view.addresses)
+    return replace(view, tone=NOTE, services=services, addresses=addresses)
 
 
 def _current_outages(

@@ -38,7 +38,7 @@ from standfast.shell.manual_agent_actions import agent_name, require_primitive
 from standfast.shell.running_cluster import ManagerConnection, RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
-from standfast.shell.why_and_what_if import current_scheduler_input
+from standfast.shell.why_and_what_if import current_scheduler_input, suppose_node_event
 from standfast.web.constraint_list import ConstraintView, constraints_in
 from standfast.web.resource_changes import apply_changes, changes_in_form
 
@@ -263,12 +263,10 @@ def explain_placement(connection: ManagerConnection, resource: str) -> tuple[Exp
 
 def forecast_node_event(connection: ManagerConnection, node: str, event: str) -> ClusterForecast:
     """Forecast the cluster's reaction to `event` on a node. May raise Refused."""
-    from standfast.diagnosis.explain.what_if import simulate_node_event
     from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 
     session, _ = _new_shell_session(connection)
-    question = current_scheduler_input(session)
-    return _noting_hidden_parts(session, forecast_with_known_obstacles(question, simulate_node_event(question, node, event)))
+    return _noting_hidden_parts(session, forecast_with_known_obstacles(*suppose_node_event(session, node, event)))
 
 
 def forecast_resource_failure(connection: ManagerConnection, resource: str) -> ClusterForecast:

@@ -15,6 +15,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.findings.under_way import CATCH_UP_S_MAX, recent_starts
 
 REPLICATION_LAG_REMEDY = "if this persists: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
 REDIS_LINK_REMEDY = "if this persists: redis-cli info replication, and the server's log there, say why"
@@ -39,13 +40,14 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
 
         waiting = [(each, node) for each in clone.children if each.role == "Unpromoted" for node in each.nodes]
         behind = sorted(node for each, node in waiting if _is_behind(each, attributes.get(node, {})))
+        catching_up = f"the replicas of {name} are catching up" if recent_starts(facts, [name], CATCH_UP_S_MAX) else ""
         if waiting and all(_is_distrusted(each, attributes.get(node, {})) for each, node in waiting):
-            yield _no_replica_in_sync(facts, clone.id, name, sorted(node for _, node in waiting))
+            yield _no_replica_in_sync(facts, clone.id, name, sorted(node for _, node in waiting))._replace(under_way=catching_up)
         elif behind:
             state = f"{english_list(behind)} lacks data of {clone.id}: replication lags or has stopped"
             remedy = REDIS_LINK_REMEDY if clone.children[0].agent.endswith(":redis") else REPLICATION_LAG_REMEDY
             advice = _rebuild_advice(facts, name, behind) or Advice(remedy)
-            yield Finding("replica.behind", state, advice, resource=clone.id)
+            yield Finding("replica.behind", state, advice, resource=clone.id, under_way=catching_up)
         elif waiting and (marked := [node for node in attributes if name + UNVERIFIED_SUFFIX in attributes[node]]):
             yield _unverified_replicas(clone.id, name, sorted(node for _, node in waiting), marked[0])
 

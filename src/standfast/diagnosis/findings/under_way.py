@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import OperationStatus
 from standfast.base.holds import HeldAction, HoldReason
 from standfast.diagnosis.explain.explanation import Advice
@@ -12,9 +13,11 @@ from standfast.diagnosis.findings.facts import Facts
 
 WAIT_ADVICE = Advice("wait, because the cluster is at work")
 QUIET_S_MAX = 60
-"""A cluster that has done nothing for this long is not at work. A database's agent may need half of that to choose a primary."""
-WARM_UP_S = 10
-"""A health check may still fail for this long after its service has started."""
+"""How long a service counts as worked on after its last operation. An agent may need half of that to choose a primary."""
+STEP_S_MAX = 10
+"""The longest pause between two steps of a change. A health check may also fail for this long after its service has started."""
+CATCH_UP_S_MAX = 30
+"""How long after a start or a promotion an agent may take to see that its replica is in sync."""
 _HOLDS_THAT_END_SOON = (HoldReason.LOST_HOST_MAY_RUN_IT, HoldReason.MEMBER_IS_LATE, HoldReason.NODE_IS_BEING_FENCED)
 _HOLDS_WITHOUT_END = (HoldReason.HOST_IS_ISOLATED, HoldReason.DATA_IS_OLD)
 
@@ -41,31 +44,45 @@ def start_that_check_awaits(facts: Facts, check: str, node: str) -> str:
     services = {} if facts.cib is None else configured_services(facts.cib)
     checked = (service for service in services.values() if any(each.resource == check for each in service.checks))
     parts = {part.resource for service in checked for part in service.parts}
-    for each in facts.situation.operations:
-        name = each.resource.partition(":")[0]
-        if name in parts and each.node == node and each.task in ("start", "promote"):
-            is_recent = not each.rc and abs(facts.status["now_s"] - _end_s(each)) <= WARM_UP_S
-            if (is_recent or each.status == OP_STATUS_PENDING) and is_at_work(facts, parts):
-                return f"{name} is starting on {node}"
-    return ""
+    names = [each.resource.partition(":")[0] for each in recent_starts(facts, parts, STEP_S_MAX) if each.node == node]
+    return f"{names[0]} is starting on {node}" if names else ""
 
 
-def _end_s(operation: OperationStatus) -> int:
-    return operation.last_rc_change_s + (operation.exec_ms or 0) // 1000
+def recent_starts(facts: Facts, resources: Collection[str], within_s: int) -> list[OperationStatus]:
+    """Return the starts and promotions of `resources` that are pending or have just succeeded, if the cluster is at work."""
+    own = (each for each in facts.situation.operations if each.resource.partition(":")[0] in resources)
+    starts = (each for each in own if each.task in ("start", "promote"))
+    found = [each for each in starts if each.status == OP_STATUS_PENDING or (not each.rc and _age_s(facts, each) <= within_s)]
+    return found if found and is_at_work(facts, resources) else []
+
+
+def _age_s(facts: Facts, operation: OperationStatus) -> int:
+    return abs(facts.status["now_s"] - operation.last_rc_change_s - (operation.exec_ms or 0) // 1000)
 
 
 def is_at_work(facts: Facts, resources: Collection[str]) -> bool:
-    """Return True if the cluster is carrying out its plan, and `resources` have not failed again and again."""
+    """Return True if the cluster is carrying out its plan, and `resources` do not fail again and again.
+
+    That ends QUIET_S_MAX after the last operation of `resources`, or STEP_S_MAX after any other step. A running operation and a
+    fencing end with their timeouts.
+    """
     status, situation = facts.status, facts.situation
-    failures = sum(each.count for each in situation.fail_counts if each.resource.partition(":")[0] in resources)
-    if failures > 1 or not status["dc"] or facts.engine.cut_off or why_plan_is_stuck(facts):
+    # A resource that has reached its threshold is not tried on that node again, so its start elsewhere is no repetition.
+    counts = (each for each in situation.fail_counts if each.count < (each.threshold or INFINITY))
+    retried = [(each.resource.partition(":")[0], each.count) for each in counts]
+    if sum(count for name, count in retried if name in resources) > 1:
+        return False
+    if not status["dc"] or facts.engine.cut_off or why_plan_is_stuck(facts):
         return False
     if unclean := [node.name for node in situation.nodes if node.unclean]:
         return all(is_being_fenced(status, name) for name in unclean)
     if any(each["reason"] in _HOLDS_THAT_END_SOON for each in status.get("held", ())):
         return True
     online = {node.name for node in situation.nodes if node.online}
-    operations = [each for each in situation.operations if each.node in online]
-    if any(each.status == OP_STATUS_PENDING and not each.interval_ms for each in operations):
-        return True
-    return any(abs(status["now_s"] - at_s) <= QUIET_S_MAX for at_s in (facts.last_change_s, *map(_end_s, operations)))
+    looping = {name for name, count in retried if count > 1}
+    for each in situation.operations:
+        name, is_running = each.resource.partition(":")[0], each.status == OP_STATUS_PENDING and not each.interval_ms
+        is_recent = _age_s(facts, each) <= (QUIET_S_MAX if name in resources else STEP_S_MAX)
+        if each.node in online and name not in looping and (is_running or is_recent):
+            return True
+    return abs(status["now_s"] - facts.last_change_s) <= STEP_S_MAX
