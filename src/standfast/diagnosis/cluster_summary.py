@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.compat.status_text_resources import all_primitives, is_disabled, nodes_with_suspended_ip
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, said_of
+from standfast.diagnosis.fault_reports import running_operations
 from standfast.diagnosis.findings import network, nodes, replicas, routes
 from standfast.diagnosis.findings.facts import Facts, format_time_of_day
 from standfast.diagnosis.findings.finding import Finding
-from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX, NOWHERE, unavailable_services, unserved_addresses
+from standfast.diagnosis.findings.outages import NOWHERE, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.witness import witness_status_lines
 
 if TYPE_CHECKING:
@@ -24,28 +25,30 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
     """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
     here, found = str(status["local_node"]), unavailable_services(situation)
     if is_only_changing(problem_findings):
-        return f"Under way: {changes_under_way(problem_findings)[0]}"
+        return f"Under way: {changes_under_way(problem_findings, situation)[0]}"
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""
-        return f"{_service_names_with_is_or_are(down)} not running{place}"
+        return said_of(down, NOWHERE) + place
     services = [each for top in situation.resources for each in (top.children if top.kind == "group" else (top,))]
     if suspended := [
         each.id for each in services if any(nodes_with_suspended_ip(leaf.id, situation) for leaf in all_primitives([each]))
     ]:
         return f"{here} is cut off, and does not serve {english_list(suspended)}"
     if misrouted := [route["resource"] for route in routes.misrouted_addresses(status)]:
-        return f"{_service_names_with_is_or_are(misrouted)} running, but routed elsewhere"
+        return said_of(misrouted, "is running, but routed elsewhere")
     if found:
         return english_list([f"{lack.resource} {lack.what}" for lack in found[:LISTED_NAMES_MAX]])
     if lapses := unserved_addresses(status, situation):
         names = [*dict.fromkeys(lapse["resource"] for lapse in lapses)]
-        return f"{_service_names_with_is_or_are(names)} not served on {lapses[0]['node']}: {lapses[0]['text']}"
-    if off := resources_with_restricting_target_role(situation):
+        return said_of(names, f"is not served on {lapses[0]['node']}: {lapses[0]['text']}")
+    if changes := changes_under_way(problem_findings, situation):
+        runs = f"Under way: {changes[0]}"
+    elif off := resources_with_restricting_target_role(situation):
         word = "held back" if any(leaf.nodes for leaf in all_primitives(off)) else "stopped"
-        runs = f"{_service_names_with_is_or_are([each.id for each in off])} {word} by an administrator"
+        runs = said_of([each.id for each in off], f"is {word} by an administrator")
     else:
         runs = "All services are running" if services else "No services are configured"
-    problems = len(problem_findings)
+    problems = sum(not each.under_way for each in problem_findings)
     return f"{runs}; {problems} {'problem needs' if problems == 1 else 'problems need'} attention" if problems else runs
 
 
@@ -54,14 +57,13 @@ def is_only_changing(findings: Sequence[Finding]) -> bool:
     return any(each.under_way for each in findings) and all(each.under_way for each in findings if each.is_outage)
 
 
-def changes_under_way(findings: Sequence[Finding]) -> list[str]:
-    return [*dict.fromkeys(each.under_way for each in findings if each.under_way)]
-
-
-def _service_names_with_is_or_are(names: Sequence[str]) -> str:
-    if len(names) > LISTED_NAMES_MAX:
-        return f"{len(names)} services are"
-    return f"{english_list(names)} {'is' if len(names) == 1 else 'are'}"
+def changes_under_way(findings: Sequence[Finding], situation: ObservedClusterState) -> list[str]:
+    """Say what the cluster is doing. A resource counts as running from the beginning of its start, so that makes no finding."""
+    changes = [each.under_way for each in findings if each.under_way]
+    if not changes and not any(each.is_outage for each in findings):
+        running = (each for each in running_operations(situation) if each.task != "monitor")
+        changes = [f"the {each.task} of {each.resource.partition(':')[0]} on {each.node}" for each in running]
+    return [*dict.fromkeys(changes)]
 
 
 def resources_with_restricting_target_role(situation: ObservedClusterState) -> list[ResourceStatus]:

@@ -27,16 +27,20 @@ from standfast.base.cib_values import parse_int_or_default
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.dataclass import dataclass
 from standfast.base.node_attributes import resource_of_failure_attribute
-from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.diagnosis.evidence import TakeoverEvidence, doubt_text, no_readiness_results_text
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, names_or_count, plural_predicate, said_of
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.explanation import OFFLINE_PHRASE, Advice, ExplanationClause, join_clauses
 from standfast.diagnosis.explain.remedies import Advisor
-from standfast.diagnosis.explain.what_if import has_watchdog_fencing, simulate_monitor_failures, simulate_until_settled
+from standfast.diagnosis.explain.what_if import (
+    has_watchdog_fencing,
+    planned_fencings,
+    simulate_monitor_failures,
+    simulate_until_settled,
+)
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.forecasts import HOST_LOSS_CODE, forecast_to_json
-from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX, unavailable_services
+from standfast.diagnosis.findings.outages import unavailable_services
 from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.diagnosis.outage_time import FailoverDelays, OutageEstimator, operation_durations, recovery_step_of
 from standfast.diagnosis.readiness_plan import (
@@ -57,7 +61,6 @@ from standfast.scheduler.status_and_transition_summary import observed_cluster_s
 
 HOST, NETWORK, SERVICE = "host", "network", "service"
 DOWN, TWICE, LOSES_DATA = "stays down", "runs twice", "loses data"
-_PLURAL_TEXT_BY_EFFECT = {DOWN: "stay down", TWICE: "run twice", LOSES_DATA: "lose data"}
 _TAKEOVER_OPERATIONS = ("start", "promote", "migrate_from")
 _SELF_RECOVERING_AGENTS = ("galera", "rabbitmq-cluster")
 """The agents of databases that fail over without the cluster's help. When one server is lost, the remaining servers block
@@ -159,9 +162,8 @@ class FaultPrediction:
 
     def fault_and_effect_text(self) -> str:
         """Describe the fault and its effect: `if node2 fails, db stays down`."""
-        names = english_list(self.resources) if len(self.resources) <= LISTED_NAMES_MAX else f"{len(self.resources)} services"
-        names = "it" if self.kind == SERVICE and self.resources == (self.subject,) else names
-        effect = _PLURAL_TEXT_BY_EFFECT[self.effect] if len(self.resources) > 1 else self.effect
+        names = "it" if self.kind == SERVICE and self.resources == (self.subject,) else names_or_count(self.resources)
+        effect = plural_predicate(self.effect) if len(self.resources) > 1 else self.effect
         return f"{self._fault_condition_text()}, {names} {effect}"
 
     def sentence(self) -> str:
@@ -232,8 +234,7 @@ class SingleFaultAnalysis:
         return f"{said}; {others[0].fault_and_effect_text()} ({WHAT_IF_ALL_COMMAND})" if others else said
 
     def _services_down_sentence(self) -> str:
-        names = english_list(self.down) if len(self.down) <= LISTED_NAMES_MAX else f"{len(self.down)} services"
-        return f"No verdict while {names} {'is' if len(self.down) == 1 else 'are'} down (crm doctor)"
+        return f"No verdict while {said_of(self.down, 'is down')} (crm doctor)"
 
     def lines(self) -> list[str]:
         """Return one line per rehearsed fault. The failures of services that recover without harm are listed in one line."""
@@ -487,11 +488,8 @@ class _FaultSimulator:
 
     def _parallel_action_limits(self) -> dict[str, int]:
         """Return how many operations each node runs at once, or 0 if that is unknown."""
-        options = merge_attribute_sets(
-            self._question.root.iterfind("configuration/crm_config/cluster_property_set"),
-            LocalTime(self._question.now_s, self._question.utc_offset_s),
-        )
-        configured = parse_int_or_default(options.get("node-action-limit"), 0)
+        now = LocalTime(self._question.now_s, self._question.utc_offset_s)
+        configured = parse_int_or_default(option_value(self._question.root, "node-action-limit", now), 0)
         limits = {}
         for node in self.cluster.nodes:
             report = None if self._evidence is None else self._evidence.readiness_report_of(node.name)
@@ -587,7 +585,10 @@ class _FaultSimulator:
         is_anything_managed = any(rsc.managed for rsc in walk_resources(self.cluster.resources) if not rsc.children)
         if self.cluster.fencing_enabled and not is_anything_managed:
             return ending._replace(obstacle=f"no resource is managed, so the cluster does not fence {english_list(lost)}")
-        fencings = tuple(self._fencing_outlook(plan, target, partition) for plan, target in _planned_fencings(root, ending.plans))
+        targets = ((plan, each.node) for plan in ending.plans for each in planned_fencings(plan))
+        fencings = tuple(
+            self._fencing_outlook(plan, node, partition) for plan, node in targets if not has_watchdog_fencing(root, node)
+        )
         worst = max(fencings, default=_FencingOutlook())
         if worst.obstacle:
             return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), worst.obstacle, (worst,))
@@ -823,18 +824,3 @@ def _nodes_by_service(cluster: Cluster, lost_nodes: Collection[str]) -> ServiceP
                 places = found.setdefault((rsc.bundle() or rsc).xml_id, {})
                 places[node.name] = places.get(node.name, False) or rsc.role == Role.PROMOTED
     return found
-
-
-def _planned_fencings(root: etree._Element, plans: Sequence[Plan]) -> list[tuple[Plan, str]]:
-    """Return (plan, node) for each node that one of the plans fences, and that therefore needs a working fence device.
-
-    Return an empty list if watchdog fencing is configured, because a lost node then resets itself.
-    """
-    if has_watchdog_fencing(root):
-        return []
-    return [
-        (plan, action.node)
-        for plan in plans
-        for action in plan.graph.actions
-        if recovery_step_of(action) == (action.node, "fencing")
-    ]

@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from standfast.base.cluster_status import ObservedClusterState
+from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.durations import format_duration
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.base.quoting import quoted
@@ -221,11 +221,6 @@ def network_fault_reports(
     return tuple(shown)
 
 
-def disk_fault_reports(status: StatusReply) -> tuple[Report, ...]:
-    """Return a report for each node whose disk is full or unwritable, from the manager's status reply."""
-    return tuple(report for _, report in disk_faults_of_nodes(status))
-
-
 def disk_faults_of_nodes(status: StatusReply) -> Iterator[tuple[str, Report]]:
     """Yield the name of each node whose disk is full or unwritable, with the report about that."""
     for node in status.get("situation", {}).get("nodes", ()):
@@ -287,13 +282,19 @@ def clock_skew_warnings(status: StatusReply) -> Iterator[str]:
             )
 
 
+def running_operations(situation: ObservedClusterState) -> list[OperationStatus]:
+    """Return the one-shot operations that are running. Those on lost nodes never finish, and nothing waits for them."""
+    lost = {node.name for node in situation.nodes if not node.online}
+    return [
+        each
+        for each in situation.operations
+        if each.status == OP_STATUS_PENDING and not each.interval_ms and each.node not in lost
+    ]
+
+
 def slow_operation_warnings(status: StatusReply, situation: ObservedClusterState) -> Iterator[str]:
     """Yield a warning for each one-shot operation that has been running for at least SLOW_OPERATION_THRESHOLD_S."""
-    # Operations on lost nodes never finish, and nothing waits for them.
-    lost = {node.name for node in situation.nodes if not node.online}
-    for each in situation.operations:
-        if each.status != OP_STATUS_PENDING or each.interval_ms or not each.last_rc_change_s or each.node in lost:
-            continue
+    for each in (each for each in running_operations(situation) if each.last_rc_change_s):
         now_s = status["now_s"] + (status.get("clocks_ahead_s") or {}).get(each.node, 0)
         taken_s = now_s - each.last_rc_change_s
         if taken_s >= SLOW_OPERATION_THRESHOLD_S:

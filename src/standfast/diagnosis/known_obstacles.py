@@ -14,7 +14,7 @@ from standfast.diagnosis.evidence import TakeoverEvidence
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
-from standfast.diagnosis.explain.what_if import ClusterForecast, HypotheticalEvent, forecast_cluster_reaction
+from standfast.diagnosis.explain.what_if import ClusterForecast, HypotheticalEvent, forecast_cluster_reaction, primitives_by_id
 from standfast.diagnosis.findings.finding import Impact
 
 
@@ -27,12 +27,8 @@ def forecast_with_known_obstacles(scheduler_input: SchedulerInput, event: Hypoth
     return replace(forecast, lost=(*forecast.lost, *lines))
 
 
-def _primitives_by_id(root: etree._Element) -> dict[str, etree._Element]:
-    return {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
-
-
 def _failing_starts(scheduler_input: SchedulerInput, event: HypotheticalEvent, forecast: ClusterForecast) -> Iterator[str]:
-    before, after = _primitives_by_id(scheduler_input.root), _primitives_by_id(event.root)
+    before, after = primitives_by_id(scheduler_input.root), primitives_by_id(event.root)
     # The evidence is about the present definitions, and a change may be the repair.
     kept = {name for name in before.keys() & after.keys() if etree.tostring(before[name]) == etree.tostring(after[name])}
     steps = [step for step in forecast.steps if step.resource in kept]
@@ -47,8 +43,8 @@ def _failing_starts(scheduler_input: SchedulerInput, event: HypotheticalEvent, f
 
 
 def _untried_checks(scheduler_input: SchedulerInput, event: HypotheticalEvent, forecast: ClusterForecast) -> Iterator[str]:
-    known = _primitives_by_id(scheduler_input.root)
-    added = {name: each for name, each in _primitives_by_id(event.root).items() if name not in known}
+    known = primitives_by_id(scheduler_input.root)
+    added = {name: each for name, each in primitives_by_id(event.root).items() if name not in known}
     checks = {name: each for name, each in added.items() if agent_of(each) == HEALTH_CHECK_AGENT}
     if not checks:
         return

@@ -7,14 +7,13 @@ from lxml.etree import _Element as Element
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.report import Report, warning
 from standfast.config.cluster_config import ClusterConfig
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import names_or_count
 from standfast.scheduler.cluster_options import option_value
 from standfast.scheduler.old_data import resources_without_choice
 from standfast.scheduler.stakes import find_stake
 
 LONE_BOOT_CODE = "quorum.lone-boot"
 OLD_DATA_CODE = "quorum.old-data"
-_LISTED_NAMES_MAX = 3
 _SERVE_COMMAND = "crm configure property lone-boot=serve"
 
 
@@ -35,8 +34,7 @@ def _old_data_warning(config: ClusterConfig, root: Element) -> Report | None:
     ]
     if not exposed:
         return None
-    names = english_list(exposed) if len(exposed) <= _LISTED_NAMES_MAX else f"{len(exposed)} resources"
-    what = f"a host that has missed data could take over {names}"
+    what = f"a host that has missed data could take over {names_or_count(exposed, 'resources')}"
     why = "as in Pacemaker, it does not wait for the host that served last (old-data=start says that you want this)"
     return warning(OLD_DATA_CODE, what, why, "crm configure rsc_defaults old-data=wait")
 

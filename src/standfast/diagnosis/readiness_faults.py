@@ -88,29 +88,18 @@ def faults_needing_no_comparison(
             text,
             f"correct the configuration of {rsc.xml_id} before it restarts",
         )
-    for file in result.files:
-        if not file.expires_s:
-            continue
-        remedy = f"renew it on {node}"
-        day = f"{datetime_from_epoch(file.expires_s):%Y-%m-%d}"
-        if file.expires_s > now_s:
-            yield obstacle(
-                Impact.FAILS_SOON,
-                CERTIFICATE_EXPIRING_CODE,
-                f"the certificate {file.path} on {node} expires on {day}",
-                remedy,
-            )
-        else:
-            # If the service runs with an expired certificate already, a failover makes nothing worse.
-            is_worse = active_result is not None and not any(
-                0 < each.expires_s <= now_s and each.path == file.path for each in active_result.files
-            )
-            yield obstacle(
-                Impact.WOULD_FAIL if is_worse else Impact.DOUBT,
+    # If the service runs with an expired certificate already, a failover makes nothing worse.
+    expired_there = {each.path for each in (active_result or result).files if 0 < each.expires_s <= now_s}
+    for file in (each for each in result.files if each.expires_s):
+        impact, code, verb = Impact.FAILS_SOON, CERTIFICATE_EXPIRING_CODE, "expires"
+        if file.expires_s <= now_s:
+            impact, code, verb = (
+                Impact.DOUBT if file.path in expired_there else Impact.WOULD_FAIL,
                 CERTIFICATE_EXPIRED_CODE,
-                f"the certificate {file.path} on {node} expired on {day}",
-                remedy,
+                "expired",
             )
+        text = f"the certificate {file.path} on {node} {verb} on {datetime_from_epoch(file.expires_s):%Y-%m-%d}"
+        yield obstacle(impact, code, text, f"renew it on {node}")
 
 
 def file_faults(

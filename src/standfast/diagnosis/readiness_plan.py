@@ -17,7 +17,7 @@ from standfast.base.primitive_settings import parameters_covered_by_digest, para
 from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, rsc_params
-from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives, walk_resources
+from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives, self_and_ancestors, walk_resources
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.unpack.history_entries import DONE, RC_NOT_RUNNING, RC_OK, RC_PROMOTED, HistoryEntry
 
@@ -226,14 +226,8 @@ def is_banned(rsc: Resource, node: Node) -> bool:
     """Return True if location constraints keep the resource off the node. The scheduler must have run."""
     if node.id not in rsc.allowed:
         return True
-    score = 0
-    part: Resource | None = rsc
-    while part is not None:
-        for location in part.locations:
-            if location.role != Role.PROMOTED:
-                score += sum(points for each, points in location.scores if each is node)
-        part = part.parent
-    return score <= -INFINITY
+    locations = (each for part in self_and_ancestors(rsc) for each in part.locations if each.role != Role.PROMOTED)
+    return sum(points for location in locations for each, points in location.scores if each is node) <= -INFINITY
 
 
 def _has_target_role_stopped(rsc: Resource) -> bool:
@@ -268,12 +262,10 @@ def _direct_dependencies(rsc: Resource, score_min: int) -> Iterator[Resource]:
     if rsc.parent is not None and rsc.parent.variant == Variant.GROUP:
         place = rsc.parent.children.index(rsc)
         yield from rsc.parent.children[max(0, place - 1) : place]
-    part: Resource | None = rsc
-    while part is not None:
+    for part in self_and_ancestors(rsc):
         for colocation in part.this_with:
             if colocation.explicit and colocation.score >= score_min:
                 yield from primitives(colocation.primary)
-        part = part.parent
 
 
 def ip_managed_by_resource(cluster: Cluster, rsc: Resource) -> str:

@@ -117,7 +117,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     if session.cluster.is_cib_partial:  # ACLs may hide the fence devices.
         reports = [each for each in reports if each.code != NO_FENCING_CODE]
     errors = [each for each in reports if each.severity is Severity.ERROR or each.code == NO_FENCING_CODE]
-    under_way = changes_under_way(found)
+    under_way = changes_under_way(found, situation)
     found = [*(each for each in found if not each.under_way), *map(finding_of, errors)]
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK

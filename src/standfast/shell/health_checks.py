@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from lxml.etree import _Element as Element
 
+from standfast.api.status_json import cluster_state_from_json
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity, error, warning
@@ -24,7 +25,7 @@ from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_check import check
 from standfast.diagnosis.cluster_summary import changes_under_way
 from standfast.diagnosis.engine_facts import EngineFacts
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, names_or_count
 from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, NO_FENCING_CODE, Advice
 from standfast.diagnosis.failure_proof import is_watched, running_service_primitives
 from standfast.diagnosis.fault_reports import absent_node_ids_by_address
@@ -32,7 +33,6 @@ from standfast.diagnosis.findings.checks import without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import members_to_ping
-from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
 from standfast.host.address_networks import network_reports
 from standfast.host.host_interfaces import local_link_problems
@@ -119,9 +119,8 @@ def unmonitored_services(host: HostFacts) -> Iterator[Report]:
         return
     running = running_service_primitives(current_scheduler_input(host.session).unpack())
     if names := [*dict.fromkeys(rsc.xml_id for rsc in running if not is_watched(rsc))]:
-        shown = names[:LISTED_NAMES_MAX]
-        what = f"nothing monitors {english_list(names) if names == shown else f'{len(names)} services'}"
-        remedy = "; ".join(f"crm configure monitor {quoted(name)} 30s" for name in shown)
+        what = f"nothing monitors {names_or_count(names)}"
+        remedy = "; ".join(f"crm configure monitor {quoted(name)} 30s" for name in names[:LISTED_NAMES_MAX])
         yield warning(UNMONITORED_CODE, what, "a service without a monitor is shown as running even if it has died", remedy)
 
 
@@ -149,7 +148,8 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
 def show_cluster_health(session: CommandContext) -> bool:
     """Print each health problem with its remedy. Return True if there is none. A change under way is none."""
     found, reports = run_health_checks(session)
-    wrong, changes = [each for each in found if not each.under_way], changes_under_way(found)
+    situation = cluster_state_from_json(session.cluster.status()["situation"])
+    wrong, changes = [each for each in found if not each.under_way], changes_under_way(found, situation)
     for finding in wrong:
         session.output.write(f"WRONG: {finding.as_one_line()}")
     for change in changes:
@@ -159,7 +159,7 @@ def show_cluster_health(session: CommandContext) -> bool:
         session.output.info("crm doctor shows the causes, and the commands to type")
         return False
     if not changes:
-        online = sum(node["online"] for node in session.cluster.status()["situation"]["nodes"])
+        online = sum(node.online for node in situation.nodes)
         session.output.write(f"OK: {online} nodes online, quorum, no failures, no errors in the configuration")
     return True
 

@@ -79,7 +79,7 @@ def problems_and_risks(
     ]
     # While a node is away or a service has failed, that is the cause to remove, and a forecast would only repeat it.
     # A forecast from a part of the CIB would be wrong.
-    if not (is_for_drill or session.cluster.is_cib_partial) and all(each.is_forecast for each in found):
+    if not (is_for_drill or session.cluster.is_cib_partial) and all(each.is_forecast and not each.under_way for each in found):
         found += _host_findings(scheduler_input, status)
     return found
 

@@ -19,7 +19,7 @@ from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.fault_reports import (
     SET_CLOCKS_REMEDY,
     clock_skew_warnings,
-    disk_fault_reports,
+    disk_faults_of_nodes,
     network_fault_reports,
     no_quorum_policy_from_status,
     node_name_by_id,
@@ -100,7 +100,8 @@ def show_status(session: CommandContext, words: Sequence[str]) -> bool:
     session.output.write(_colour_if_enabled(session, text, form))
     engine = engine_status()
     faults = network_fault_reports(EngineFacts.from_json(engine), node_name_by_id(status), no_quorum_policy_from_status(status))
-    session.output.print_reports((*disk_fault_reports(status), *link_faults_if_cluster_degraded(status, engine), *faults))
+    disks = (report for _, report in disk_faults_of_nodes(status))
+    session.output.print_reports((*disks, *link_faults_if_cluster_degraded(status, engine), *faults))
     return is_good
 
 
@@ -167,7 +168,7 @@ def _renderer_with_engine_status(
         outages = [each.as_paragraph() for each in found if not each.under_way]
         said = [f"{each} ({SET_CLOCKS_REMEDY})" for each in clock_skew_warnings(reply)]
         said += [
-            *(f"Under way: {change}" for change in changes_under_way(found)),
+            *(f"Under way: {change}" for change in changes_under_way(found, situation)),
             *node_status_notes(facts),
             *slow_operation_warnings(reply, situation),
             *filter(None, [status_text.failure_prediction_line(reply)]),

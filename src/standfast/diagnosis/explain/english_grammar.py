@@ -7,15 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-_PLURAL_VERBS = {
-    "is": "are",
-    "has": "have",
-    "takes": "take",
-    "starts": "start",
-    "stops": "stop",
-    "moves": "move",
-    "stays": "stay",
-}
+LISTED_NAMES_MAX = 3
+_PLURAL_VERBS = {"is": "are", "has": "have"}
+_REGULAR_VERBS = ("takes", "starts", "stops", "moves", "stays", "runs", "loses")
 
 
 def english_list(words: Sequence[str], conjunction: str = "and") -> str:
@@ -23,6 +17,16 @@ def english_list(words: Sequence[str], conjunction: str = "and") -> str:
     if len(words) < 2:
         return "".join(words)
     return f"{', '.join(words[:-1])} {conjunction} {words[-1]}"
+
+
+def names_or_count(names: Sequence[str], noun: str = "services", listed_max: int = LISTED_NAMES_MAX) -> str:
+    """List a few names, or count many: `a and b`, `7 services`."""
+    return english_list(names) if len(names) <= listed_max else f"{len(names)} {noun}"
+
+
+def said_of(names: Sequence[str], predicate: str, noun: str = "services") -> str:
+    """Return a clause whose verb agrees with its subject: `a is down`, `7 services are down`."""
+    return f"{names_or_count(names, noun)} {predicate if len(names) == 1 else plural_predicate(predicate)}"
 
 
 def join_causes_and_effect(causes: Sequence[str], effect: str) -> str:
@@ -41,7 +45,7 @@ def join_without_repeating_subject(cause: str, effect: str) -> str:
 def plural_predicate(predicate: str) -> str:
     """Put the verb of a predicate into the plural: "is offline" becomes "are offline"."""
     verb, space, rest = predicate.partition(" ")
-    return f"{_PLURAL_VERBS.get(verb, verb)}{space}{rest}"
+    return f"{verb[:-1] if verb in _REGULAR_VERBS else _PLURAL_VERBS.get(verb, verb)}{space}{rest}"
 
 
 def first_sentence(text: str) -> str:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from lxml import etree
 
@@ -15,11 +16,13 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import (
     NODE_NAMES_PLACEHOLDER,
     OFFLINE_PHRASE,
+    SHORT_EXPLANATION_ITEMS_MAX,
     UNPROMOTED_CAUSE_CODE,
+    Advice,
     Cause,
-    CommandWithPrecondition,
     ExplainContext,
     NodeEvaluation,
+    RemedyInvasiveness,
     ScoreContribution,
     failure_text,
     format_fail_count,
@@ -27,7 +30,7 @@ from standfast.diagnosis.explain.explanation import (
     short_failure_text,
 )
 from standfast.scheduler.actions.current_locations import assigned_node, resource_nodes
-from standfast.scheduler.cluster_model import Colocation, Node, Resource, primitives, self_and_ancestors
+from standfast.scheduler.cluster_model import Colocation, FailedOperation, Node, Resource, primitives, self_and_ancestors
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role
 from standfast.scheduler.placement.colocation_scores import colocations_as_dependent
 from standfast.scheduler.placement.failback_delay import is_failback_to_node_delayed
@@ -59,8 +62,10 @@ _CLUSTER_WIDE_SCORE_SOURCES = (
 
 An explanation mentions them once for the resource, instead of once for each node.
 """
+_SCORE_SOURCE_TEXT = {"#group-members": "the rest of its group", "node-score": "the node's own score"}
 _TICKET_SCORE_SOURCES = ("__no_ticket__", "__loss_of_ticket__", "__ticket_standby__", "__stateful_without_ticket__")
-_EXPLANATION_CLAUSES_MAX = 3
+_DRBD_HANDLER_ID_PREFIX = "drbd-fence-by-handler"
+"""The constraint of DRBD's crm-fence-peer.sh is all that keeps an outdated disk from being promoted."""
 _CAUSES_SHOWN_FOR_UNAVAILABLE_NODE = ("why.banned", "why.failed", "why.not-opted-in", "why.ticket")
 """The causes, such as a ban, that an explanation lists even for a node that is offline or otherwise unavailable.
 
@@ -91,13 +96,12 @@ def why_not_promoted(context: ExplainContext, rsc: Resource) -> list[Cause]:
     """
     clone = rsc.outermost_parent()
     places = [(child, node) for child in clone.children if (node := assigned_node(child)) is not None]
-    is_led = any(leaf.next_role == Role.PROMOTED for child in clone.children for leaf in primitives(child))
-    if not clone.promotable or is_led or not places or rsc is not next(iter(primitives(places[0][0]))):
+    if not clone.promotable or _has_coming_primary(clone) or not places or rsc is not next(iter(primitives(places[0][0]))):
         return []
 
     for part in self_and_ancestors(rsc):
         if (part.meta.get("target-role") or "").lower() in ("unpromoted", "slave"):
-            edit = suggested_changes.set_meta_attribute([clone.xml_id], "target-role", "Promoted")
+            edit = suggested_changes.set_meta_attribute(clone.xml_id, "target-role", "Promoted")
             what = f"{clone.id} is told not to be promoted (target-role={part.meta.get('target-role')})"
             return [Cause(UNPROMOTED_CAUSE_CODE, what, remedy=f"crm resource promote {clone.xml_id}", edit=edit)]
 
@@ -123,17 +127,7 @@ def why_not_promoted(context: ExplainContext, rsc: Resource) -> list[Cause]:
         name = (parent.get("id") if element.tag == "rule" and parent is not None else "") or source
         note = _unknown_node_names_note(context, element)
         what = f"{name} keeps {clone.id} from being promoted on {english_list(sorted(nodes))}{note}"
-        edit = suggested_changes.delete_element(name)
-        found.append(
-            Cause(
-                UNPROMOTED_CAUSE_CODE,
-                what,
-                source=name,
-                remedy=f"crm configure delete {quoted(name)}",
-                edit=edit,
-                deletes_constraint=True,
-            )
-        )
+        found.append(_removed_by_deletion(Cause(UNPROMOTED_CAUSE_CODE, what, source=name)))
     barred = {name for nodes in against.values() for name in nodes}
     return found + _promotion_score_causes(context, rsc, [(child, node) for child, node in places if node.name not in barred])
 
@@ -151,13 +145,13 @@ def _promotion_score_causes(context: ExplainContext, rsc: Resource, places: list
     if silent := sorted(name for name, (_, is_default) in scores.items() if is_default):
         what = f"the agent of {clone.id} has set no promotion score on {english_list(silent)}"
         score = f"master-{next(iter(primitives(clone))).xml_id}"
-        guarded = CommandWithPrecondition(
-            f"{silent[0]} has the newest data", f"crm node status-attr {quoted(silent[0])} set {quoted(score)} 1"
+        condition, command = f"{silent[0]} has the newest data", f"crm node status-attr {quoted(silent[0])} set {quoted(score)} 1"
+        advice = Advice(
+            f"make sure that {condition}, or name that node instead: the others will discard what it lacks", (command,)
         )
         edit = suggested_changes.set_node_attribute(silent[0], score, "1")
-        found.append(
-            Cause(UNPROMOTED_CAUSE_CODE, what, source=score, remedy=guarded.sentence(), edit=edit, guarded_command=guarded)
-        )
+        cause = Cause(UNPROMOTED_CAUSE_CODE, what, source=score, remedy=f"if {condition}: {command}", edit=edit)
+        found.append(replace(cause, effort=RemedyInvasiveness.LAST_RESORT, advice=advice))
     if refused := sorted(name for name, (score, is_default) in scores.items() if score < 0 and not is_default):
         what = (
             f"the agent of {clone.id} does not trust the data on {english_list(refused)} (its promotion score there is negative)"
@@ -287,11 +281,8 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
         for f in context.cluster.failures
         if name in (f.rsc.history_id, f.rsc.id) or (f.rsc.xml_id == rsc.xml_id and not rsc.unique)
     )
-    failures = [f.entry for f in own if f.node is node]
-    last = max(failures, key=lambda entry: (entry.last_change_s, entry.call), default=None)
-    said = f": {failure_text(last, context.clock)}" if last is not None else ""
-    brief = short_failure_text(last, rsc.xml_id) if last is not None else ""
-    failure = short_failure_reason(last, rsc.xml_id) if last is not None else None
+    last = latest_failure(f for f in own if f.node is node)
+    said = f": {failure_text(last.entry, context.clock)}" if last is not None else ""
     count = fail_count(context.cluster, node, rsc).count
     if source == "__fail_limit__":
         limit = rsc.ban_after_failures
@@ -301,23 +292,24 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
         what = f"is banned because {rsc.id} is not installed or not configured there"
     elif source == "fatal-error":
         what = f"every node is banned because {rsc.id} failed on {node.name} in a way that no node can cure{said}"
-        remedy = f"crm resource cleanup {rsc.xml_id}"
-        return Cause(
-            "why.failed",
-            what,
-            remedy=remedy,
-            edit=suggested_changes.clean_up_resource(rsc.id),
-            brief=brief.replace(NODE_NAMES_PLACEHOLDER, node.name),
-            failure=failure,
-        )
+        return cause_for_cleanup("why.failed", what, rsc, last)
     else:
         what = f"is banned because an operation of {rsc.id} failed there"
+    return replace(cause_for_cleanup("why.failed", what + said, rsc, last, node.name), without_details=what)
 
-    remedy = f"crm resource cleanup {rsc.xml_id} {quoted(node.name)}"
-    edit = suggested_changes.clean_up_resource(rsc.id, node.name)
-    return Cause(
-        "why.failed", what + said, node.name, remedy=remedy, edit=edit, brief=brief, failure=failure, without_details=what
-    )
+
+def latest_failure(failures: Iterable[FailedOperation]) -> FailedOperation | None:
+    return max(failures, key=lambda each: (each.entry.last_change_s, each.entry.call), default=None)
+
+
+def cause_for_cleanup(code: str, what: str, rsc: Resource, last: FailedOperation | None, node: str = "") -> Cause:
+    """Return a cause that the failure `last` has left. A cleanup on `node`, or else on all nodes, removes it."""
+    remedy = f"crm resource cleanup {rsc.xml_id}" + (node and f" {quoted(node)}")
+    cause = Cause(code, what, node, remedy=remedy, edit=suggested_changes.clean_up_resource(rsc.id, node))
+    if last is None:
+        return cause
+    brief = short_failure_text(last.entry, rsc.xml_id, NODE_NAMES_PLACEHOLDER if node else last.node.name)
+    return replace(cause, brief=brief, failure=short_failure_reason(last.entry, rsc.xml_id))
 
 
 def _ticket_cause(rsc: Resource) -> Cause:
@@ -332,7 +324,8 @@ def _ticket_cause(rsc: Resource) -> Cause:
     only_promoted = all(need.role == Role.PROMOTED for part in self_and_ancestors(rsc) for need in part.tickets)
     wants = "may be promoted only with" if only_promoted else "needs"
     what = f"{rsc.id} {wants} the ticket {name}, which is {state} here"
-    return Cause("why.ticket", what, remedy=command, edit=suggested_changes.grant_ticket(name))
+    advice, edit = Advice("make sure that no other site holds the ticket", (command,)), suggested_changes.grant_ticket(name)
+    return Cause("why.ticket", what, remedy=command, edit=edit, effort=RemedyInvasiveness.BY_HAND, advice=advice)
 
 
 def _colocations_involving(rsc: Resource) -> list[Colocation]:
@@ -348,25 +341,25 @@ def _colocation_cause(rsc: Resource, node: Node, colocation: Colocation) -> Caus
     role = "" if colocation.primary_role == Role.UNKNOWN else f" {ROLE_TEXT[colocation.primary_role].lower()}"
     if colocation.score < 0:
         what = f"is banned because {other.id}{role} is there{by}"
-        edit, brief = (
-            suggested_changes.delete_element(source) if source else None,
-            f"{rsc.id} must avoid {other.id} on {NODE_NAMES_PLACEHOLDER}",
-        )
+        edit = suggested_changes.delete_element(source) if source else None
+        brief = f"{rsc.id} must avoid {other.id} on {NODE_NAMES_PLACEHOLDER}"
         return Cause("why.apart", what, node.name, source, edit=edit, brief=brief)
     blocked_on = {each.name for leaf in primitives(colocation.primary) if leaf.blocked for each in leaf.active_nodes}
-    if where and not rsc.active_nodes and other is colocation.primary and blocked_on.issuperset(where):
-        what = f"{rsc.id} has to be with {other.id}, which is blocked on {english_list(where)}{by}"
-        return Cause("why.together", what, source=source, blames=other.id)
-    has_primary = any(leaf.next_role == Role.PROMOTED for leaf in primitives(colocation.primary))
-    if where and other is colocation.primary and colocation.primary_role == Role.PROMOTED and not has_primary:
-        what = f"{rsc.id} has to be with the primary of {other.id}, which has none{by}"
-        return Cause("why.together", what, source=source, blames=other.id)
-    if where:
-        placed = f"which is on {english_list(where)}" if not role else f"which is{role} elsewhere"
-        what = f"is banned because {rsc.id} has to be with {other.id}, {placed}{by}"
-        return Cause("why.together", what, node.name, source, brief=f"{rsc.id} has to be with {other.id}, {placed}")
-    what = f"{rsc.id} has to be with {other.id}, which is not running{by}"
-    return Cause("why.together", what, source=source, blames=other.id)
+    is_followed = other is colocation.primary
+    if not where:
+        awaited = f"{other.id}, which is not running"
+    elif is_followed and not rsc.active_nodes and blocked_on.issuperset(where):
+        awaited = f"{other.id}, which is blocked on {english_list(where)}"
+    elif is_followed and colocation.primary_role == Role.PROMOTED and not _has_coming_primary(other):
+        awaited = f"the primary of {other.id}, which has none"
+    else:
+        brief = f"{rsc.id} has to be with {other.id}, which is{f'{role} elsewhere' if role else f' on {english_list(where)}'}"
+        return Cause("why.together", f"is banned because {brief}{by}", node.name, source, brief=brief)
+    return Cause("why.together", f"{rsc.id} has to be with {awaited}{by}", source=source, blames=other.id)
+
+
+def _has_coming_primary(rsc: Resource) -> bool:
+    return any(leaf.next_role == Role.PROMOTED for leaf in primitives(rsc))
 
 
 def _utilization_cause(rsc: Resource, node: Node) -> Cause:
@@ -386,7 +379,10 @@ def _node_health_cause(context: ExplainContext, node: Node, reason: ScoreReason)
     strategy = context.cluster.option("node-health-strategy")
     what = f"is not healthy ({said or score_text(reason.points)}, node-health-strategy={strategy})"
     remedy = f"after the repair: crm_attribute -N {quoted(node.name)} -n {quoted(next(iter(ill), '#health'))} -D -l reboot"
-    return Cause("why.health", what, node.name, remedy=remedy, edit=suggested_changes.delete_node_attributes(node.name, ill))
+    edit = suggested_changes.delete_node_attributes(node.name, ill)
+    return Cause(
+        "why.health", what, node.name, remedy=remedy, edit=edit, effort=RemedyInvasiveness.BY_HAND, advice=Advice(remedy)
+    )
 
 
 def _is_health_value_bad(value: str) -> bool:
@@ -406,11 +402,20 @@ def _location_constraint_cause(context: ExplainContext, rsc: Resource, node: Nod
     if suggested_changes.is_move_or_ban(holder, banned):
         remedy, edit = f"crm resource clear {quoted(banned)}", suggested_changes.clear_moves(banned)
         brief = f"{banned} is banned from {NODE_NAMES_PLACEHOLDER}"
-    else:
-        remedy, edit = f"crm configure delete {quoted(name)}", suggested_changes.delete_element(name)
-        brief = f"constraint {name} bans {banned} from {NODE_NAMES_PLACEHOLDER}"
-        return Cause("why.banned", what, node.name, name, remedy, edit=edit, brief=brief, deletes_constraint=True)
-    return Cause("why.banned", what, node.name, name, remedy, edit=edit, brief=brief)
+        return Cause("why.banned", what, node.name, name, remedy, edit=edit, brief=brief)
+    brief = f"constraint {name} bans {banned} from {NODE_NAMES_PLACEHOLDER}"
+    return _removed_by_deletion(Cause("why.banned", what, node.name, name, brief=brief))
+
+
+def _removed_by_deletion(cause: Cause) -> Cause:
+    """Return the cause with the remedy that deletes the constraint which is its source."""
+    remedy, edit = f"crm configure delete {quoted(cause.source)}", suggested_changes.delete_element(cause.source)
+    if not cause.source.startswith(_DRBD_HANDLER_ID_PREFIX):
+        return replace(cause, remedy=remedy, edit=edit, effort=RemedyInvasiveness.DELETION)
+    what = f"{cause.what}, until DRBD has brought that disk up to date"
+    first = "bring back the last primary. Go on only if `drbdadm status` shows both disks UpToDate, or to lose its last writes"
+    advice = Advice(first, (remedy,))
+    return replace(cause, what=what, remedy=advice.sentence(), edit=edit, effort=RemedyInvasiveness.LAST_RESORT, advice=advice)
 
 
 def _unknown_node_names_note(context: ExplainContext, rule: etree._Element) -> str:
@@ -427,7 +432,7 @@ def _unknown_node_names_note(context: ExplainContext, rule: etree._Element) -> s
 def _describe_location_rule(rule: etree._Element, node: Node) -> str:
     """Describe a rule's expressions with the node's current attribute values, such as ` (pingd lt 1: it is 0)`."""
     parts = []
-    for expression in list(rule.iter("expression"))[:_EXPLANATION_CLAUSES_MAX]:
+    for expression in list(rule.iter("expression"))[:SHORT_EXPLANATION_ITEMS_MAX]:
         attribute = expression.get("attribute") or ""
         now = node.attrs.get(attribute)
         wanted = " ".join(filter(None, (attribute, expression.get("operation"), expression.get("value"))))
@@ -445,19 +450,12 @@ def _node_score_phrase(score: int, causes: list[Cause], score_reasons: list[Scor
     """
     local = [cause.what for cause in causes if cause.node]
     if local:
-        return english_list(local[:_EXPLANATION_CLAUSES_MAX])
+        return english_list(local[:SHORT_EXPLANATION_ITEMS_MAX])
     if score < 0:
         everywhere = any(reason.source in _CLUSTER_WIDE_SCORE_SOURCES for reason in score_reasons)
         return "" if causes or everywhere else f"has {score_text(score)}"
     sums: dict[str, int] = {}
     for reason in score_reasons:
         sums[reason.source] = add_scores(sums.get(reason.source, 0), reason.points)
-    parts = [f"{score_text(points)} from {_score_source_text(source)}" for source, points in sums.items() if points]
-    return f"has {english_list(parts[:_EXPLANATION_CLAUSES_MAX])}" if parts else "has 0"
-
-
-_SCORE_SOURCE_TEXT = {"#group-members": "the rest of its group", "node-score": "the node's own score"}
-
-
-def _score_source_text(source: str) -> str:
-    return _SCORE_SOURCE_TEXT.get(source, source)
+    parts = [f"{score_text(points)} from {_SCORE_SOURCE_TEXT.get(source, source)}" for source, points in sums.items() if points]
+    return f"has {english_list(parts[:SHORT_EXPLANATION_ITEMS_MAX])}" if parts else "has 0"

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from copy import deepcopy
 from dataclasses import replace
-from enum import Enum, auto
 from typing import NamedTuple
 
 from lxml import etree
@@ -20,10 +19,9 @@ from standfast.base.quoting import quoted
 from standfast.base.unknown_names import no_such_resource
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.english_grammar import english_list, join_causes_and_effect
-from standfast.diagnosis.explain.explain_nodes import evaluate_node, why_not_promoted
+from standfast.diagnosis.explain.explain_nodes import cause_for_cleanup, evaluate_node, latest_failure, why_not_promoted
 from standfast.diagnosis.explain.explanation import (
     BLOCKED_CAUSE_CODE,
-    UNPROMOTED_CAUSE_CODE,
     Cause,
     CibEditFunction,
     ExplainContext,
@@ -31,8 +29,6 @@ from standfast.diagnosis.explain.explanation import (
     NodeEvaluation,
     RemedyWithPrediction,
     failure_text,
-    short_failure_reason,
-    short_failure_text,
 )
 from standfast.diagnosis.explain.old_data_advice import old_data_causes
 from standfast.scheduler.actions.action_table import find_actions
@@ -47,6 +43,7 @@ from standfast.scheduler.plan_result import Change, Plan
 from standfast.scheduler.service_health import placed_with
 
 _DEPENDENCY_DEPTH_MAX = 8
+_NOUN_BY_TASK = {"running": "start", "promoted": "promotion", "promote": "promotion", "stopped": "stop"}
 _TASKS_THAT_CAN_BLOCK_START = ("start", "running", "promote", "promoted", "load_stopped", "stonith", "stop", "demote")
 
 
@@ -88,11 +85,11 @@ def _unmanaged_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
 
     causes = []
     for part in _parts_that_set(rsc, "maintenance", value=True):
-        edit = suggested_changes.set_meta_attribute([part.xml_id], "maintenance", "false", keeps_members=True)
+        edit = suggested_changes.set_meta_attribute(part.xml_id, "maintenance", "false", keeps_members=True)
         what = f"{part.id} is in maintenance mode (meta maintenance=true)"
         causes.append(Cause("why.maintenance", what, remedy=f"crm resource maintenance {part.xml_id} off", edit=edit))
     for part in _parts_that_set(rsc, "is-managed", value=False):
-        edit = suggested_changes.set_meta_attribute([part.xml_id], "is-managed", "true", keeps_members=True)
+        edit = suggested_changes.set_meta_attribute(part.xml_id, "is-managed", "true", keeps_members=True)
         what = f"{part.id} is not managed (meta is-managed=false)"
         causes.append(Cause("why.unmanaged", what, remedy=f"crm resource manage {part.xml_id}", edit=edit))
     if causes:
@@ -166,11 +163,11 @@ def _target_role_cause(_context: ExplainContext, rsc: Resource) -> list[Cause]:
     for part in self_and_ancestors(rsc):
         for pair in part.xml.iterfind("meta_attributes/nvpair"):
             if pair.get("name") == "target-role" and (pair.get("value") or "").lower() == "stopped":
-                edit = suggested_changes.set_meta_attribute([part.xml_id], "target-role", "Started")
+                edit = suggested_changes.set_meta_attribute(part.xml_id, "target-role", "Started")
                 what = f"{part.id} is told to be stopped (target-role=Stopped)"
                 return [Cause("why.target-role", what, "", pair.get("id") or "", f"crm resource start {part.xml_id}", edit=edit)]
     what = "resources are told to be stopped by default (rsc_defaults target-role=Stopped)"
-    edit = suggested_changes.set_meta_attribute([rsc.xml_id], "target-role", "Started")
+    edit = suggested_changes.set_meta_attribute(rsc.xml_id, "target-role", "Started")
     return [Cause("why.target-role", what, remedy=f"crm resource start {rsc.xml_id}", edit=edit)]
 
 
@@ -187,31 +184,15 @@ def _blocked_recovery_cause(context: ExplainContext, rsc: Resource) -> list[Caus
         return [Cause("why.multiple-active", what, remedy=remedy)]
 
     name = rsc.history_id or rsc.id
-    failures = [f for f in context.cluster.failures if name in (f.rsc.history_id, f.rsc.id)]
     if rsc.blocked and not rsc.unrunnable:
-        last = max((f for f in failures), key=lambda f: (f.entry.last_change_s, f.entry.call), default=None)
+        last = latest_failure(f for f in context.cluster.failures if name in (f.rsc.history_id, f.rsc.id))
         said = f"{failure_text(last.entry, context.clock)} on {last.node.name}" if last is not None else ""
         what = join_causes_and_effect([said], f"{rsc.id} is blocked until somebody looks after it")
-        brief = short_failure_text(last.entry, rsc.xml_id, last.node.name) if last is not None else ""
-        failure = short_failure_reason(last.entry, rsc.xml_id) if last is not None else None
-        remedy = f"see to it{f' on {english_list(active)}' if active else ''}, then: crm resource cleanup {rsc.xml_id}"
-        return [
-            Cause(
-                BLOCKED_CAUSE_CODE,
-                what,
-                remedy=remedy,
-                edit=suggested_changes.clean_up_resource(rsc.id),
-                brief=brief,
-                failure=failure,
-            )
-        ]
+        cause = cause_for_cleanup(BLOCKED_CAUSE_CODE, what, rsc, last)
+        return [replace(cause, remedy=f"see to it{f' on {english_list(active)}' if active else ''}, then: {cause.remedy}")]
     if any(r.resource == rsc.id and r.source == "on-fail" for r in context.cluster.reasons):
         what = f"an operation of {rsc.id} failed, and its on-fail=stop keeps it stopped"
-        return [
-            Cause(
-                "why.on-fail", what, remedy=f"crm resource cleanup {rsc.xml_id}", edit=suggested_changes.clean_up_resource(rsc.id)
-            )
-        ]
+        return [cause_for_cleanup("why.on-fail", what, rsc, None)]
 
     return []
 
@@ -304,12 +285,8 @@ def _collect_blocking_causes(op: Op, rsc: Resource, causes: dict[str, Cause], vi
             _collect_blocking_causes(blocker, rsc, causes, visited, depth + 1)
         else:
             task = blocker.task.removesuffix("_0")
-            what = f"{rsc.id} may start only after the {_operation_noun(task)} of {other.id}, which cannot happen"
+            what = f"{rsc.id} may start only after the {_NOUN_BY_TASK.get(task, task)} of {other.id}, which cannot happen"
             causes.setdefault(other.id, Cause("why.order", what, blames=other.id))
-
-
-def _operation_noun(task: str) -> str:
-    return {"running": "start", "promoted": "promotion", "promote": "promotion", "stopped": "stop"}.get(task, task)
 
 
 _CAUSE_FINDERS: tuple[Callable[[ExplainContext, Resource], list[Cause]], ...] = (
@@ -403,16 +380,20 @@ def configured_resource_ids(cluster: Cluster) -> tuple[str, ...]:
     return tuple(dict.fromkeys(rsc.xml_id or rsc.id for rsc in walk_resources(cluster.resources)))
 
 
+def primitives_named(cluster: Cluster, resource_id: str) -> list[Resource]:
+    """Return the primitives and instances that a resource consists of. Raise Refused if it does not exist."""
+    named = [rsc for rsc in walk_resources(cluster.resources) if resource_id in (rsc.id, rsc.xml_id)]
+    if not named:
+        raise no_such_resource("why.no-resource", resource_id, configured_resource_ids(cluster))
+    exact = [rsc for rsc in named if rsc.id == resource_id]
+    return [*dict.fromkeys(leaf for rsc in exact or named for leaf in primitives(rsc))]
+
+
 def _primitives_to_explain(cluster: Cluster, resource_id: str) -> list[Resource]:
     """Return the primitives to explain for a resource. Only the first stopped instance of an anonymous clone is included."""
-    top = [rsc for rsc in walk_resources(cluster.resources) if rsc.id == resource_id] or [
-        r for r in walk_resources(cluster.resources) if r.xml_id == resource_id
-    ]
-    if not top:
-        raise no_such_resource("why.no-resource", resource_id, configured_resource_ids(cluster))
     leaves: list[Resource] = []
     idle: set[str] = set()
-    for leaf in dict.fromkeys(part for rsc in top for part in primitives(rsc)):
+    for leaf in primitives_named(cluster, resource_id):
         is_idle = leaf.assigned is None and not leaf.active_nodes
         if is_idle and leaf.xml_id in idle and leaf.outermost_parent().variant == Variant.CLONE and not leaf.unique:
             continue
@@ -454,7 +435,7 @@ def _explain_primitive(scheduler_input: SchedulerInput, context: ExplainContext,
             causes = [cause for cause in causes if cause.code == BLOCKED_CAUSE_CODE]
         shown = tuple(replace(place, clause="", causes=()) for place in places)
     explanation = Explanation(rsc.id, _describe_state_and_change(rsc, change), active, target, tuple(causes), shown, ())
-    return replace(explanation, cures=_RemedySimulator(scheduler_input, rsc.id, trials_max).predicted_remedies(explanation))
+    return replace(explanation, cures=_RemedySimulator(scheduler_input, explanation, trials_max).predicted_remedies())
 
 
 def _is_active_and_blocked(nodes: tuple[str, ...], causes: Iterable[Cause]) -> bool:
@@ -539,7 +520,7 @@ def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc:
             own = [*cluster_wide_causes(context, leaf)]
             if leaf.assigned is None:
                 own += [cause for node in context.cluster.nodes for cause in evaluate_node(context, leaf, node).causes]
-            for cause in own:
+            for cause in (each for each in own if each.code != "why.full"):  # That only concerns a spare instance.
                 about = f"for {leaf.id}, {cause.node} {cause.what}" if cause.node else cause.what
                 found.setdefault(about, replace(cause, what=about, node=""))
                 if cause.blames:
@@ -552,112 +533,80 @@ FAILED_OPERATION_CAUSE_CODES = ("why.failed", BLOCKED_CAUSE_CODE, "why.on-fail")
 """The codes of the causes that report a failed operation. Their remedy, a cleanup, repairs nothing, so the failure may recur."""
 
 
-class _RemedyEffect(Enum):
-    """What a remedy would do to the resource. UNKNOWN means that the remedy was not tried."""
-
-    UNKNOWN = auto()
-    STILL_DOWN = auto()
-    PROMOTED = auto()
-    DELETED = auto()
-    STARTS = auto()
-    STOPS = auto()
-    STAYS = auto()
-    MOVES = auto()
-
-
 class _RemedyPrediction(NamedTuple):
-    effect: _RemedyEffect = _RemedyEffect.UNKNOWN
+    """What a remedy would do to the resource, or "" if it was not tried. `is_new_place` means a start or a move."""
+
     text: str = ""
+    is_new_place: bool = False
 
 
 class _RemedySimulator:
-    """Predicts the effect of remedies by running the scheduler on edited copies of the CIB."""
+    """Predicts the effect of an explanation's remedies by running the scheduler on edited copies of the CIB."""
 
-    def __init__(self, scheduler_input: SchedulerInput, name: str, left: int) -> None:
-        self._question, self._name, self._left = scheduler_input, name, left
-        self._lacks_promoted = False
+    def __init__(self, scheduler_input: SchedulerInput, explanation: Explanation, left: int) -> None:
+        self._question, self._explanation, self._left = scheduler_input, explanation, left
 
-    def predicted_remedies(self, explanation: Explanation) -> tuple[RemedyWithPrediction, ...]:
+    def predicted_remedies(self) -> tuple[RemedyWithPrediction, ...]:
         """Return the remedies for the explanation's causes, each with its predicted result."""
+        explanation = self._explanation
         if _is_active_and_blocked(explanation.nodes, explanation.causes):
             commands = dict.fromkeys(cause.remedy for cause in explanation.causes if cause.code == BLOCKED_CAUSE_CODE)
             return tuple(RemedyWithPrediction(command, "the cluster manages it again") for command in commands)
         if waiting := next((cause for cause in explanation.causes if cause.source == OLD_DATA), None):
             return (RemedyWithPrediction(waiting.remedy, ""),)
         causes = [*explanation.causes, *(cause for place in explanation.places for cause in place.causes)]
-        by_command: dict[str, list[Cause]] = {}
-        for cause in causes:
-            if cause.remedy:
-                by_command.setdefault(cause.remedy, []).append(cause)
+        causes = [cause for cause in causes if cause.remedy]
 
-        is_placed = bool(explanation.nodes or explanation.target)
-        self._lacks_promoted = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in explanation.causes)
+        is_placed, unchanged = bool(explanation.nodes or explanation.target), self._prediction_for(explanation.target)
         cures: list[RemedyWithPrediction] = []
-        every: list[CibEditFunction] = []
         is_enough = False
-        for command, group in by_command.items():
-            found = [cause.edit for cause in group if cause.edit is not None]
-            every += found
-            result = (
-                self._simulate_cib_edit(suggested_changes.combine_edits(*found), explanation) if found else _RemedyPrediction()
-            )
-            is_enough |= result.effect not in (_RemedyEffect.UNKNOWN, _RemedyEffect.STILL_DOWN, _RemedyEffect.PROMOTED)
-            if not is_placed or (
-                result.effect is not _RemedyEffect.UNKNOWN
-                and result != self._prediction_for_target_node(explanation, explanation.target)
-            ):
-                is_retry = any(cause.code in FAILED_OPERATION_CAUSE_CODES for cause in group)
-                text = result.text
-                # Warn that the cleanup would move the resource from a node where it works to one where it has failed.
-                if is_retry and result.effect is _RemedyEffect.MOVES:
-                    text += ", and be down if it fails there again: repair it there first"
-                elif is_retry and result.effect is _RemedyEffect.STARTS:
-                    text += ", unless it fails again"
-                cures.append(RemedyWithPrediction(command, text))
+        for command in dict.fromkeys(cause.remedy for cause in causes):
+            group = [cause for cause in causes if cause.remedy == command]
+            result = self._simulate(cause.edit for cause in group)
+            is_enough |= result.is_new_place
+            if not is_placed or (result.text and result != unchanged):
+                is_retry = result.is_new_place and any(cause.code in FAILED_OPERATION_CAUSE_CODES for cause in group)
+                risk = (
+                    ", and be down if it fails there again: repair it there first"
+                    if explanation.nodes
+                    else ", unless it fails again"
+                )
+                cures.append(RemedyWithPrediction(command, result.text + risk * is_retry))
 
         if len([cure for cure in cures if cure.result]) > 1 and not is_enough and not explanation.nodes:
-            cures.append(
-                RemedyWithPrediction(
-                    "all of these", self._simulate_cib_edit(suggested_changes.combine_edits(*every), explanation).text
-                )
-            )
+            cures.append(RemedyWithPrediction("all of these", self._simulate(cause.edit for cause in causes).text))
         if explanation.nodes and explanation.target:
-            node = explanation.target
-            result = self._simulate_cib_edit(suggested_changes.set_node_attribute(node, "standby", "on"), explanation)
-            if result != self._prediction_for_target_node(explanation, node):
-                cures.append(RemedyWithPrediction(f"crm node standby {quoted(node)}", result.text))
-
+            result = self._simulate([suggested_changes.set_node_attribute(explanation.target, "standby", "on")])
+            if result != unchanged:
+                cures.append(RemedyWithPrediction(f"crm node standby {quoted(explanation.target)}", result.text))
         return tuple(cures)
 
-    def _simulate_cib_edit(self, edit: CibEditFunction, before: Explanation) -> _RemedyPrediction:
-        if self._left == 0:
+    def _simulate(self, edits: Iterable[CibEditFunction | None]) -> _RemedyPrediction:
+        known = [edit for edit in edits if edit is not None]
+        if not (known and self._left):
             return _RemedyPrediction()
         self._left -= 1
         copy = deepcopy(self._question.root)
-        edit(copy)
+        suggested_changes.combine_edits(*known)(copy)
         cluster = self._question.unpack(copy)
         plan = compute_plan(cluster)
-        rsc = next((r for r in walk_resources(cluster.resources) if r.id == self._name), None)
+        rsc = next((r for r in walk_resources(cluster.resources) if r.id == self._explanation.resource), None)
         if rsc is None:
-            return _RemedyPrediction(_RemedyEffect.DELETED, f"{self._name} would be gone")
-        led = [
-            leaf.assigned.name for leaf in primitives(rsc.outermost_parent()) if leaf.assigned and leaf.next_role == Role.PROMOTED
-        ]
-        if self._lacks_promoted and led:
-            return _RemedyPrediction(
-                _RemedyEffect.PROMOTED, f"{rsc.outermost_parent().id} would be promoted on {english_list(led)}"
-            )
-        _, target = _planned_change_and_target(plan, rsc)
-        return self._prediction_for_target_node(before, target)
+            return _RemedyPrediction(f"{self._explanation.resource} would be gone")
+        if self._explanation.lacks_primary and (led := nodes_of_coming_promotions(rsc)):
+            return _RemedyPrediction(f"{rsc.outermost_parent().id} would be promoted on {english_list(led)}")
+        return self._prediction_for(_planned_change_and_target(plan, rsc)[1])
 
-    def _prediction_for_target_node(self, before: Explanation, target: str) -> _RemedyPrediction:
-        name = self._name
-        if not before.nodes and target:
-            return _RemedyPrediction(_RemedyEffect.STARTS, f"{name} would start on {target}")
-        if not before.nodes:
-            return _RemedyPrediction(_RemedyEffect.STILL_DOWN, f"{name} would still not start")
+    def _prediction_for(self, target: str) -> _RemedyPrediction:
+        name, nodes = self._explanation.resource, self._explanation.nodes
         if not target:
-            return _RemedyPrediction(_RemedyEffect.STOPS, f"{name} would stop: no other node may run it")
-        if target in before.nodes:
-            return _RemedyPrediction(_RemedyEffect.STAYS, f"{name} would stay on {target}")
-        return _RemedyPrediction(_RemedyEffect.MOVES, f"{name} would move to {target}")
+            return _RemedyPrediction(f"{name} would stop: no other node may run it" if nodes else f"{name} would still not start")
+        if target in nodes:
+            return _RemedyPrediction(f"{name} would stay on {target}")
+        return _RemedyPrediction(f"{name} would {'move to' if nodes else 'start on'} {target}", is_new_place=True)
+
+
+def nodes_of_coming_promotions(instance: Resource) -> list[str]:
+    """Return the nodes on which the clone of this instance is planned to have a primary."""
+    chosen = (leaf.assigned for leaf in primitives(instance.outermost_parent()) if leaf.next_role == Role.PROMOTED)
+    return sorted({node.name for node in chosen if node is not None})

@@ -7,13 +7,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import field, replace
+from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
-from standfast.diagnosis.explain.english_grammar import english_list, first_sentence, join_causes_and_effect, plural_predicate
+from standfast.diagnosis.explain.english_grammar import (
+    english_list,
+    first_sentence,
+    join_causes_and_effect,
+    names_or_count,
+    plural_predicate,
+)
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -57,14 +64,15 @@ class ExplainContext:
     since: Callable[[str], int | None]
 
 
-class CommandWithPrecondition(NamedTuple):
-    """A suggested command, and the condition that the administrator must verify before it is safe to run."""
+class RemedyInvasiveness(IntEnum):
+    """How invasive a remedy is. Less invasive remedies are tried first."""
 
-    condition: str
-    command: str
-
-    def sentence(self) -> str:
-        return f"if {self.condition}: {self.command}"
+    COMMAND = 0
+    DROP_PREFERENCE = 1
+    BY_HAND = 2
+    ANOTHER_HOST = 3
+    DELETION = 4
+    LAST_RESORT = 5
 
 
 class ExplanationClause(NamedTuple):
@@ -102,8 +110,10 @@ class OutageHeadline(NamedTuple):
     failures: frozenset[ShortFailureReason] = frozenset()
 
     @classmethod
-    def of(cls, clause: str, failure: ShortFailureReason | None) -> OutageHeadline:
-        return cls((clause,), frozenset(() if failure is None else (failure,)))
+    def of(cls, *parts: tuple[str, ShortFailureReason | None]) -> OutageHeadline:
+        """Return the headline of the first few `parts`. Each is a clause, and the failure that it mentions."""
+        shown = parts[:SHORT_EXPLANATION_ITEMS_MAX]
+        return cls(tuple(clause for clause, _ in shown), frozenset(failure for _, failure in shown if failure))
 
     def followed_by(self, other: OutageHeadline) -> OutageHeadline:
         return OutageHeadline(tuple(dict.fromkeys((*self.clauses, *other.clauses))), self.failures | other.failures)
@@ -120,7 +130,7 @@ class Cause:
     - `without_details` is `what` up to its colon.
     - `source` is the id of the constraint, rule or nvpair responsible.
     - `blames` names another resource, if the real reason lies with that resource.
-    - `remedy` is the command that removes the reason.
+    - `remedy` is the command that removes the reason. If more than typing it is needed, `advice` says what.
     - `brief` is a short wording for the one-line summary of an outage. Node names replace its NODE_NAMES_PLACEHOLDER.
     - `failure` is the failed operation that `brief` mentions.
     """
@@ -133,8 +143,8 @@ class Cause:
     blames: str = ""
     edit: CibEditFunction | None = field(default=None, compare=False, repr=False)
     brief: str = ""
-    deletes_constraint: bool = False
-    guarded_command: CommandWithPrecondition | None = None
+    effort: RemedyInvasiveness = RemedyInvasiveness.COMMAND
+    advice: Advice | None = None
     failure: ShortFailureReason | None = None
     without_details: str = ""
 
@@ -195,13 +205,8 @@ class Advice(NamedTuple):
     @property
     def warning(self) -> str:
         """Return a warning about the services that following this advice interrupts, or "" if there are none."""
-        names = (
-            english_list(self.interrupts)
-            if len(self.interrupts) <= SHORT_EXPLANATION_ITEMS_MAX
-            else f"{len(self.interrupts)} services"
-        )
         risk = ", for longer if the cause is still there" if self.first else ""
-        return f"this interrupts {names}{risk}" if names else ""
+        return f"this interrupts {names_or_count(self.interrupts)}{risk}" if self.interrupts else ""
 
     def sentence(self) -> str:
         """Format the advice as one line for `crm status` and the web interface."""
@@ -249,15 +254,18 @@ class Explanation:
     places: tuple[NodeEvaluation, ...]
     cures: tuple[RemedyWithPrediction, ...]
 
+    @property
+    def lacks_primary(self) -> bool:
+        return any(cause.code == UNPROMOTED_CAUSE_CODE for cause in self.causes)
+
     def sentence(self) -> str:
         """Return the full explanation as text. If the resource is down, the text begins with the root causes."""
         if not self.nodes and not self.target:
             return f"{join_causes_and_effect(self._outage_clauses(), self.verdict)}."
         wrong = "; ".join(cause.what for cause in self.causes if cause.code in (UNPROMOTED_CAUSE_CODE, BLOCKED_CAUSE_CODE))
-        clauses = [
-            cause.what for cause in self.causes if cause.code not in (UNPROMOTED_CAUSE_CODE, BLOCKED_CAUSE_CODE)
-        ] + _node_clause_texts(self.places)
-        return f"{wrong}. " * bool(wrong) + (f"{self.verdict}: {'; '.join(clauses)}." if clauses else f"{self.verdict}.")
+        others = [cause.what for cause in self.causes if cause.code not in (UNPROMOTED_CAUSE_CODE, BLOCKED_CAUSE_CODE)]
+        reasons = "; ".join(filter(None, (*others, join_clauses(_group_nodes_into_clauses(self.places)))))
+        return f"{wrong}. " * bool(wrong) + (f"{self.verdict}: {reasons}." if reasons else f"{self.verdict}.")
 
     def outage_causes_text(self) -> str:
         """Return the causes that keep the resource down, as one text. Return "" if the resource runs or is about to start."""
@@ -266,7 +274,7 @@ class Explanation:
     def _outage_clauses(self) -> list[str]:
         origins = [cause.what for cause in self.causes if not cause.blames]
         waiting = [cause.what for cause in reversed(self.causes) if cause.blames]
-        return [*origins, *_node_clause_texts(self.places), *waiting]
+        return [*origins, join_clauses(_group_nodes_into_clauses(self.places)), *waiting]
 
     def why_no_node_can_run_it(self) -> OutageHeadline:
         """Return a one-line summary of why each node cannot run the resource.
@@ -283,17 +291,13 @@ class Explanation:
             if nodes == online and len(nodes) > 1:
                 everywhere = "every node" if len(nodes) == len(self.places) else "every online node"
                 return OutageHeadline.of(
-                    brief.replace(NODE_NAMES_PLACEHOLDER, everywhere) or f"{everywhere} {predicate}", failure
+                    (brief.replace(NODE_NAMES_PLACEHOLDER, everywhere) or f"{everywhere} {predicate}", failure)
                 )
-            found.append(
-                (
-                    brief.replace(NODE_NAMES_PLACEHOLDER, english_list(nodes))
-                    or ExplanationClause(predicate, tuple(nodes)).text(),
-                    failure,
-                )
+            clause = (
+                brief.replace(NODE_NAMES_PLACEHOLDER, english_list(nodes)) or ExplanationClause(predicate, tuple(nodes)).text()
             )
-        shown = found[:SHORT_EXPLANATION_ITEMS_MAX]
-        return OutageHeadline(tuple(clause for clause, _ in shown), frozenset(failure for _, failure in shown if failure))
+            found.append((clause, failure))
+        return OutageHeadline.of(*found)
 
     def main_outage_reasons(self) -> list[ExplanationClause]:
         """Return the main reasons why the resource is down.
@@ -312,10 +316,6 @@ class Explanation:
 
 def join_clauses(clauses: Iterable[ExplanationClause]) -> str:
     return "; ".join(clause.text() for clause in clauses)
-
-
-def _node_clause_texts(evaluations: Iterable[NodeEvaluation]) -> list[str]:
-    return [clause.text() for clause in _group_nodes_into_clauses(evaluations)]
 
 
 def _group_nodes_into_clauses(evaluations: Iterable[NodeEvaluation]) -> list[ExplanationClause]:

@@ -9,7 +9,7 @@ from standfast.base.quoting import quoted
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.explain_nodes import evaluate_node
 from standfast.diagnosis.explain.explain_resource import cluster_wide_causes
-from standfast.diagnosis.explain.explanation import NODE_NAMES_PLACEHOLDER, Cause, ExplainContext
+from standfast.diagnosis.explain.explanation import NODE_NAMES_PLACEHOLDER, Cause, ExplainContext, RemedyInvasiveness
 from standfast.scheduler.cluster_model import Resource, primitives, walk_resources
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.service_health import placed_with
@@ -66,6 +66,7 @@ def _idle_ties(rsc: Resource) -> Iterator[Cause]:
 def _preferences_for_own_node(context: ExplainContext, rsc: Resource) -> Iterator[Cause]:
     """Yield the location constraints and the stickiness that draw the resource to the node where it runs."""
     node, top = rsc.active_nodes[0].name, rsc.outermost_parent()
+    effort = RemedyInvasiveness.DROP_PREFERENCE
     for reason in context.cluster.reasons:
         if reason.resource not in (rsc.id, top.id) or reason.node != node or reason.points <= 0:
             continue
@@ -77,10 +78,12 @@ def _preferences_for_own_node(context: ExplainContext, rsc: Resource) -> Iterato
             remedy, edit = f"crm configure delete {quoted(name)}", suggested_changes.delete_element(name)
             if suggested_changes.is_move_or_ban(location, pinned):
                 remedy, edit = f"crm resource clear {quoted(pinned)}", suggested_changes.clear_moves(pinned)
-            yield Cause(PINNED_CAUSE_CODE, f"constraint {name} pins {pinned} to {node}", remedy=remedy, edit=edit)
+            yield Cause(PINNED_CAUSE_CODE, f"constraint {name} pins {pinned} to {node}", remedy=remedy, edit=edit, effort=effort)
         elif reason.source == "stickiness" and rsc.stickiness > 1:
             has_own_value = rsc.xml.find("meta_attributes/nvpair[@name='resource-stickiness']") is not None
             owner = rsc.xml_id if has_own_value else top.xml_id
             remedy = f"crm resource meta {quoted(owner)} set resource-stickiness 1"
-            edit = suggested_changes.set_meta_attribute([owner], "resource-stickiness", "1", keeps_members=True)
-            yield Cause(PINNED_CAUSE_CODE, f"the stickiness of {owner} holds it on {node}", remedy=remedy, edit=edit)
+            edit = suggested_changes.set_meta_attribute(owner, "resource-stickiness", "1", keeps_members=True)
+            yield Cause(
+                PINNED_CAUSE_CODE, f"the stickiness of {owner} holds it on {node}", remedy=remedy, edit=edit, effort=effort
+            )

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
-from enum import IntEnum
 from itertools import chain
 from typing import NamedTuple
 
@@ -18,7 +17,6 @@ from lxml import etree
 
 from standfast.base.agent_output import output_in_reason
 from standfast.base.cib_values import INFINITY
-from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.node_attributes import failing_checks_by_node
 from standfast.base.primitive_settings import parameters_of
@@ -26,20 +24,21 @@ from standfast.base.quoting import quoted
 from standfast.base.status_reply import LapseJson
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.database_advice import advice_for_locked_server, starting_cause
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import english_list, names_or_count
 from standfast.diagnosis.explain.explain_resource import (
     BOOTED_ALONE_CAUSE_CODE,
     FAILED_OPERATION_CAUSE_CODES,
     SchedulerInput,
     configured_resource_ids,
     explain_from_scheduler_run,
+    nodes_of_coming_promotions,
+    primitives_named,
     run_scheduler,
 )
 from standfast.diagnosis.explain.explanation import (
     BLOCKED_CAUSE_CODE,
     NO_FENCING_ADVICE,
     NON_CLUSTER_HOST_NOTE,
-    SHORT_EXPLANATION_ITEMS_MAX,
     UNPROMOTED_CAUSE_CODE,
     Advice,
     Cause,
@@ -48,6 +47,7 @@ from standfast.diagnosis.explain.explanation import (
     ExplanationClause,
     OutageAnalysis,
     OutageHeadline,
+    RemedyInvasiveness,
     join_clauses,
     short_failure_reason,
     short_failure_text,
@@ -58,7 +58,6 @@ from standfast.diagnosis.served_services import Serving, configured_services, pr
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_op_config
 from standfast.scheduler.cluster_model import FailedOperation, Node, Resource, primitives, walk_resources
-from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.old_data import OLD_DATA
 from standfast.scheduler.service_health import placed_with
@@ -76,17 +75,6 @@ Simulating a remedy costs more in a larger cluster, so a larger cluster gets few
 RESOURCES_NAMED_IN_SUMMARY_MAX = 4
 SUGGESTED_TIMEOUT_S_MIN = 60
 """The shortest timeout to suggest after an operation has timed out, since its real duration is unknown."""
-
-
-class RemedyInvasiveness(IntEnum):
-    """How invasive a remedy is. Less invasive remedies are tried first."""
-
-    COMMAND = 0
-    DROP_PREFERENCE = 1
-    BY_HAND = 2
-    ANOTHER_HOST = 3
-    DELETION = 4
-    LAST_RESORT = 5
 
 
 class _RemedyStep(NamedTuple):
@@ -135,16 +123,9 @@ class Advisor:
     def why_unavailable(self, resource_id: str) -> list[ExplanationClause]:
         """Return why the resource is not running or not promoted."""
         part = self._explain_unavailable_primitive(resource_id)
-        is_unled = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)
-        if part.nodes and not is_unled and (nodes := self._nodes_of_coming_promotions(part.resource)):
+        if part.nodes and not part.lacks_primary and (nodes := nodes_of_coming_promotions(self._resource(part.resource))):
             return [ExplanationClause(f"it is about to be promoted on {english_list(nodes)}")]
-        return (replace(part, target="", places=()) if is_unled else part).main_outage_reasons()
-
-    def _nodes_of_coming_promotions(self, instance_id: str) -> list[str]:
-        """Return the nodes on which the clone of this instance is planned to have a primary."""
-        instance = self._resource(instance_id)
-        chosen = (leaf.assigned for leaf in primitives(instance.outermost_parent()) if leaf.next_role == Role.PROMOTED)
-        return sorted({node.name for node in chosen if node is not None})
+        return (replace(part, target="", places=()) if part.lacks_primary else part).main_outage_reasons()
 
     def advise_on_outage(self, resource_id: str) -> OutageAnalysis:
         """Return the causes and the advice for a resource that is down or not promoted."""
@@ -153,9 +134,8 @@ class Advisor:
         part, why = self._explain_unavailable_primitive(resource_id), self.why_unavailable(resource_id)
         rsc = self._resource(part.resource)
         involves = self._ids_of_service(rsc)
-        is_unled = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)
-        promoted_on = self._nodes_of_coming_promotions(part.resource)
-        if (part.target or promoted_on) and not is_unled:
+        promoted_on = nodes_of_coming_promotions(rsc)
+        if (part.target or promoted_on) and not part.lacks_primary:
             planned = f"is being promoted on {english_list(promoted_on)}" if promoted_on else f"is starting on {part.target}"
             return OutageAnalysis(details=join_clauses(why), planned=planned, involves=involves)
         cause = self._root_cause(part, {resource_id})
@@ -174,18 +154,12 @@ class Advisor:
         if self._awaits_choice_of_primary(part):
             return OutageAnalysis(cause, details, planned="is starting", involves=involves)
 
-        parts = (
-            leaf
-            for each in walk_resources(self._cluster.resources)
-            if resource_id in (each.id, each.xml_id)
-            for leaf in primitives(each)
-        )
-        names = {name for leaf in parts for name in (leaf.id, leaf.xml_id)}
+        names = {name for leaf in primitives_named(self._cluster, resource_id) for name in (leaf.id, leaf.xml_id)}
 
         def is_restored(trial: _Trial) -> bool:
             if any(each.code == "why.no-quorum" for each in part.causes):  # What happens after that is up to the agents.
                 return trial.end is not None and trial.end.get("have-quorum") == "1"
-            return any(each.is_promoted if is_unled else each.after for each in trial.changes if each.resource in names)
+            return any(each.is_promoted if part.lacks_primary else each.after for each in trial.changes if each.resource in names)
 
         tied_away = [
             place.node for place in part.places if any(each.code == "why.together" and each.node for each in place.causes)
@@ -235,19 +209,13 @@ class Advisor:
         self, steps: Sequence[_RemedyStep], obstacles: Sequence[Cause], is_restored: _Goal
     ) -> tuple[OutageHeadline, Advice]:
         """Return the obstacles to a move that matter, and the least invasive remedy among `steps` and their removal."""
-        removals = {cause: [*self._remedy_for_obstacle(cause)] for cause in obstacles}
+        removals = {cause: [*self._remedy_for_cause(cause)] for cause in obstacles}
         offered = {step.advice: step for step in (*steps, *chain.from_iterable(removals.values()))}
         chosen, advice = self._least_invasive_remedy(sorted(offered.values(), key=lambda step: step.effort), is_restored)
         needed = {step.advice for step in chosen}
         removed = [cause for cause in removals if any(step.advice in needed for step in removals[cause])]
         barriers = [cause for cause in obstacles if cause.code != PINNED_CAUSE_CODE]
         return _headline_of([*removed, *barriers]), advice
-
-    def _remedy_for_obstacle(self, cause: Cause) -> Iterator[_RemedyStep]:
-        if cause.failure is not None:
-            yield self._remedy_after_failure(self._resource(cause.failure.resource))
-        elif cause.remedy and cause.code not in FAILED_OPERATION_CAUSE_CODES:
-            yield from self._remedy_for_cause(cause)
 
     def _failure_where_data_is_current(self, resource_ids: Collection[str]) -> FailedOperation | None:
         for each in self._cluster.failures:
@@ -277,7 +245,7 @@ class Advisor:
         """Return the resource's last failure on `node`, or on any node, or an empty headline if it has none."""
         for failure in [each for each in self._failed_operations(rsc) if node in ("", each.node.name)][-1:]:
             text = short_failure_text(failure.entry, rsc.xml_id, failure.node.name)
-            return OutageHeadline.of(text, short_failure_reason(failure.entry, rsc.xml_id))
+            return OutageHeadline.of((text, short_failure_reason(failure.entry, rsc.xml_id)))
         return OutageHeadline()
 
     def advise_on_failure(self, resource_id: str) -> Advice:
@@ -292,15 +260,12 @@ class Advisor:
     def _advise_with_failback(self, step: _RemedyStep, nodes: Collection[str]) -> Advice:
         """Return the step's advice. It also warns of the services that move back later, once `nodes` are healthy again."""
         advice = self._simulate_remedy_steps([step]).advice
-        recoveries = [each for node in self._cluster.nodes if node.name in nodes for each in self._recovery_of(node)]
-        moving = self._simulate_remedy_steps([step, *recoveries]).advice.interrupts
+        moving = self._interrupted_by_recovery([step], nodes)
         return advice._replace(interrupts=tuple(dict.fromkeys((*advice.interrupts, *moving))))
 
-    def services_interrupted_by_passing_check(self, check: str, node: str) -> tuple[str, ...]:
-        """Return the services that would move back to `node` once the check passes there. `check` is its node attribute."""
-        passes = suggested_changes.set_node_attribute(node, check, "1")
-        step = _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(f"let {check} pass on {node}"), passes)
-        return self._simulate_remedy_steps([step]).advice.interrupts
+    def with_interruptions_by_recovery(self, advice: Advice, node: str) -> Advice:
+        """Return `advice` with the services that would move back to `node` once it is healthy again."""
+        return advice._replace(interrupts=self._interrupted_by_recovery([], [node]))
 
     def advise_ending_standby_or_maintenance(self, node_name: str, state: str, command: str) -> Advice:
         """Return advice to end standby or maintenance by running `command`, with the predicted result.
@@ -335,9 +300,12 @@ class Advisor:
 
     def services_interrupted_by_failback(self, node_names: Sequence[str]) -> tuple[str, ...]:
         """Return the services that would be interrupted by failing back when these nodes rejoin."""
-        nodes = [node for node in self._cluster.nodes if node.name in node_names]
-        steps = [step for node in nodes for step in (self._remedy_by_starting_node(node.name), *self._recovery_of(node))]
-        return self._simulate_remedy_steps(steps).advice.interrupts if steps else ()
+        starts = [self._remedy_by_starting_node(node.name) for node in self._cluster.nodes if node.name in node_names]
+        return self._interrupted_by_recovery(starts, node_names) if starts else ()
+
+    def _interrupted_by_recovery(self, steps: Sequence[_RemedyStep], nodes: Collection[str]) -> tuple[str, ...]:
+        recoveries = [each for node in self._cluster.nodes if node.name in nodes for each in self._recovery_of(node)]
+        return self._simulate_remedy_steps([*steps, *recoveries]).advice.interrupts
 
     def _recovery_of(self, node: Node) -> Iterator[_RemedyStep]:
         """Yield a step in which the node's checks pass and its stopped replicas catch up, if it has any."""
@@ -350,28 +318,17 @@ class Advisor:
             edit = suggested_changes.combine_edits(*edits, suggested_changes.make_all_data_current)
             yield _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(f"let {node.name} recover"), edit)
 
-    def was_manager_restarted(self, node: str) -> bool:
-        """Return True if the cluster manager process on `node` was restarted.
-
-        After such a restart, it is normal for a probe to find a resource already running: the previous process started it.
-        """
-        path = "status/node_state[@uname=$node]/lrm[@crm-debug-origin=$origin]"
-        return bool(self._question.root.xpath(path, node=node, origin=RESTARTED_MANAGER_ORIGIN))
-
     def is_banned_from_node(self, resource_id: str, node: str) -> bool:
         """Return True if the configuration bans the resource from the node, so that it need not be installed there."""
         if resource_id not in self._names:
             return True
-        places = [
-            place
-            for place in explain_from_scheduler_run(self._question, self._ask, resource_id, trials_max=0)[0].places
-            if place.node == node
-        ]
-        return not places or any(cause.code in ("why.banned", "why.not-opted-in") for cause in places[0].causes)
+        places = self._explain_unavailable_primitive(resource_id).places
+        causes = next((place.causes for place in places if place.node == node), None)
+        return causes is None or any(cause.code in ("why.banned", "why.not-opted-in") for cause in causes)
 
     def _explain_unavailable_primitive(self, resource_id: str) -> Explanation:
         parts = explain_from_scheduler_run(self._question, self._ask, resource_id, trials_max=0)
-        unled = [part for part in parts if any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)]
+        unled = [part for part in parts if part.lacks_primary]
         return (unled or [part for part in parts if not part.nodes] or [*parts])[0]
 
     def _root_cause(self, explanation: Explanation, visited: set[str]) -> OutageHeadline:
@@ -389,28 +346,29 @@ class Advisor:
             deeper = self._root_cause(self._explain_unavailable_primitive(first.blames), {*visited, first.blames})
             if deeper.clauses:
                 return deeper
-        return OutageHeadline.of(first.brief or first.what, first.failure)
+        return OutageHeadline.of((first.brief or first.what, first.failure))
 
     # ---- remedies for each cause -------------------------------------------------------------------------------------
 
     def _remedy_steps(self, explanation: Explanation, visited: set[str]) -> Iterator[_RemedyStep]:
         """Yield a remedy for each cause of a resource's outage, including the causes in the resources that it depends on."""
         rsc = self._resource(explanation.resource)
-        is_failed = bool(self._failed_operations(rsc))
         for cause in (*explanation.causes, *(cause for place in explanation.places for cause in place.causes)):
             if cause.blames and cause.blames not in visited:
                 visited.add(cause.blames)
                 yield from self._remedy_steps(self._explain_unavailable_primitive(cause.blames), visited)
-            if cause.code in FAILED_OPERATION_CAUSE_CODES and is_failed:
-                yield self._remedy_after_failure(rsc)
-            elif cause.remedy and cause.code not in FAILED_OPERATION_CAUSE_CODES:
+            if cause.code not in FAILED_OPERATION_CAUSE_CODES:
                 yield from self._remedy_for_cause(cause)
+            elif self._failed_operations(rsc):
+                yield self._remedy_after_failure(rsc)
 
     def _remedy_for_cause(self, cause: Cause) -> Iterator[_RemedyStep]:
         node = self._cluster.find_node(cause.node) if cause.node else None
-        if cause.node in self._stale_nodes and cause.code == "why.offline":
+        if not cause.remedy or (cause.node in self._stale_nodes and cause.code == "why.offline"):
             return
-        if cause.code in ("why.no-fence-device", "why.unclean"):
+        if cause.code in FAILED_OPERATION_CAUSE_CODES:
+            yield from [self._remedy_after_failure(self._resource(cause.failure.resource))] if cause.failure else ()
+        elif cause.code in ("why.no-fence-device", "why.unclean"):
             yield self._remedy_by_confirming_power_off(cause.edit)
         elif cause.code == "why.offline" and node is not None and not node.is_remote:
             yield self._remedy_by_starting_node(node.name)
@@ -419,19 +377,8 @@ class Advisor:
             first = f"repair what sets the node attribute {english_list(attributes)}; the service then starts by itself"
             advice = Advice(first, no_command=f"without {cause.source} it would start on a node that fails the check")
             yield _RemedyStep(RemedyInvasiveness.BY_HAND, advice, cause.edit)
-        elif cause.guarded_command is not None:
-            condition, command = cause.guarded_command
-            first = f"make sure that {condition}, or name that node instead: the others will discard what it lacks"
-            yield _RemedyStep(RemedyInvasiveness.LAST_RESORT, Advice(first, (command,)), cause.edit)
-        elif cause.code == PINNED_CAUSE_CODE:
-            yield _RemedyStep(RemedyInvasiveness.DROP_PREFERENCE, Advice(commands=(cause.remedy,)), cause.edit)
-        elif cause.code == "why.ticket":
-            yield _RemedyStep(
-                RemedyInvasiveness.BY_HAND, Advice("make sure that no other site holds the ticket", (cause.remedy,)), cause.edit
-            )
-        elif cause.edit is not None and cause.code != "why.health":
-            effort = RemedyInvasiveness.DELETION if cause.deletes_constraint else RemedyInvasiveness.COMMAND
-            yield _RemedyStep(effort, Advice(commands=(cause.remedy,)), cause.edit)
+        elif cause.edit is not None:
+            yield _RemedyStep(cause.effort, cause.advice or Advice(commands=(cause.remedy,)), cause.edit)
         elif cause.code != "why.offline" or node is not None:
             yield _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(cause.remedy), cause.edit)
 
@@ -593,8 +540,7 @@ class Advisor:
 
 
 def _headline_of(causes: Sequence[Cause]) -> OutageHeadline:
-    shown = [*{obstacle_text(cause): cause for cause in causes}.items()][:SHORT_EXPLANATION_ITEMS_MAX]
-    return OutageHeadline(tuple(text for text, _ in shown), frozenset(cause.failure for _, cause in shown if cause.failure))
+    return OutageHeadline.of(*{obstacle_text(cause): cause.failure for cause in causes}.items())
 
 
 def _command_to_increase_timeout(rsc: Resource, failure: FailedOperation) -> str:
@@ -624,6 +570,6 @@ def _forecast_summary(changes: Sequence[ResourceForecast]) -> str:
         shared.setdefault((change.predicate, change.plural), []).append(change.resource)
     clauses = []
     for (predicate, plural), names in shared.items():
-        subject = english_list(names) if len(names) <= RESOURCES_NAMED_IN_SUMMARY_MAX else f"{len(names)} services"
+        subject = names_or_count(names, listed_max=RESOURCES_NAMED_IN_SUMMARY_MAX)
         clauses.append(f"{subject} {plural if len(names) > 1 else predicate}")
     return "; ".join(clauses) or "nothing starts, stops or moves"

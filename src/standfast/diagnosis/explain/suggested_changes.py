@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 
 from lxml import etree
 
@@ -26,12 +26,7 @@ def combine_edits(*edits: CibEditFunction) -> CibEditFunction:
 
 def delete_element(element_id: str) -> CibEditFunction:
     """Return an edit that deletes the element with this id. Deleting a location rule deletes its whole constraint."""
-
-    def apply(root: etree._Element) -> None:
-        for element in _find_by_id(root, element_id):
-            _remove(element)
-
-    return apply
+    return _deletion("//rsc_location[rule/@id=$id] | //*[@id=$id]", id=element_id)
 
 
 def is_move_or_ban(constraint: etree._Element, resource: str) -> bool:
@@ -44,8 +39,7 @@ def clear_moves(resource: str) -> CibEditFunction:
     """Return an edit like `crm resource clear`, which deletes the moves and bans of the resource and of its clone or bundle."""
 
     def apply(root: etree._Element) -> None:
-        around = (outer for each in _find_by_id(root, resource) for outer in each.iterancestors("clone", "master", "bundle"))
-        names = {resource, *(outer.get("id", "") for outer in around)}
+        names = {resource, *root.xpath("(//clone | //master | //bundle)[.//@id=$id]/@id", id=resource)}
         for constraint in root.findall("configuration/constraints/rsc_location"):
             if any(is_move_or_ban(constraint, name) for name in names):
                 _remove(constraint)
@@ -81,34 +75,27 @@ def set_option(name: str, value: str) -> CibEditFunction:
         for pair in pairs:
             pair.set("value", value)
         if not pairs:
-            config = get_or_create_child(get_or_create_child(root, "configuration"), "crm_config")
-            first = config.find("cluster_property_set")
-            if first is None:
-                first = etree.SubElement(config, "cluster_property_set", id="cib-bootstrap-options")
-            etree.SubElement(first, "nvpair", id=f"cib-bootstrap-options-{name}", name=name, value=value)
+            _add_pair(
+                get_or_create_child(get_or_create_child(root, "configuration"), "crm_config"), "cluster_property_set", name, value
+            )
 
     return apply
 
 
-def set_meta_attribute(names: Iterable[str], key: str, value: str, *, keeps_members: bool = False) -> CibEditFunction:
-    """Return an edit that sets a meta attribute on the named resources and removes it from their children.
+def set_meta_attribute(resource: str, key: str, value: str, *, keeps_members: bool = False) -> CibEditFunction:
+    """Return an edit that sets a meta attribute on the resource and removes it from its children.
 
     With `keeps_members`, the members of a group keep their own values.
     """
-    wanted = frozenset(names)
 
     def apply(root: etree._Element) -> None:
-        resources = root.find("configuration/resources")
-        for element in [] if resources is None else [e for e in _all_elements(resources) if e.get("id") in wanted]:
+        for element in root.xpath("configuration/resources//*[@id=$id]", id=resource):
             for pair in [p for p in element.iterfind(".//meta_attributes/nvpair") if p.get("name") == key]:
                 owner = next(pair.iterancestors("primitive"), element)
                 is_of_member = owner is not element and next(owner.iterancestors("group"), None) is not None
                 if not (keeps_members and is_of_member):
                     _remove(pair)
-            block = element.find("meta_attributes")
-            if block is None:
-                block = etree.SubElement(element, "meta_attributes", id=f"{element.get('id')}-meta_attributes")
-            etree.SubElement(block, "nvpair", id=f"{block.get('id')}-{key}", name=key, value=value)
+            _add_pair(element, "meta_attributes", key, value)
 
     return apply
 
@@ -120,33 +107,17 @@ def set_node_attribute(node: str, key: str, value: str) -> CibEditFunction:
     """
 
     def apply(root: etree._Element) -> None:
-        for state in root.iter("node_state"):
-            if state.get("uname") == node:
-                for pair in [p for p in state.iter("nvpair") if p.get("name") == key]:
-                    _remove(pair)
-        for element in root.iterfind("configuration/nodes/node"):
-            if element.get("uname") == node:
-                for pair in [p for p in element.iterfind("instance_attributes/nvpair") if p.get("name") == key]:
-                    _remove(pair)
-                block = element.find("instance_attributes")
-                if block is None:
-                    block = etree.SubElement(element, "instance_attributes", id=f"nodes-{element.get('id')}")
-                etree.SubElement(block, "nvpair", id=f"nodes-{element.get('id')}-{key}", name=key, value=value)
+        delete_node_attributes(node, [key])(root)
+        for element in root.xpath("configuration/nodes/node[@uname=$node]", node=node):
+            _add_pair(element, "instance_attributes", key, value)
 
     return apply
 
 
 def delete_node_attributes(node: str, names: Iterable[str]) -> CibEditFunction:
     """Return an edit that deletes these attributes of a node, whether they are permanent or transient."""
-    wanted = frozenset(names)
-
-    def apply(root: etree._Element) -> None:
-        owners = [*root.iterfind("configuration/nodes/node"), *root.iter("node_state")]
-        for owner in [o for o in owners if o.get("uname") == node]:
-            for pair in [p for p in owner.iter("nvpair") if p.get("name") in wanted]:
-                _remove(pair)
-
-    return apply
+    path = "(configuration/nodes/node | status/node_state)[@uname=$node]//instance_attributes/nvpair[@name=$name]"
+    return combine_edits(*(_deletion(path, node=node, name=name) for name in names))
 
 
 def confirm_node_down(node_name: str) -> CibEditFunction:
@@ -160,8 +131,7 @@ def confirm_node_down(node_name: str) -> CibEditFunction:
 
 def make_all_data_current(root: etree._Element) -> None:
     """Edit the CIB as if every replica had caught up, so that old-data=wait bans no node."""
-    for record in root.findall(f"status/{DATA_COPIES_TAG}"):
-        _remove(record)
+    _deletion(f"status/{DATA_COPIES_TAG}")(root)
 
 
 def grant_ticket(name: str) -> CibEditFunction:
@@ -170,18 +140,17 @@ def grant_ticket(name: str) -> CibEditFunction:
     return lambda root: get_or_create_ticket_state(root, name).attrib.update({"granted": "true", "standby": "false"})
 
 
-def _all_elements(root: etree._Element) -> Iterator[etree._Element]:
-    return (element for element in root.iter() if isinstance(element.tag, str))
+def _add_pair(owner: etree._Element, set_tag: str, name: str, value: str) -> None:
+    block = get_or_create_child(owner, set_tag, f"{owner.get('id', 'cib')}-{set_tag}")
+    etree.SubElement(block, "nvpair", id=f"{block.get('id')}-{name}", name=name, value=value)
 
 
-def _find_by_id(root: etree._Element, element_id: str) -> list[etree._Element]:
-    found = []
-    for element in _all_elements(root):
-        if element.get("id") == element_id:
-            parent = element.getparent()
-            is_rule = element.tag == "rule" and parent is not None and parent.tag == "rsc_location"
-            found.append(parent if is_rule and parent is not None else element)
-    return found
+def _deletion(xpath: str, **variables: str) -> CibEditFunction:
+    def apply(root: etree._Element) -> None:
+        for element in root.xpath(xpath, **variables):
+            _remove(element)
+
+    return apply
 
 
 def _remove(element: etree._Element) -> None:

@@ -16,16 +16,17 @@ from standfast.base.dataclass import dataclass
 from standfast.base.durations import interval_ms, parse_ms
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
-from standfast.base.unknown_names import no_such_node, no_such_resource
+from standfast.base.unknown_names import no_such_node
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.english_grammar import english_list, plural_predicate
 from standfast.diagnosis.explain.explain_resource import (
     SchedulerInput,
-    configured_resource_ids,
     explain_from_scheduler_run,
+    primitives_named,
     run_scheduler,
 )
 from standfast.fencing.fencing_topology import fencing_alternatives
+from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.scheduler import injected_events
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, op_key, walk_resources
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, is_true
@@ -131,23 +132,20 @@ def simulate_node_event(
                 return loss
             copy.set("have-quorum", str(int(keeps_quorum)))
             return replace(loss, words=(loss.words[0], f"(quorum would be {'kept' if keeps_quorum else 'lost'})"))
-        case "standby" | "maintenance":
-            suggested_changes.set_node_attribute(node.name, event, "on" if event == "standby" else "true")(copy)
-            return HypotheticalEvent((f"Suppose {node.name} is put into {event}:",), copy)
-        case "online":
-            suggested_changes.set_node_attribute(node.name, "standby", "off")(copy)
-            if not node.online and node.remote is not None:
+        case "standby" | "maintenance" | "online" | "ready":
+            attribute, is_set = (
+                "standby" if event in ("standby", "online") else "maintenance",
+                event in ("standby", "maintenance"),
+            )
+            suggested_changes.set_node_attribute(node.name, attribute, str(is_set).lower())(copy)
+            if event != "online" or node.online:
+                return HypotheticalEvent((f"Suppose {node.name} {'is put into' if is_set else 'leaves'} {attribute}:",), copy)
+            words = f"Suppose {node.name} comes back:"
+            if node.remote is not None:
                 suggested_changes.clean_up_resource(node.remote.id)(copy)
-                return HypotheticalEvent((f"Suppose {node.name} comes back:",), copy)
-            if not node.online:
-                injected_events.inject_node_online(copy, node.name)
-                return HypotheticalEvent(
-                    (f"Suppose {node.name} comes back:", *_update_simulated_quorum(copy, cluster, node.name, 1)), copy
-                )
-            return HypotheticalEvent((f"Suppose {node.name} leaves standby:",), copy)
-        case "ready":
-            suggested_changes.set_node_attribute(node.name, "maintenance", "false")(copy)
-            return HypotheticalEvent((f"Suppose {node.name} leaves maintenance:",), copy)
+                return HypotheticalEvent((words,), copy)
+            injected_events.inject_node_online(copy, node.name)
+            return HypotheticalEvent((words, *_update_simulated_quorum(copy, cluster, node.name, 1)), copy)
 
     raise Refused(
         error("what-if.event", f"{event!r} is not something that happens to a node", "", f"one of {', '.join(NODE_EVENTS)}")
@@ -220,7 +218,7 @@ def simulate_operation_failure(scheduler_input: SchedulerInput, resource_id: str
             )
         )
     ask = run_scheduler(scheduler_input)
-    rsc = _find_primitive(ask.cluster, resource_id)
+    rsc = max(primitives_named(ask.cluster, resource_id), key=lambda leaf: bool(leaf.active_nodes))
     node = rsc.active_nodes[0] if rsc.active_nodes else rsc.assigned
     if node is None:
         what = f"{resource_id} is not running, so it cannot fail"
@@ -244,14 +242,6 @@ def simulate_monitor_failures(scheduler_input: SchedulerInput, cluster: Cluster,
         spec = f"{op_key(rsc.history_id or rsc.id, 'monitor', _monitor_interval_ms(rsc))}@{rsc.active_nodes[0].name}=7"
         injected_events.inject_operation(copy, cluster, spec, scheduler_input.now_s)
     return copy
-
-
-def _find_primitive(cluster: Cluster, resource_id: str) -> Resource:
-    named = [rsc for rsc in walk_resources(cluster.resources) if resource_id in (rsc.id, rsc.xml_id)]
-    if not named:
-        raise no_such_resource("why.no-resource", resource_id, configured_resource_ids(cluster))
-    leaves = [leaf for rsc in named for leaf in walk_resources([rsc]) if not leaf.children]
-    return next((leaf for leaf in leaves if leaf.active_nodes), leaves[0])
 
 
 def _monitor_interval_ms(rsc: Resource) -> int:
@@ -318,28 +308,37 @@ def forecast_with_final_cib(scheduler_input: SchedulerInput, event: Hypothetical
 def _failing_fencings(scheduler_input: SchedulerInput, plan: Plan) -> dict[Action, str]:
     """Return the fencings of the plan that are known to fail, each with the reason."""
     found = {}
-    for action in plan.graph.actions:
-        if (action.kind, action.operation) != (ActionKind.CRM, "stonith") or (
-            "CRM_meta_stonith_action",
-            "on",
-        ) in action.attributes:
-            continue
-        if not (fencing_alternatives(plan.fencing, action.node, "reboot") or has_watchdog_fencing(scheduler_input.root)):
+    for action in planned_fencings(plan):
+        if not (
+            fencing_alternatives(plan.fencing, action.node, "reboot") or has_watchdog_fencing(scheduler_input.root, action.node)
+        ):
             found[action] = "no fence device is configured for it"
         elif action.node in scheduler_input.unfenceable:
             found[action] = "the last attempt has failed"
     return found
 
 
-def has_watchdog_fencing(root: etree._Element) -> bool:
+def planned_fencings(plan: Plan) -> list[Action]:
+    fencings = (each for each in plan.graph.actions if (each.kind, each.operation) == (ActionKind.CRM, "stonith"))
+    return [each for each in fencings if ("CRM_meta_stonith_action", "on") not in each.attributes]
+
+
+def has_watchdog_fencing(root: etree._Element, node: str) -> bool:
+    """Return True if the node resets itself when it is lost. A remote node does so only if it has said that it will."""
+    watched = "configuration/nodes/node[@uname=$node][not(@type='remote') or .//nvpair[@name=$promise]]"
+    if not root.xpath(watched, node=node, promise=WATCHDOG_RESET_TIME_ATTRIBUTE):
+        return False
     options = root.iterfind("configuration/crm_config//nvpair")
     return any(parse_ms(pair.get("value", "").lstrip("-")) for pair in options if pair.get("name") in _WATCHDOG_OPTIONS)
 
 
 def deleted_primitives(before: etree._Element, after: etree._Element) -> tuple[str, ...]:
     """Return the ids of the primitives that are configured in the CIB `before`, but not in the CIB `after`."""
-    old, new = ({each.get("id", "") for each in cib.iterfind("configuration/resources//primitive")} for cib in (before, after))
-    return tuple(sorted(old - new))
+    return tuple(sorted(primitives_by_id(before).keys() - primitives_by_id(after).keys()))
+
+
+def primitives_by_id(root: etree._Element) -> dict[str, etree._Element]:
+    return {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
 
 
 def simulate_until_settled(

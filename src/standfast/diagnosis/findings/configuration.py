@@ -12,14 +12,14 @@ from standfast.diagnosis.findings.finding import Finding
 
 
 def maintenance_mode(facts: Facts) -> Iterator[Finding]:
-    if facts.option("maintenance-mode") == "true":
+    if dict(facts.situation.options).get("maintenance-mode") == "true":
         advice = facts.advice_to_leave_state("maintenance-mode", "crm maintenance off")
         detail = "nothing is started, stopped or monitored"
         yield Finding("cluster.maintenance", "the cluster is in maintenance", advice, detail=detail)
 
 
 def running_orphans(facts: Facts) -> Iterator[Finding]:
-    if is_true(facts.option("stop-removed-resources", "true")):
+    if is_true(dict(facts.situation.options).get("stop-removed-resources", "true")):
         return
     for each in (each for each in facts.situation.resources if each.orphaned and each.nodes):
         advice = Advice("", ("crm configure property stop-orphan-resources=true",), f"{each.id} stops", (each.id,))

@@ -105,9 +105,6 @@ class Facts:
             return 0
         return int(written.timestamp())
 
-    def option(self, name: str, default: str = "") -> str:
-        return dict(self.situation.options).get(name, default)
-
     def with_failback_interruptions(self, advice: Advice, nodes: Sequence[str]) -> Advice:
         """Return `advice` with the services that would be interrupted by moving back to `nodes` when those rejoin."""
         if self._skips_failback or self.advisor is None:

@@ -12,6 +12,7 @@ from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.replicas import primitives_with_unusable_replicas
+from standfast.diagnosis.findings.under_way import replicas_catching_up
 
 READINESS_TEST_COMMAND = "crm cluster readiness"
 DRILL_FAILED_CODE = "readiness.drill"
@@ -27,13 +28,12 @@ def takeover_obstacles(facts: Facts) -> Iterator[Finding]:
     online = {node.name for node in facts.situation.nodes if node.online}
     replicas = primitives_with_unusable_replicas(facts)
     for each in forecasts:
-        is_reported = each.code == HEALTH_CHECK_FAILED_CODE or (each.code == "readiness.replica" and each.resource in replicas)
-        if each.node not in online or is_reported:
+        is_about_replica = each.code == "readiness.replica"
+        if each.node not in online or each.code == HEALTH_CHECK_FAILED_CODE or (is_about_replica and each.resource in replicas):
             continue
-        # Only another drill clears a failed drill.
-        yield (
-            each if each.code == DRILL_FAILED_CODE else each._replace(advice=Advice(each.advice.first, (READINESS_TEST_COMMAND,)))
-        )
+        commands = () if each.code == DRILL_FAILED_CODE else (READINESS_TEST_COMMAND,)  # Only a drill clears a failed drill.
+        under_way = replicas_catching_up(facts, each.resource) if is_about_replica else ""
+        yield each._replace(advice=Advice(each.advice.first, commands), under_way=under_way)
 
 
 def forecast_to_json(finding: Finding) -> dict[str, Any]:

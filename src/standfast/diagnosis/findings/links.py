@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE, DarkLink, LinkFault, parse_dark_links
 from standfast.base.quoting import quoted
 from standfast.compat.status_text_resources import all_primitives, nodes_with_suspended_ip
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import english_list, names_or_count
 from standfast.diagnosis.explain.explanation import NEEDS_PHYSICAL_ACCESS_NOTE, Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
-from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX
 
 
-def dark_links(facts: Facts) -> Iterator[Finding]:
-    """Yield a finding for each dark link, beginning with those on which an address runs, because they are outages."""
-    yield from sorted(_dark_links_by_node(facts), key=lambda finding: finding.impact is not Impact.OUTAGE)
-
-
-def _dark_links_by_node(facts: Facts) -> Iterator[Finding]:
-    """Yield a finding for each dark link, unless an address is suspended there. A suspension has a finding of its own."""
+def dark_links(facts: Facts) -> list[Finding]:
+    """Return a finding for each dark link, the outages first. A suspended address has a finding of its own."""
+    found = []
     offline = [node.name for node in facts.situation.nodes if not node.online]
     for node in facts.situation.nodes:
         for link in parse_dark_links(dict(node.attributes).get(DARK_LINKS_ATTRIBUTE, "") if node.online else ""):
@@ -33,12 +26,13 @@ def _dark_links_by_node(facts: Facts) -> Iterator[Finding]:
             if offline and link.fault is LinkFault.NO_CARRIER:  # A direct cable goes dark with the host at its other end.
                 cause += f" while {english_list(offline)} {'is' if len(offline) == 1 else 'are'} offline"
             if here:
-                state = f"no client reaches {_names(here)} on {node.name}"
+                state = f"no client reaches {names_or_count(here, 'addresses')} on {node.name}"
                 detail = "no other node would do better, so everything stays, and serves as soon as the link is back"
-                yield Finding("address.dark-link", state, advice, cause, detail, node=node.name, impact=Impact.OUTAGE)
+                found.append(Finding("address.dark-link", state, advice, cause, detail, node=node.name, impact=Impact.OUTAGE))
             else:
-                state = f"{node.name} could not serve {_names([leaf.id for leaf in addresses])}"
-                yield Finding("node.dark-link", state, advice, cause, node=node.name)
+                state = f"{node.name} could not serve {names_or_count([leaf.id for leaf in addresses], 'addresses')}"
+                found.append(Finding("node.dark-link", state, advice, cause, node=node.name))
+    return sorted(found, key=lambda finding: finding.impact)
 
 
 def _advice(link: DarkLink, node: str) -> Advice:
@@ -55,7 +49,3 @@ def _advice(link: DarkLink, node: str) -> Advice:
             return Advice(f"create {interface} on {node}. If a resource makes it, run: crm resource refresh")
         case LinkFault.NO_ROUTE:
             return Advice(f"give {interface} on {node} its own address again")
-
-
-def _names(ids: list[str]) -> str:
-    return english_list(ids) if len(ids) <= LISTED_NAMES_MAX else f"{len(ids)} addresses"

@@ -10,7 +10,7 @@ from standfast.compat.status_text_resources import (
     all_primitives,
 )
 from standfast.diagnosis.engine_facts import EngineFault
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import names_or_count
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.fault_reports import (
     SET_CLOCKS_REMEDY,
@@ -26,7 +26,6 @@ from standfast.diagnosis.fault_reports import (
 )
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
-from standfast.diagnosis.findings.outages import LISTED_NAMES_MAX
 from standfast.diagnosis.findings.under_way import WAIT_ADVICE
 from standfast.fencing.failure_reasons import is_lack_of_device
 
@@ -117,8 +116,7 @@ def _unfenced_node(facts: Facts, node: NodeStatus) -> Finding:
     held = [leaf.id for leaf in all_primitives(facts.situation.resources) if node.name in leaf.nodes]
     impact = Impact.OUTAGE if held else Impact.FAULT
     state = f"node {node.name} is lost and not fenced yet"
-    names = english_list(held) if len(held) <= LISTED_NAMES_MAX else f"{len(held)} services"
-    detail = f"what ran there ({names}) starts nowhere else until then" if held else ""
+    detail = f"what ran there ({names_or_count(held)}) starts nowhere else until then" if held else ""
     cause, advice = "", Advice("check the host; once you are sure that it is off: crm node clearstate")
     if not node.online and facts.advisor is not None:
         cause, advice = facts.advisor.advise_on_lost_nodes()

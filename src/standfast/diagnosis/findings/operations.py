@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from standfast.base import exit_reasons
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.agent_output import output_in_reason, reason_without_output
-from standfast.base.cluster_status import OperationStatus
+from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN, OperationStatus
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.node_attributes import CHECK_STAGE_ATTRIBUTE_PREFIX, CheckStage
 from standfast.base.quoting import quoted
@@ -20,7 +20,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import NEEDS_PHYSICAL_ACCESS_NOTE, NON_CLUSTER_HOST_NOTE, Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
-from standfast.diagnosis.findings.under_way import start_that_check_awaits
+from standfast.diagnosis.findings.under_way import parts_behind_check, start_that_check_awaits
 
 NOT_INSTALLED_RC, NOT_INSTALLED_STATUS = 5, 7
 PROBE_TO_DUPLICATE_STOP_S_MAX = 120
@@ -30,6 +30,7 @@ PROBE_TO_DUPLICATE_STOP_S_MAX = 120
 def failed_operations(facts: Facts) -> Iterator[Finding]:
     """Yield the failed operations. One that has failed for the same reason on several nodes is one finding."""
     suspended: set[tuple[str, str]] = set()
+    checks: list[OperationStatus] = []
     failed: dict[tuple[str, str, str], list[OperationStatus]] = {}
     for failure in facts.situation.failures:
         reason, place = failure.parsed_exit_reason, (failure.resource, failure.node)
@@ -38,15 +39,15 @@ def failed_operations(facts: Facts) -> Iterator[Finding]:
                 suspended.add(place)
                 yield _suspended_address(failure)
         elif ReasonCode.CHECK_FAILED in reason.codes:
-            yield _failed_health_check(facts, failure)
+            checks.append(failure)
         elif ReasonCode.NOTIFY_FAILED in reason.codes:
             yield _failed_notify_script(failure)
         else:
             failed.setdefault((failure.resource, failure.task, failure.exit_reason or _failure_reason(failure)), []).append(
                 failure
             )
-    for failures in failed.values():
-        yield _failed_operation(facts, failures)
+    yield from (_failed_operation(facts, failures) for failures in failed.values())
+    yield from (_failed_health_check(facts, failure) for failure in checks)
 
 
 def _suspended_address(failure: OperationStatus) -> Finding:
@@ -61,10 +62,18 @@ def _failed_health_check(facts: Facts, failure: OperationStatus) -> Finding:
     advice = Advice(f"fix it on {failure.node}; this clears when the check succeeds")
     if _has_service_left(facts, check := failure.resource.partition(":")[0], failure.node):
         step = f"fix it on {failure.node}, which the check cannot see because the service has left"
-        moving = facts.advisor.services_interrupted_by_passing_check(check, failure.node) if facts.advisor else ()
-        advice = Advice(step, (f"crm resource cleanup {quoted(check)}",), interrupts=moving)
+        advice = Advice(step, (f"crm resource cleanup {quoted(check)}",))
+    elif (part := _failed_start_behind_check(facts, check, failure.node)) and facts.advisor:
+        advice = facts.advisor.advise_on_failure(part)
+    if facts.advisor and not advice.outcome:
+        advice = facts.advisor.with_interruptions_by_recovery(advice, failure.node)
     found = Finding("check.failed", state, advice, resource=failure.resource, node=failure.node)
     return found._replace(failed_at_s=failure.last_rc_change_s, under_way=start_that_check_awaits(facts, check, failure.node))
+
+
+def _failed_start_behind_check(facts: Facts, check: str, node: str) -> str:
+    failed = (each.resource.partition(":")[0] for each in facts.situation.failures if (each.task, each.node) == ("start", node))
+    return next((name for name in failed if name in parts_behind_check(facts, check)), "")
 
 
 def _has_service_left(facts: Facts, check: str, node: str) -> bool:
@@ -174,8 +183,9 @@ def _may_start_at_boot(facts: Facts, agent: str, node: str) -> bool:
     """
     if agent.rpartition(":")[2] in ADDRESS_AGENTS:
         return False  # It was taken over from keepalived. The keeper reports any copy that another program adds.
-    if facts.advisor and facts.advisor.was_manager_restarted(node):
-        return False
+    restarted = "status/node_state[@uname=$node]/lrm[@crm-debug-origin=$origin]"
+    if facts.cib is not None and facts.cib.xpath(restarted, node=node, origin=RESTARTED_MANAGER_ORIGIN):
+        return False  # The manager's previous process has started it.
     unit = facts.units_by_node.get(node, {}).get(agent.partition(":")[2])
     return unit is None or bool(unit.starts_at_boot or unit.started_at_boot_by or unit.triggers)
 

@@ -15,7 +15,7 @@ from standfast.compat.status_text_resources import (
     is_promotable,
     resource_state_flags,
 )
-from standfast.diagnosis.explain.english_grammar import english_list, plural_predicate
+from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, said_of
 from standfast.diagnosis.explain.explanation import Advice, OutageAnalysis, OutageHeadline
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from standfast.base.status_reply import LapseJson, StatusReply
 
 PROMOTED_ROLE_NAMES = ("Promoted", "Master")
-LISTED_NAMES_MAX = 3
 EXPLAINED_OUTAGES_MAX = 20
 """Causes are looked up for at most this many services that are down. The rest probably have the same causes."""
 
@@ -95,14 +94,11 @@ def service_outages(facts: Facts) -> Iterator[Finding]:
             for each in causes
             for name in ([lack.resource for lack in found[each]] if first[each].resource == each else [each])
         ]
-        many = {NOWHERE: "are not running", NOT_PROMOTED: "have no promoted instance"}.get(what, what)
-        subject = english_list(names)
-        if len(names) > LISTED_NAMES_MAX:
-            subject = f"{sum(len(found[each]) for each in causes)} services"
+        # A group counts with all its members.
+        subjects = names if len(names) <= LISTED_NAMES_MAX else [lack.resource for each in causes for lack in found[each]]
         involved = (analyses.get(first[each].resource, analysis).involves for each in causes)
-        planned = analysis.planned and f"{subject} {analysis.planned if len(names) == 1 else plural_predicate(analysis.planned)}"
-        state = f"{subject} {what if len(names) == 1 else many}"
-        outage = Finding("service.down", state, Advice(), resource=names[0], impact=Impact.OUTAGE)
+        planned = analysis.planned and said_of(subjects, analysis.planned)
+        outage = Finding("service.down", said_of(subjects, what), Advice(), resource=names[0], impact=Impact.OUTAGE)
         yield _with_analysis(facts, outage, analysis._replace(planned=planned, involves=frozenset().union(*involved)))
 
 
@@ -146,8 +142,7 @@ def lapses(facts: Facts) -> Iterator[Finding]:
             alike.setdefault((lapse["node"], lapse["text"]), []).append(lapse)
     for (node, _), found in alike.items():
         names = [lapse["resource"] for lapse in found]
-        subject = english_list(names) if len(names) <= LISTED_NAMES_MAX else f"{len(names)} addresses"
-        state = f"{subject} {'is' if len(names) == 1 else 'are'} not served on {node}"
+        state = said_of(names, f"is not served on {node}", "addresses")
         # Like a service that is down, a stopped part is no fault of its node. Every move stops the parts before their address.
         at_fault = "" if found[0]["kind"] == "part-stopped" else node
         outage = Finding("service.unserved", state, Advice(), resource=names[0], node=at_fault, impact=Impact.OUTAGE)

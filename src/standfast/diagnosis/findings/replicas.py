@@ -15,7 +15,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
-from standfast.diagnosis.findings.under_way import CATCH_UP_S_MAX, recent_starts
+from standfast.diagnosis.findings.under_way import replicas_catching_up
 
 REPLICATION_LAG_REMEDY = "if this persists: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
 REDIS_LINK_REMEDY = "if this persists: redis-cli info replication, and the server's log there, say why"
@@ -40,7 +40,7 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
 
         waiting = [(each, node) for each in clone.children if each.role == "Unpromoted" for node in each.nodes]
         behind = sorted(node for each, node in waiting if _is_behind(each, attributes.get(node, {})))
-        catching_up = f"the replicas of {name} are catching up" if recent_starts(facts, [name], CATCH_UP_S_MAX) else ""
+        catching_up = replicas_catching_up(facts, name)
         if waiting and all(_is_distrusted(each, attributes.get(node, {})) for each, node in waiting):
             yield _no_replica_in_sync(facts, clone.id, name, sorted(node for _, node in waiting))._replace(under_way=catching_up)
         elif behind:

@@ -8,7 +8,7 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import OperationStatus
 from standfast.base.holds import HeldAction, HoldReason
 from standfast.diagnosis.explain.explanation import Advice
-from standfast.diagnosis.fault_reports import OP_STATUS_PENDING, failed_fencings, is_being_fenced
+from standfast.diagnosis.fault_reports import OP_STATUS_PENDING, failed_fencings, is_being_fenced, running_operations
 from standfast.diagnosis.findings.facts import Facts
 
 WAIT_ADVICE = Advice("wait, because the cluster is at work")
@@ -37,18 +37,27 @@ def why_plan_is_stuck(facts: Facts) -> tuple[str, Advice] | None:
     return None
 
 
-def start_that_check_awaits(facts: Facts, check: str, node: str) -> str:
-    """Return a clause such as "web is starting on n1" if that explains why the check fails there, and otherwise ""."""
+def parts_behind_check(facts: Facts, check: str) -> set[str]:
+    """Return the ids of the resources that make up the services which the health check watches."""
     from standfast.diagnosis.served_services import configured_services  # `crm status` seldom needs this module.
 
     services = {} if facts.cib is None else configured_services(facts.cib)
     checked = (service for service in services.values() if any(each.resource == check for each in service.checks))
-    parts = {part.resource for service in checked for part in service.parts}
-    names = [each.resource.partition(":")[0] for each in recent_starts(facts, parts, STEP_S_MAX) if each.node == node]
-    return f"{names[0]} is starting on {node}" if names else ""
+    return {part.resource for service in checked for part in service.parts}
 
 
-def recent_starts(facts: Facts, resources: Collection[str], within_s: int) -> list[OperationStatus]:
+def start_that_check_awaits(facts: Facts, check: str, node: str) -> str:
+    """Return a clause such as "web is starting on n1" if that explains why the check fails there, and otherwise ""."""
+    starts = (each for each in _recent_starts(facts, parts_behind_check(facts, check), STEP_S_MAX) if each.node == node)
+    return next((f"{each.resource.partition(':')[0]} is starting on {node}" for each in starts), "")
+
+
+def replicas_catching_up(facts: Facts, database: str) -> str:
+    """Return a clause if it is too early to say that a replica of the primitive lacks data, and otherwise ""."""
+    return f"the replicas of {database} are catching up" if _recent_starts(facts, [database], CATCH_UP_S_MAX) else ""
+
+
+def _recent_starts(facts: Facts, resources: Collection[str], within_s: int) -> list[OperationStatus]:
     """Return the starts and promotions of `resources` that are pending or have just succeeded, if the cluster is at work."""
     own = (each for each in facts.situation.operations if each.resource.partition(":")[0] in resources)
     starts = (each for each in own if each.task in ("start", "promote"))
@@ -78,11 +87,10 @@ def is_at_work(facts: Facts, resources: Collection[str]) -> bool:
         return all(is_being_fenced(status, name) for name in unclean)
     if any(each["reason"] in _HOLDS_THAT_END_SOON for each in status.get("held", ())):
         return True
-    online = {node.name for node in situation.nodes if node.online}
+    running = running_operations(situation)
     looping = {name for name, count in retried if count > 1}
     for each in situation.operations:
-        name, is_running = each.resource.partition(":")[0], each.status == OP_STATUS_PENDING and not each.interval_ms
-        is_recent = _age_s(facts, each) <= (QUIET_S_MAX if name in resources else STEP_S_MAX)
-        if each.node in online and name not in looping and (is_running or is_recent):
+        name = each.resource.partition(":")[0]
+        if name not in looping and (each in running or _age_s(facts, each) <= (QUIET_S_MAX if name in resources else STEP_S_MAX)):
             return True
     return abs(status["now_s"] - facts.last_change_s) <= STEP_S_MAX
