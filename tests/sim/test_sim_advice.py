@@ -8,14 +8,15 @@ import pytest
 
 from tests.repeats import repeats
 from tests.sim.advice.days import SCRIPTS, Day, draw_day
-from tests.sim.advice.owner import BrokenRule, DoctoredCluster, OwnersDay
+from tests.sim.advice.owner import BrokenRule
+from tests.sim.advice.simulated_day import DoctoredCluster, SimulatedDay
 from tests.sim.guides.choices import Case
 
 pytestmark = pytest.mark.slow
 
 ONCE, EVERYWHERE = (Case(script, check="plain") for script in SCRIPTS[:2])
 MENDS = {
-    "standfast.diagnosis.explain.remedies.Advisor.services_interrupted_by_passing_check": Day(ONCE, "move", "check-fails"),
+    "standfast.diagnosis.explain.remedies.Advisor._interrupted_by_recovery": Day(ONCE, "move", "check-fails"),
     "standfast.diagnosis.findings.outages.is_at_work": Day(EVERYWHERE, "none", "start"),
     "standfast.diagnosis.explain.remedies.Advisor._failure_where_data_is_current": Day(
         Case("redis"), "started-at-boot", "cannot-start"
@@ -28,7 +29,7 @@ MENDS = {
 
 
 def play(day: Day) -> None:
-    OwnersDay(day, DoctoredCluster(day.case)).play()
+    SimulatedDay(day, DoctoredCluster(day.case)).play()
 
 
 @pytest.mark.parametrize("day", repeats([[draw_day(seed)] for seed in range(1, 5)], quick=1), ids=lambda row: row[0].name)

@@ -10,7 +10,7 @@ import sys
 import traceback
 
 from tests.sim.advice.days import Day, draw_day
-from tests.sim.advice.owner import DoctoredCluster, OwnersDay
+from tests.sim.advice.simulated_day import DoctoredCluster, SimulatedDay
 from tests.sim.guides.choices import Case
 
 
@@ -19,7 +19,7 @@ def keeps_the_rules(seed: int, day: Day, cluster: DoctoredCluster, *, is_verbose
         return os.waitpid(child, 0)[1] == 0
     code = 1
     try:
-        OwnersDay(day, cluster).play()
+        SimulatedDay(day, cluster).play()
         print(f"ok     {seed} {day.name}", *cluster.transcript * is_verbose, sep="\n")
         code = 0
     except AssertionError as broken:

@@ -8,6 +8,8 @@ from standfast.sim.seeded_random import SeededRandom
 from tests.sim.guides.choices import CLUSTERS, Case
 
 SCRIPTS = ("service unit=app runs=once", "service unit=app runs=everywhere", "redis")
+TOP_BY_SCRIPT = dict(zip(SCRIPTS, ("g-app", "app-everywhere", "app-clone"), strict=True))
+"""The group or the clone that each script makes."""
 _DEVICE = "configure primitive switch stonith:fence_switch params pcmk_host_list="
 _FENCING = "configure property stonith-enabled=true stonith-action=off"
 LEFTOVERS = {
@@ -21,17 +23,22 @@ LEFTOVERS = {
     "node-maintenance": ("node maintenance {holder}",),
     "maintenance": ("maintenance on",),
     "unmanaged": ("resource unmanage app", "resource unmanage vip"),
+    "unmanaged-group": ("resource unmanage {top}",),
     "stickiness": ("configure rsc_defaults resource-stickiness=INFINITY",),
     "wrong-host-list": (_DEVICE + "hyper1,hyper2", _FENCING),
     "dead-device": (_DEVICE + "n1,n2,n3", _FENCING),
     "stale-node": ("configure node 9: n9",),
     "stopped-peer": (),
     "broken-peer": (),
+    "edited-file": (),
     "started-by-hand": (),
     "started-at-boot": (),
     "full-disk": (),
 }
-"""The commands that leave each cause behind. A line with `{other}` is typed for each other node. owner.py does the rest."""
+"""The commands that leave each cause behind. A line with `{other}` is typed for each other node. simulated_day.py does the rest.
+
+An edited file was copied to every node and not loaded, so it strikes at the next start.
+"""
 HARMLESS_LEFTOVERS = ("none", "fencing")
 PLANNED_EVENTS = ("start", "move")
 FAULTS = ("dies", "cannot-start", "cannot-start-anywhere", "check-fails", "check-fails-everywhere", "host-dies")

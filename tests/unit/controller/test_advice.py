@@ -12,11 +12,13 @@ import pytest
 from standfast.agents.user_commands import COMMAND_VARIABLE
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.controller import node_effects as fx
+from standfast.diagnosis.findings.under_way import STEP_S_MAX
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.shell import health_checks, status_command, why_and_what_if
 from standfast.shell.hosts import node_services
 from standfast.tools import import_keepalived
+from standfast.tools.exporter import services_under_way_metric, unavailable_services_metric
 from tests.support.cluster import SimulatedCluster
 from tests.support.fencing import Fencing
 from tests.support.hosts import Host
@@ -127,7 +129,49 @@ def test_slow_move_is_under_way_and_no_alarm() -> None:
         found, status = cluster.shell.doctor("n1"), cluster.shell.crm("n1", "status")[2]
         assert (found["state"], len(found["under_way"])) == ("ok", 1), found
         assert ("Under way: " in status, "Services That Are Down" in status) == (True, False)
+        assert cluster.shell.crm("n1", "doctor")[2].startswith("UNDER WAY: ")
+        is_healthy, _, health = cluster.shell.crm("n1", "cluster", "health")
+        assert (is_healthy, health.partition(":")[0]) == (True, "UNDER WAY")
+        assert services_under_way_metric(cluster.status("n1")).samples
         cluster.run(15)
+
+
+def test_start_elsewhere_after_a_failed_start_is_under_way() -> None:
+    cluster = crm_cluster(PAIR, service("web"), "location home web 10: n1", nodes=2)
+    services = cluster.part(Services)
+    services.fails["n1 web start"], services.takes_s["web start"] = 1, 8
+    services.states["n1", "web"] = STOPPED
+    while not any(each["node"] == "n2" and each["task"] == "start" for each in cluster.status("n1")["situation"]["operations"]):
+        cluster.run(1)
+    found = cluster.shell.doctor("n1")
+    assert (found["state"], found["under_way"]) == ("warning", ["the start of web on n2"])
+
+
+def test_exporter_does_not_excuse_a_service_that_nothing_works_on() -> None:
+    cluster = crm_cluster(PAIR, service("web"), "location nowhere web rule -inf: defined #uname", nodes=2)
+    cluster.run(STEP_S_MAX + 2)
+    assert unavailable_services_metric(cluster.status("n1")).samples
+    assert not services_under_way_metric(cluster.status("n1")).samples
+
+
+def test_doctor_does_not_vouch_for_a_service_without_a_monitor(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(health_checks, "HOST_CHECKS", (health_checks.unmonitored_services,))
+    cluster = crm_cluster(PAIR, ADDRESS, "primitive web ocf:site:Service", "location home web 10: n1", nodes=2)
+    cluster.part(Services).states["n1", "web"] = STOPPED
+    said = cluster.shell.crm("n1", "doctor")[2].splitlines()
+    assert said[0] == "OK: all monitored services are running, and 2 nodes are online, but nothing monitors web"
+    cluster.shell.type(next(line.strip() for line in said if "crm configure" in line))
+    cluster.run(3)
+    assert cluster.part(Services).states["n1", "web"] != STOPPED
+
+
+@pytest.mark.parametrize(("votes", "forecast"), [(3, "the loss of any node would then end it"), (2, "web stops on n1")])
+def test_what_if_knows_the_witness(monkeypatch: pytest.MonkeyPatch, votes: int, forecast: str) -> None:
+    witness = {"node": 3, "name": "third", "member": True, "is_witness": True}
+    engine = {"peers": [witness], "quorum": {"quorate": True, "votes": votes, "votes_needed": 2}}
+    cluster = crm_cluster(service("web", on="n1"), nodes=2)
+    monkeypatch.setattr(why_and_what_if, "engine_status", lambda: engine)
+    assert forecast in cluster.shell.force("what-if node third down")
 
 
 def test_start_that_fails_again_and_again_is_never_under_way() -> None:

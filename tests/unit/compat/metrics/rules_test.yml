@@ -74,6 +74,26 @@ tests:
           - exp_labels: { severity: critical, job: standfast, resource: db, fault: "is not running" }
             exp_annotations: { summary: "db is not running", remedy: "crm resource why db" }
 
+  - name: a start is under way, but not for ever
+    interval: 15s
+    input_series:
+      - { series: 'standfast_service_fault{job="standfast",instance="a:9664",resource="ip",fault="is not running"}', values: "1x40" }
+      - { series: 'standfast_service_under_way{job="standfast",instance="a:9664",resource="ip"}', values: "1x40" }
+      - { series: 'ha_cluster_pacemaker_resources{job="standfast",resource="ip",agent="ocf::heartbeat:IPaddr2",status="active"}', values: "0x40" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: ServiceFault, exp_alerts: [] }
+      - { eval_time: 4m, alertname: AddressNotServed, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: AddressNotServed
+        exp_alerts:
+          - exp_labels: { severity: critical, job: standfast, resource: ip }
+            exp_annotations: { summary: "no node serves ip", remedy: "crm resource why ip" }
+      - eval_time: 7m
+        alertname: ServiceFault
+        exp_alerts:
+          - exp_labels: { severity: critical, job: standfast, resource: ip, fault: "is not running" }
+            exp_annotations: { summary: "ip is not running", remedy: "crm resource why ip" }
+
   - name: the loss of a host would leave a service down
     interval: 15s
     input_series:

@@ -1,0 +1,1 @@
+"""The owner of tests/sim/advice/, on hosts with systemd, nginx and the databases."""
