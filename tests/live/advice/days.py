@@ -58,7 +58,7 @@ _SQUATTER = "systemd-run -u squatter python3 -m http.server 80"
 _HOST_LIST = "crm resource param fence-{holder} set pcmk_host_list"
 CAUSES = {
     "pin": Cause("crm configure location home {address} inf: {holder}", "crm configure delete home"),
-    "move": Cause("crm --wait resource move {top} {holder}", "crm resource clear {top}"),
+    "move": Cause("crm configure location cli-prefer-{top} {top} inf: {holder}", "crm resource clear {top}"),
     "ban": Cause("crm resource ban {address} {other}", "crm resource clear {address}"),
     "own-ban": Cause("crm configure location away {address} -inf: {other}", "crm configure delete away"),
     "standby": Cause("crm --wait node standby {other}", "crm node online {other}"),

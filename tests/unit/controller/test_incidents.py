@@ -234,7 +234,7 @@ INCIDENTS = (
     ),
     Incident(
         "no replica could take over",
-        (scores("1000", "-INFINITY", "-INFINITY"),),
+        (30.0, scores("1000", "-INFINITY", "-INFINITY")),
         WARNING, "the agent of ms-drbd does not trust the data on n2 and n3", (), scores("1000", "100", "100"),
         source="https://github.com/ClusterLabs/resource-agents/issues/1234",
     ),

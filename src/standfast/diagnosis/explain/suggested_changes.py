@@ -141,7 +141,7 @@ def grant_ticket(name: str) -> CibEditFunction:
 
 
 def _add_pair(owner: etree._Element, set_tag: str, name: str, value: str) -> None:
-    block = get_or_create_child(owner, set_tag, f"{owner.get('id', 'cib')}-{set_tag}")
+    block = get_or_create_child(owner, set_tag, f"{owner.tag}-{owner.get('id', '')}-{set_tag}")
     etree.SubElement(block, "nvpair", id=f"{block.get('id')}-{name}", name=name, value=value)
 
 
