@@ -26,6 +26,7 @@ from tests.packages import (
     try_packages,
     try_pcs,
     try_procedures,
+    try_recoveries,
     try_rpm,
     try_services,
 )
@@ -45,10 +46,17 @@ PARTS = {
     "keepalived": try_keepalived.try_keepalived,
     **{name: partial(try_keepalived_twins.try_twins, site) for name, site in try_keepalived_twins.SITES_BY_PART.items()},
     "service": try_first_service.try_first_service,
-    **{name: partial(try_procedures.try_procedures, steps) for name, steps in try_procedures.STEPS_BY_PART.items()},
+    **{
+        name: partial(try_procedures.try_procedures, kind, steps)
+        for module, kind in ((try_procedures, try_procedures.Procedures), (try_recoveries, try_recoveries.Recoveries))
+        for name, steps in module.STEPS_BY_PART.items()
+    },
     "upgrade-night": try_procedures.try_upgrade_and_downgrade,
     "migration-night": try_migration.try_nights,
     "keepalived-night": try_keepalived.try_nights,
+    "keepalived-stays-night": try_keepalived.try_nights_beside_keepalived,
+    "pcs-night": try_pcs.try_night_after_new_set_up,
+    "pcs-restore-night": try_pcs.try_night_after_restore,
     "units": try_services.try_unit_shapes,
     **{name: partial(try_services.try_services, services) for name, services in try_services.SERVICES_BY_PART.items()},
     "scripts": partial(try_services.try_services, (try_services.NGINX, try_services.HAPROXY), has_own_scripts=True),

@@ -7,6 +7,8 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
 
 from standfast.lab.lab_network import VIP, switch_port_name, wait_until
 from tests.packages import rebooting_hosts
@@ -91,7 +93,12 @@ class Site:
             servers.extend(host for host in self.nodes if host.name == name != but_not_by)
             return bool(servers)
 
-        wait_until(f"a client is served {when}", is_served, UP_S, 0.5)
+        try:
+            wait_until(f"a client is served {when}", is_served, UP_S, 0.5)
+        except TimeoutError as fault:
+            running = (host for host in self.nodes if Path(f"/proc/{host.pid}").exists())
+            said = (f"{host.name}: {host.type('crm doctor', check=False)}" for host in running)
+            raise TimeoutError("\n".join((str(fault), *said))) from None
         return servers[0]
 
     def wait_until_online(self) -> None:
@@ -101,6 +108,13 @@ class Site:
         online = f"Online: [ {' '.join(sorted(host.name for host in self.nodes))} ]"
         wait_until("all nodes are online", lambda: online in self.nodes[0].type("crm_mon -1", check=False), UP_S, 2)
         self.nodes[0].must("crm_resource --wait --timeout 60s")
+
+    def wait_until_doctor_is_content(self) -> None:
+        doctor = partial(self.nodes[0].type, "crm doctor", check=False)
+        try:
+            wait_until("doctor says OK", lambda: doctor().startswith("OK"), UP_S, 2)
+        except TimeoutError as fault:
+            raise TimeoutError(f"{fault}\n{doctor()}") from None
 
     def wait_for_qnetd(self) -> None:
         def is_connected() -> bool:
@@ -116,8 +130,12 @@ class Site:
     def boot(self, *hosts: SystemdHost) -> None:
         on_each(hosts, lambda host: rebooting_hosts.boot(self.lab, host))
 
-    def reboot(self, host: SystemdHost) -> None:
+    @staticmethod
+    def shut_down(host: SystemdHost) -> None:
         rebooting_hosts.shut_down(host)
+
+    def reboot(self, host: SystemdHost) -> None:
+        self.shut_down(host)
         self.boot(host)
 
     def night(self) -> str:

@@ -49,7 +49,8 @@ SET_UP_SCRIPTS = {
     "keepalived": "apt-get install keepalived psmisc",
     "nginx": "apt-get install nginx",
     "procedures": """
-        apt-get install nginx certbot pebble openssl etcd-server corosync-qnetd libnss3-tools openssh-server keepalived psmisc
+        apt-get install nginx certbot pebble openssl etcd-server etcd-client corosync-qnetd libnss3-tools openssh-server
+        apt-get install keepalived psmisc
         systemctl disable nginx etcd corosync-qnetd ssh keepalived
         apt-get install --download-only corosync corosync-qdevice libcpg4 libquorum5 libvotequorum8 libcmap4 libcfg7
         rm -f /etc/systemd/system/timers.target.wants/*""",

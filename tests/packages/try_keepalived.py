@@ -14,13 +14,14 @@ from standfast.lab import engine_clusters
 from standfast.lab.lab_network import VIP, wait_until
 from tests.packages import systems
 from tests.packages.procedure_site import Site
-from tests.packages.systemd_hosts import UP_S, SystemdLab, documented, play
+from tests.packages.systemd_hosts import UP_S, SystemdHost, SystemdLab, documented, play
 from tests.packages.systems import say
 
 GAP_S_MAX = 0.1
 ROLLBACK_GAP_S_MAX = 4.0
 """keepalived becomes MASTER after three advertisements and its skew time, which is below 1 s."""
 
+SECOND_IP = "172.16.0.101"
 CONF_PATH = "/etc/keepalived/keepalived.conf"
 CONF = """\
 global_defs {{
@@ -49,11 +50,12 @@ def typed(command: str) -> str:
 class Keepalived:
     """The steps of the keepalived test. Each returns a description of what went wrong, or "" on success."""
 
-    def __init__(self, lab: SystemdLab, packages: Path) -> None:
+    def __init__(self, lab: SystemdLab, packages: Path, *, keeps_keepalived: bool = False) -> None:
         self.lab = lab
         self.holder, self.standby = lab.nodes
         self.packages = packages
         self.probe = lab.probe()
+        self.keeps_keepalived = keeps_keepalived
 
     def start_keepalived(self) -> str:
         """keepalived has the address on the first host, and the packages are installed"""
@@ -69,8 +71,7 @@ class Keepalived:
 
     def migrate(self) -> str:
         """the steps of the migration: no gap, and the notify script's last word on the active host is MASTER"""
-        self.holder.write("/root/other.conf", self.standby.read_bytes(CONF_PATH))
-        self.holder.must(f"standfast import {CONF_PATH} {self.standby.name}=other.conf > web.crm")
+        self._import(typed("standfast import keepalived.conf lb2=OTHER-HOST.conf > web.crm"), CONF_PATH)
         self.probe.wait_steady(UP_S)
         since_s = time.monotonic()
         join = re.search(r"crm cluster join <<< (\S+)", self.holder.must(typed("crm cluster init") + " --yes"))
@@ -81,9 +82,38 @@ class Keepalived:
         for host in self.lab.nodes:
             host.must(f"sed -i 's/notify /#notify /' {CONF_PATH} && {typed('systemctl reload keepalived')}")
         for host in (self.standby, self.holder):
-            host.must(typed("systemctl disable --now keepalived"))
-            host.must(f"sed -i 's/#notify /notify /' {CONF_PATH}")
+            self._end_vrrp(host)
+            host.must(f"sed -i 's/#notify /notify /' {self._source}")
         return self._faults_since(since_s, GAP_S_MAX)
+
+    def import_again(self) -> str:
+        """a second import adds an address"""
+        for host in self.lab.nodes:
+            host.must(f"sed -i 's|{VIP}/24|&\\n    {SECOND_IP}/24|' {self._source}")
+        self._import(typed("standfast import --apply keepalived.conf lb2=OTHER-HOST.conf"), self._source)
+        wait_until("the first host has the new address", lambda: self.holder.holds(SECOND_IP), UP_S, 0.2)
+        return ""
+
+    @property
+    def _source(self) -> str:
+        """The file that has the VRRP instances after the migration."""
+        return f"{CONF_PATH}.vrrp" if self.keeps_keepalived else CONF_PATH
+
+    def _import(self, command: str, path: str) -> None:
+        self.holder.write("/root/OTHER-HOST.conf", self.standby.read_bytes(path))
+        self.holder.must(command.replace("keepalived.conf", path).replace("lb2", self.standby.name))
+
+    def _end_vrrp(self, host: SystemdHost) -> None:
+        if not self.keeps_keepalived:
+            host.must(typed("systemctl disable --now keepalived"))
+            return
+        lines = (
+            typed("cd /etc/keepalived"),
+            typed("mv -n keepalived.conf keepalived.conf.vrrp"),
+            typed("standfast import --without-vrrp keepalived.conf.vrrp > keepalived.conf"),
+            typed("systemctl reload keepalived"),
+        )
+        host.must(" && ".join(lines))
 
     def roll_back(self) -> str:
         """the steps of the rollback: keepalived has the address on the same host, and Standfast stays off"""
@@ -92,6 +122,8 @@ class Keepalived:
         for host in (self.holder, self.standby):
             host.must(typed("crm cluster stop"))
         for host in (self.holder, self.standby):
+            if self.keeps_keepalived:
+                host.must(f"{typed('cd /etc/keepalived')} && {typed('mv keepalived.conf.vrrp keepalived.conf')}")
             host.must(f"{typed('systemctl enable keepalived')} && {typed('systemctl restart keepalived')}")
         for host in self.lab.nodes:
             host.must(typed("crm --force cluster remove HOST").replace("HOST", host.name))
@@ -138,3 +170,10 @@ def try_nights(release: str) -> int:
     with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "procedures")) as lab:
         steps = Keepalived(lab, systems.packages_for(release))
         return play((steps.start_keepalived, steps.migrate, steps.night, steps.roll_back, steps.night))
+
+
+def try_nights_beside_keepalived(release: str) -> int:
+    with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "procedures")) as lab:
+        steps = Keepalived(lab, systems.packages_for(release), keeps_keepalived=True)
+        forward = (steps.start_keepalived, steps.migrate, steps.night, steps.import_again, steps.night)
+        return play((*forward, steps.roll_back, steps.night, steps.migrate, steps.night))

@@ -11,8 +11,10 @@ import sys
 from pathlib import Path
 
 from standfast.lab.lab_network import VIP, wait_until
+from tests.packages.procedure_site import Site, on_each
 from tests.packages.systemd_hosts import PATH, UP_S, SystemdHost, SystemdLab, install_on_all, play
 from tests.packages.systems import packages_for, say, system
+from tests.packages.try_procedures import operations
 
 NODES = ("pcmk-1", "pcmk-2")
 QNETD_HOST = "judge"
@@ -69,7 +71,8 @@ class Pcs:
             host.write("/etc/systemd/system/pcsd.service.d/slow.conf", b"[Service]\nTimeoutStartSec=10min\n")
             host.must("systemctl daemon-reload")
             host.must(f"echo hacluster:{PASSWORD} | chpasswd && systemctl start pcsd.service && systemctl enable pcsd.service")
-        self.pcs(f"host auth {' '.join(host.name for host in self.everybody)} -u hacluster -p {PASSWORD}")
+        names = " ".join(host.name for host in self.everybody)
+        self.hosts[0].must(f"{operations('pcs host auth')} {names} -u hacluster -p {PASSWORD}")
         say(f"     pcs {self.pcs('--version').strip()}")
         return ""
 
@@ -256,6 +259,32 @@ class Pcs:
         self.pcs("cluster node add pcmk-2 --start --wait=60")
         return wrong + self.missing("pcs status", ONLINE)
 
+    def serve_a_page(self) -> str:
+        """Apache runs beside the address"""
+        on_each(self.hosts, Site.publish_name)
+        self.pcs(
+            "property set stonith-enabled=false",
+            f"resource create ClusterIP IPaddr2 ip={VIP} cidr_netmask=24 --group site",
+            "resource create WebSite systemd:apache2 --group site",
+        )
+        return ""
+
+    def restore_the_page(self) -> str:
+        """pcs config backup and restore, after a bad change"""
+        self.pcs("config backup /root/backup", "resource disable WebSite", "cluster stop --all")
+        self.hosts[0].must(f"{operations('pcs config restore')} /root/backup.tar.bz2")
+        self.pcs("cluster start --all --wait=60")
+        return ""
+
+    def set_up_anew(self) -> str:
+        """pcs cluster destroy, and a new cluster of the same hosts"""
+        self.hosts[0].must(f"{operations('pcs cluster destroy')} --all")
+        return self.set_up() or self.serve_a_page()
+
+    def night(self) -> str:
+        """a client is served after a reboot of all hosts, and after a power cut of the holder"""
+        return Site(self.lab).night()
+
     def _wait_for_votes(self, votes: int) -> None:
         wait_until(f"{votes} votes", lambda: f"Total votes:      {votes}" in self.pcs("quorum status"), UP_S, 1)
 
@@ -265,6 +294,18 @@ def try_clusters_from_scratch(release: str) -> int:
         pcs = Pcs(lab, packages_for(release))
         chapters = (pcs.verify, pcs.fence, pcs.add_address, pcs.add_apache, pcs.add_storage)
         return play((pcs.authenticate, pcs.set_up, *chapters, pcs.restore, pcs.destroy))
+
+
+def try_night_after_restore(release: str) -> int:
+    with SystemdLab(list(NODES), system(release, "pcs")) as lab:
+        pcs = Pcs(lab, packages_for(release))
+        return play((pcs.authenticate, pcs.set_up, pcs.serve_a_page, pcs.restore_the_page, pcs.night))
+
+
+def try_night_after_new_set_up(release: str) -> int:
+    with SystemdLab(list(NODES), system(release, "pcs")) as lab:
+        pcs = Pcs(lab, packages_for(release))
+        return play((pcs.authenticate, pcs.set_up, pcs.serve_a_page, pcs.set_up_anew, pcs.night))
 
 
 def try_quorum_device(release: str) -> int:

@@ -5,12 +5,14 @@ A procedure whose commands all succeed can still leave a cluster that does not c
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import textwrap
 from collections.abc import Callable
 from functools import partial, update_wrapper
 from pathlib import Path
+from typing import TypeVar
 
 from standfast.lab.lab_network import VIP, wait_until
 from tests.packages import systems
@@ -51,6 +53,11 @@ backup, nodes, operations, third_vote, secrets, engines, certificates, upgrading
 first_steps = partial(documented, "docs/getting-started.md")
 
 
+def _run_apt(host: SystemdHost, line: str) -> None:
+    """Run a command line of apt or apt-get with this machine's network."""
+    host.do("apt", *line.split()[1:], "-y")
+
+
 class Procedures:
     """The steps of the tests. Each returns a description of what went wrong, or "" on success."""
 
@@ -74,7 +81,7 @@ class Procedures:
     def set_up(self) -> str:
         """Getting started, with a service that runs once and a check, leaves doctor content"""
         self.site.set_up()
-        wait_until("doctor says OK", lambda: self.first.type("crm doctor", check=False).startswith("OK"), UP_S, 2)
+        self.site.wait_until_doctor_is_content()
         return ""
 
     def failing_check(self) -> str:
@@ -112,6 +119,17 @@ class Procedures:
     def _hosts_with_nginx(self) -> int:
         return sum(host.type("systemctl is-active nginx", check=False) == "active\n" for host in self.site.nodes)
 
+    def _let_in_over_ssh(self, hosts: list[SystemdHost]) -> None:
+        """Let root log in from each of the hosts to each other one, by name."""
+        self.first.must("test -e .ssh/id_ed25519 || ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519")
+        private, public = (self.first.read_bytes(f"/root/.ssh/id_ed25519{suffix}") for suffix in ("", ".pub"))
+        names = "".join(f"Host {host.name}\nHostName {host.address}\n" for host in hosts)
+        for host in hosts:
+            host.write("/root/.ssh/config", f"StrictHostKeyChecking accept-new\n{names}".encode(), 0o600)
+            host.write("/root/.ssh/id_ed25519", private, 0o600)
+            host.write("/root/.ssh/authorized_keys", public, 0o600)
+            host.must("systemctl enable --now ssh")
+
     # ---- secrets.md and backup.md ----
 
     def keep_secret(self) -> str:
@@ -145,6 +163,11 @@ class Procedures:
 
     def restore_after_the_loss_of_all_hosts(self) -> str:
         """backup.md: new hosts are restored from the backup"""
+        self._restore_on_new_hosts(self._back_up_and_lose_the_nodes())
+        return self._night() or self._lost_secret()
+
+    def _back_up_and_lose_the_nodes(self) -> bytes:
+        """Return the archive. The holder is lost first, and then the node that has taken over."""
         self.first.must(backup("crm configure save /root/cluster.crm"))
         self.first.must(
             backup(
@@ -152,14 +175,18 @@ class Procedures:
             )
         )
         saved = self.first.read_bytes("/root/cluster.tar")
-        on_each(self.site.nodes, self.site.cut_power)
+        holder = self.site.wait_until_served("before the loss")
+        self.site.cut_power(holder)
+        self.site.cut_power(self.site.wait_until_served("by the last node", but_not_by=holder.name))
+        return saved
+
+    def _restore_on_new_hosts(self, saved: bytes) -> None:
         self.site.nodes = [self.site.new_host(host.name, host.address) for host in self.site.nodes]
         for host in self.site.nodes:
             host.write("/root/cluster.tar", saved)
             host.must(f"{backup('tar -xPf /root/cluster.tar')} && {backup('crm cluster enable --now')}")
         self.site.wait_until_online()
         self.first.must(f"{backup('crm configure load replace /root/cluster.crm')} && {backup('cibsecret sync')}")
-        return self._night() or self._lost_secret()
 
     # ---- operations.md and engines.md ----
 
@@ -190,6 +217,14 @@ class Procedures:
         self._restart_all_nodes(f"sed -i 's/^totem {{/&\\n  interface {{\\n    mcastport: 5505\\n  }}/' {CONF}")
         return self._night()
 
+    def change_the_key_by_a_restart(self) -> str:
+        """operations.md: all nodes restart with another key"""
+        key = os.urandom(256)
+        for host in self.site.nodes:
+            host.write("/root/authkey", key, 0o400)
+        self._restart_all_nodes("mv /root/authkey /etc/corosync/authkey")
+        return self._night()
+
     def _restart_all_nodes(self, change: str) -> None:
         self.first.must(operations("crm configure property maintenance-mode=true"))
         for line in (operations("crm cluster stop"), change, operations("crm cluster start")):
@@ -199,16 +234,22 @@ class Procedures:
 
     def switch_to_etcd(self) -> str:
         """engines.md: the nodes switch to etcd"""
+        self._switch_to_etcd()
+        return self._night()
+
+    def _switch_to_etcd(self, server_settings: str = "") -> SystemdHost:
+        """Return the host of the new etcd."""
         server = self.site.new_host("server", SERVER_ADDRESS)
         url = f"http://{SERVER_ADDRESS}:2379"
-        server.write("/etc/default/etcd", f"ETCD_LISTEN_CLIENT_URLS={url}\nETCD_ADVERTISE_CLIENT_URLS={url}\n".encode())
+        server_settings += f"ETCD_LISTEN_CLIENT_URLS={url}\nETCD_ADVERTISE_CLIENT_URLS={url}\n"
+        server.write("/etc/default/etcd", server_settings.encode())
         server.must("systemctl enable etcd; systemctl restart etcd")
         self.site.voters = [server]
         section = f"standfast {{\\n  engine: etcd\\n  etcd {{\\n    endpoints: {url}\\n  }}\\n}}\\n"
         self._restart_all_nodes(
             f"{engines('crm cluster disable')}; printf '{section}' >> {CONF}; {engines('crm cluster enable')}"
         )
-        return self._night()
+        return server
 
     def switch_back(self) -> str:
         """engines.md: the nodes switch back to the embedded engine"""
@@ -222,9 +263,11 @@ class Procedures:
         on_each(self.site.nodes, lambda host: host.must(f"{operations('crm cluster stop')}; {engines('crm cluster disable')}"))
         for host in self.site.nodes:
             host.must(f"sed -i '/^standfast {{/,$d' {CONF}; printf 'standfast {{\\n  engine: corosync\\n}}\\n' >> {CONF}")
-            libraries = engines("libcpg4 libquorum5 libvotequorum8 libcmap4 libcfg7").split()
-            host.do("apt", "install", "-y", "corosync", "standfast-engine-", *libraries)
-        on_each(self.site.nodes, lambda host: host.must(f"{engines('crm cluster enable')} && {operations('crm cluster start')}"))
+            _run_apt(host, "apt-get install corosync standfast-engine-")
+            _run_apt(host, engines("apt-get install libcpg4 libquorum5 libvotequorum8 libcmap4 libcfg7"))
+        # The page has one way for a switch, and one for a host whose Corosync runs already.
+        self.first.must(f"{engines('crm cluster enable')} && {operations('crm cluster start')}")
+        self.second.must(f"systemctl enable --now corosync && {engines('systemctl enable --now standfast')}")
         self.site.wait_until_online()
         self.first.must(operations("crm configure property maintenance-mode=false"))
         return self._night()
@@ -234,7 +277,8 @@ class Procedures:
     def change_the_key(self) -> str:
         """nodes.md: the key changes"""
         self.first.must(nodes("crm cluster rotate-key begin"))
-        self.second.write("/etc/corosync/authkey.next", self.first.read_bytes("/etc/corosync/authkey.next"), 0o400)
+        self._let_in_over_ssh(self.site.nodes)
+        self.first.must(nodes("scp -p /etc/corosync/authkey.next test-node-2:/etc/corosync/"))
         self.second.must(nodes("crm cluster rotate-key begin"))
         for host in self.site.nodes:
             host.must(nodes("crm cluster rotate-key finish"))
@@ -341,9 +385,12 @@ class Procedures:
 
     def add_a_witness(self) -> str:
         """third-vote.md: a witness joins"""
+        self._join_a_witness()
+        return self._night()
+
+    def _join_a_witness(self) -> None:
         self.site.voters = [self.site.new_host("witness", THIRD_ADDRESS)]
         self.site.join(self.site.voters[0], self.first.must(third_vote("crm cluster invite --witness")))
-        return self._night()
 
     def remove_the_witness(self) -> str:
         """third-vote.md: the cluster becomes a plain pair again"""
@@ -373,7 +420,7 @@ class Procedures:
         command = third_vote("crm node accept-old-data test-node-2").replace("test-node-2", self.first.name)
 
         def is_advised() -> bool:
-            return command in " ".join(self.first.type("crm doctor", check=False).split())
+            return command in self.first.type("crm doctor", check=False)
 
         wait_until("doctor names the way on", is_advised, UP_S, 2)
         self.first.must(command)
@@ -382,7 +429,7 @@ class Procedures:
     def use_qnetd(self) -> str:
         """third-vote.md: qnetd becomes the third vote"""
         for host in self.site.nodes:
-            host.do("apt", *third_vote("install corosync-qdevice libnss3-tools").split(), "-y")
+            _run_apt(host, third_vote("apt install corosync-qdevice libnss3-tools"))
         self._set_up_qnetd("server", SERVER_ADDRESS)
         for host in self.site.nodes:
             host.must(f"sed -i 's/two_node: 1/{QNETD_DEVICE}/' {CONF}")
@@ -403,12 +450,9 @@ class Procedures:
 
     def _set_up_qnetd(self, name: str, address: str) -> None:
         self.site.voters = [self.site.new_host(name, address)]
+        _run_apt(self.site.voters[0], third_vote("apt install corosync-qnetd"))
         self.site.voters[0].must("systemctl enable --now corosync-qnetd")
-        self.first.must("test -e .ssh/id_ed25519 || ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519")
-        self.first.write("/root/.ssh/config", b"StrictHostKeyChecking accept-new\n", 0o600)
-        for host in (*self.site.nodes, *self.site.voters):
-            host.write("/root/.ssh/authorized_keys", self.first.read_bytes("/root/.ssh/id_ed25519.pub"), 0o600)
-            host.must("systemctl start ssh")
+        self._let_in_over_ssh([*self.site.nodes, *self.site.voters])
         line = third_vote("corosync-qdevice-net-certutil -Q -n CLUSTER_NAME QNETD_HOST test-node-1 test-node-2")
         cluster_name = re.findall(r"cluster_name: (\S+)", self.first.read(CONF))[0]
         self.first.must(line.replace("CLUSTER_NAME", cluster_name).replace("QNETD_HOST", address))
@@ -452,9 +496,13 @@ class Procedures:
             host.must(certificates("systemctl try-reload-or-restart nginx"))
         holder = self.site.wait_until_served("before the renewal")
         pid = holder.must("systemctl show -p MainPID nginx")
-        hook = "--deploy-hook 'systemctl try-reload-or-restart nginx'"
         for host in self.site.nodes:
-            host.must(certificates(f"certbot certonly --standalone --http-01-port 8402 -d www.example.org {hook}"))
+            host.must(
+                certificates(
+                    "certbot certonly --standalone --http-01-port 8402 -d www.example.org"
+                    " --deploy-hook 'systemctl try-reload-or-restart nginx'"
+                )
+            )
             host.must(certificates("certbot renew --force-renewal"))
             host.must("test -s /etc/letsencrypt/archive/www.example.org/cert2.pem")
         holder.must("crm doctor")
@@ -472,6 +520,8 @@ class Procedures:
         return self._night() if running == shown == copies else f"{running} of {copies} copies run, and {shown} are shown"
 
 
+Steps = TypeVar("Steps", bound=Procedures)
+
 STEPS_BY_PART: dict[str, tuple[Callable[[Procedures], str], ...]] = {
     "certificates": (Procedures.failing_check, Procedures.rename, Procedures.get_certificates, Procedures.recover_from_a_hook),
     "certificates-everywhere": (Procedures.run_everywhere, Procedures.get_certificates, Procedures.recover_from_a_hook),
@@ -482,8 +532,9 @@ STEPS_BY_PART: dict[str, tuple[Callable[[Procedures], str], ...]] = {
         Procedures.restore_after_the_loss_of_all_hosts,
     ),
     "operations": (Procedures.take_a_node_out, Procedures.resolve_a_conflict, Procedures.change_the_port),
+    "new-key": (Procedures.change_the_key, Procedures.change_the_key_by_a_restart),
     "engines": (Procedures.switch_to_etcd, Procedures.switch_back, Procedures.switch_to_corosync),
-    "nodes": (Procedures.change_the_key, Procedures.change_an_address, Procedures.replace_a_dead_host),
+    "nodes": (Procedures.change_an_address, Procedures.replace_a_dead_host),
     "third-node": (Procedures.add_and_remove_a_node, Procedures.add_a_link),
     "nodelist": (Procedures.replace_a_dead_node_in_the_file, Procedures.recover_after_losing_two_of_three),
     "unloaded": (Procedures.reboot_with_an_unloaded_nodelist,),
@@ -494,15 +545,11 @@ STEPS_BY_PART: dict[str, tuple[Callable[[Procedures], str], ...]] = {
 }
 
 
-def play_procedures(steps: tuple[Callable[[Procedures], str], ...], site: Site) -> int:
-    procedures = Procedures(site)
-    return play((procedures.set_up, *(getattr(procedures, step.__name__) for step in steps)))
-
-
-def try_procedures(steps: tuple[Callable[[Procedures], str], ...], release: str) -> int:
+def try_procedures(kind: type[Steps], steps: tuple[Callable[[Steps], str], ...], release: str) -> int:
     packages = systems.packages_for(release)
     with SystemdLab(list(NAMES[:2]), systems.system(release, "procedures")) as lab:
-        return play_procedures(steps, Site(lab, lambda host: host.install(packages)))
+        procedures = kind(Site(lab, lambda host: host.install(packages)))
+        return play((procedures.set_up, *(getattr(procedures, step.__name__) for step in steps)))
 
 
 def try_upgrade_and_downgrade(release: str) -> int:

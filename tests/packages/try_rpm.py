@@ -108,7 +108,7 @@ class RpmLife(Migration):
     """The steps of the RPM test. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, lab: SystemdLab, rpms: Path, newer: Path, distribution: Path) -> None:
-        self.hosts, self.probe, self.wrong = lab.nodes, lab.probe(), ""
+        self.lab, self.hosts, self.probe, self.wrong = lab, lab.nodes, lab.probe(), ""
         for host in self.hosts:
             shutil.copytree(rpms, host.root / "root/dist")
             shutil.copytree(newer, host.root / "root/newer")
@@ -178,7 +178,8 @@ def try_rpm_migration(release: str) -> int:
     failed, root = play((beside_distribution,)), system(release, "dnf")
     with SystemdLab(list(engine_clusters.NAMES), root) as lab:
         life = RpmLife(lab, built_rpms(), newer_rpms(), stand_in_rpms(root))
-        return failed + play((life.encrypt, life.start_pacemaker, life.offer, life.move, life.upgrade, life.move_back))
+        forward = (life.encrypt, life.start_pacemaker, life.offer, life.move, life.upgrade, life.night)
+        return failed + play((*forward, life.move_back, life.night))
 
 
 def try_rpm_ansible(release: str) -> int:

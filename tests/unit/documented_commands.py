@@ -61,10 +61,10 @@ def lines_typed_by(path: Path) -> list[str]:
     text = path.read_text()
     if path.suffix != ".py":
         return [line for line in text.splitlines() if not line.lstrip().startswith("#")]
-    return list(_strings_in(ast.parse(text)))
+    return list(strings_in(ast.parse(text)))
 
 
-def _strings_in(node: ast.AST) -> Iterator[str]:
+def strings_in(node: ast.AST) -> Iterator[str]:
     """Yield each string, and each list of arguments as one line. Skip docstrings, and what an assertion expects or reports."""
     if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
         return
@@ -79,7 +79,7 @@ def _strings_in(node: ast.AST) -> Iterator[str]:
         children = [part for part in node.values if isinstance(part, ast.FormattedValue)]
     for child in children:
         if not (isinstance(node, ast.Compare) and isinstance(child, ast.Constant | ast.JoinedStr)):
-            yield from _strings_in(child)
+            yield from strings_in(child)
 
 
 def _text_of(node: ast.AST) -> str:
