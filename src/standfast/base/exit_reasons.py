@@ -77,6 +77,7 @@ class ExitReason(NamedTuple):
     rival_mac: str = ""  # The MAC of the other host that claims the address, if `codes` contains ALSO_CLAIMED.
     check: str = ""  # The command or URL of the failed health check, if `codes` contains CHECK_FAILED.
     check_error: str = ""  # Why the health check failed, if `codes` contains CHECK_FAILED.
+    paused_ms: int = 0  # The pause that has cost a node its failover IP. Only the keeper knows it, and `parse` never sets it.
 
 
 NO_EXIT_REASON = ExitReason()
@@ -176,25 +177,19 @@ def was_cut_off_reason(interface: str, consequence: str) -> ExitReason:
     return ExitReason(f"{_WAS_CUT_OFF_TEXT}{interface}: {consequence}", (ReasonCode.CUT_OFF,))
 
 
-def lease_expiry_reason(since_renewal_s: float, *, was_paused: bool) -> str:
+def lease_expiry_reason(since_renewal_s: float, *, was_paused: bool) -> ExitReason:
+    """Return why a node gives up a failover IP whose lease has run out."""
     if was_paused:
-        return f"{_PAUSED_PREFIX} for about {since_renewal_s:.1f} s"
-    return f"{_UNCONFIRMED_PREFIX} (last renewal {since_renewal_s:.1f} s ago)"
+        return ExitReason(f"{_PAUSED_PREFIX} for about {since_renewal_s:.1f} s", paused_ms=round(since_renewal_s * 1000))
+    return ExitReason(f"{_UNCONFIRMED_PREFIX} (last renewal {since_renewal_s:.1f} s ago)")
 
 
-def left_behind_reason(stall_s: float) -> str:
+def left_behind_reason(stall_s: float) -> ExitReason:
     """Return why a node gives up its failover IPs after a stall of `stall_s` seconds.
 
     The real stall may have been longer, because a paused virtual machine's clock stops too.
     """
-    return f"{_STALLED_PREFIX} for about {stall_s:.1f} s or longer"
-
-
-def pause_s_in(reason: ExitReason) -> float:
-    """Return how long the node was paused if that has cost it a failover IP, and otherwise 0."""
-    prefix = _STALLED_PREFIX if _STALLED_PREFIX in reason.text else _PAUSED_PREFIX
-    seconds = reason.text.partition(f"{prefix} for about ")[2].partition(" ")[0]
-    return float(seconds) if seconds.replace(".", "", 1).isdecimal() else 0
+    return ExitReason(f"{_STALLED_PREFIX} for about {stall_s:.1f} s or longer", paused_ms=round(stall_s * 1000))
 
 
 def no_carrier_reason(interface: str) -> ExitReason:

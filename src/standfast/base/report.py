@@ -55,9 +55,13 @@ class Report(NamedTuple):
 
 
 class LogReport(NamedTuple):
-    """The effect with which a state machine asks for a report to be logged."""
+    """The effect with which a state machine asks for a report to be logged.
+
+    If the report says that a pause of this node has cost it an address, `paused_ms` is the length of that pause.
+    """
 
     report: Report
+    paused_ms: int = 0
 
 
 class Refused(Exception):

@@ -219,6 +219,8 @@ class EngineReportLogged(Struct, frozen=True):
     """Event: a line of the engine's log, for the cluster history."""
 
     report: Report
+    paused_ms: int = 0
+    """That of the keeper's LogReport. A manager before 0.9.0 ignores it."""
 
 
 class NodesDeclaredLost(Struct, frozen=True):

@@ -195,7 +195,7 @@ def _node_stops(entries: Sequence[Entry]) -> Iterator[HistoryEvent]:
     """Yield one event for each clean shutdown of a node. It includes the stops of its resources, and the next view."""
     for ended in (entry for entry in entries if entry.kind == "ended" and entry.facts.get("reason") == "stopped"):
         after = _between(entries, ended.at_us, ended.at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
-        view = next((each for each in after if each.kind == "view" and each.node_names("left") == (ended.node,)), None)
+        view = next((each for each in after if each.kind == "view" and each.names("left") == (ended.node,)), None)
         if view is None:
             continue
         before = _steps_of(ended, reversed(_between(entries, ended.at_us - RESOURCE_GAP_US_MAX, ended.at_us - 1)))
@@ -210,8 +210,8 @@ def _node_starts(entries: Sequence[Entry]) -> Iterator[HistoryEvent]:
     used: set[int] = set()
     for begun in (entry for entry in entries if entry.kind == "begun"):
         near = _between(entries, begun.at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX, begun.at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
-        joins = (each for each in near if each.kind == "view" and each.node_names("joined") == (begun.node,))
-        view = next((each for each in joins if each.node != begun.node and not each.node_names("left")), None)
+        joins = (each for each in near if each.kind == "view" and each.names("joined") == (begun.node,))
+        view = next((each for each in joins if each.node != begun.node and not each.names("left")), None)
         if view is None or id(view) in used:
             continue
         used.add(id(view))
@@ -257,7 +257,7 @@ def _tells_of_cut(takeover: Entry, entry: Entry) -> bool:
     """Return True if `entry`, which the lost node has recorded, is about the network cut that caused `takeover`."""
     if entry.kind == "failed":
         return entry.is_about_suspended_ip and entry.facts.get("resource") == takeover.facts.get("resource")
-    return entry.facts.get("code") in _CUT_OFF_CODES or (entry.kind == "view" and takeover.node in entry.node_names("left"))
+    return entry.facts.get("code") in _CUT_OFF_CODES or (entry.kind == "view" and takeover.node in entry.names("left"))
 
 
 # ---- many resources at once ----

@@ -17,9 +17,9 @@ kinds from later releases.
 | promoted, demoted | resource, on? |
 | failed | resource, on?, operation, interval_ms, rc, reason?, output? |
 | fencing | node, operation, state, client, delegate?, reason? |
-| configuration | version, user, client, changes [text] |
+| configuration | version, user, client, changes [text], removed? [id of a primitive] |
 | order | user, verb, target?, client? |
-| report | code, severity, text, resource? (whose address was released) |
+| report | code, severity, text, resource? (whose address was released), paused_ms? (the pause that has caused that) |
 | begun | release, id: the node's id, which other nodes use until they know its name |
 | ended | reason, code?: the code of the manager's last report |
 | drill-move | drill, service, with [service], from, to, arrived, took_ms, probes [{probe, silent_ms?, answers, pause_ms}] |
@@ -29,6 +29,8 @@ Both kinds of a drill's entries may have `outage {resource, unserved_ms}`, the l
 
 `unserved_ms` counts from the last sign of health. The outage may have begun up to `uncertain_ms` later, which a `taken` entry
 can have too. An `unserved` entry is made that long after the last sign of health.
+
+A `taken` entry has `runs_elsewhere` if it is the start of one more instance of a clone.
 
 A derived `taken` entry has `is_lower_bound` if its outage began while no node ran, at an unknown time before `unserved_ms`.
 
@@ -59,7 +61,6 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ExitReason, ReasonCode
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.report import Report
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_FILE_PLACEHOLDER, SECRET_MASK, masked_value
 
 ENTRY_FACTS_BYTES_MAX = 4096
@@ -84,7 +85,7 @@ FILE = "history.sqlite"
 LOST, FAILED, MOVED, CHECKED, PARTED, HEALED = "node-lost", "failed", "moved", "check-failed", "parted", "healed"
 """The causes of a failover, as recorded in the history. CHECKED means that a health check failed.
 
-PARTED and HEALED are not outages: they mark the beginning and the end of a network partition. failover_list.py derives these
+PARTED and HEALED are not outages: they mark the beginning and the end of a network partition. outage_record.py derives these
 two from the entries of all members.
 """
 
@@ -92,7 +93,7 @@ DARK, UNROUTED = "dark-link", "unrouted"
 """Two more causes of an outage: the holder's link carried no traffic, or the provider did not route the address there."""
 
 NO_QUORUM = "no-quorum"
-"""The cause of an orderly stop that a loss of quorum has forced. It is stored as MOVED, and derived by failover_list.py."""
+"""The cause of an orderly stop that a loss of quorum has forced. It is stored as MOVED, and derived by outage_record.py."""
 
 ADDRESS_RELEASED_REPORT_CODES = ("ip.lost", "ip.suspended")
 """The codes of the log messages which say that this node has given up a failover IP."""
@@ -149,34 +150,46 @@ class Entry:
     @property
     def repeats(self) -> int:
         """Return how many like entries this one stands for."""
-        return max(1, int(self._number("repeats", 1)))
+        return max(1, int(self.figure("repeats", 1)))
 
     @property
     def first_us(self) -> int:
         """Return the time of the oldest entry that this one stands for."""
-        return int(self._number("repeats_from_us", self.at_us))
+        return int(self.figure("repeats_from_us", self.at_us))
 
     @property
     def started_us(self) -> int:
         """Return when the resource of a `taken` entry was started, which is earlier than `at_us` if its route never arrived."""
-        return self.at_us - int(self._number("unrouted_ms", 0) * US_PER_MS)
+        return self.at_us - int(self.figure("unrouted_ms", 0) * US_PER_MS)
 
     @property
     def total_unserved_ms(self) -> float:
         """Return the sum of the outages of the entries that this one stands for."""
-        return self._number("repeats_unserved_ms", self._number("unserved_ms", 0))
+        return self.figure("repeats_unserved_ms", self.figure("unserved_ms", 0))
 
     @property
     def uncertain_ms(self) -> float:
         """Return how much later than its last sign of health the entry's outage may have begun."""
-        return self._number("uncertain_ms", 0)
+        return self.figure("uncertain_ms", 0)
 
-    def node_names(self, fact: str) -> tuple[str, ...]:
-        """Return the nodes that a `view` entry lists under `fact`, or none if another release has stored something else there."""
+    def names(self, fact: str) -> tuple[str, ...]:
+        """Return the nodes, ids or lines that the entry lists under `fact`, or none if another release stores something else."""
         found = self.facts.get(fact)
         return tuple(map(str, found)) if isinstance(found, list | tuple) else ()
 
-    def _number(self, name: str, default: float) -> float:
+    def ms_by_node(self, fact: str) -> dict[str, int]:
+        """Return the durations that a `view` entry has under `fact`, or none if something else is stored there."""
+        found = self.facts.get(fact)
+        return {node: ms for node, ms in found.items() if isinstance(ms, int)} if isinstance(found, dict) else {}
+
+    @property
+    def has_outage(self) -> bool:
+        """Return True if the entry says on which node a resource was served before, and how long ago."""
+        is_named = all(isinstance(self.facts.get(name), str) for name in ("from", "resource"))
+        return is_named and isinstance(self.facts.get("unserved_ms"), int | float)
+
+    def figure(self, name: str, default: float = 0) -> float:
+        """Return a numeric fact, or `default` if it is missing or no number."""
         value = self.facts.get(name)
         return value if isinstance(value, int | float) else default
 
@@ -215,17 +228,6 @@ def host_stopped_by_fencing(entry: Entry) -> str:
 def exit_reason_in(facts: Mapping[str, Any]) -> ExitReason:
     """Return the exit reason of a stored entry, which holds only its sentence."""
     return exit_reasons.parse(str(facts.get("reason") or ""))
-
-
-def exit_reason_of_release(entry: Entry) -> ExitReason:
-    """Return why a resource has stopped, from the entry of its operation or from the keeper's stored log line."""
-    logged = str(entry.facts.get("text", "")).removeprefix(f"{entry.facts.get('resource')}: ")
-    return exit_reasons.parse(str(entry.facts.get("reason") or logged))
-
-
-def exit_reason_of_suspension(report: Report) -> ExitReason:
-    """Return the cause in the keeper's log line `ip.suspended`, which carries only the sentence."""
-    return exit_reasons.parse(report.why)
 
 
 EntryRow = tuple[str, int, int, str, str]
@@ -341,7 +343,7 @@ class TakeoverTimeline:
         if self.address:
             facts["address"] = self.address
         if self.unrouted_until_us:
-            facts["unrouted_ms"] = _us_to_rounded_ms(self.unrouted_until_us - self.served_us)
+            facts["unrouted_ms"] = rounded_ms(self.unrouted_until_us - self.served_us)
         if self.outage is None:
             return {**facts, "cause": "started"}
 
@@ -361,17 +363,17 @@ class TakeoverTimeline:
             basis = f"from the moment when the manager of {self.outage.node} was declared lost to the service here"
         elif self.outage.unnoticed_us:
             basis = f"from the last sign of health on {self.outage.node} to the service here"
-            facts["uncertain_ms"] = _us_to_rounded_ms(self.outage.unnoticed_us)
+            facts["uncertain_ms"] = rounded_ms(self.outage.unnoticed_us)
         elif is_known and known.is_earliest:
             basis = UNSEEN_LOSS_BASIS.format(node=self.outage.node)
-            facts["uncertain_ms"] = _us_to_rounded_ms(self.outage.began_us - known.heard_us)
+            facts["uncertain_ms"] = rounded_ms(self.outage.began_us - known.heard_us)
         elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
         ended_us = max(self.served_us, self.routed_us, self.unrouted_until_us)
-        facts |= {"unserved_ms": _us_to_rounded_ms(ended_us - began_us), "basis": basis}
+        facts |= {"unserved_ms": rounded_ms(ended_us - began_us), "basis": basis}
         # The engine keeps no time for a peer whose port has closed. The view without that peer follows within milliseconds.
         lost_us = (known.lost_us or self.outage.began_us) if is_known or self.outage.unnoticed_us else 0
-        facts["phases"] = [[name, _us_to_rounded_ms(us)] for name, us in self._phase_durations(began_us, lost_us)]
+        facts["phases"] = [[name, rounded_ms(us)] for name, us in self._phase_durations(began_us, lost_us)]
         return facts
 
     def _phase_durations(self, began_us: int, lost_us: int) -> Iterator[tuple[str, int]]:
@@ -397,7 +399,8 @@ class TakeoverTimeline:
                 last_us = at_us
 
 
-def _us_to_rounded_ms(us: int) -> float:
+def rounded_ms(us: int) -> float:
+    """Return a duration as an entry has it: in milliseconds, with one decimal, and never negative."""
     return round(max(0, us) / US_PER_MS, 1)
 
 
@@ -460,16 +463,13 @@ def _mask_xpath_values(text: str) -> str:
     return _VALUE_IN_XPATH.sub(f"@value={SECRET_MASK}", text)
 
 
-def removed_object_ids(summary_lines: Any) -> tuple[str, ...]:
-    """Return the ids of the objects that a configuration change removed, parsed from its summary lines in the history.
+def removed_object_ids(entry: Entry) -> set[str]:
+    """Return the ids of the objects that a `configuration` entry has removed.
 
-    `summary_lines` may be of any type, because another release may have stored it.
+    Releases before 0.9.0 named them only in the lines of the summary, and left out the members of a group or clone.
     """
-    found = (
-        _REMOVED_OBJECT_PATTERN.fullmatch(str(text))
-        for text in (summary_lines if isinstance(summary_lines, list | tuple) else ())
-    )
-    return tuple(match[1] for match in found if match is not None)
+    lines = (_REMOVED_OBJECT_PATTERN.fullmatch(text) for text in entry.names("changes"))
+    return {*entry.names("removed"), *(line[1] for line in lines if line is not None)}
 
 
 def _describe_cib_operation(operation: Mapping[str, Any], root: etree._Element, rewritten_ids: Collection[str]) -> Iterator[str]:

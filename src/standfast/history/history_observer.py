@@ -5,13 +5,13 @@ Each node records its own actions. Events that all members see, such as fencing,
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import field, replace
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
-from standfast.base import node_attributes
+from standfast.base import exit_reasons, node_attributes
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.cluster_events import (
     ClusterEvent,
@@ -23,7 +23,7 @@ from standfast.base.cluster_events import (
     ViewChanged,
 )
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode, pause_s_in
+from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.primitive_settings import ParameterReader, agent_of, parameters_of, uses_builtin_ipaddr2
 from standfast.base.report import Report, Severity
@@ -37,7 +37,6 @@ from standfast.history.history_entries import (
     NodeLossTimestamps,
     OutageOnset,
     TakeoverTimeline,
-    exit_reason_of_suspension,
     truncate_for_entry,
     without_numbers,
 )
@@ -212,7 +211,7 @@ class HistoryObserver:
     """Decides which of a manager's events become history entries. `local` is this node's name.
 
     Each method takes the monotonic time and returns the entries to store. Invariants: all state is bounded, and a repeated
-    report is recorded at most once a minute, except for a loss of the carrier.
+    report is recorded at most once a minute, except for a loss of the carrier and for a pause.
     """
 
     def __init__(self, local: str) -> None:
@@ -254,10 +253,8 @@ class HistoryObserver:
         return self._members[:1] == (self.local,)
 
     def check(self) -> None:
-        assert len(self._suspended_starts) <= CACHE_ITEMS_MAX
-        assert len(self._unanswered_starts) <= CACHE_ITEMS_MAX
-        for known in (self._recoveries, self._outages, self._asked, self._sources, self._outputs, self._last_recorded_us):
-            assert len(known) <= CACHE_ITEMS_MAX, "more is remembered than is allowed"
+        caches = (known for known in vars(self).values() if isinstance(known, dict))
+        assert all(len(known) <= CACHE_ITEMS_MAX for known in caches), "more is remembered than is allowed"
 
     def needs_resource_facts(self, event: OperationEvent) -> bool:
         """Return True if `on_event` needs the resource's facts from the CIB for this event.
@@ -298,12 +295,12 @@ class HistoryObserver:
                 return (PendingHistoryEntry("fencing", asdict(event)),)
         return ()
 
-    def on_report(self, now_us: int, report: Report) -> tuple[PendingHistoryEntry, ...]:
-        """Return the entry, if any, that records a report from this node's log."""
+    def on_report(self, now_us: int, report: Report, paused_ms: int = 0) -> tuple[PendingHistoryEntry, ...]:
+        """Return the entry, if any, that records a report from this node's log. `paused_ms` is that of its LogReport."""
         if report.code == "controller.manager-absent":
             self._manager_lost_us = now_us
-        elif report.code == "ip.suspended":
-            self._on_address_suspended(now_us, report)
+        elif report.code in ADDRESS_RELEASED_REPORT_CODES:
+            self._on_address_released(now_us, report, paused_ms)
         elif report.code == "route.arrived":
             return self._on_route_arrived(now_us, report.where)
         elif report.code == "route.lost":
@@ -322,12 +319,13 @@ class HistoryObserver:
             pattern = without_numbers(pattern)
         last_us = self._last_recorded_us.get(pattern)
         suppress_us = REPEATED_CARRIER_LOSS_SUPPRESS_US if report.code == "ip.blip" else REPEATED_REPORT_SUPPRESS_US
-        if last_us is not None and now_us - last_us < suppress_us:
+        if last_us is not None and now_us - last_us < suppress_us and not paused_ms:
             return ()
         store_in_bounded_cache(self._last_recorded_us, pattern, now_us)
         text = truncate_for_entry(report.as_one_line())
         about = {"resource": report.where} if report.code in ADDRESS_RELEASED_REPORT_CODES else {}
-        return (PendingHistoryEntry("report", {"code": report.code, "severity": report.severity.value, "text": text, **about}),)
+        facts = {"code": report.code, "severity": report.severity.value, "text": text, **about}
+        return (PendingHistoryEntry("report", facts | ({"paused_ms": paused_ms} if paused_ms else {})),)
 
     def on_address_resumed(self, now_us: int, resource: str, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         """Return the entry for an address that was back so soon after its lease ran out that its monitor has reported nothing."""
@@ -337,12 +335,15 @@ class HistoryObserver:
         takeover = TakeoverTimeline(resource, resource_facts.address, outage, 0, 0, 0, now_us)
         return (PendingHistoryEntry("taken", {}, (), takeover),)
 
-    def _on_address_suspended(self, now_us: int, report: Report) -> None:
-        reason = exit_reason_of_suspension(report)
+    def _on_address_released(self, now_us: int, report: Report, paused_ms: int) -> None:
         self._ended_leases.pop(report.where, None)
-        if ReasonCode.LEASE_ENDED in reason.codes:
-            outage = OutageOnset(now_us, FAILED, self.local, reason.text, unnoticed_us=int(pause_s_in(reason) * US_PER_S))
+        if paused_ms or ReasonCode.LEASE_ENDED in exit_reasons.parse(report.why).codes:
+            outage = OutageOnset(now_us, FAILED, self.local, report.why, unnoticed_us=paused_ms * US_PER_MS)
             store_in_bounded_cache(self._ended_leases, report.where, outage)
+
+    def on_resources_added(self, resources: Collection[str]) -> None:
+        """Forget the outages of the deleted resources that had these ids, so that a first start does not count as a move."""
+        self._outages = {resource: outage for resource, outage in self._outages.items() if resource not in resources}
 
     def on_agent_failed(self, resource: str, operation: str, output: str) -> None:
         """Remember a failed agent's output, so that it can be added to the entry for the failure."""
@@ -507,6 +508,7 @@ class HistoryObserver:
         resource, node = event.resource, event.node
         outage = self._outages.pop(resource, None)
         asked_us = self._asked.pop(resource, 0)
+        self._ended_leases.pop(resource, None)
         self._suspended_starts.pop(resource, None)
         self._unanswered_starts.pop(resource, None)
         if not self._is_local_event(event):
@@ -518,7 +520,8 @@ class HistoryObserver:
             if now_us - self._lost.get(other, -TAKEOVER_AFTER_NODE_LOSS_US_MAX) < TAKEOVER_AFTER_NODE_LOSS_US_MAX
         ]
         unmanaged = [other for other in others if other in resource_facts.unmanaged_on]
-        if [other for other in others if other not in (*gone, *unmanaged) and (outage is None or other != outage.node)]:
+        beside = [other for other in others if other not in (*gone, *unmanaged) and (outage is None or other != outage.node)]
+        if beside:
             outage = None  # The resource also runs on another node, so this start is of a clone instance and ends no outage.
         elif gone and (outage is None or _is_outdated_by_loss(outage, self._lost[gone[0]], resource_facts)):
             outage = OutageOnset(self._lost[gone[0]], LOST, gone[0])
@@ -534,7 +537,8 @@ class HistoryObserver:
                 outage = replace(outage, began_us=outage.began_us + late_us, unnoticed_us=outage.unnoticed_us + late_us)
         takeover = TakeoverTimeline(resource, resource_facts.address, outage, self._view_us, self._decided_us, asked_us, now_us)
         about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
-        return (PendingHistoryEntry("taken", _remote_node_field(event), about, takeover),)
+        known = {**_remote_node_field(event), **({"runs_elsewhere": True} if beside and not resource_facts.address else {})}
+        return (PendingHistoryEntry("taken", known, about, takeover),)
 
     def _on_migrated(self, now_us: int, event: OperationFinished) -> tuple[PendingHistoryEntry, ...]:
         """Record a completed live migration, which involves no outage."""
@@ -553,7 +557,7 @@ class HistoryObserver:
         if operation == "monitor" and outage is None and not self._runs_on_other_member(resource_facts, node):
             unnoticed_us = min(_unnoticed_us(event, resource_facts), now_us - self._succeeded_us.get((resource, node), 0))
             onset = OutageOnset(now_us, FAILED, node, reason, unnoticed_us=unnoticed_us)
-            if node == self.local and ReasonCode.SUSPENDED in event.reason.codes:
+            if node == self.local:
                 # The result comes through the engine, which may have hung since long before. The keeper's report has not waited.
                 onset = self._ended_leases.get(resource, onset)
             store_in_bounded_cache(self._outages, resource, onset)
@@ -587,9 +591,7 @@ def _unnoticed_us(failure: OperationFinished, resource_facts: ResourceFacts) -> 
     """Return how long a resource may have been down before its monitor failed. The keeper does not wait for a monitor."""
     if not resource_facts.address:
         return (failure.interval_ms + resource_facts.failed_run_ms) * US_PER_MS
-    if ReasonCode.CUT_OFF in failure.reason.codes:
-        return resource_facts.link_patience_us
-    return int(pause_s_in(failure.reason) * US_PER_S)
+    return resource_facts.link_patience_us if ReasonCode.CUT_OFF in failure.reason.codes else 0
 
 
 def _attribute_outage_to_health_check(outage: OutageOnset, node: str, resource_facts: ResourceFacts) -> OutageOnset:

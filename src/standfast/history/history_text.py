@@ -17,7 +17,7 @@ from standfast.base.durations import format_duration
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
 from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode
 from standfast.base.quoting import quoted
-from standfast.history.failover_list import Downtime, Failover, PlacementReconstructor
+from standfast.history.failover_list import Downtime, Failover
 from standfast.history.history_entries import (
     ADDRESS_RELEASED_REPORT_CODES,
     CHECKED,
@@ -32,6 +32,7 @@ from standfast.history.history_entries import (
     Entry,
     exit_reason_in,
 )
+from standfast.history.outage_record import OutageRecord
 
 TimeFormatter = Callable[[int], str]
 """A function that formats a time given in microseconds since 1970."""
@@ -312,7 +313,7 @@ def without_duplicates(entries: Sequence[Entry]) -> tuple[Entry, ...]:
     Also mark two kinds of entries with the field `again`: a manager start after a crash, and the end of a partition.
     """
     told = _DuplicateFilter(entries)
-    found = map(told.deduplicate, PlacementReconstructor(entries).entries)
+    found = map(told.deduplicate, OutageRecord(entries).entries)
     return tuple(entry for entry in found if entry is not None)
 
 

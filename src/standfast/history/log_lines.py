@@ -15,7 +15,7 @@ from standfast.history.history_entries import CHECKED, FAILED, MOVED, Entry, wit
 from standfast.history.history_observer import store_in_bounded_cache
 from standfast.history.history_text import describe_entry
 from standfast.history.log_causes import Cause
-from standfast.history.service_outages import OutageJoiner
+from standfast.history.outage_record import OutageRecord
 
 REPEATS_LOGGED_MAX = 3
 """How often the same failure is logged in full before it is folded."""
@@ -24,6 +24,8 @@ SUMMARY_DELAY_US_MAX = 900 * US_PER_S
 """The delay of the counting line doubles up to this limit. A series of failures ends when it has paused for as long."""
 STILL_DOWN_AFTER_US = 30 * US_PER_S
 """If a folded stop is not followed by a start within this time, the counting line is written at once."""
+LAPSE_ENTRIES_MAX = 20
+"""The first entries of a lapse tell when and why it began. Later ones are not kept for its log line."""
 
 LINES = {
     "resource.started": (Severity.NOTICE, "… was started on …"),
@@ -102,9 +104,8 @@ class HistoryLog:
     def __init__(self) -> None:
         self._series: dict[str, _FailureSeries] = {}
         self._unreported: dict[str, _FailureSeries] = {}
-        self._outages = OutageJoiner()
-        self._unseen_onsets: dict[str, None] = {}
-        """The addresses that this node has never seen served on their last holder. Their outage may predate its joining."""
+        self._lapses: dict[str, list[Entry]] = {}
+        """The entries about each address since its service last lapsed. Its next takeover has not measured that time."""
         self._silent_ms: dict[str, int] = {}
         """How long each lost node had been silent when it was declared down."""
 
@@ -114,11 +115,7 @@ class HistoryLog:
 
     def on_entry_of_other_node(self, entry: Entry) -> None:
         """Note whether another node serves, so that a takeover from it is logged with its whole outage."""
-        self._outages.add(entry)
-        if entry.kind == "served":
-            self._unseen_onsets.pop(entry.facts["resource"], None)
-        elif entry.facts.get("from_start"):
-            store_in_bounded_cache(self._unseen_onsets, entry.facts["resource"], None)
+        self._with_whole_outage(entry)
 
     def line_for(self, now_us: int, entry: Entry, cause: Cause) -> Report | None:
         """Return the log line for an entry of this node. Return None if it has no line, or if the line is folded."""
@@ -127,15 +124,15 @@ class HistoryLog:
         if cause.unpromoted_ms is not None:
             unserved_ms = cause.unpromoted_ms + self._silent_ms.get(cause.lost_primary, 0)
             entry = replace(entry, facts={**entry.facts, "unserved_ms": unserved_ms})
-        joined = self._outages.add(entry)
-        if entry.kind == "taken":
-            (entry,) = joined
+        # If this node has never seen the last holder serve, the outage may predate its joining.
+        lapses = self._lapses.get(str(entry.facts.get("resource")), ())
+        is_onset_unseen = entry.kind == "taken" and any(each.node != entry.node and "from_start" in each.facts for each in lapses)
+        entry = self._with_whole_outage(entry)
         code = _code_of(entry)
         if code is None or (code in _LAPSE_CODES and entry.facts["cause"] == MOVED):
             return None
         text = _text_of(entry, code, cause)
-        if entry.kind == "taken" and entry.facts["resource"] in self._unseen_onsets:
-            del self._unseen_onsets[entry.facts["resource"]]
+        if is_onset_unseen:
             text += "; it may have begun earlier (crm history failovers)"
         subject = f"the fencing of {entry.facts['node']}" if entry.kind == "fencing" else str(entry.facts.get("resource"))
         if code in _FAILURE_CODES:
@@ -148,6 +145,14 @@ class HistoryLog:
         else:
             is_folded = False
         return None if is_folded else Report(code, LINES[code][0], text)
+
+    def _with_whole_outage(self, entry: Entry) -> Entry:
+        """Follow the lapses. Return `entry`, with the time since the beginning of a lapse if it is the takeover after one."""
+        resource = str(entry.facts.get("resource"))
+        if entry.kind == "unserved":
+            store_in_bounded_cache(self._lapses, resource, [*self._lapses.get(resource, ()), entry][:LAPSE_ENTRIES_MAX])
+        lapses = self._lapses.pop(resource, []) if entry.kind in ("taken", "served") else []
+        return OutageRecord([*lapses, entry]).entries[-1] if lapses and entry.kind == "taken" else entry
 
     def admits_agent_output(self, now_us: int, resource: str, report: Report) -> bool:
         """Return False if a failed agent has written the same output often enough. The failure itself is still counted."""

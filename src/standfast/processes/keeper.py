@@ -159,8 +159,9 @@ class AddressKeeper:
             reason = "this node's manager does not answer, so the other nodes take over its resources"
             self._pass_event_to_failover_ips(now_us, ip.AddressesRevoked(reason, spares_unmanaged=True), out)
         if membership.is_left_behind and not before.is_left_behind:
-            reason = left_behind_reason(max(now_us - self._confirmed_us, before.timeout_us) / US_PER_S)
-            self._pass_event_to_failover_ips(now_us, ip.AddressesRevoked(reason, spares_unmanaged=True), out)
+            stall = left_behind_reason(max(now_us - self._confirmed_us, before.timeout_us) / US_PER_S)
+            revoked = ip.AddressesRevoked(stall.text, spares_unmanaged=True, paused_ms=stall.paused_ms)
+            self._pass_event_to_failover_ips(now_us, revoked, out)
         if membership.is_withdrawn and not before.is_withdrawn and not self._is_allowed_without_quorum:
             self._pass_event_to_failover_ips(
                 now_us, ip.AddressesRevoked("this node's partition has lost quorum", spares_unmanaged=True), out

@@ -20,7 +20,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Refused, error
 from standfast.crm_language.move_constraints import BAN, PREFER, MoveOrBanRequest
 from standfast.diagnosis.explain.english_grammar import english_list, join_causes_and_effect
-from standfast.history.failover_list import Failover, PlacementReconstructor, entries_around_failover
+from standfast.history.failover_list import Failover, entries_around_failover
 from standfast.history.history_entries import (
     CHECKED,
     DARK,
@@ -35,7 +35,7 @@ from standfast.history.history_entries import (
     Entry,
 )
 from standfast.history.history_text import format_table
-from standfast.history.service_outages import LAPSE_BASIS
+from standfast.history.outage_record import OutageRecord
 from standfast.sim.rehearsal_faults import (
     FREEZE_DURATION_US,
     NODE_FAULT_DESCRIPTIONS,
@@ -422,7 +422,7 @@ def reconstruct_failover(entries: Sequence[Entry], failover: Failover) -> Record
     recorded_began_us = takeover.at_us - int(takeover.facts.get("unserved_ms", 0) * US_PER_MS)
     began_us = min(recorded_began_us, failover.began_us)
     before = [entry for entry in entries if entry.at_us < began_us]
-    places = {name: next(iter(each.on)) for name, each in PlacementReconstructor(before).resources.items() if len(each.on) == 1}
+    places = {name: nodes[0] for name, nodes in OutageRecord(before).holders().items() if len(nodes) == 1}
     places[failover.resource] = failover.source
     views = [entry for entry in before if entry.kind == "view" and entry.node == failover.target]
     members = (*views[-1].facts.get("members", ()), failover.source, failover.target) if views else ()
@@ -443,17 +443,15 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
     node itself wrote afterwards.
     """
     source, target, name = failover.source, failover.target, failover.resource
-    addresses = [
-        entry.facts
-        for entry in PlacementReconstructor(entries_around_failover(entries, failover)).entries
-        if entry.facts.get("address")
-    ]
-    lapse_basis = LAPSE_BASIS.format(source=source, target=target)
+    around = entries_around_failover(entries, failover)
+    addresses = [entry.facts for entry in OutageRecord(around).entries if entry.facts.get("address")]
+    lapses = (entry for entry in around if entry.kind == "unserved" and entry.facts.get("resource") == name)
+    has_lapsed = any(failover.began_us <= entry.at_us <= failover.entry.at_us for entry in lapses)
     # If the old node lost a failover IP because it was declared down, assume that clients could not reach it either.
     is_cut_off = any(facts.get("cause") == LOST and facts.get("from") == source for facts in addresses)
     if failover.cause == HEALED or (failover.cause == PARTED and not is_cut_off):
         return Fault("pair", (source, target), f"{source} and {target} cannot reach each other"), "both kept running"
-    if failover.cause in (DARK, UNROUTED) or (failover.cause == FAILED and failover.entry.facts.get("basis") == lapse_basis):
+    if failover.cause in (DARK, UNROUTED) or (failover.cause == FAILED and has_lapsed):
         return None, "an outage while the address was up is not played"
     if failover.cause == FAILED:
         fault = Fault("monitor", (name,), f"{name} dies")

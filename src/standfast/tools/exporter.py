@@ -48,7 +48,8 @@ from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.outages import NOT_PROMOTED, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.routes import misrouted_addresses
 from standfast.diagnosis.findings.under_way import is_at_work
-from standfast.history.failover_list import PlacementReconstructor, failovers, history_metrics, replay_placements
+from standfast.history.failover_list import failovers, history_metrics
+from standfast.history.outage_record import OutageRecord
 from standfast.host.sbd_host import readability_by_disk
 
 if TYPE_CHECKING:
@@ -182,7 +183,7 @@ class ClusterCollector:
 
     def _history_metrics(self) -> list[MetricFamily]:
         with _connect_to_daemon("manager") as manager:
-            entries = replay_placements(read_history(manager.call))
+            entries = OutageRecord(read_history(manager.call))
             local = str(manager.call("node.local")["name"])
         now_us = time.time_ns() // 1000
         self._record_new_failovers(entries, local, now_us)
@@ -192,7 +193,7 @@ class ClusterCollector:
             found[name] = family._replace(samples=[*family.samples, Sample(labels, value)])
         return list(found.values())
 
-    def _record_new_failovers(self, entries: PlacementReconstructor, local_node: str, now_us: int) -> None:
+    def _record_new_failovers(self, entries: OutageRecord, local_node: str, now_us: int) -> None:
         """Add the failovers to this node since the last scrape to the histogram."""
         with self._lock:
             for failover in failovers(entries):

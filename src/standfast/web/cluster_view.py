@@ -34,11 +34,12 @@ from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.outages import NOWHERE, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.routes import misrouted_addresses
-from standfast.history.failover_list import Failover, PlacementReconstructor, ReplayedResourceState, failovers
+from standfast.history.failover_list import Failover, failovers
 from standfast.history.folded_events import fold_events
 from standfast.history.history_entries import resource_with_new_target_role
 from standfast.history.history_observer import failover_ips_by_resource
 from standfast.history.history_text import TimeFormatter, replace_node_ids_with_names, without_duplicates
+from standfast.history.outage_record import OutageRecord
 from standfast.web.page_frame import EventLine, event_lines
 
 if TYPE_CHECKING:
@@ -195,7 +196,7 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
     troubles = tuple(ProblemView(each, clock(each.failed_at_s * US_PER_S) if each.failed_at_s else "") for each in problems)
     lapses = {lapse["resource"]: lapse["text"] for lapse in unserved_addresses(status, situation)}
     entries = sources.entries or ()
-    record, now_us = PlacementReconstructor(entries), int(status["now_s"]) * US_PER_S
+    record, now_us = OutageRecord(entries), int(status["now_s"]) * US_PER_S
     # The cluster status gives the time only in whole seconds, so the newest history entry may seem to lie in the future.
     # In that case, use the entry's time as the current time.
     now_us = max(now_us, *(entry.at_us for entry in entries[-1:]), 0)
@@ -237,36 +238,34 @@ def _without_alarm(view: ClusterView) -> ClusterView:
 
 
 def _current_outages(
-    services: Sequence[ServiceView], situation: ObservedClusterState, replay: PlacementReconstructor
+    services: Sequence[ServiceView], situation: ObservedClusterState, record: OutageRecord
 ) -> Iterator[tuple[str, int]]:
     troubled = {service.id for service in services if service.tone == BAD}
     clones = (top for top in situation.resources if top.kind == "clone" and top.id in troubled)
     for name in sorted(troubled | {part.id.partition(":")[0] for part in all_primitives(clones)}):
-        state = replay.primaries.get(name) or replay.resources.get(name, ReplayedResourceState())
-        if began := state.ended or state.loss:
-            yield name, began.at_us
+        if since_us := record.down_since_us(name):
+            yield name, since_us
 
 
 def _address_views(
     services: Sequence[ServiceView],
     situation: ObservedClusterState,
     root: etree._Element,
-    replay: PlacementReconstructor,
+    record: OutageRecord,
     now_us: int,
 ) -> Iterator[FailoverIpView]:
     """Yield the display data of each failover IP, starting with those that have a problem."""
     addresses = failover_ips_by_resource(root)
     starts = {(op.resource, op.node): op.last_rc_change_s for op in situation.operations if op.task == "start" and not op.rc}
     entries_by_resource: dict[str, list[Entry]] = {}
-    for entry in replay.entries:
+    for entry in record.entries:
         if entry.kind in ("taken", "served", "released"):
             entries_by_resource.setdefault(str(entry.facts.get("resource")), []).append(entry)
     for service in sorted((each for each in services if each.id in addresses), key=lambda each: each.tone != BAD):
         holders = () if service.is_suspended else service.nodes
         spans = _periods_on_each_node(entries_by_resource.get(service.id, ()), now_us)
-        ended = replay.resources.get(service.id, ReplayedResourceState()).ended
         if not holders:
-            since_us = ended.at_us if ended is not None else 0
+            since_us = record.down_since_us(service.id)
             spans = [replace(span, until_us=min(span.until_us, since_us or now_us)) for span in spans]
         elif spans and spans[-1].node in holders and spans[-1].until_us == now_us:
             since_us = spans[-1].from_us
@@ -284,11 +283,11 @@ def _with_route(view: FailoverIpView, status: StatusReply) -> FailoverIpView:
     return replace(view, route=route["text"], tone=BAD if route in misrouted_addresses(status) else view.tone)
 
 
-def _with_lapse(view: FailoverIpView, reason: str, replay: PlacementReconstructor) -> FailoverIpView:
+def _with_lapse(view: FailoverIpView, reason: str, record: OutageRecord) -> FailoverIpView:
     """Mark an address whose holder does not serve for this `reason`, and end its last period where the outage began."""
     if not reason:
         return view
-    since_us, _ = replay.current_outage(view.id)
+    since_us, _ = record.current_outage(view.id)
     spans = tuple(replace(span, until_us=min(span.until_us, since_us)) for span in view.spans) if since_us else view.spans
     return replace(view, tone=BAD, spans=spans, route=view.route or f"not served: {reason}")
 

@@ -16,8 +16,9 @@ from standfast.controller.requests.pending_answers import Requester
 from standfast.controller.requests.tool_requests import ApiRequest
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
-from standfast.history.failover_list import PlacementReconstructor, outages
+from standfast.history.failover_list import outages
 from standfast.history.history_entries import Entry, NodeLossTimestamps
+from standfast.history.outage_record import OutageRecord
 from standfast.scheduler.plan import cluster_status_from_cib
 from standfast.sim.cluster.simulated_observers import SimulatedObservers
 from tests.checker.named_causes import Diagnosis
@@ -84,7 +85,7 @@ class KeptRecord:
 
     def outages_of(self, resource: str) -> list[ReportedOutage]:
         """Return what `crm history` says about the resource, in the trace's seconds. An outage that goes on ends now."""
-        record = PlacementReconstructor(self.entries)
+        record = OutageRecord(self.entries)
 
         def seconds(at_us: int) -> float:
             return (at_us - self._world.wall_us) / US_PER_S

@@ -12,7 +12,7 @@ from standfast.api.monitoring_view import filter_reply_for_monitoring
 from standfast.base import exit_reasons
 from standfast.base.secret_values import masked_node_attribute, masked_text, masked_value, secret_values_in
 from standfast.cib.merge_conflicts import ConflictRecord
-from standfast.history.history_entries import removed_object_ids, summarize_cib_change
+from standfast.history.history_entries import Entry, removed_object_ids, summarize_cib_change
 from standfast.tools.pacemaker.report_masking import ReportSecretMasker
 from standfast.tools.xml_output import write_xml_file
 
@@ -109,7 +109,7 @@ def test_monitoring_client_sees_no_resource_parameters_and_no_agent_output():
     status = filter_reply_for_monitoring(reply)
     assert b"MARK" not in msgspec.json.encode([history, status])
     assert list(status["routes"][0]["faults"]) == ["n1"]
-    assert removed_object_ids(history["entries"][0]["facts"]["changes"]) == ("a",)
+    assert removed_object_ids(Entry("a", 1, 1, "configuration", history["entries"][0]["facts"])) == {"a"}
     masked_check = exit_reasons.parse(status["situation"]["operations"][0]["exit_reason"])
     assert masked_check.codes == (exit_reasons.ReasonCode.CHECK_FAILED,)
 

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from standfast.base import exit_reasons
-from standfast.history.failover_list import PlacementReconstructor, count_incidents, downtime_of_addresses, failovers
+from standfast.history.failover_list import count_incidents, downtime_of_addresses, failovers
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry, without_duplicates
+from standfast.history.outage_record import OutageRecord
 
 S = 1_000_000
 VIP = {"resource": "vip", "address": "10.0.0.9"}
@@ -173,19 +174,19 @@ def test_clone_instance_starts_and_stops_are_not_counted_as_moves() -> None:
     web = {"resource": "web", "cause": "started"}
     entries = record((1, "a", "taken", web), (2, "b", "taken", web), (3, "b", "released", web), (4, "b", "taken", web))
     assert failovers(entries) == ()
-    assert PlacementReconstructor(entries).entries == entries
+    assert OutageRecord(entries).entries == entries
 
 
 def test_history_entries_with_values_of_the_wrong_type_are_replayed_without_error() -> None:
     entries = record(
         (1, "a", "view", {"left": 3}), (2, "a", "taken", {"resource": ["x"]}), (3, "a", "taken", {"resource": "x", "from": 7})
     )
-    assert len(PlacementReconstructor(entries).entries) == 3
+    assert len(OutageRecord(entries).entries) == 3
 
 
 def test_restarted_node_is_no_longer_listed_as_running_its_former_resource() -> None:
     entries = record(*BEGINNING, *CUT, (40, "a", "begun", {}), (50, "b", "released", {"resource": "vip"}))
-    assert PlacementReconstructor(entries).resources["vip"].on == {}
+    assert OutageRecord(entries).holders() == {"vip": []}
 
 
 def test_move_whose_start_fails_is_recorded_as_a_failure() -> None:
@@ -277,4 +278,4 @@ def test_start_after_a_power_cut_of_all_hosts_is_no_split_brain() -> None:
     boots = ((100.0, "a", "begun", {}), (101.0, "b", "begun", {}), (102.0, "b", "view", together))
     entries = record(*BEGINNING, *boots, (103.0, "b", "taken", {**VIP, "cause": "started"}))
     assert [each.cause for each in failovers(entries)] == ["node-lost"]
-    assert list(PlacementReconstructor(entries).resources["vip"].on) == ["b"]
+    assert OutageRecord(entries).holders() == {"vip": ["b"]}

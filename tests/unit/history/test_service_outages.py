@@ -10,7 +10,7 @@ from standfast.base.operations import AgentExited, RunAgent
 from standfast.diagnosis.cluster_summary import cluster_status_headline
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
-from standfast.history.failover_list import downtime_of_addresses, failovers, history_metrics
+from standfast.history.failover_list import downtime_of_addresses, failovers, history_metrics, outages
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry, without_duplicates
 from standfast.tools.exporter import unavailable_services_metric
@@ -172,6 +172,18 @@ def test_cleanup_that_repairs_the_service_ends_its_outage() -> None:
     site.cluster.run(30)
     assert [cause for cause, *_ in site.outages()] == ["failed"]
     assert site.unplanned_s() < 35
+
+
+def test_clone_that_gets_its_former_id_back_has_not_moved_and_was_not_down() -> None:
+    site = Site(*EVERYWHERE)
+    site.cluster.shell.force("node standby n2")
+    site.cluster.shell.force("configure delete web-all with-web web")
+    site.cluster.shell.force("node online n2")
+    site.cluster.run(22)
+    site.cluster.shell.define(*EVERYWHERE)
+    site.cluster.run(2)
+    assert [each for each in outages(site.entries) if each.resource == "web"] == []
+    assert [line for line in site.log() if line.startswith("web ") and "not served" in line] == []
 
 
 def test_dark_link_is_an_outage_if_no_node_does_better() -> None:

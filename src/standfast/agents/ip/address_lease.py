@@ -14,7 +14,7 @@ from typing import NamedTuple
 from standfast.agents.ip.ip_effects import PutAddress, RenewAddresses
 from standfast.agents.ip.ipaddr2_parameters import LEASE_S_DEFAULT, Parameters
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import lease_expiry_reason
+from standfast.base.exit_reasons import ExitReason, lease_expiry_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 NEVER_US = 1 << 62
@@ -154,11 +154,11 @@ class Lease:
         """Return True if more than half of the time from the renewal's due date to the end of the lifetime has passed."""
         return 2 * (now_us - self.renewed_us) > (self.put.valid_s or 0) * US_PER_S + max(0, self.period_us)
 
-    def expiry_reason(self, now_us: int, member_until_us: int) -> str:
-        """Return a sentence that says why this node may no longer keep the address, or "" if it still may."""
+    def expiry_reason(self, now_us: int, member_until_us: int) -> ExitReason | None:
+        """Return why this node may no longer keep the address, or None if it still may."""
         late_us = now_us - self.valid_until_us(member_until_us)
         if late_us < 0:
-            return ""
+            return None
         since_s = (now_us - self.renewed_us) / US_PER_S
         return lease_expiry_reason(since_s, was_paused=late_us > EXPIRY_LATENESS_IMPLYING_STALL_US)
 

@@ -314,6 +314,8 @@ class AddressesRevoked:
 
     reason: str
     spares_unmanaged: bool = False
+    paused_ms: int = 0
+    """The length of the pause, if that is the reason."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -104,7 +104,9 @@ class Recorder:
         self._loss_times: dict[str, NodeLossTimestamps] = {}
         """The first reading after each node's last loss. The engine forgets it if either restarts before the takeover ends."""
         self._runs: dict[RunId, tuple[str, str]] = {}
-        self._requested_changes: dict[int, dict[str, Any]] = {}
+        self._requested_changes: dict[int, tuple[dict[str, Any], frozenset[str]]] = {}
+        """For each change that this node has requested, the facts of its entry, and the ids of the primitives before it."""
+        self._primitives: tuple[Cib | None, int, frozenset[str]] = None, 0, frozenset()
         self._before_change: _ConfigurationCopy | None = None
         self._waiting: list[_WaitingEntry] = []
         self._waiting_queries: list[AnswerFromHost] = []
@@ -197,11 +199,14 @@ class Recorder:
             case LogReport(report):
                 if report.code == "controller.engine-lost":
                     self._unseen_losses.on_engine_lost(now_us, self._timeout_us)
-                return self._observer.on_report(now_us, self._with_names_and_masked_secrets(report))
+                return self._observer.on_report(now_us, self._with_names_and_masked_secrets(report), event.paused_ms)
             case fx.ChangeRequested():
                 self._on_change_requested(event)
             case fx.ChangeApplied(number, version) if number in self._requested_changes:
-                facts = {**self._requested_changes.pop(number), "version": version}
+                requested, ids_before = self._requested_changes.pop(number)
+                facts = {**requested, "version": version}
+                if removed := ids_before - self._primitive_ids():
+                    facts["removed"] = sorted(removed)
                 if difference := self._take_difference(number):
                     facts["changes"] = list(map(truncate_for_entry, difference))
                 return (PendingHistoryEntry("configuration", facts),)
@@ -209,6 +214,7 @@ class Recorder:
                 self._causes.on_command(now_us, user, text)
                 return (PendingHistoryEntry("order", {**_author(event), "verb": text, "target": truncate_for_entry(target)}),)
             case CibChanged():
+                self._primitive_ids()
                 self._causes.on_cib_changed(now_us, self._controller.cib.root)
             case _ if isinstance(event, ClusterEvent):
                 self._causes.on_event(now_us, event)
@@ -221,9 +227,19 @@ class Recorder:
         # The summary compares with the old values, so it cannot wait until the change has been applied.
         cib, operations = self._controller.cib, [asdict(each) for each in event.operations]
         facts = {**_author(event), "changes": list(map(truncate_for_entry, summarize_cib_change(operations, cib.root)))}
-        store_in_bounded_cache(self._requested_changes, event.number, facts)
+        store_in_bounded_cache(self._requested_changes, event.number, (facts, self._primitive_ids()))
         if any(map(needs_comparison, operations)):
             self._before_change = _ConfigurationCopy(event.number, cib, cib.configurations, copy.deepcopy(cib.configuration))
+
+    def _primitive_ids(self) -> frozenset[str]:
+        """Return the ids of the configured primitives. Tell the observer of those that are new since the last call."""
+        cib, (known_cib, configurations, known) = self._controller.cib, self._primitives
+        if cib is known_cib and cib.configurations == configurations:
+            return known
+        ids = frozenset(each.get("id", "") for each in cib.root.iterfind("configuration/resources//primitive"))
+        self._primitives = cib, cib.configurations, ids
+        self._observer.on_resources_added(ids - known)
+        return ids
 
     def _take_difference(self, number: int) -> list[str]:
         """Return what the change `number` has altered. Return nothing if another user's change could be mixed into that."""
@@ -326,6 +342,12 @@ class Recorder:
         kind, facts = waiting.draft.kind, waiting.draft.facts(loss_times)
         if kind == "view":
             names = self._controller.node_names_by_id()
+            # The engine has forgotten the last heartbeat of a node that is back already. It came within one timeout.
+            timed = {*facts.get("silent_ms", ()), *facts.get("silent_ms_max", ())}
+            if back := {*waiting.draft.about} - self._lost_nodes - timed:
+                facts["silent_ms_max"] = facts.get("silent_ms_max", {}) | dict.fromkeys(
+                    sorted(back), self._timeout_us // US_PER_MS
+                )
             facts |= {key: [names.get(node, node) for node in facts[key]] for key in ("members", "joined", "left")}
         entry = Entry(waiting.node, 0, waiting.wall_us, kind, facts).attributed_to_remote_node()
         if waiting.node != self._observer.local:

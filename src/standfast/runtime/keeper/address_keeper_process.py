@@ -184,17 +184,17 @@ class AddressKeeperProcessRunner:
             self._reported_late_renewals = self._keeper.late_renewals
             self._manager.write(ANSWER_FRAMING.encode(LateLeaseRenewalCount(self._reported_late_renewals)))
 
-    def _log_and_forward_report(self, report: Report) -> None:
+    def _log_and_forward_report(self, report: Report, paused_ms: int = 0) -> None:
         """Log the report, and forward it to the manager for the cluster's history."""
         self._log(report)
         if self._reported_late_renewals is not None and self._manager is not None:
-            self._manager.write(ANSWER_FRAMING.encode(EngineReportLogged(report)))
+            self._manager.write(ANSWER_FRAMING.encode(EngineReportLogged(report, paused_ms)))
 
     def _perform(self, effects: Sequence[KeeperEffect]) -> None:
         """Perform a batch of effects. An address is on file before it is added, and the manager hears of a change after it."""
         assert self._network is not None
         answers: list[bytes] = []
-        reports: list[Report] = []
+        reports: list[LogReport] = []
         holdings = {}
         for_kernel: list[KernelEffect] = []
         for effect in effects:
@@ -205,8 +205,8 @@ class AddressKeeperProcessRunner:
                     if self._timer is not None:
                         self._timer.cancel()
                     self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._step_keeper, TimerFired())
-                case LogReport(report):
-                    reports.append(report)
+                case LogReport():
+                    reports.append(effect)
                 case PersistHeldAddress(resource, parameters):
                     holdings[resource] = parameters
                 case _:
@@ -216,8 +216,8 @@ class AddressKeeperProcessRunner:
             self._network.perform(for_kernel)
         self._probe_ports.on_holdings_changed(holdings)
         self._probe_ports.on_effects_performed(for_kernel)
-        for report in reports:
-            self._log_and_forward_report(report)
+        for report, paused_ms in reports:
+            self._log_and_forward_report(report, paused_ms)
         if answers and self._manager is not None:
             self._manager.write(b"".join(answers))
 

@@ -47,7 +47,7 @@ def on_check_expiry(step: Step, phase: Assigned, _event: CheckLeaseExpiry) -> Ph
 
 def _end_expired_lease(step: Step, phase: Assigned) -> Phase:
     if isinstance(phase, Leased) and (reason := phase.lease.expiry_reason(step.now_us, step.context.member_until_us)):
-        return transitions.suspend_after_lapse(step, phase, ExitReason(reason))
+        return transitions.suspend_after_lapse(step, phase, reason)
     if isinstance(phase, Adopting) and step.now_us >= phase.deadline_us:
         reason = "the cluster layer did not confirm this node's membership before the adopted lease ran out"
         return transitions.give_up(step, phase, ExitReason(reason))
@@ -57,7 +57,7 @@ def _end_expired_lease(step: Step, phase: Assigned) -> Phase:
 def on_addresses_revoked(step: Step, phase: Assigned, revoked: AddressesRevoked) -> Phase:
     if isinstance(phase, Unmanaged) and revoked.spares_unmanaged:
         return phase
-    return transitions.give_up(step, phase, ExitReason(revoked.reason))
+    return transitions.give_up(step, phase, ExitReason(revoked.reason, paused_ms=revoked.paused_ms))
 
 
 def on_manager_connected(step: Step, phase: Assigned, event: ManagerConnected) -> Assigned:

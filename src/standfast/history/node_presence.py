@@ -1,0 +1,133 @@
+"""Decodes what the history says about each node itself: when it booted, whom it heard, and when its peers missed it.
+
+tenures.py needs these facts for a holder that could not record its own end.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import field
+from typing import NamedTuple
+
+from standfast.base.dataclass import dataclass
+from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.history.history_entries import Entry, host_stopped_by_fencing
+
+NEVER = 2**62
+"""The time of an event that has not happened. No entry can have it."""
+CONSEQUENCE_US_MAX = 10 * US_PER_S
+"""One step follows from another within this time: a stop from a loss of quorum, or a manager's start from that of its engine."""
+ROUNDING_US = 10 * US_PER_MS
+"""A time that is computed from a rounded duration can seem to precede its cause by this much."""
+
+
+class Times(list[int]):
+    """The times of one kind of event, in ascending order."""
+
+    def between(self, first_us: int, last_us: int) -> list[int]:
+        """Return the times from `first_us` to `last_us`, both included."""
+        return self[bisect_left(self, first_us) : bisect_right(self, last_us)]
+
+    def first_after(self, after_us: int) -> int:
+        """Return the first time that is later than `after_us`, or NEVER."""
+        place = bisect_right(self, after_us)
+        return self[place] if place < len(self) else NEVER
+
+    def last_until(self, until_us: int) -> int:
+        """Return the last time that is not later than `until_us`, or 0."""
+        count = bisect_right(self, until_us)
+        return self[count - 1] if count else 0
+
+
+class View(NamedTuple):
+    """A view as one node has recorded it. Without quorum, `quorum_lost_us` is when its manager lost that, or else 0."""
+
+    members: tuple[str, ...] = ()
+    is_quorate: bool = False
+    quorum_lost_us: int = 0
+
+    def may_have(self, node: str) -> bool:
+        """Return True if `node` is a member, or if the members are unknown."""
+        return node in self.members or not self.members
+
+
+@dataclass(slots=True)
+class NodePresence:
+    """The facts about one node.
+
+    A boot is the start of a manager. The history cannot tell whether its host has started too, or has kept its services.
+    """
+
+    entries: Times = field(default_factory=Times)
+    boots: Times = field(default_factory=Times)
+    shutdowns: Times = field(default_factory=Times)
+    carrier_losses: Times = field(default_factory=Times)
+    partings: Times = field(default_factory=Times)
+    merges: Times = field(default_factory=Times)
+    views: dict[int, View] = field(default_factory=dict)
+    """The node's views by their times, which `view_changes` lists. A manager starts with an empty one."""
+    view_changes: Times = field(default_factory=Times)
+
+    # The other nodes have recorded these.
+    sightings: Times = field(default_factory=Times)
+    fencings: Times = field(default_factory=Times)
+    losses: Times = field(default_factory=Times)
+    last_heartbeats: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """For each of the `losses`, the earliest and the latest possible time of the node's last heartbeat."""
+
+    def view_at(self, at_us: int) -> View:
+        return self.views.get(self.view_changes.last_until(at_us), View())
+
+    def has_outlived(self, at_us: int) -> bool:
+        """Return True if the manager that ran at this time has recorded something later."""
+        return self.entries.first_after(at_us) < self.boots.first_after(at_us)
+
+    def is_shutting_down(self, at_us: int) -> bool:
+        return bool(self.shutdowns.between(at_us, at_us + CONSEQUENCE_US_MAX))
+
+    def is_stop_forced(self, at_us: int) -> bool:
+        """Return True if the node had just lost quorum. A later stop may be planned, as with no-quorum-policy=ignore."""
+        lost_us = self.view_at(at_us + ROUNDING_US).quorum_lost_us
+        return lost_us > 0 and at_us - lost_us < CONSEQUENCE_US_MAX and not self.is_shutting_down(at_us)
+
+
+Nodes = defaultdict[str, NodePresence]
+
+
+def presence_of_nodes(entries: Iterable[Entry]) -> Nodes:
+    """Decode `entries`, oldest first."""
+    nodes: Nodes = defaultdict(NodePresence)
+    for entry in entries:
+        node = nodes[entry.node]
+        node.entries.append(entry.at_us)
+        if entry.kind == "view":
+            _add_view(nodes, entry)
+        elif entry.kind == "begun":
+            node.boots.append(entry.at_us)
+            node.view_changes.append(entry.at_us)
+        elif entry.kind == "ended":
+            node.shutdowns.append(entry.at_us)
+        elif entry.facts.get("code") == "ip.blip":
+            node.carrier_losses.append(entry.at_us)
+        elif fenced := host_stopped_by_fencing(entry):
+            nodes[fenced].fencings.append(entry.at_us)
+    return nodes
+
+
+def _add_view(nodes: Nodes, entry: Entry) -> None:
+    node, at_us, members, left = nodes[entry.node], entry.at_us, entry.names("members"), entry.names("left")
+    before, is_quorate = node.view_at(at_us), bool(entry.facts.get("quorate"))
+    node.views[at_us] = View(members, is_quorate, 0 if is_quorate else at_us if before.is_quorate else before.quorum_lost_us)
+    node.view_changes.append(at_us)
+    if {*left, *before.members} - {*members}:
+        node.partings.append(at_us)
+    if entry.names("joined") and len(members) > 1:
+        node.merges.append(at_us)
+    for peer in {*members} - {entry.node}:
+        nodes[peer].sightings.append(at_us)
+    exact_ms = dict.fromkeys(left, 0) | entry.ms_by_node("silent_ms")
+    for peer, longest_ms in (exact_ms | entry.ms_by_node("silent_ms_max")).items():
+        nodes[peer].losses.append(at_us)
+        nodes[peer].last_heartbeats[at_us] = at_us - longest_ms * US_PER_MS, at_us - exact_ms.get(peer, 0) * US_PER_MS

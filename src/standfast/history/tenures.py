@@ -1,0 +1,344 @@
+"""Decodes the entries about one resource into tenures: the periods in which one node served it.
+
+A tenure begins with an entry of its node: a start, a promotion, or the end of a lapse. Up to three witnesses tell of its end:
+
+| witness | says | but |
+|---|---|---|
+| the holder | when it stopped, failed or ceased to serve | a dead host records nothing, and its clock may be wrong |
+| its successor | how long the outage was, by one clock: a *claim* | it takes a holder that is only cut off for dead |
+| its peers | when it fell silent, and when it was fenced | they do not know what it ran |
+
+A claim counts unless the holder's own entries contradict it. Without a claim, the holder is believed. The peers come last.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import field
+from enum import StrEnum
+from typing import NamedTuple
+
+from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import ReasonCode
+from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.history.history_entries import (
+    CHECKED,
+    DARK,
+    FAILED,
+    LOST,
+    MOVED,
+    OUTAGE_MEASUREMENT_TEXT_BY_CAUSE,
+    SIMULTANEOUS_EVENTS_GAP_US_MAX,
+    UNROUTED,
+    UNSEEN_LOSS_BASIS,
+    Entry,
+    exit_reason_in,
+    shows_resource_stopped,
+)
+from standfast.history.node_presence import CONSEQUENCE_US_MAX, NEVER, Nodes, Times
+
+RANGE_US_MIN = US_PER_S
+"""Witnesses agree if their times differ by less than this."""
+RANGE_US_MAX = 3600 * US_PER_S
+"""A holder that may have outlived a silence by more than this was probably serving. That silence does not date its end."""
+START_AFTER_BOOT_US_MAX = 600 * US_PER_S
+"""A resource that starts later than this after a boot has another reason than that boot."""
+REBOOT_LOOP_US_MAX = 60 * US_PER_S
+"""Losses of one host within this time are taken for one outage, unless a start lies between them."""
+LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
+"""A holder that has not served since its start records that within this time."""
+
+_SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
+"""The causes of a lapse and of the takeover after it that tell of one fault. The takeover's words are kept.
+
+They say how the check has failed. A node on a dark link may or may not report that link before it is lost.
+"""
+
+
+class Basis(StrEnum):
+    """How an outage was measured, in the words of the fact `basis`. `node` is the old holder, and `successor` the new one."""
+
+    LAPSE = "from the last sign of health on {node} until {successor} served"
+    RELEASE = "from its end on {node} to the service on {successor}, by the clocks of both"
+    HEARTBEAT = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST]
+    UNSEEN_LOSS = UNSEEN_LOSS_BASIS
+    VIEW = "from the view without {node} to the service here"
+    SPLIT = "from the last sign of health on {node}, which was out of contact and may have served for longer"
+    KEPT = "{node} kept serving it"
+    SHARED = "both nodes had served it while they could not reach each other"
+    STRANDED = "clients of {node} may have waited for the next announcement of {successor}, which served too"
+    BOOT = "from the first start of a node that found {node} gone; no node ran when it was lost"
+
+
+class End(NamedTuple):
+    """`node` served surely until `earliest_us`, and possibly until `latest_us`."""
+
+    earliest_us: int
+    latest_us: int
+    node: str
+    cause: str = ""
+    reason: str = ""
+    basis: Basis = Basis.LAPSE
+
+    def not_before(self, at_us: int) -> End:
+        return self._replace(earliest_us=max(at_us, self.earliest_us), latest_us=max(at_us, self.latest_us))
+
+
+@dataclass(slots=True)
+class Tenure:
+    """`node` served from `began_us` until `end`. That is later than its entry `start` if the service came after the address.
+
+    `release` is the first entry in which the holder stopped serving. `successors` are the later starts that may have ended
+    the tenure: those before the release, and those with a claim about the holder.
+    """
+
+    node: str
+    start: Entry
+    began_us: int
+    end: End
+    release: Entry | None = None
+    successors: list[Entry] = field(default_factory=list)
+
+    @property
+    def is_lapsed(self) -> bool:
+        """Return True if the holder ceased to serve while it still had the address."""
+        return self.release is not None and self.release.kind == "unserved"
+
+    @property
+    def has_never_served(self) -> bool:
+        lapse = self.release
+        return lapse is not None and "from_start" in lapse.facts and lapse.at_us < self.began_us + LAPSE_AFTER_START_US_MAX
+
+    def overlaps(self, later: Tenure) -> bool:
+        """Return True if this tenure surely lasted beyond the beginning of a `later` one on another node."""
+        # A provider routes to the old holder until the new one takes the route, however late the old holder notices that.
+        until_us = self.end.latest_us if self.end.cause == UNROUTED else self.end.earliest_us
+        return later.node != self.node and until_us > later.began_us - (later.start.at_us - later.start.started_us)
+
+    def claim_in(self, start: Entry) -> End | None:
+        """Return the claim in `start` if it is about this tenure, and not about an earlier one or another node."""
+        claim = claim_of(start)
+        return claim if claim and claim.node == self.node and claim.latest_us + RANGE_US_MIN > self.began_us else None
+
+
+def claim_of(start: Entry) -> End | None:
+    """Return when the outage before `start` began according to its own node, or None if that node has measured none."""
+    facts = start.facts
+    if not start.has_outage:
+        return None
+    earliest_us = start.at_us - round(facts["unserved_ms"] * US_PER_MS)
+    latest_us = earliest_us + round(start.uncertain_ms * US_PER_MS)
+    return End(earliest_us, latest_us, facts["from"], str(facts.get("cause")), str(facts.get("reason", "")))
+
+
+def end_in(entry: Entry, *, is_address: bool) -> End:
+    """Return the end of service that a holder's entry tells of: a lapse, a stop, a demotion or a failure."""
+    reason = str(entry.facts.get("reason", ""))
+    if entry.kind == "unserved":
+        earliest_us = entry.at_us - round(entry.uncertain_ms * US_PER_MS)
+        return End(earliest_us, entry.at_us, entry.node, str(entry.facts.get("cause")), reason, Basis.LAPSE)
+    if entry.kind in ("released", "demoted"):
+        return End(entry.at_us, entry.at_us, entry.node, MOVED, "", Basis.RELEASE)
+    cause = DARK if ReasonCode.CUT_OFF in exit_reason_in(entry.facts).codes else FAILED
+    unnoticed_ms = entry.figure("paused_ms" if is_address else "interval_ms")  # The keeper waits for no monitor.
+    return End(entry.at_us - round(unnoticed_ms * US_PER_MS), entry.at_us, entry.node, cause, reason, Basis.RELEASE)
+
+
+def _says_more(later: Entry, release: Entry) -> bool:
+    """Return True if `later` tells of the same end as `release`, with the length of a pause or the reason that a report lacks."""
+    has_reason = (release.kind, later.kind) == ("report", "failed") and "paused_ms" not in release.facts
+    return later.at_us - release.at_us < RANGE_US_MIN and (has_reason or "paused_ms" in later.facts)
+
+
+class TenureReader:
+    """Decodes the entries about one role of one resource, given oldest first, into `tenures` in the order of their beginnings."""
+
+    def __init__(self, entries: Sequence[Entry], nodes: Nodes, *, is_address: bool) -> None:
+        self._nodes, self._is_address = nodes, is_address
+        self.tenures: list[Tenure] = []
+        self.retries = Times(each.at_us for each in entries if each.kind == "failed" and not shows_resource_stopped(each))
+        """When a start or a stop has failed."""
+        self._last: dict[str, Tenure] = {}
+        self._lapses: dict[str, Entry] = {}
+        """For each node that has the address and does not serve, the entry that said so first."""
+        for entry in self._with_unrecorded_resumptions(entries):
+            if entry.kind in ("taken", "promoted", "served"):
+                self._on_start(entry)
+            else:
+                self._on_fault_or_stop(entry)
+        self.tenures.sort(key=lambda tenure: tenure.began_us)
+        for tenure in self.tenures:
+            tenure.end = self._with_lost_carrier(tenure, self._end_of(tenure)).not_before(tenure.began_us)
+
+    # ---- which entries belong to a tenure ----
+
+    def _with_unrecorded_resumptions(self, entries: Sequence[Entry]) -> Iterator[Entry]:
+        """Yield `entries`, and end each lapse whose manager has restarted. A new manager records only a lapse that goes on."""
+        for entry, later in zip(entries, [*entries[1:], None], strict=False):
+            yield entry
+            node = self._nodes[entry.node]
+            boot_us = node.boots.first_after(entry.at_us)
+            if entry.kind != "unserved" or boot_us >= (later.at_us if later else NEVER):
+                continue
+            is_restarted = later is not None and (later.facts.get("cause") == "started" or "from_start" in later.facts)
+            if not is_restarted and not node.losses.between(entry.at_us, boot_us):
+                facts = {"resource": entry.facts["resource"], "address": entry.facts.get("address"), "is_cut_short": True}
+                yield Entry(entry.node, -entry.number, boot_us, "served", facts)
+
+    def _on_start(self, start: Entry) -> None:
+        own, lapse = self._last.get(start.node), self._lapses.pop(start.node, None)
+        # The wait for the service is a part of the outage before the start. A very first start has none, so a fault begins one.
+        is_wait = lapse and start.kind == "served" and (len(self.tenures) > 1 or lapse.facts.get("cause") == MOVED)
+        if is_wait and own and own.has_never_served and own.start.kind == "taken":
+            own.began_us, own.release = start.at_us, None
+            return
+        for earlier in self._last.values():
+            if earlier.release is None or earlier.claim_in(start):
+                earlier.successors.append(start)
+        self._last[start.node] = tenure = Tenure(start.node, start, start.at_us, End(NEVER, NEVER, start.node))
+        self.tenures.append(tenure)
+        if lapse and start.kind == "taken" and lapse.at_us >= self._nodes[start.node].boots.last_until(start.at_us):
+            tenure.release = self._lapses[start.node] = lapse  # A routed address records its start only with its route.
+
+    def _on_fault_or_stop(self, entry: Entry) -> None:
+        if entry.kind == "unserved" and "from_start" not in entry.facts and not self.tenures:
+            self._on_start(Entry(entry.node, 0, 0, "served", {}))  # The history begins while this node has the address.
+        own, boot_us = self._last.get(entry.node), self._nodes[entry.node].boots.last_until(entry.at_us)
+        is_end = entry.kind in ("unserved", "demoted") or shows_resource_stopped(entry)
+        if entry.kind == "unserved":
+            self._lapses[entry.node] = entry
+        elif is_end:
+            self._lapses.pop(entry.node, None)
+        if own is None or (own.release and not _says_more(entry, own.release)):
+            return
+        if entry.facts.get("operation") == "start" or ("from_start" in entry.facts and boot_us > own.began_us):
+            self._last.pop(entry.node).successors.append(entry)  # The node tries to start it anew.
+        elif is_end:
+            own.release = entry
+
+    # ---- which witness is believed ----
+
+    def _end_of(self, tenure: Tenure) -> End:
+        fenced_us = self._nodes[tenure.node].fencings.first_after(tenure.began_us)
+        successor = next((each for each in tenure.successors if each.at_us > fenced_us or not self._outlasts(tenure, each)), None)
+        over_us = min(fenced_us, successor.at_us if successor else NEVER)
+        release = end_in(tenure.release, is_address=self._is_address) if tenure.release else None
+        if release and tenure.has_never_served:
+            return release._replace(earliest_us=tenure.began_us, latest_us=tenure.began_us)
+        if successor and (claim := tenure.claim_in(successor)):
+            return self._corrected_claim(tenure, claim, release, over_us)
+        if release and release.latest_us <= over_us:
+            return release
+        end = self._fell_silent(tenure, successor, over_us)
+        if end is None and successor and (self._is_address or over_us == fenced_us):
+            end = self._missed_at_boot(tenure, successor)
+        return end or End(over_us, over_us, tenure.node, LOST if over_us == fenced_us else MOVED)
+
+    def _outlasts(self, tenure: Tenure, start: Entry) -> bool:
+        """Return True if the holder has kept the resource beyond `start`, as an instance of a clone or behind a split."""
+        holder, at_us = self._nodes[tenure.node], start.started_us
+        if start.node == tenure.node:
+            return False
+        near_us = at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX
+        claim = claim_of(start)
+        if self._nodes[start.node].view_at(at_us).may_have(tenure.node) and not (claim and claim.cause == LOST):
+            # A node that resumes after a pause decides alone, from a stale view. The members start a second copy only of a clone.
+            is_only_copy = claim.node != start.node if claim else self._is_address
+            return not is_only_copy and holder.boots.first_after(tenure.began_us) > at_us
+        if holder.view_at(at_us).may_have(start.node) and holder.view_at(near_us).may_have(start.node):
+            return False  # The holder has not noticed the split, so it was dead or paused.
+        if tenure.release:
+            return tenure.release.at_us > (at_us if tenure.is_lapsed else near_us)
+        parted_us = max(tenure.began_us, holder.partings.last_until(near_us))
+        is_alive = holder.has_outlived(at_us) or parted_us > at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX
+        return is_alive and holder.boots.first_after(parted_us) > at_us
+
+    def _corrected_claim(self, tenure: Tenure, claim: End, release: End | None, over_us: int) -> End:
+        """Return `claim`, corrected if its node has missed later service behind a split, or an earlier fault."""
+        has_stopped_alive = claim.cause == LOST and release is not None and release.latest_us <= over_us
+        has_run_on = claim.cause in (LOST, FAILED) and self._has_run_on(tenure, claim.earliest_us, over_us)
+        agreed_us = claim.latest_us + (CONSEQUENCE_US_MAX if release and release.cause == DARK else RANGE_US_MIN)
+        if (has_stopped_alive or has_run_on) and (release is None or release.earliest_us >= agreed_us):
+            return self._served_behind_split(tenure, claim, over_us)
+        if release is None or tenure.release is None:
+            return self._with_earlier_reboots(tenure, claim)
+        may_be_late = "paused_ms" in tenure.release.facts or self.retries.between(release.latest_us, over_us)
+        if not (tenure.is_lapsed or (may_be_late and release.earliest_us + RANGE_US_MIN < claim.earliest_us)):
+            return claim
+        blamed = claim if release.cause == MOVED or (release.cause, claim.cause) in _SAME_FAULTS else release
+        earliest_us, latest_us = min(release.earliest_us, claim.earliest_us), min(release.latest_us, claim.latest_us)
+        return End(earliest_us, latest_us, claim.node, blamed.cause, blamed.reason, release.basis)
+
+    def _with_earlier_reboots(self, tenure: Tenure, claim: End) -> End:
+        """Let a host that has died right after a boot count from its first loss. It may have served briefly, unrecorded."""
+        uptime_us = claim.earliest_us - self._nodes[tenure.node].boots.last_until(claim.latest_us)
+        first = self._fell_silent(tenure, None, claim.earliest_us) if uptime_us < SIMULTANEOUS_EVENTS_GAP_US_MAX else None
+        if first and claim.cause == LOST and first.earliest_us + RANGE_US_MIN < claim.earliest_us:
+            return claim._replace(earliest_us=first.earliest_us, basis=first.basis)
+        return claim
+
+    def _has_run_on(self, tenure: Tenure, heard_us: int, over_us: int) -> bool:
+        """Return True if the holder was only cut off from its peers after its last heartbeat at `heard_us`."""
+        partings = self._nodes[tenure.node].partings.between(heard_us - RANGE_US_MIN, over_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
+        return bool(partings) or heard_us + RANGE_US_MIN < tenure.began_us
+
+    def _served_behind_split(self, tenure: Tenure, silence: End, over_us: int) -> End:
+        """Return the end of a holder that has run on after `silence`. Nobody knows whether its clients were cut off too."""
+        holder = self._nodes[tenure.node]
+        gone_us = tenure.release.at_us if tenure.release else holder.boots.first_after(max(tenure.began_us, silence.earliest_us))
+        end = silence._replace(latest_us=min(gone_us, over_us), reason="", basis=Basis.SPLIT)
+        # A third vote may have kept it serving. It needed as long to notice the loss of that vote as the split took to notice.
+        timeout_us = holder.losses.first_after(silence.earliest_us) - silence.earliest_us
+        parted_us, voteless_us = holder.partings.last_until(gone_us), holder.view_at(gone_us).quorum_lost_us
+        return end.not_before(voteless_us - timeout_us) if parted_us < voteless_us else end
+
+    def _fell_silent(self, tenure: Tenure, successor: Entry | None, over_us: int) -> End | None:
+        """Return the end according to the holder's peers: its first loss after which it was not back with the same manager."""
+        holder, ends = self._nodes[tenure.node], []
+        # An older loss shows that the tenure began behind a split. But a holder that boots alone again had no peer at all.
+        is_alone = successor is None or successor.node == tenure.node
+        first_us = tenure.began_us if is_alone else holder.losses.last_until(tenure.began_us)
+        for lost_us in holder.losses.between(first_us, over_us + SIMULTANEOUS_EVENTS_GAP_US_MAX):
+            heard_us, latest_us = holder.last_heartbeats[lost_us]
+            back_us = holder.sightings.first_after(lost_us - 1)
+            has_booted = holder.boots.between(max(tenure.began_us, heard_us - RANGE_US_MIN), back_us + CONSEQUENCE_US_MAX)
+            if (back_us < over_us and not has_booted) or holder.is_shutting_down(lost_us - SIMULTANEOUS_EVENTS_GAP_US_MAX):
+                continue  # A shutdown either stops the resources, or leaves them running on purpose.
+            basis = Basis.UNSEEN_LOSS if heard_us < latest_us else Basis.HEARTBEAT if heard_us < lost_us else Basis.VIEW
+            end = End(heard_us, latest_us, tenure.node, LOST, "", basis)
+            if self._has_run_on(tenure, heard_us, min(lost_us, over_us)):
+                end = self._served_behind_split(tenure, end, over_us)
+            # Only a start shows that the host has rebooted. If only its daemons have restarted, it may still serve.
+            unsure_us = over_us if back_us < NEVER else end.latest_us
+            if end.latest_us == heard_us or unsure_us - lost_us < RANGE_US_MAX:
+                ends.append(end._replace(latest_us=NEVER) if unsure_us == NEVER else end)
+        # A host that reboots again and again has been down since its first loss. An older one may have restarted only daemons.
+        recent = [
+            end
+            for end in ends
+            if ends[-1].earliest_us - end.earliest_us < (RANGE_US_MAX if end.basis is Basis.HEARTBEAT else REBOOT_LOOP_US_MAX)
+        ]
+        return min(recent, key=lambda end: end.basis is Basis.SPLIT, default=None)
+
+    def _missed_at_boot(self, tenure: Tenure, start: Entry) -> End | None:
+        """Return the end of a holder that has died while no peer ran. It counts from the first boot after that.
+
+        Several boots without contact give a range. At the earlier ones, the holder may have served behind a split.
+        """
+        holder = self._nodes[tenure.node]
+        # A node's engine joins shortly before its manager starts.
+        boot_us = holder.boots.last_until(start.at_us)
+        back_us = boot_us - SIMULTANEOUS_EVENTS_GAP_US_MAX if boot_us >= tenure.began_us else start.at_us
+        seen_us = max(tenure.began_us, holder.sightings.last_until(back_us))
+        members = {start.node, *self._nodes[start.node].view_at(start.at_us).members}
+        boots = [own for node in members if (own := self._nodes[node].boots.between(seen_us, start.at_us))]
+        # A member that has run all the time would have missed the holder.
+        if len(boots) < len(members) or all(start.at_us - own[-1] > START_AFTER_BOOT_US_MAX for own in boots):
+            return None
+        return End(min(own[0] for own in boots), min(own[-1] for own in boots), tenure.node, LOST, "", Basis.BOOT)
+
+    def _with_lost_carrier(self, tenure: Tenure, end: End) -> End:
+        """Let the end of an address count from a loss of the carrier that the cluster was still riding out."""
+        lost_us = self._nodes[tenure.node].carrier_losses.last_until(end.earliest_us)
+        is_recent = lost_us > tenure.began_us and RANGE_US_MIN < end.earliest_us - lost_us < CONSEQUENCE_US_MAX
+        return end._replace(earliest_us=lost_us, basis=Basis.LAPSE) if self._is_address and is_recent else end

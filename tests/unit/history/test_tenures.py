@@ -1,0 +1,105 @@
+"""The rules by which tenures end, and the gaps between them become outages."""
+
+from __future__ import annotations
+
+import random
+from itertools import pairwise
+
+import pytest
+
+from standfast.history.failover_list import failovers, outages
+from standfast.history.history_entries import Entry
+from standfast.history.history_text import describe_entry, format_downtime
+from standfast.history.outage_record import OutageRecord
+from tests.unit.history.test_served_where import BEGINNING, LOST, VIP, S, record, view
+from tests.unit.history.test_unheard_holders import STARTED, boot, last_outage, loss
+
+WEB, DB = {"resource": "web", "cause": "started"}, {"resource": "db"}
+MOVED = {"from": "a", "cause": "moved", "unserved_ms": 22_000.0}
+
+
+def rejoining(at_s: float, node: str, of: str) -> tuple:
+    return at_s, node, "view", {**view(node, of, left=(of,)), "silent_ms_max": {of: 5000}}
+
+
+def test_clone_that_an_earlier_release_has_stored_as_moved_was_only_restarted() -> None:
+    starts = (1, "a", "taken", WEB), (1, "b", "taken", WEB)
+    removal = 11, "a", "configuration", {"changes": ["clone web-all was removed"]}
+    entries = record(*starts, (9, "b", "released", WEB), (10, "a", "released", WEB), removal, (32, "b", "taken", WEB | MOVED))
+    assert failovers(entries) == ()
+
+
+def test_start_of_one_more_instance_ends_no_outage_even_if_the_others_were_found_by_probes() -> None:
+    failure = {"resource": "web", "operation": "monitor", "rc": 7}
+    again = WEB | {"runs_elsewhere": True}
+    assert outages(record((1, "a", "taken", again), (10, "a", "failed", failure), (12, "a", "taken", again))) == ()
+
+
+def test_address_inside_a_deleted_group_is_not_down() -> None:
+    failure = 10, "a", "failed", {**VIP, "operation": "monitor", "rc": 7}
+    removal = 11, "a", "configuration", {"changes": ["group site was removed"], "removed": ["vip"]}
+    assert OutageRecord(record(*BEGINNING, failure)).current_outage("vip") == (10 * S, "failed")
+    assert OutageRecord(record(*BEGINNING, failure, removal)).current_outage("vip") == (0, "")
+
+
+@pytest.mark.parametrize(("pause", "length"), [({"paused_ms": 9000}, "1.00 s to 10 s"), ({}, "1.00 s")])
+def test_pause_counts_by_its_figure_and_never_by_its_sentence(pause: dict, length: str) -> None:
+    report = {"resource": "vip", "code": "ip.suspended", "text": "vip: lease ran out: this node was paused for about 9.0 s"}
+    taken = VIP | {"from": "a", "cause": "failed", "unserved_ms": 1000}
+    assert last_outage((20, "a", "report", report | pause), (21, "b", "taken", taken)) == ("a", "failed", length)
+
+
+def test_paused_primary_is_down_from_its_last_heartbeat_although_it_is_demoted_only_later() -> None:
+    said = (2, "a", "promoted", DB), loss(15, "b", "a"), (16, "b", "promoted", DB), (30, "a", "demoted", DB)
+    assert last_outage(*said) == ("a", "node-lost", "6.00 s")
+
+
+def test_restart_of_the_daemons_is_no_outage_and_no_part_of_a_later_one() -> None:
+    restart = (2, "a", "promoted", DB), rejoining(100, "b", "a"), (100.3, "a", "begun", {})
+    assert OutageRecord(record(*BEGINNING, *restart)).current_outage("vip") == (0, "")
+    lost = loss(305, "b", "a"), (306, "b", "taken", VIP | LOST | {"from": "a", "unserved_ms": 6000}), (307, "b", "promoted", DB)
+    assert [format_downtime(each) for each in failovers(record(*BEGINNING, *restart, *lost))] == ["6.00 s", "7.00 s"]
+
+
+def test_host_that_dies_again_right_after_its_boot_is_down_from_its_first_loss() -> None:
+    taken = VIP | LOST | {"from": "a", "unserved_ms": 5500}
+    said = rejoining(100, "b", "a"), (100, "a", "begun", {}), loss(105.5, "b", "a"), (106, "b", "taken", taken)
+    assert last_outage(*said) == ("a", "node-lost", "5.50 s to 11 s")
+
+
+def test_move_keeps_its_own_figure_if_the_start_before_it_has_been_pruned() -> None:
+    taken = VIP | {"from": "b", "cause": "moved", "unserved_ms": 50}
+    assert last_outage((10, "a", "released", VIP), (5000, "c", "taken", taken)) == ("b", "moved", "50 ms")
+
+
+def test_lone_host_is_not_down_for_the_time_that_it_has_served_since_its_peer_lost_it() -> None:
+    said = loss(10, "b", "a"), *boot(20, "a"), (21, "a", "taken", STARTED), *boot(900, "a"), (902, "a", "taken", STARTED)
+    assert last_outage(*said) == ("a", "node-lost", "at least 2.00 s")
+
+
+def test_any_order_of_entries_opens_and_gives_outages_that_add_up() -> None:
+    """Pruning and wrong clocks can leave any sequence."""
+    chance = random.Random(1)
+
+    def drawn(at_s: int) -> tuple:
+        node, peer = chance.sample("abc", 2)
+        claim = {"from": chance.choice((node, peer)), "unserved_ms": chance.choice((50, 5000, 60_000))}
+        cause = {"cause": chance.choice(("moved", "failed", "node-lost", "dark-link")), "reason": "why"}
+        kinds = [
+            *(("taken", facts) for facts in (STARTED, VIP | claim | cause)),
+            *(("unserved", VIP | cause | more) for more in ({}, {"from_start": True})),
+            *(("failed", VIP | {"operation": operation, "rc": 1}) for operation in ("start", "monitor")),
+            *(("view", facts) for facts in (view(node, peer), loss(0, node, peer)[3], rejoining(0, node, peer)[3])),
+            *((kind, VIP) for kind in ("released", "promoted", "demoted")),
+            ("served", VIP | claim | cause),
+            ("begun", {}),
+            ("fencing", {"node": peer, "operation": "reboot", "state": "success"}),
+        ]
+        return at_s, node, *chance.choice(kinds)
+
+    for _ in range(100):
+        entries = record(*map(drawn, sorted(chance.sample(range(100, 300), 20))))
+        shown: tuple[Entry, ...] = OutageRecord(entries).entries
+        assert all(earlier.at_us <= later.at_us for earlier, later in pairwise(shown))
+        for each in outages(entries):
+            assert 0 <= each.entry.uncertain_ms <= each.unserved_ms < 300_000, describe_entry(each.entry)
