@@ -103,6 +103,8 @@ class Configuration:
     announced_addresses: set[str] = field(default_factory=set)
     """The addresses on `lo` that a routing daemon announces."""
     checks: set[str] = field(default_factory=set)
+    has_check_for_standbys: bool = False
+    """Whether a check has the parameter `elsewhere`."""
     monitor_intervals_s: dict[str, float] = field(default_factory=dict)
     """For each primitive, the longest time between two monitors. For a check, that times the failures which it tolerates."""
     monitor_timeouts_s: dict[str, float] = field(default_factory=dict)
@@ -144,6 +146,7 @@ class Configuration:
                 self.monitor_timeouts_s[name] = _seconds(monitor.get("timeout", DEFAULT_TIMEOUT))
             if primitive.get("type") == "check":
                 self.checks.add(name)
+                self.has_check_for_standbys |= bool(_value(primitive, "elsewhere"))
             is_built_in_helper = primitive.get("provider") == "standfast"
             if primitive.get("class") not in ("ocf", "systemd") or is_built_in_helper or Role(name) in self.roles:
                 continue

@@ -6,6 +6,7 @@ import re
 from itertools import product
 from typing import NamedTuple
 
+from tests.checker.configuration import Role
 from tests.checker.facts import REJOIN_S, Facts
 from tests.checker.times import Times
 from tests.checker.trace import Entry, Fault, Seen, times_of
@@ -93,14 +94,29 @@ def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
     settings = [each for each in facts.trace.entries(Seen.COMMAND) if not each.subject.startswith("create ")]
     disturbances = [each for each in (*facts.trace.entries(*Fault), *settings) if times_of([each]) & recent]
     # A shutdown takes time, and fencing switches a lost node off later.
-    consequences = (Fault.SHUTDOWN, Fault.POWER_OFF, Fault.DEAD) if facts.configuration.has_fencing else (Fault.SHUTDOWN,)
-    if any(abs(each.begin_s - began_s) > SAME_MOMENT_S and each.kind not in consequences for each in disturbances):
+    consequences = (Fault.POWER_OFF, Fault.DEAD) if facts.configuration.has_fencing else ()
+    others = [each for each in disturbances if abs(each.begin_s - began_s) > SAME_MOMENT_S and each.kind not in consequences]
+    if any(each.kind is not Fault.SHUTDOWN or each.node not in {fault.node for fault in lasting} for each in others):
         return []
     if recent & facts.unwell(diagnosis.node):
         return []
     # A node that is cut off cannot know on which side the fault is, so it may name its peers.
     own = [each for each in lasting if _concerns(each, diagnosis.node) and each.subject != "keeper"]
-    return own and own + [each for each in _unnoticed_cures(facts, now_s) if abs(each.begin_s - began_s) <= SAME_MOMENT_S]
+    if not any(each.kind is not Fault.SICK or _is_check_asked(facts, each) for each in own):
+        return []
+    return own + [each for each in _unnoticed_cures(facts, now_s) if abs(each.begin_s - began_s) <= SAME_MOMENT_S]
+
+
+def _is_check_asked(facts: Facts, sickness: Entry) -> bool:
+    """Return False if the check is about a service that runs once, and that has not run on the sick node (health-checks.md)."""
+    configuration = facts.configuration
+    addresses = [Role(name) for name in configuration.checked_addresses if name not in configuration.announced_addresses]
+    services = [
+        role for each in addresses for role in facts.related(each) if configuration.roles[role] and not facts.is_address(role)
+    ]
+    if not services or configuration.has_check_for_standbys:
+        return True
+    return any(facts.ready(role, sickness.node) & times_of([sickness]) for role in services)
 
 
 def _unnoticed_cures(facts: Facts, now_s: float) -> list[Entry]:

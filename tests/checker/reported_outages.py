@@ -91,6 +91,8 @@ def _unseen_outage(facts: Facts, address: str, outage: Times) -> Times:
         blocked = facts.times(Fault.NO_CARRIER, node=node) - facts.times(Seen.LINK_DOWN, node=node)
         silence = (blocked | facts.times(Fault.FROZEN, node=node)) & facts.active(Role(address), node)
         unseen |= silence - silence.touching(silence.after(timeout_s, facts.all_frozen))  # A paused peer misses nobody.
+        maintained = facts.maybe("maintenance cluster", node) | facts.maybe(f"maintenance {node}", node)
+        unseen |= facts.sick(Role(address), node) & facts.active(Role(address), node) & maintained  # No check runs.
     return unseen
 
 

@@ -6,7 +6,8 @@ import pytest
 
 from standfast.base.ids import US_PER_S
 from standfast.history import failover_list
-from tests.checker.configuration import Configuration
+from standfast.history.outage_record import OutageRecord
+from tests.checker.configuration import Colocation, Configuration, Role
 from tests.checker.facts import Facts
 from tests.checker.named_causes import Diagnosis, wrong_cause
 from tests.checker.reported_outages import ReportedOutage, disagreements
@@ -14,6 +15,7 @@ from tests.checker.trace import Entry, Fault, Seen, Trace
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.recorded_day import RecordedDay
 from tests.sim.runs.run_plan import read
+from tests.sim.world import kept_record
 
 PAIR = "nodes=2 two_node=yes addresses=1 clients=1"
 CONTAINERS_ON_RENTED_SERVERS = "nodes=2 witness=yes setup=container addresses=1 clients=0 resources=vip+db parts=routing-provider"
@@ -96,6 +98,12 @@ DAYS = {
         ; at 12s power A until 14s start A; safety 33s""",
     "return of a stale host while the holder's manager is dead": f"""{APP_BESIDE_WITNESS}
         ; at 4s cast app; at 4s isolate B until 16s rejoin B; at 11300ms crash-manager A 20000; safety 34s""",
+    "second power cut right after a reboot": """nodes=3 resources=vip+db clients=1 addresses=1
+        ; at 6s power 1 until 11250ms start 1; at 11700ms power 1; safety 19s""",
+    "holder that is back at the moment of its loss": """nodes=2 qnetd=yes fencing=yes resources=vip+db clients=1 addresses=1
+        ; at 12s cast db; at 12s power A until 16980ms start A; at 17670ms power A until 23330ms start A; safety 26s""",
+    "holder that is unplugged while its peer's manager is dead": f"""{PAIR} resources=vip+notify setup=import
+        ; at 10s cast vip; at 10s crash-manager B 16000; at 15s carrier A off; safety 29s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 
@@ -129,15 +137,15 @@ def test_outage_after_a_loss_of_quorum_is_not_called_planned(resources: str) -> 
     assert record.untruths() == []
     assert [each.cause for each in failover_list.failovers(record.entries) if each.resource == "vip"] == ["no-quorum"]
     meanwhile = [entry for entry in record.entries if entry.at_us < run.world.wall_us + 19 * US_PER_S]
-    assert failover_list.replay_placements(meanwhile).current_outage("vip")[1] == "no-quorum"
+    assert OutageRecord(meanwhile).current_outage("vip")[1] == "no-quorum"
 
 
 @pytest.mark.slow
 def test_history_that_counts_only_the_address_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     def without_lapses(entries):
-        return tuple(entry for entry in entries if entry.kind not in ("unserved", "served")), {}
+        return OutageRecord([entry for entry in entries if entry.kind not in ("unserved", "served")])
 
-    monkeypatch.setattr(failover_list, "with_service_outages", without_lapses)
+    monkeypatch.setattr(kept_record, "OutageRecord", without_lapses)
     failure = run_of(f"{SLOW_MOVE}; core 1 2").play().failure
     assert failure.startswith("R8: the outage of vip")
     assert failure.endswith("too short")
@@ -179,6 +187,35 @@ def test_wrong_first_cause_is_found(problems: tuple, fault: str) -> None:
     found = wrong_cause(facts_with(Entry(Fault.POWER_OFF, 20, 50, "n1")), Diagnosis(30, "n2", problems))
     assert fault in found
     assert bool(found) == bool(fault)
+
+
+def test_shutdown_of_another_node_is_a_second_incident() -> None:
+    diagnosis = Diagnosis(30, "n2", (("service.unserved", "app is not running on n2"),))
+    lost = Entry(Fault.POWER_OFF, 20, 50, "n1")
+    assert wrong_cause(facts_with(lost, Entry(Fault.SHUTDOWN, 15, 20, "n1")), diagnosis)
+    assert not wrong_cause(facts_with(lost, Entry(Fault.SHUTDOWN, 28, 35, "n2")), diagnosis)
+
+
+@pytest.mark.parametrize(
+    ("sick", "has_elsewhere", "must_notice"), [("n1", False, True), ("n2", False, False), ("n2", True, True)]
+)
+def test_check_of_a_service_that_runs_once_is_asked_only_beside_it(sick: str, has_elsewhere: bool, must_notice: bool) -> None:
+    configuration = Configuration(("n1", "n2"), 0, 1.5, addresses={"vip": "192.0.2.100"}, checked_addresses={"vip": False})
+    configuration.roles |= {Role("vip"): True, Role("app"): True}
+    configuration.colocations |= {Colocation(Role("app"), Role("vip"))}
+    configuration.has_check_for_standbys = has_elsewhere
+    facts = Facts(Trace(configuration, [Entry(Seen.CALL, 1, 2, "n1", "app", "start", 0), Entry(Fault.SICK, 50, 90, sick)]))
+    assert bool(wrong_cause(facts, Diagnosis(70, "n1", ()))) == must_notice
+
+
+@pytest.mark.parametrize(("maintained_until_s", "is_knowable"), [(60, False), (15, True)])
+def test_failing_check_is_unknown_only_during_maintenance(maintained_until_s: float, is_knowable: bool) -> None:
+    changes = ((10, "on"), (maintained_until_s, "off"))
+    commands = [Entry(Seen.COMMAND, at_s, at_s, "n1", "maintenance cluster", action, 0) for at_s, action in changes]
+    held = [Entry(kind, 1, 90, "n1", "vip") for kind in (Seen.ADDRESS, Seen.REACHED)]
+    configuration = Configuration(("n1",), 0, 1.5, addresses={"vip": "192.0.2.100"}, checked_addresses={"vip": False})
+    facts = Facts(Trace(configuration, [*commands, *held, Entry(Fault.SICK, 30, 50, "n1")]))
+    assert bool(list(disagreements(facts, "vip", [], 90))) == is_knowable
 
 
 @pytest.mark.parametrize(("at_s", "is_wrong"), [(69, False), (71, True)])
