@@ -24,7 +24,7 @@ from standfast.config import cluster_config
 from standfast.crm_language import lexer
 from standfast.engine.embedded.cluster_reload import CHANGED_FILE_BYTES_MAX
 from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
-from standfast.engine.engine_effects import EngineEffect, PeerConfFilesRequested, SendDatagram
+from standfast.engine.engine_effects import EngineEffect, PeerConfFilesRequested, SendDatagram, SendPing
 from standfast.executor import agent_metadata
 from standfast.shell.levels.corosync import parse_conf_without_dns
 from standfast.sim.cluster.simulated_host import SimulatedHost, SimulatedKeeper
@@ -341,10 +341,10 @@ def corosync_conf(more: str = "", nodes: int = 3, size_bytes: int = 0) -> str:
 
 
 class ThreeOfMany(Listing):
-    """Drops the datagrams for listed nodes that have no host."""
+    """Drops the datagrams and pings for listed nodes that have no host."""
 
     def _perform_one(self, host: EngineHost, effect: EngineEffect) -> None:
-        if not isinstance(effect, SendDatagram) or (effect.link, effect.address) in self._targets:
+        if not isinstance(effect, SendDatagram | SendPing) or (effect.link, effect.address) in self._targets:
             super()._perform_one(host, effect)
 
 

@@ -353,8 +353,9 @@ def _not_found_error(message: str) -> Refused:
 
 def _append_child_or_refuse_duplicate(edit: CibTransaction, parent: Element, child: Element) -> None:
     """Append a copy of `child` to `parent`. Raise Refused if `parent` already has a child with that tag and id."""
-    own = child.get("id")
-    if any(own is None or sibling.get("id") == own for sibling in parent.iterchildren(tag_name(child))):
+    tag, own = tag_name(child), child.get("id")
+    twins = parent.iterchildren(tag) if own is None else iter(edit.children(parent, tag, own))
+    if next(twins, None) is not None:
         raise refused("exists", CibExitCode.EXISTS, f"{_describe_element(child)} exists already", "", "modify or replace it")
     edit.append(parent, copy.deepcopy(child))
 

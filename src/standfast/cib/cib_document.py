@@ -455,12 +455,18 @@ class CibTransaction:
 
     def insert(self, parent: Element, index: int, child: Element) -> None:
         """Insert the detached element `child` at position `index`, or append it if `index` is past the end."""
-        assert child.getparent() is None
-        place = (parent, tag_name(child))
-        known = self._children.get(place) if index >= len(parent) else None
-        self._record_write(parent, child)
-        self._undo.append(lambda: parent.remove(child))
+        if index >= len(parent):
+            self.append(parent, child)
+            return
+        self._record_new_child(parent, child)
         parent.insert(index, child)
+
+    def append(self, parent: Element, child: Element) -> None:
+        """Append the detached element `child`, in constant time. lxml would walk all children to count them or to insert."""
+        place = (parent, tag_name(child))
+        known = self._children.get(place)
+        self._record_new_child(parent, child)
+        parent.append(child)
         # `_record_write` has discarded the index of the parent's children by id.
         # Appending keeps that index valid, so restore it and add the new child instead of rebuilding it.
         if known is not None:
@@ -468,8 +474,10 @@ class CibTransaction:
             if not isinstance(known, int):
                 known.setdefault(child.get("id"), []).append(child)
 
-    def append(self, parent: Element, child: Element) -> None:
-        self.insert(parent, len(parent), child)
+    def _record_new_child(self, parent: Element, child: Element) -> None:
+        assert child.getparent() is None
+        self._record_write(parent, child)
+        self._undo.append(lambda: parent.remove(child))
 
     def remove(self, child: Element) -> None:
         """Remove `child` from its parent. It must not be the root."""
