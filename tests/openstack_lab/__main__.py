@@ -1,8 +1,8 @@
 """Run a command with a small real OpenStack: `python -m tests.openstack_lab COMMAND...`, from the checkout's root.
 
-Keystone, Neutron, Nova and Placement 2026.2 run on 127.0.0.1, without root, a message broker or agents. Nova uses its fake
-hypervisor, and the image service is a stub, so there are APIs but no data plane. Two servers exist, `node-a` and `node-b`. The
-services end with the command, and each run begins with the same resources.
+Keystone, Neutron, Nova and Placement 2026.2 run on 127.0.0.1 and keep their data in MariaDB. They need neither root nor a message
+broker or agents. Nova uses its fake hypervisor, and the image service is a stub, so there are APIs but no data plane. Two servers
+exist, `node-a` and `node-b`. The services end with the command, and each run begins with the same resources.
 With `--install` in place of a command, the services are only installed.
 
 The command gets these environment variables:

@@ -1,21 +1,19 @@
 """Create a service's empty databases. Run `python empty_databases.py keystone|neutron|nova` in the services' venv.
 
 This script calls the functions behind the *-manage commands directly, because each command takes seconds to start.
-OPENSTACK_LAB_RUN names the folder that contains etc/ and databases/.
+OPENSTACK_LAB_RUN names the folder that contains etc/.
 """
 
 # mypy: disable-error-code="import-not-found, import-untyped"
 # The imported packages exist only in the services' virtual environment.
 from __future__ import annotations
 
+import configparser
 import os
-import shutil
-import sqlite3
 import sys
 from pathlib import Path
 
-RUN = Path(os.environ["OPENSTACK_LAB_RUN"])
-ETC, DATABASES = RUN / "etc", RUN / "databases"
+ETC = Path(os.environ["OPENSTACK_LAB_RUN"]) / "etc"
 
 
 def keystone() -> None:
@@ -37,13 +35,15 @@ def keystone() -> None:
 
 
 def neutron() -> None:
-    """Create Neutron's database from its models. Its migrations alter constraints, which SQLite does not support."""
+    """Create Neutron's database from its models. That is quicker than replaying its migrations."""
     from neutron.db.migration.models import head
     from neutron_lib.db import model_base
     from sqlalchemy import create_engine
 
     assert head
-    model_base.BASEV2.metadata.create_all(create_engine(f"sqlite:///{DATABASES}/neutron.sqlite"))
+    settings = configparser.ConfigParser()
+    settings.read(ETC / "neutron.conf")
+    model_base.BASEV2.metadata.create_all(create_engine(settings["database"]["connection"]))
 
 
 def nova() -> None:
@@ -58,10 +58,8 @@ def nova() -> None:
     config.parse_args(["nova-manage"], default_config_files=[str(ETC / "nova.conf")])
     objects.register_all()
     migration.db_sync(database="api")
-    migration.db_sync(database="main")
-    shutil.copy(DATABASES / "nova.sqlite", DATABASES / "nova_cell0.sqlite")
     first = nova.conf.CONF.database.connection
-    unplaced = first.replace("nova.sqlite", "nova_cell0.sqlite")
+    unplaced = first.replace("/nova?", "/nova_cell0?")
     for uuid, name, messages, database in (
         (objects.CellMapping.CELL0_UUID, "cell0", "none:///", unplaced),
         ("33333333-3333-4333-8333-333333333333", "cell1", "fake:///", first),
@@ -70,15 +68,14 @@ def nova() -> None:
             context.get_admin_context(), uuid=uuid, name=name, transport_url=messages, database_connection=database
         )
         cell.create()
+        with context.target_cell(context.get_admin_context(), cell) as in_cell:
+            migration.db_sync(database="main", context=in_cell)
 
 
 def main() -> None:
     service = sys.argv[1]
     sys.argv = [f"{service}-manage"]  # the services parse sys.argv too
     {"keystone": keystone, "neutron": neutron, "nova": nova}[service]()
-    for path in DATABASES.glob(f"{service}*.sqlite"):
-        with sqlite3.connect(path) as database:
-            database.execute("PRAGMA journal_mode=WAL")  # readers do not wait for writers
 
 
 if __name__ == "__main__":

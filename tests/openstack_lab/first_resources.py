@@ -68,8 +68,7 @@ def make_networks_and_servers(projects: int) -> None:
 def ask_each_service(projects: int) -> None:
     """Warm up the services by logging in as each user and sending a first request.
 
-    A service's first response takes seconds, and exceeds the clients' timeouts on a busy machine. Keystone also records each
-    user's first login of the day, and SQLite refuses that write during another one.
+    A service's first response takes seconds, and exceeds the clients' timeouts on a busy machine.
     """
     admin = openstack.connect("lab-admin")
     openstack.connect("lab-other").authorize()

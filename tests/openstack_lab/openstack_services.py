@@ -3,7 +3,7 @@
     python openstack_services.py keystone|neutron PORT
     python openstack_services.py nova PORT PLACEMENT-PORT IMAGE-PORT
 
-Runs in the services' virtual environment, with OPENSTACK_LAB_RUN naming the folder that holds etc/ and databases/. All of
+Runs in the services' virtual environment, with OPENSTACK_LAB_RUN naming the folder that holds etc/. All of
 Nova (API, conductor, scheduler, and a compute host with the fake hypervisor) and Placement share one process, because the
 `fake://` message transport works only within a process.
 
@@ -15,13 +15,12 @@ Below /pike, Nova offers only the microversions of the Pike release.
 # The imported packages exist only in the services' virtual environment.
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -48,57 +47,8 @@ def serve(application: Any, port: int, by_prefix: dict[str, Any] | None = None) 
     server.serve_forever()
 
 
-def let_writers_wait() -> None:
-    """Patch oslo.db so that concurrent writers wait for SQLite's lock instead of failing.
-
-    oslo.db begins every transaction as a reader. If another transaction writes before this one does, SQLite fails at once with
-    SQLITE_BUSY_SNAPSHOT, whatever the timeout. So a transaction that may write takes the lock when it begins, where SQLite
-    does wait. Remaining lock errors are raised as deadlocks, which the services retry.
-    """
-    import sqlalchemy
-    from oslo_db.exception import DBDeadlock
-    from oslo_db.sqlalchemy import enginefacade, exc_filters
-
-    writers = threading.local()
-    original = enginefacade._TransactionContext._produce_block
-
-    @contextlib.contextmanager
-    def produce_block(transaction: Any, /, *args: Any, **options: Any) -> Iterator[Any]:
-        outer = getattr(writers, "is_here", False)
-        writers.is_here = transaction.mode is enginefacade._WRITER
-        try:
-            with original(transaction, *args, **options) as block:
-                yield block
-        finally:
-            writers.is_here = outer
-
-    enginefacade._TransactionContext._produce_block = produce_block
-
-    @sqlalchemy.event.listens_for(sqlalchemy.engine.Engine, "before_cursor_execute", retval=True)  # type: ignore[untyped-decorator, unused-ignore]
-    def begin(_connection: Any, _cursor: Any, statement: str, parameters: Any, _context: Any, _many: bool) -> tuple[str, Any]:
-        return "BEGIN IMMEDIATE" if statement == "BEGIN" and getattr(writers, "is_here", False) else statement, parameters
-
-    @exc_filters.filters("sqlite", sqlalchemy.exc.OperationalError, r".*database is locked")  # type: ignore[untyped-decorator, unused-ignore]
-    def locked(error: Exception, _match: Any, _engine: str, _is_disconnect: bool) -> None:
-        raise DBDeadlock(error)
-
-
-def keep_ovn_events_from_writing() -> None:
-    """Prevent Neutron's OVN thread from writing heartbeats to the database.
-
-    A request holds SQLite's only write lock while it waits for that thread. If the thread wrote a heartbeat then, both would
-    stall for half a minute. Neutron's periodic task writes the same heartbeat anyway.
-    """
-    from neutron.common.ovn.hash_ring_manager import HashRingManager
-    from oslo_utils import timeutils
-
-    get_node = HashRingManager.get_node
-    HashRingManager.get_node = lambda ring, key: (get_node(ring, key)[0], timeutils.utcnow())
-
-
 def keystone(port: int) -> None:
     os.environ["OS_KEYSTONE_CONFIG_DIR"] = str(ETC)
-    let_writers_wait()
     from keystone.wsgi.api import application
 
     serve(application, port)
@@ -106,11 +56,9 @@ def keystone(port: int) -> None:
 
 def neutron(port: int) -> None:
     os.environ |= {"OS_NEUTRON_CONFIG_DIR": str(ETC), "ASGI_WORKERS": "1"}  # ML2/OVN divides its events among this many workers
-    let_writers_wait()
     from neutron.wsgi.api import application
     from sqlalchemy.orm import configure_mappers
 
-    keep_ovn_events_from_writing()
     configure_mappers()  # otherwise listing ports fails if it is the first request, because the port model is still incomplete
     serve(application, port, {"/networking": application})
 
@@ -122,7 +70,6 @@ def nova(port: int, placement_port: int, image_port: int) -> None:
     from nova import monkey_patch
 
     monkey_patch.patch(backend="threading")
-    let_writers_wait()
     import os_vif
     from nova import context, objects, service
     from nova.api.openstack import wsgi_app

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 import re
 import socket
-import sqlite3
 from collections.abc import Iterator, Mapping
-from pathlib import Path
+
+from tests.openstack_lab.mariadb_server import MariaDB
 
 NAMES = ("keystone", "neutron", "nova", "placement", "image")
 FIRST, LAST, STEP = 25000, 32000, 10
@@ -49,11 +49,12 @@ def _is_free(port: int) -> bool:
         return _binds(probe, port)
 
 
-def lead_catalogue_to(ports: Mapping[str, int], databases: Path) -> None:
-    """Rewrite the endpoints in Keystone's catalogue to `ports`. The saved database has the ports of the run that saved it."""
-    old = int((databases / BASE_FILE).read_text())
-    now = {str(old + number): str(ports[name]) for number, name in enumerate(NAMES)}
-    with contextlib.closing(sqlite3.connect(databases / "keystone.sqlite")) as catalogue, catalogue:
-        for own, url in catalogue.execute("SELECT id, url FROM endpoint").fetchall():
-            moved = re.sub(r"(?<=:)\d+(?=/|$)", lambda found: now.get(found[0], found[0]), url)
-            catalogue.execute("UPDATE endpoint SET url = ? WHERE id = ?", (moved, own))
+def lead_catalogue_to(ports: Mapping[str, int], database: MariaDB, saved_base: int) -> None:
+    """Rewrite the endpoints in Keystone's catalogue to `ports`. The saved database has the ports from `saved_base` on."""
+    now = {str(saved_base + number): str(ports[name]) for number, name in enumerate(NAMES)}
+    updates = []
+    for row in database.execute("SELECT id, url FROM keystone.endpoint").splitlines():
+        own, url = row.split("\t")
+        moved = re.sub(r"(?<=:)\d+(?=/|$)", lambda found: now.get(found[0], found[0]), url)
+        updates.append(f"UPDATE keystone.endpoint SET url = '{moved}' WHERE id = '{own}';")
+    database.execute("".join(updates))

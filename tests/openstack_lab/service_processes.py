@@ -7,7 +7,6 @@ import contextlib
 import hashlib
 import os
 import shutil
-import sqlite3
 import string
 import subprocess
 import urllib.error
@@ -18,6 +17,7 @@ from pathlib import Path
 from standfast.lab.lab_network import wait_until
 from standfast.lab.namespaces import ending_with_parent
 from tests.openstack_lab import first_resources, service_ports
+from tests.openstack_lab.mariadb_server import SOCKET, MariaDB
 from tests.openstack_lab.ovn import Central
 
 HERE = Path(__file__).parent
@@ -48,18 +48,22 @@ class Services:
         self._venv = venv
         sources = b"".join(path.read_bytes() for path in sorted(HERE.rglob("*")) if path.is_file() and path.suffix != ".pyc")
         self._saved = folder / f"saved-{hashlib.sha256(sources).hexdigest()[:12]}-{projects}{'-ovn' if is_ovn else ''}"
+        self._database = MariaDB(self._run)
         self._ovn = Central(self._run / "ovn") if is_ovn else None
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self) -> None:
         """Start the services and wait until each one answers. Raise RuntimeError or TimeoutError on failure."""
         self._configure()
+        if self._saved.exists():
+            self._database.restore(self._saved / "data")
+        _go_ahead(self._database.start())
         if self._ovn is not None:
             self._ovn.start(self._saved / "nb.db" if self._saved.exists() else None)
         if self._saved.exists():
             os.utime(self._saved)
-            shutil.copytree(self._saved, self._run / "databases", dirs_exist_ok=True)
-            service_ports.lead_catalogue_to(self._ports, self._run / "databases")
+            saved_base = int((self._saved / service_ports.BASE_FILE).read_text())
+            service_ports.lead_catalogue_to(self._ports, self._database, saved_base)
             for name in ("keystone", "neutron", "nova"):
                 self._launch(name)
             self._wait_for("keystone", "neutron", "nova")
@@ -74,6 +78,7 @@ class Services:
             process.kill()
             process.wait()
         self._running.clear()
+        self._database.close()
         if self._ovn is not None:
             self._ovn.close()
 
@@ -107,9 +112,8 @@ class Services:
         unfinished = self._saved.with_suffix(".unfinished")
         shutil.rmtree(unfinished, ignore_errors=True)
         unfinished.mkdir()
-        for path in (self._run / "databases").glob("*.sqlite"):
-            with sqlite3.connect(path) as source, sqlite3.connect(unfinished / path.name) as target:
-                source.backup(target)
+        self._database.stop_and_save(unfinished / "data")
+        _go_ahead(self._database.start())  # The services connect again by themselves.
         if self._ovn is not None:
             shutil.copy(self._ovn.folder / "nb.db", unfinished)
         (unfinished / service_ports.BASE_FILE).write_text(str(self._ports["keystone"]))
@@ -121,6 +125,7 @@ class Services:
             (self._run / name).mkdir(parents=True)
         given = {f"{name}_port": str(port) for name, port in self._ports.items()}
         given |= {"run": str(self._run), "venv": str(self._venv), "password": first_resources.PASSWORD}
+        given["database_socket"] = SOCKET
         given["credentials"] = string.Template(CREDENTIALS).substitute(given)
         for path in (HERE / "etc").iterdir():
             (self._run / "etc" / path.name).write_text(string.Template(path.read_text()).substitute(given))
