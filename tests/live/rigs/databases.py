@@ -169,7 +169,7 @@ class MariaDB(Database):
     """MariaDB with semi-synchronous replication: the primary acknowledges a write once a replica has received it."""
 
     name = "mariadb"
-    program = "mariadbd"
+    program = "mysqld_safe"  # `mariadbd` alone is also in mariadb-server-core, which the OpenStack lab installs.
     process = "mariadbd"
     package = "mariadb-server"
     can_be_rebuilt = True
