@@ -13,6 +13,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S
 from standfast.history.history_entries import CHECKED, DARK, FAILED, HEALED, LOST, MOVED, NO_QUORUM, UNROUTED, Entry
 from standfast.history.outage_record import OutageRecord
+from standfast.history.tenures import STARTS
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""
@@ -69,8 +70,9 @@ def outages(entries: Iterable[Entry] | OutageRecord) -> tuple[Failover, ...]:
 
     This includes outages that no single node recorded, and that show only when the entries of several nodes are combined.
     """
-    starts = (entry for entry in _record_of(entries).entries if entry.kind in ("taken", "promoted", "served"))
-    return tuple(_failover_from_entry(entry) for entry in starts if entry.has_outage)
+    return tuple(
+        _failover_from_entry(entry) for entry in _record_of(entries).entries if entry.kind in STARTS and entry.has_outage
+    )
 
 
 def failovers(entries: Iterable[Entry] | OutageRecord) -> tuple[Failover, ...]:
@@ -158,7 +160,7 @@ def downtime_of_addresses(history: Sequence[Entry] | OutageRecord, since_us: int
     """
     record = _record_of(history)
     entries = record.entries
-    first_us = max(since_us, entries[0].at_us if entries else until_us)
+    span_s = (until_us - max(since_us, entries[0].at_us if entries else until_us)) / US_PER_S
     found = [failover for failover in outages(record) if since_us <= failover.entry.at_us < until_us]
     names = {
         str(e.facts["resource"]): str(e.facts["address"]) for e in entries if "resource" in e.facts and e.facts.get("address")
@@ -173,10 +175,8 @@ def downtime_of_addresses(history: Sequence[Entry] | OutageRecord, since_us: int
         down_us, cause = record.current_outage(resource)
         if 0 < down_us < until_us:
             causes.setdefault(cause, []).append((until_us - max(since_us, down_us)) / US_PER_S)
-        planned_s = sum(causes.get(MOVED, []))
-        all_s = sum(sum(seconds) for seconds in causes.values())
+        planned_s, all_s = sum(causes.get(MOVED, [])), sum(sum(seconds) for seconds in causes.values())
         listed = tuple((cause, len(seconds), sum(seconds)) for cause, seconds in sorted(causes.items()))
-        span_s = (until_us - first_us) / US_PER_S
         result.append(Downtime(resource, address, span_s, planned_s, all_s - planned_s, listed, down_us))
 
     return tuple(result)

@@ -134,7 +134,8 @@ class _RoleRecord:
         self._is_clone |= rival is not None and claim is None and start.kind == "taken" and not self._address
         if start.repeats > 1:
             return start  # The entries before a folded one are gone, so its own figure is all that is known.
-        if claim and not earlier and self._removed_us and claim.earliest_us < self._removed_us + STOP_AFTER_REMOVAL_US_MAX:
+        is_recreated = self._removed_us and all(each.began_us < self._removed_us for each in earlier)
+        if claim and is_recreated and claim.earliest_us < self._removed_us + STOP_AFTER_REMOVAL_US_MAX:
             return _with_facts(start, {"cause": "started"})  # Releases before 0.9.0 counted from the stop of a deleted resource.
         if rival and start.kind == "taken" and (claim or self._address):
             return self._beside_rival(tenure, rival)
@@ -146,7 +147,7 @@ class _RoleRecord:
 
     def _gap(self, ends: Sequence[End], claim: End | None, until_us: int) -> End | None:
         """Return when and why the union of the tenures with these `ends` ends, or None if it surely lasts until `until_us`."""
-        last = max(ends, key=attrgetter("earliest_us"), default=claim)
+        last = max(ends, key=attrgetter("earliest_us"), default=None)
         is_newer = last and claim and claim.node != last.node and claim.earliest_us > last.latest_us + RANGE_US_MIN
         if last and is_newer and not self._retries.between(last.earliest_us, until_us):
             last = claim  # The history lacks the tenure that the claim tells of.

@@ -48,6 +48,8 @@ REBOOT_LOOP_US_MAX = 60 * US_PER_S
 LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
 """A holder that has not served since its start records that within this time."""
 
+STARTS = ("taken", "promoted", "served")
+"""The kinds of entries that begin a tenure."""
 _SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
 """The causes of a lapse and of the takeover after it that tell of one fault. The takeover's words are kept.
 
@@ -161,8 +163,8 @@ class TenureReader:
         self._last: dict[str, Tenure] = {}
         self._lapses: dict[str, Entry] = {}
         """For each node that has the address and does not serve, the entry that said so first."""
-        for entry in self._with_unrecorded_resumptions(entries):
-            if entry.kind in ("taken", "promoted", "served"):
+        for entry in self._with_implied_starts(entries):
+            if entry.kind in STARTS:
                 self._on_start(entry)
             else:
                 self._on_fault_or_stop(entry)
@@ -172,8 +174,15 @@ class TenureReader:
 
     # ---- which entries belong to a tenure ----
 
-    def _with_unrecorded_resumptions(self, entries: Sequence[Entry]) -> Iterator[Entry]:
-        """Yield `entries`, and end each lapse whose manager has restarted. A new manager records only a lapse that goes on."""
+    def _with_implied_starts(self, entries: Sequence[Entry]) -> Iterator[Entry]:
+        """Yield `entries`, with the two kinds of starts that they only imply.
+
+        The entries may begin within a tenure, if they are an excerpt or were pruned. And a lapse ends with its manager,
+        because the next one records only a lapse that goes on.
+        """
+        first = next((each for each in entries if each.kind in (*STARTS, "unserved") and "from_start" not in each.facts), None)
+        if first and (first.has_outage or first.kind == "unserved"):
+            yield Entry(first.facts["from"] if first.has_outage else first.node, 0, 0, "served", {})
         for entry, later in zip(entries, [*entries[1:], None], strict=False):
             yield entry
             node = self._nodes[entry.node]
@@ -201,8 +210,6 @@ class TenureReader:
             tenure.release = self._lapses[start.node] = lapse  # A routed address records its start only with its route.
 
     def _on_fault_or_stop(self, entry: Entry) -> None:
-        if entry.kind == "unserved" and "from_start" not in entry.facts and not self.tenures:
-            self._on_start(Entry(entry.node, 0, 0, "served", {}))  # The history begins while this node has the address.
         own, boot_us = self._last.get(entry.node), self._nodes[entry.node].boots.last_until(entry.at_us)
         is_end = entry.kind in ("unserved", "demoted") or shows_resource_stopped(entry)
         if entry.kind == "unserved":

@@ -11,7 +11,7 @@ from standfast.history.failover_list import failovers, outages
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry, format_downtime
 from standfast.history.outage_record import OutageRecord
-from tests.unit.history.test_served_where import BEGINNING, LOST, VIP, S, record, view
+from tests.unit.history.test_served_where import BEGINNING, CUT, LOST, VIP, S, record, view
 from tests.unit.history.test_unheard_holders import STARTED, boot, last_outage, loss
 
 WEB, DB = {"resource": "web", "cause": "started"}, {"resource": "db"}
@@ -70,6 +70,11 @@ def test_host_that_dies_again_right_after_its_boot_is_down_from_its_first_loss()
 def test_move_keeps_its_own_figure_if_the_start_before_it_has_been_pruned() -> None:
     taken = VIP | {"from": "b", "cause": "moved", "unserved_ms": 50}
     assert last_outage((10, "a", "released", VIP), (5000, "c", "taken", taken)) == ("b", "moved", "50 ms")
+
+
+def test_excerpt_that_lacks_the_start_of_the_old_holder_still_shows_a_split_brain() -> None:
+    """`crm history show` and `replay` read only the entries around a failover."""
+    assert [(each.cause, each.unserved_ms) for each in failovers(record(*CUT))] == [("parted", 0)]
 
 
 def test_lone_host_is_not_down_for_the_time_that_it_has_served_since_its_peer_lost_it() -> None:
