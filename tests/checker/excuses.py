@@ -254,10 +254,7 @@ def deaf_holder(facts: Facts, claim: Claim) -> Times:
         majorities = (members for members in facts.partitions if peer in members and 2 * len(members) > len(facts.nodes))
         has_majority = union(facts.together(*members) for members in majorities)
         fault = facts.times(Fault.ONE_WAY, node=deaf, subject=peer) & facts.outlasting(facts.alone(deaf)) & has_majority
-        copies = _struck_copy(facts, claim, deaf, fault)
-        if facts.configuration.serves_alone:  # `ignore` also tells the deaf node to start the address. `freeze` does not.
-            copies |= facts.copy_during(claim.role, deaf, fault)
-        found.append(fault.extended(ANNOUNCED_S) & copies)
+        found.append(fault.extended(ANNOUNCED_S) & _struck_copy(facts, claim, deaf, fault))
     return _unfenced(facts, claim, union(found))
 
 
@@ -576,8 +573,8 @@ def slow_restart_of_an_engine(facts: Facts, claim: Claim) -> Times:
     dead = facts.times(Fault.DEAD, node=node, subject="engine")
     # A crash stays one if the host is fenced before its engine is back.
     dead = dead.touching(instants(dead.begins) - facts.before_boot - facts.reboots(node).extended(INSTANT_S))
-    silences = [~facts.engines.together(node, peer) for peer in facts.nodes if peer != node]
-    blips = union(each - each.touching(facts.outlasting(each) & instants(dead.begins)) for each in silences)
+    silence = facts.engines.alone(node)
+    blips = silence - silence.touching(facts.outlasting(silence) & instants(dead.begins))
     overdue = dead.after(ENGINE_GRACE_S) & (dead | blips).after(facts.configuration.silence_s - STOP_RESERVE_S)
     return _one_stop(facts, claim, overdue, overdue) if facts.configuration.serves_alone else NEVER
 
