@@ -198,6 +198,13 @@ def test_address_of_a_keeper_that_cannot_be_killed_moves_when_its_lease_ends(clu
     trace_without_findings(f"{cluster} clients=1; at 7s cast vip; at 7s wedge-keeper A until 19s resume A; safety 22s")
 
 
+def test_second_request_to_stop_does_not_get_a_node_fenced_whose_engine_is_restarting() -> None:
+    trace = trace_without_findings("""nodes=3 resources=vip+app fencing=yes; at 4s restart-engine 1 500
+        at 4s freeze 3 until 5s thaw 3; at 4800ms stop 1; at 4820ms stop 1; safety 12s""")
+    assert not trace.entries(Seen.FENCING)
+    assert 11 in trace.times(Seen.ADDRESS, node="n2")
+
+
 def test_engine_that_is_killed_after_a_hang_gets_no_new_grace_period() -> None:
     trace_without_findings(
         "nodes=3 resources=vip+app; at 4s cast app; at 4s pause A engine; at 9s restart-engine A 9000; safety 16s"
