@@ -319,7 +319,8 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     releases do not pass it.
     """
     from standfast.diagnosis.explain.english_grammar import english_list
-    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_node_confirmed_off
+    from standfast.diagnosis.explain.suggested_changes import confirm_node_down
+    from standfast.diagnosis.explain.what_if import HypotheticalEvent, forecast_cluster_reaction
 
     if session.options.is_forced:
         return True
@@ -327,7 +328,8 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     node = question.unpack().find_node(name)
     if node is None or node.online:
         return True
-    steps = forecast_cluster_reaction(question, simulate_node_confirmed_off(question, name)).steps
+    confirm_node_down(name)(confirmed := deepcopy(question.root))
+    steps = forecast_cluster_reaction(question, HypotheticalEvent((), confirmed)).steps
     starts = {step.resource: [place for place in step.after if place not in step.before] for step in steps}
     lines = [f"{resource} starts on {english_list(places)}" for resource, places in starts.items() if places]
     absence = None if selected_cib_file() else faults_of_absent_nodes(EngineFacts.from_json(engine_status())).get(node.id)

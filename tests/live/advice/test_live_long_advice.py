@@ -6,6 +6,7 @@ import os
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import cache
 
 import pytest
 
@@ -29,11 +30,15 @@ pytestmark = [
 LOGS = BUILD / "advice"
 
 
+@cache
+def tested_product() -> product.Product:
+    return product.prepare(other_servers=["nginx"])
+
+
 class SharedSite:
     """Keeps the hosts of one set-up for its next day, unless a day has failed."""
 
     def __init__(self) -> None:
-        self._product = product.prepare(other_servers=["nginx"])
         self._ends = ExitStack()
         self._kept: dict[str, Service] = {}
 
@@ -53,7 +58,7 @@ class SharedSite:
 
     def _set_up(self, name: str) -> Service:
         self.close()
-        service = self._ends.enter_context(SET_UPS[name](self._product, lambda text: self._log(text)))  # noqa: PLW0108  # Each day has its own log.
+        service = self._ends.enter_context(SET_UPS[name](tested_product(), lambda text: self._log(text)))  # noqa: PLW0108  # Each day has its own log.
         wait_until_ok(service)
         return service
 

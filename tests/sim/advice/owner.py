@@ -131,8 +131,7 @@ class Owner:
         """Follow the advice for the problems that are left while clients are served."""
         scene, followed = self._scene, []
         for _ in range(scene.later_rounds_max):
-            scene.run(3)
-            code, said = scene.ask_doctor()
+            code, said = self._ask_once_calm()
             self._require("4: nothing is critical while clients are served", code != CRITICAL or not scene.is_served())
             before = scene.serving_process()
             problem = next((each for each in problems_in(said) if self._can_follow(each)), None)
@@ -144,6 +143,15 @@ class Owner:
             scene.run(3)
             self._require("3: an interruption is announced", bool(problem.outage) or scene.serving_process() == before)
             self.restore_service()
+
+    def _ask_once_calm(self) -> tuple[int, str]:
+        until_s = self._scene.now_s + self._scene.patience_s
+        while True:
+            self._scene.run(3)
+            code, said = self._scene.ask_doctor()
+            if code == CRITICAL or not is_under_way(said):
+                return code, said
+            self._require("4: a change that is under way ends", self._scene.now_s < until_s)
 
     def _can_follow(self, problem: Problem) -> bool:
         """Return True if the problem has commands, or its `Fix` names a fault, which is then repaired."""

@@ -152,13 +152,6 @@ def simulate_node_event(
     )
 
 
-def simulate_node_confirmed_off(scheduler_input: SchedulerInput, node_name: str) -> HypotheticalEvent:
-    """Simulate that an administrator confirms that a lost node is off. Quorum is left unchanged."""
-    copy = deepcopy(scheduler_input.root)
-    injected_events.inject_node_shutdown(copy, node_name)
-    return HypotheticalEvent((f"When {node_name} is taken as off:",), copy)
-
-
 def _simulate_node_loss(cib_copy: etree._Element, cluster: Cluster, node_name: str, event: str) -> HypotheticalEvent:
     lost = event == "down"
     if lost and cluster.fencing_enabled:

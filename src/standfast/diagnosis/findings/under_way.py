@@ -48,20 +48,22 @@ def parts_behind_check(facts: Facts, check: str) -> set[str]:
 
 def start_that_check_awaits(facts: Facts, check: str, node: str) -> str:
     """Return a clause such as "web is starting on n1" if that explains why the check fails there, and otherwise ""."""
-    starts = (each for each in _recent_starts(facts, parts_behind_check(facts, check), STEP_S_MAX) if each.node == node)
+    steps = _recent_steps(facts, parts_behind_check(facts, check), STEP_S_MAX)
+    starts = (each for each in steps if each.node == node and each.task != "monitor")
     return next((f"{each.resource.partition(':')[0]} is starting on {node}" for each in starts), "")
 
 
 def replicas_catching_up(facts: Facts, database: str) -> str:
     """Return a clause if it is too early to say that a replica of the primitive lacks data, and otherwise ""."""
-    return f"the replicas of {database} are catching up" if _recent_starts(facts, [database], CATCH_UP_S_MAX) else ""
+    return f"the replicas of {database} are catching up" if _recent_steps(facts, [database], CATCH_UP_S_MAX) else ""
 
 
-def _recent_starts(facts: Facts, resources: Collection[str], within_s: int) -> list[OperationStatus]:
-    """Return the starts and promotions of `resources` that are pending or have just succeeded, if the cluster is at work."""
+def _recent_steps(facts: Facts, resources: Collection[str], within_s: int) -> list[OperationStatus]:
+    """Return the probes, starts and promotions of `resources` that run or have just ended well, if the cluster is at work."""
     own = (each for each in facts.situation.operations if each.resource.partition(":")[0] in resources)
-    starts = (each for each in own if each.task in ("start", "promote"))
-    found = [each for each in starts if each.status == OP_STATUS_PENDING or (not each.rc and _age_s(facts, each) <= within_s)]
+    steps = (each for each in own if each.task in ("monitor", "start", "promote") and not each.interval_ms)
+    recent = (each for each in steps if each.status == OP_STATUS_PENDING or _age_s(facts, each) <= within_s)
+    found = [each for each in recent if each.status == OP_STATUS_PENDING or each.task == "monitor" or not each.rc]
     return found if found and is_at_work(facts, resources) else []
 
 
