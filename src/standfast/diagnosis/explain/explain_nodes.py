@@ -14,6 +14,7 @@ from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.database_advice import starting_cause, why_database_waits
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import (
+    DRBD_HANDLER_ID_PREFIX,
     NODE_NAMES_PLACEHOLDER,
     OFFLINE_PHRASE,
     SHORT_EXPLANATION_ITEMS_MAX,
@@ -64,8 +65,6 @@ An explanation mentions them once for the resource, instead of once for each nod
 """
 _SCORE_SOURCE_TEXT = {"#group-members": "the rest of its group", "node-score": "the node's own score"}
 _TICKET_SCORE_SOURCES = ("__no_ticket__", "__loss_of_ticket__", "__ticket_standby__", "__stateful_without_ticket__")
-_DRBD_HANDLER_ID_PREFIX = "drbd-fence-by-handler"
-"""The constraint of DRBD's crm-fence-peer.sh is all that keeps an outdated disk from being promoted."""
 _CAUSES_SHOWN_FOR_UNAVAILABLE_NODE = ("why.banned", "why.failed", "why.not-opted-in", "why.ticket")
 """The causes, such as a ban, that an explanation lists even for a node that is offline or otherwise unavailable.
 
@@ -410,7 +409,7 @@ def _location_constraint_cause(context: ExplainContext, rsc: Resource, node: Nod
 def _removed_by_deletion(cause: Cause) -> Cause:
     """Return the cause with the remedy that deletes the constraint which is its source."""
     remedy, edit = f"crm configure delete {quoted(cause.source)}", suggested_changes.delete_element(cause.source)
-    if not cause.source.startswith(_DRBD_HANDLER_ID_PREFIX):
+    if not cause.source.startswith(DRBD_HANDLER_ID_PREFIX):
         return replace(cause, remedy=remedy, edit=edit, effort=RemedyInvasiveness.DELETION)
     what = f"{cause.what}, until DRBD has brought that disk up to date"
     first = "bring back the last primary. Go on only if `drbdadm status` shows both disks UpToDate, or to lose its last writes"

@@ -39,6 +39,8 @@ NODE_NAMES_PLACEHOLDER = "\0"
 OFFLINE_PHRASE = "is offline"
 """The words that follow a node's name in an explanation to say that the node is offline."""
 
+DRBD_HANDLER_ID_PREFIX = "drbd-fence-by-handler"
+"""The constraint of DRBD's crm-fence-peer.sh is all that keeps an outdated disk from being promoted."""
 UNPROMOTED_CAUSE_CODE = "why.unpromoted"
 BLOCKED_CAUSE_CODE = "why.blocked"
 """The cause code of a resource that stays blocked until an administrator intervenes."""

@@ -12,13 +12,14 @@ from standfast.compat.status_text_resources import (
     all_primitives,
 )
 from standfast.diagnosis.explain.english_grammar import english_list
-from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.explain.explanation import DRBD_HANDLER_ID_PREFIX, Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.under_way import replicas_catching_up
 
 REPLICATION_LAG_REMEDY = "if this persists: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
 REDIS_LINK_REMEDY = "if this persists: redis-cli info replication, and the server's log there, say why"
+DRBD_BAN_REMEDY = "let DRBD connect and sync; delete the constraint only if `drbdadm status` shows both disks UpToDate"
 RECOPY_REPLICA_DATA_REMEDY = "wait a minute; if this persists, copy the data there again"
 
 
@@ -37,6 +38,10 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
             if ban.id == awaited_copy_constraint_id(name, ban.node):
                 advice = Advice(f"log in to {ban.node}", (rebuild_command(name),))
                 yield Finding("replica.no-copy", f"{ban.node} has no copy of {name} yet", advice, resource=clone.id)
+            elif ban.id.startswith(DRBD_HANDLER_ID_PREFIX) and ban.resource == clone.id and facts.cib is not None:
+                constraint = facts.cib.xpath("string(//rsc_location[descendant-or-self::*/@id=$id]/@id)", id=ban.id)
+                state, cause = f"{ban.node} cannot take {clone.id} over", f"DRBD's handler has set the constraint {constraint}"
+                yield Finding("replica.barred", state, Advice(DRBD_BAN_REMEDY), cause, resource=clone.id)
 
         waiting = [(each, node) for each in clone.children if each.role == "Unpromoted" for node in each.nodes]
         behind = sorted(node for each, node in waiting if _is_behind(each, attributes.get(node, {})))
