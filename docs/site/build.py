@@ -48,6 +48,7 @@ MENU = {
         "docs/sbd.md",
         "docs/remote-nodes.md",
         "docs/databases.md",
+        "docs/file-systems.md",
         "docs/third-vote.md",
         "docs/two-sites.md",
         "docs/routed-networks.md",

@@ -87,7 +87,7 @@ class ClientView:
         self._address = address
         self._answers = [time.monotonic()]
         self._ends = threading.Event()
-        self._ping, self._arp, self._heard = _there(int((folder / "namespace").read_text()), _sockets)
+        self._ping, self._arp, self._heard = in_namespace(folder, _sockets)
         self._thread = threading.Thread(target=self._look, daemon=True)
         self._thread.start()
 
@@ -144,15 +144,15 @@ def _sockets() -> tuple[socket.socket, socket.socket, socket.socket]:
     return ping, arp, heard
 
 
-def _there(pid: int, make: Callable[[], T]) -> T:
-    """Call `make` in the network namespace of process `pid`, and return its result.
+def in_namespace(folder: Path, make: Callable[[], T]) -> T:
+    """Call `make` in the network namespace of the client, and return its result.
 
     Only a temporary thread enters the namespace. A socket stays in the namespace in which it was created.
     """
     made: list[T] = []
 
     def go() -> None:
-        namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
+        namespace = os.open(f"/proc/{(folder / 'namespace').read_text()}/ns/net", os.O_RDONLY)
         if ctypes.CDLL(None, use_errno=True).setns(namespace, _CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), "setns")
         os.close(namespace)

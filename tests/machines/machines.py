@@ -144,6 +144,10 @@ class Machines:
     def all(self) -> list[Machine]:
         return list(self._all.values())
 
+    def run_beside_client(self, command: str) -> str:
+        """Run a shell command in the network namespace of the switch and the client, and return its output."""
+        return subprocess.run(enter(self.folder, "sh", "-c", command), stdout=subprocess.PIPE, text=True, check=True).stdout
+
     def _namespace(self) -> None:
         """Create the network namespace with the switch. A sleeping child process keeps the namespace alive."""
         steps = [
@@ -186,16 +190,7 @@ class Machine:
             form = "qcow2" if memory else "raw"
             subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", form, "-b", disk, self.path("disk")], check=True)
         self._is_new = disk is not None and memory is None
-        tap = f"tap{self.number}"
-        subprocess.run(
-            enter(
-                self._folder,
-                "sh",
-                "-c",
-                f"ip link show {tap} >/dev/null 2>&1 || ip tuntap add {tap} mode tap; ip link set {tap} master {SWITCH} up",
-            ),
-            check=True,
-        )
+        tap = self._connect_to_switch(f"tap{self.number}")
         options = {
             "machine": "q35",
             "accel": "kvm" if is_accelerated() else "tcg,thread=multi",
@@ -218,6 +213,8 @@ class Machine:
             "-device", "i6300esb",
             "-device", "virtio-rng-pci",
             "-device", "pcie-root-port,id=shared-disk",
+            "-device", "pcie-root-port,id=port-eth2,chassis=2",
+            "-device", "pcie-root-port,id=port-eth3,chassis=3",
         ]  # fmt: skip
         command = ["nice", "-n", str(BELOW), "qemu-system-x86_64", "-nodefaults", *devices]
         command += ["-incoming", f"exec:cat {memory}"] if memory else []
@@ -231,6 +228,26 @@ class Machine:
             if self._process.poll() is not None:
                 raise RuntimeError(f"{self.name}: QEMU ended: {self.path('output').read_text()}")
             time.sleep(0.05)
+
+    def _connect_to_switch(self, tap: str) -> str:
+        """Create the tap device unless it exists, make it a port of the switch, and return its name."""
+        steps = f"ip link show {tap} >/dev/null 2>&1 || ip tuntap add {tap} mode tap; ip link set {tap} master {SWITCH} up"
+        subprocess.run(enter(self._folder, "sh", "-c", steps), check=True)
+        return tap
+
+    def plug_in_card(self, name: str) -> None:
+        """Attach a further network card to the switch, first eth2 and then eth3. QMP's `set_link` knows it by that name."""
+        tap = self._connect_to_switch(f"tap{self.number}-{name}")
+        self.qmp("netdev_add", type="tap", id=tap, ifname=tap, script="no", downscript="no")
+        mac = f"52:54:00:00:0{name[-1]}:{self.number:02x}"
+        self.qmp("device_add", driver="virtio-net-pci", netdev=tap, id=name, bus=f"port-{name}", mac=mac)
+        self.run(f"until [ -e /sys/class/net/{name} ]; do sleep 0.2; done")
+
+    def cut_power(self) -> None:
+        """Lose the memory, and stay off until the QMP command `cont`. Unlike `power_off`, this keeps what was plugged in."""
+        self.qmp("stop")
+        self.qmp("system_reset")
+        self._hang_up()
 
     def plug_in(self, disk: Path) -> None:
         """Attach a disk as /dev/vdb, which other hosts may share. Powering off detaches it."""
@@ -292,6 +309,14 @@ class Machine:
                 f"{self.name}: {command}: exit {done.returncode}\n{done.stdout.decode()}{done.stderr.decode(errors='replace')}"
             )
         return done.stdout.decode(errors="replace")
+
+    def start(self, command: str, stdin: bytes) -> subprocess.Popen[bytes]:
+        """Start a shell command as root, and return the process from whose stdout its output can be read."""
+        process = subprocess.Popen(self.shell(command), stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert process.stdin is not None
+        with process.stdin:
+            process.stdin.write(stdin)
+        return process
 
     def shell(self, *command: str) -> list[str]:
         """Return the ssh command line that runs `command` on the machine, or an interactive shell if there is no command."""

@@ -34,5 +34,9 @@ def test_drbdadm_accepts_the_settings_and_their_handlers_exist(module: str, sett
     assert [os.access(handler, os.X_OK) for handler in re.findall(r'"(/\S+)"', settings)] == [True, True]
 
 
+def test_page_on_nfs_has_the_same_settings() -> None:
+    assert textwrap.indent(SETTINGS, " " * 6) in (Path(__file__).parents[2] / "docs/file-systems.md").read_text()
+
+
 def test_live_test_loads_the_configuration_of_the_manual() -> None:
     assert set(CONFIGURATION.splitlines()) <= set(drbd_cluster.CONFIGURATION.splitlines())
