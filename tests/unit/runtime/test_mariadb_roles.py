@@ -189,6 +189,15 @@ def test_primary_acknowledges_alone_only_after_the_cluster_has_recorded_that() -
     assert pair.promotable() == ["n1"]
 
 
+def test_primary_does_not_believe_a_record_that_the_cluster_has_not_confirmed() -> None:
+    """The write of the previous monitor has timed out, but the local CIB shows it."""
+    pair = Pair()
+    pair.servers["n2"].has_link = pair.has_quorum = False
+    pair.attributes["n2"]["db-data-status"] = "DISCONNECT"
+    pair.monitor("n1")
+    assert not pair.insert("n1")
+
+
 def test_outdated_replica_refuses_its_promotion_even_if_its_old_score_returns() -> None:
     pair = Pair()
     pair.servers["n2"].has_link = False

@@ -109,6 +109,10 @@ class Records:
             self._set_attribute(node, "forever", self._resource + DATA_STATUS_SUFFIX, status)
             self.nodes[node] = self.nodes[node]._replace(status=status)
 
+    def confirm_status(self, node: str) -> None:
+        """Write a node's status again. The CIB may show a write that has timed out, and that no other node has received."""
+        self._set_attribute(node, "forever", self._resource + DATA_STATUS_SUFFIX, self.nodes[node].status)
+
     def set_score(self, node: str, score: str) -> None:
         if self.nodes[node].score != score:
             self._set_attribute(node, "reboot", f"master-{self._resource}", score)
@@ -279,7 +283,11 @@ class MariadbRoles:
             self._acknowledge_alone()
 
     def _acknowledge_alone(self) -> None:
+        recorded = [name for name in self._other_servers() if self._records.nodes[name].status == DISCONNECTED]
         self._disqualify(self._other_servers())
+        if recorded and self._server.state().is_synchronous:
+            for name in recorded:
+                self._records.confirm_status(name)
         self._server.acknowledge_alone()
 
     def _synchronise(self, name: str, followers: Mapping[str, ServerState]) -> None:
