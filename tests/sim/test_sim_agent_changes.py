@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from standfast.base.ids import NodeId
+from standfast.processes.manager import ManagerStartupSettings
+from standfast.sim.cluster import simulated_host
 from tests.repeats import repeats
 from tests.sim.old_data_rig import FAILOVER_MS, A, B, DataPair
 from tests.sim.service_rig import QUIET, Cluster
@@ -22,6 +26,7 @@ SETUPS = {
 }
 ATTRIBUTE = ["crm_attribute", "-l", "forever", "-N", "n2", "-n", "data-status"]
 REFUSED = 75
+GIVING_UP = f"//lrm_resource[@id='{DATABASE}']/*[@operation='demote' or @operation='stop'][@on_node='n1']"
 
 
 def call(cluster: Cluster, node: int, *words: str, resource: str = SERVICE) -> list[dict]:
@@ -136,3 +141,37 @@ def test_agent_of_a_replaced_primary_is_refused_until_its_demotion() -> None:
     answers = call(pair, A, "-v", "DISCONNECT", resource=DATABASE)
     pair.play(500)
     assert ([answer["exit_code"] for answer in answers], stored(pair, B)) == ([REFUSED], "")
+
+
+def crash_manager(pair: DataPair, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Restart the manager of A. The simulated host has no /run, where a real manager finds that services were left running."""
+    monkeypatch.setattr(simulated_host, "ManagerStartupSettings", partial(ManagerStartupSettings, is_node_started=True))
+    pair.play(f"crash-manager {A} 100", 110)
+
+
+@pytest.mark.parametrize("setup", repeats(["witness", "qnetd", "third node"], 1))
+def test_cut_off_agent_does_not_believe_its_change_after_a_crash_of_the_manager(
+    setup: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pair = DataPair(setup)
+    cut_off(pair, A)
+    call(pair, A, "-v", "DISCONNECT", resource=DATABASE)
+    pair.play(100)
+    crash_manager(pair, monkeypatch)
+    assert stored(pair, A) == "DISCONNECT", "the next manager has found the change in the journal"
+    calls = []
+    for _ in range(FAILOVER_MS // 100):
+        if A in pair.primaries() and not pair.world.machines[A].node.controller.cib.root.xpath(GIVING_UP):
+            calls += [call(pair, A, *words, resource=DATABASE) for words in (("-G", "-q"), ("-v", "DISCONNECT"))]
+        pair.play(100)
+    assert pair.primaries() == [B]
+    assert calls[0]
+    assert not any(answer["ok"] for answers in calls for answer in answers)
+
+
+def test_agent_of_a_primary_is_answered_soon_after_an_ordinary_restart_of_the_manager(monkeypatch: pytest.MonkeyPatch) -> None:
+    pair = DataPair("witness")
+    crash_manager(pair, monkeypatch)
+    answers = call(pair, A, "-G", "-q", "-d", "none", resource=DATABASE)
+    pair.play(1000)
+    assert ([answer.get("out") for answer in answers], pair.primaries()) == (["none\n"], [A])

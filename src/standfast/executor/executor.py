@@ -314,12 +314,17 @@ class Executor:
     def _on_abort(self, event: AbortOperation) -> None:
         queue = self._queues.get(event.resource)
         run = None if queue is None else queue.active
+        if run is not None and run.state is RunState.LEFT:  # The previous manager has started this agent.
+            self._abort_running_operation(run, force=True)
         if run is None or run.job is None or run.kind is not ExecutionMethod.AGENT:
             return
         self._abort_running_operation(run, force=True)
         job = run.job
         if not job.request.interval_ms:
-            self._report_run_outcome(run, Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, event.reason))
+            outcome = Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, event.reason)
+            if event.is_promoted and job.request.action == "monitor":
+                outcome = Outcome(OpStatus.DONE, Rc.FAILED_PROMOTED, event.reason)
+            self._report_run_outcome(run, outcome)
             return
         run.job = None
         run.answered_us = self._now_us

@@ -85,10 +85,12 @@ class AbortOperation:
     """Kill the agent that runs for `resource`, because it waits for something that will not come.
 
     A recurring operation reports nothing, and runs again after its interval. Any other operation fails with `reason`.
+    With `is_promoted`, a probe fails in the promoted role, so that a demotion and the stops of its dependents precede its stop.
     """
 
     resource: str
     reason: str
+    is_promoted: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from copy import deepcopy
 from enum import Enum
 
 from standfast.base.cib_values import is_true
+from standfast.base.data_record import Copies
 from standfast.base.exit_codes import EXIT_TEMPORARY_FAILURE
 from standfast.base.report import Refused, error, warning
 from standfast.cib.apply_change import apply
@@ -49,6 +50,7 @@ class AgentChanges:
     - The agent of a replaced primary changes nothing, even if its node has quorum again. It would mark its successor as outdated.
     - An agent does not read back an unconfirmed change. A node may apply a change before any peer has received it, so the
       agent's next requests wait. If quorum is lost meanwhile, the change is undone.
+    - After a restart of the manager, a primary's last change counts as unconfirmed until no other partition can take over.
     - A refused change delays no demotion or stop. Agents repeat such a change for hours, so the operation is aborted.
     - A resource has at most one unconfirmed change, and PendingAnswers limits their number.
 
@@ -57,19 +59,35 @@ class AgentChanges:
     """
 
     def __init__(
-        self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages, pending: PendingOperations
+        self,
+        managers: PresentManagers,
+        replica: ReplicatedCib,
+        out: OutgoingMessages,
+        pending: PendingOperations,
+        *,
+        is_restart: bool,
     ) -> None:
+        """`is_restart` is True if the previous manager has left its services running."""
         self._managers = managers
         self._replica = replica
         self._out = out
         self._pending = pending
         self._unconfirmed: dict[str, tuple[Change, Operation] | None] = {}
         """For each resource, the change and the operation that undoes it. The value is None once that operation is sent."""
+        self._is_journal_unproven = is_restart
+        """True while the previous manager may have left an unconfirmed change in the journal, and its primary running."""
 
     def admit_query(self, resource: str) -> None:
-        """Raise RequestMustWait if the agent of `resource` could read back a change that is still unconfirmed."""
-        if resource in self._unconfirmed and not self._is_giving_up(resource):
-            raise RequestMustWait(*_refusal(resource, _Obstacle.EARLIER_CHANGE).reports, exit_code=EXIT_TEMPORARY_FAILURE)
+        """Raise RequestMustWait if the agent of `resource` could read back a change that is still unconfirmed.
+
+        Raise Refused if this node has restarted its manager and lacks quorum, because no confirmation can come then.
+        """
+        may_have_inherited = self._may_have_inherited_change(resource)
+        if not (resource in self._unconfirmed or may_have_inherited) or self._is_giving_up(resource):
+            return
+        if may_have_inherited and self._replica.is_synced and self._obstacle is _Obstacle.NO_QUORUM:
+            raise self._abort(resource, _Obstacle.NO_QUORUM)
+        raise RequestMustWait(*_refusal(resource, _Obstacle.EARLIER_CHANGE).reports, exit_code=EXIT_TEMPORARY_FAILURE)
 
     def admit_change(self, resource: str, change: Change, *, may_wait: bool) -> bool:
         """Admit a change by the agent of `resource`, and return True if it counts as unconfirmed from now on.
@@ -86,10 +104,10 @@ class AgentChanges:
                 raise RequestMustWait(*_refusal(resource, obstacle).reports, exit_code=EXIT_TEMPORARY_FAILURE)
             raise self._abort(resource, obstacle)
         undo = _operation_that_undoes(self._replica.cib, change)
+        if obstacle is not None and (undo is not None or self._may_have_inherited_change(resource)):
+            raise self._abort(resource, obstacle)
         if undo is None:
             return False
-        if obstacle is not None:
-            raise self._abort(resource, obstacle)
         self._unconfirmed[resource] = change, undo
         return True
 
@@ -99,6 +117,8 @@ class AgentChanges:
         Call this after each input, before any change is confirmed to its client. While the cluster layer is congested, a
         change may still be on its way although its client has had an answer.
         """
+        if self._is_journal_unproven and self._replica.is_synced and self._obstacle is None:
+            self._is_journal_unproven = False
         if not self._unconfirmed:
             return
         obstacle = self._obstacle
@@ -132,7 +152,8 @@ class AgentChanges:
         """Abort the running operation of `resource`, and return the refusal for its change."""
         refusal = _refusal(resource, obstacle)
         if not self._is_giving_up(resource):
-            self._out.add(AbortOperation(resource, f"it may not change the configuration, because {obstacle.value}"))
+            reason = f"it may not change the configuration, because {obstacle.value}"
+            self._out.add(AbortOperation(resource, reason, is_promoted=self._may_have_inherited_change(resource)))
         self._out.log(warning("controller.agent-refused", refusal.reports[0].what, obstacle.value, "crm status", resource))
         return refusal
 
@@ -141,10 +162,18 @@ class AgentChanges:
         actions = [each.action for each in self._pending.own if each.resource == resource]
         return bool(actions) and all(action in _ACTIONS_THAT_GIVE_UP for action in actions)
 
+    def _may_have_inherited_change(self, resource: str) -> bool:
+        """Return True if `resource` has its primary here, and the previous manager may have died before it undid a change."""
+        copies = self._recorded_copies(resource) if self._is_journal_unproven else None
+        return copies is not None and copies.primary == self._managers.local
+
+    def _recorded_copies(self, resource: str) -> Copies | None:
+        return next((each for each in self._replica.data_record.copies if each.resource == resource.partition(":")[0]), None)
+
     def _is_replaced_primary(self, resource: str) -> bool:
         """Return True if `resource` is still promoted on this node, which has missed what a later primary has served."""
         name, local = resource.partition(":")[0], self._managers.local
-        copies = next((each for each in self._replica.data_record.copies if each.resource == name), None)
+        copies = self._recorded_copies(resource)
         if copies is None or not copies.primary or local in (copies.primary, *copies.current):
             return False
         instance = instance_on(self._replica.cib.root, local, ResourceWithData((name,), has_primary=True, nodes=frozenset()))

@@ -88,7 +88,7 @@ class ToolRequestDispatcher:
         self.out = out
         self.congestion: CongestionChanged | None = None
         self.proof: dict[str, Any] | None = None
-        self.agent_changes = AgentChanges(node.managers, replica, out, role.pending)
+        self.agent_changes = AgentChanges(node.managers, replica, out, role.pending, is_restart=node.identity.is_node_started)
         self._verbs = verbs
         self._deferred: list[tuple[int, ClientRequested]] = []
 
