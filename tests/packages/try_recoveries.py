@@ -30,6 +30,13 @@ _REPAIR_COMMAND = re.compile(r"(?m)(?:^|:) +((?:mv |CIB_file=|crm cluster (?:sta
 class Recoveries(Procedures):
     """The steps of the tests. Each returns a description of what went wrong, or "" on success."""
 
+    @staticmethod
+    def _wait_for_advice(host: SystemdHost, command: str) -> None:
+        try:
+            wait_until(f"doctor names {command}", lambda: command in host.type("crm doctor", check=False), UP_S, 2)
+        except TimeoutError as fault:
+            raise TimeoutError(f"{fault}\n{host.type('crm doctor', check=False)}") from None
+
     # ---- backup.md ----
 
     def restore_beside_the_witness(self) -> str:
@@ -105,7 +112,7 @@ class Recoveries(Procedures):
         self.site.cut_power(holder)
         self.site.boot(other)
         command = nodes("corosync-quorumtool -W")
-        wait_until("doctor names the way on", lambda: command in other.type("crm doctor", check=False), UP_S, 2)
+        self._wait_for_advice(other, command)
         if self.site.server():
             return "the service has not waited"
         other.must(command)
@@ -184,7 +191,7 @@ class Recoveries(Procedures):
         self.first.write(CONF, witness.read_bytes(CONF))
         self.first.must(third_vote("systemctl restart standfast-engine"))
         command = third_vote("crm node accept-old-data test-node-2").replace("test-node-2", self.first.name)
-        wait_until("doctor names the way on", lambda: command in self.first.type("crm doctor", check=False), UP_S, 2)
+        self._wait_for_advice(self.first, command)
         self.first.must(command)
         self.site.wait_until_served(f"without {lost.name}")
         return self._night()
@@ -223,13 +230,17 @@ class Recoveries(Procedures):
 
     def sync_a_secret_over_ssh(self) -> str:
         """secrets.md: with etcd, a node that was off gets a new secret by `cibsecret sync`"""
+        self._switch_to_etcd()
         self._let_in_over_ssh(self.site.nodes)
         self.first.must("crm -w configure primitive db ocf:pacemaker:Dummy params passwd=hunter2 op monitor interval=30s")
         self.site.shut_down(self.second)
         self.first.must(secrets("cibsecret stash db passwd"))
         self.site.boot(self.second)
+        command = secrets("cibsecret sync")
+        wait_until("the node is back", lambda: "OFFLINE" not in self.first.type("crm_mon -1"), UP_S, 1)
+        self._wait_for_advice(self.first, command)
+        self.first.must(command)
         self.site.wait_until_online()
-        self.first.must(secrets("cibsecret sync"))
         return self._night() or self._lost_secret()
 
     @staticmethod
@@ -247,5 +258,6 @@ STEPS_BY_PART: dict[str, tuple[Callable[[Recoveries], str], ...]] = {
     "secrets": (Recoveries.set_and_move_a_secret, Recoveries.delete_a_secret),
     "lone-boot": (Recoveries.end_the_wait_for_the_peer, Recoveries.repair_damaged_files),
     "undo": (Recoveries.remove_the_own_node, Recoveries.repair_the_only_journal, Recoveries.undo_init),
-    "etcd-upkeep": (Recoveries.free_space_in_etcd, Recoveries.restore_etcd, Recoveries.sync_a_secret_over_ssh),
+    "etcd-upkeep": (Recoveries.free_space_in_etcd, Recoveries.restore_etcd),
+    "etcd-secrets": (Recoveries.sync_a_secret_over_ssh,),
 }
