@@ -267,7 +267,7 @@ class DataRecorder:
     def _update(self, ordered: _Ordered | None = None, *, is_claim: bool = False) -> DataCopies:
         """Send the next record if it differs, and return what the CIB must say."""
         if (outlook := self._outlook()) is None:
-            return self._named(Knowledge({each.resource: each for each in self._record.copies}))
+            return self._named(Knowledge(current_copies.recorded_copies(self._record, self._resources.listed)))
         _, partition, knowledge = outlook
         if knowledge.doubt is not Doubt.NONE:
             return self._named(knowledge)
