@@ -32,13 +32,11 @@ class Times(list[int]):
 
     def first_after(self, after_us: int) -> int:
         """Return the first time that is later than `after_us`, or NEVER."""
-        place = bisect_right(self, after_us)
-        return self[place] if place < len(self) else NEVER
+        return self[bisect_right(self, after_us)] if self and self[-1] > after_us else NEVER
 
     def last_until(self, until_us: int) -> int:
         """Return the last time that is not later than `until_us`, or 0."""
-        count = bisect_right(self, until_us)
-        return self[count - 1] if count else 0
+        return self[bisect_right(self, until_us) - 1] if self and self[0] <= until_us else 0
 
 
 class View(NamedTuple):

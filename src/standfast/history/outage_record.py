@@ -43,9 +43,6 @@ _FACTS_OF_OUTAGE = ("from", "cause", "reason", "unserved_ms", "uncertain_ms", "b
 _BLAME_RANKS = {MOVED: 2, NO_QUORUM: 1}
 """An outage is blamed on its first fault. A loss of quorum ranks below other faults, because it is often their symptom."""
 
-_Shown = dict[int, Entry]
-"""The entries to show, by the identity of the stored or derived entry for which each stands."""
-
 
 class OutageRecord:
     """The history as it is shown. In `entries`, each entry that ends an outage has the facts of that whole outage.
@@ -110,10 +107,11 @@ def _entries_by_resource(entries: Sequence[Entry]) -> Iterator[tuple[str, list[E
 class _RoleRecord:
     """Finds the gaps and overlaps in the `tenures` of one role of one resource, and writes them into the entries in `shown`.
 
+    `shown` has each entry under the identity of the stored one that it stands for.
     `last_gap` is the gap after the last tenure, if that has ended.
     """
 
-    def __init__(self, entries: list[Entry], nodes: Nodes, shown: _Shown, removed_us: int) -> None:
+    def __init__(self, entries: list[Entry], nodes: Nodes, shown: dict[int, Entry], removed_us: int) -> None:
         self._nodes, self._shown, self._removed_us = nodes, shown, removed_us
         self._address = next((str(each.facts["address"]) for each in entries if each.facts.get("address")), "")
         self._faults = [each for each in entries if each.kind in ("unserved", "failed")]
@@ -213,16 +211,16 @@ class _RoleRecord:
 def _with_outage(start: Entry, gap: End) -> Entry:
     """Return `start` as the end of the outage that began with `gap`."""
     unserved_ms, phases = rounded_ms(start.at_us - gap.earliest_us), start.facts.get("phases")
-    basis = gap.basis.format(node=gap.node, successor=start.node)
     # The phases time only the takeover. One more phase makes them add up again.
     rest_ms = round(unserved_ms - start.figure("unserved_ms"), 1)
     optional = {
+        "basis": gap.basis.format(node=gap.node, successor=start.node),
         "reason": gap.reason,
         "uncertain_ms": rounded_ms(gap.latest_us - gap.earliest_us),
         "is_lower_bound": gap.basis is Basis.BOOT,
         "phases": isinstance(phases, list) and rest_ms >= 0 and [*phases, ["service", rest_ms]],
     }
-    facts = {"from": gap.node, "cause": gap.cause, "unserved_ms": unserved_ms, "basis": basis}
+    facts = {"from": gap.node, "cause": gap.cause, "unserved_ms": unserved_ms}
     return _with_facts(start, facts | {name: value for name, value in optional.items() if value})
 
 

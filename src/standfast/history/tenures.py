@@ -45,6 +45,8 @@ START_AFTER_BOOT_US_MAX = 600 * US_PER_S
 """A resource that starts later than this after a boot has another reason than that boot."""
 REBOOT_LOOP_US_MAX = 60 * US_PER_S
 """Losses of one host within this time are taken for one outage, unless a start lies between them."""
+UNMANAGED_US_MAX = 60 * US_PER_S
+"""The peers of a holder whose manager is away take its address over within this time."""
 LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
 """A holder that has not served since its start records that within this time."""
 
@@ -243,11 +245,10 @@ class TenureReader:
 
     def _outlasts(self, tenure: Tenure, start: Entry) -> bool:
         """Return True if the holder has kept the resource beyond `start`, as an instance of a clone or behind a split."""
-        holder, at_us = self._nodes[tenure.node], start.started_us
+        holder, at_us, claim = self._nodes[tenure.node], start.started_us, claim_of(start)
         if start.node == tenure.node:
             return False
         near_us = at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX
-        claim = claim_of(start)
         if self._nodes[start.node].view_at(at_us).may_have(tenure.node) and not (claim and claim.cause == LOST):
             # A node that resumes after a pause decides alone, from a stale view. The members start a second copy only of a clone.
             is_only_copy = claim.node != start.node if claim else self._is_address
@@ -332,17 +333,22 @@ class TenureReader:
 
         Several boots without contact give a range. At the earlier ones, the holder may have served behind a split.
         """
-        holder = self._nodes[tenure.node]
+        boot_us = self._nodes[tenure.node].boots.last_until(start.at_us)
         # A node's engine joins shortly before its manager starts.
-        boot_us = holder.boots.last_until(start.at_us)
         back_us = boot_us - SIMULTANEOUS_EVENTS_GAP_US_MAX if boot_us >= tenure.began_us else start.at_us
-        seen_us = max(tenure.began_us, holder.sightings.last_until(back_us))
+        seen_us = max(tenure.began_us, self._nodes[tenure.node].sightings.last_until(back_us))
         members = {start.node, *self._nodes[start.node].view_at(start.at_us).members}
         boots = [own for node in members if (own := self._nodes[node].boots.between(seen_us, start.at_us))]
-        # A member that has run all the time would have missed the holder.
-        if len(boots) < len(members) or all(start.at_us - own[-1] > START_AFTER_BOOT_US_MAX for own in boots):
+        if all(start.at_us - own[-1] > START_AFTER_BOOT_US_MAX for own in boots):
             return None
-        return End(min(own[0] for own in boots), min(own[-1] for own in boots), tenure.node, LOST, "", Basis.BOOT)
+        if len(boots) < len(members):
+            # A member that has run all the time would have missed the host. So only its manager was away when the address ended.
+            end = End(max(seen_us, boot_us - UNMANAGED_US_MAX), boot_us, tenure.node, LOST, "", Basis.UNSEEN_LOSS)
+            return end if start.kind == "taken" and boot_us > tenure.began_us else None
+        # A node that has left again may have been the first to find the holder gone.
+        recent_us = max(seen_us, start.at_us - START_AFTER_BOOT_US_MAX)
+        firsts_us = (*(own[0] for own in boots), *(node.boots.first_after(recent_us) for node in self._nodes.values()))
+        return End(min(firsts_us), min(own[-1] for own in boots), tenure.node, LOST, "", Basis.BOOT)
 
     def _with_lost_carrier(self, tenure: Tenure, end: End) -> End:
         """Let the end of an address count from a loss of the carrier that the cluster was still riding out."""

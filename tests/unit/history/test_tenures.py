@@ -77,6 +77,16 @@ def test_excerpt_that_lacks_the_start_of_the_old_holder_still_shows_a_split_brai
     assert [(each.cause, each.unserved_ms) for each in failovers(record(*CUT))] == [("parted", 0)]
 
 
+def test_address_that_ended_while_its_manager_was_away_gives_a_range_until_the_next_manager() -> None:
+    together = (40, "b", "view", view("a", "b")), (54, "a", "begun", {}), (54, "a", "view", view("a", "b"))
+    assert last_outage(*together, (55, "a", "taken", STARTED)) == ("a", "node-lost", "1.00 s to 15 s")
+
+
+def test_outage_counts_from_the_boot_of_a_peer_that_has_left_again() -> None:
+    (outage,) = failovers(record(*BEGINNING, *boot(70, "b"), *boot(85, "a"), (86, "a", "taken", STARTED)))
+    assert (outage.unserved_ms, outage.entry.uncertain_ms) == (16_000, 15_000)
+
+
 def test_lone_host_is_not_down_for_the_time_that_it_has_served_since_its_peer_lost_it() -> None:
     said = loss(10, "b", "a"), *boot(20, "a"), (21, "a", "taken", STARTED), *boot(900, "a"), (902, "a", "taken", STARTED)
     assert last_outage(*said) == ("a", "node-lost", "at least 2.00 s")
