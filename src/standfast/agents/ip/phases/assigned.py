@@ -49,8 +49,8 @@ def _end_expired_lease(step: Step, phase: Assigned) -> Phase:
     if isinstance(phase, Leased) and (reason := phase.lease.expiry_reason(step.now_us, step.context.member_until_us)):
         return transitions.suspend_after_lapse(step, phase, reason)
     if isinstance(phase, Adopting) and step.now_us >= phase.deadline_us:
-        reason = "the cluster layer did not confirm this node's membership before the adopted lease ran out"
-        return transitions.give_up(step, phase, ExitReason(reason))
+        what = "the cluster layer did not confirm this node's membership before the adopted lease ran out"
+        return transitions.give_up(step, phase, ExitReason(what))
     return phase
 
 
