@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
-from standfast.base import exit_reasons, node_attributes
+from standfast.base import node_attributes
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.cluster_events import (
     ClusterEvent,
@@ -37,6 +37,7 @@ from standfast.history.history_entries import (
     NodeLossTimestamps,
     OutageOnset,
     TakeoverTimeline,
+    exit_reason_in,
     truncate_for_entry,
     without_numbers,
 )
@@ -337,7 +338,7 @@ class HistoryObserver:
 
     def _on_address_released(self, now_us: int, report: Report, paused_ms: int) -> None:
         self._ended_leases.pop(report.where, None)
-        if paused_ms or ReasonCode.LEASE_ENDED in exit_reasons.parse(report.why).codes:
+        if paused_ms or ReasonCode.LEASE_ENDED in exit_reason_in({"reason": report.why}).codes:
             outage = OutageOnset(now_us, FAILED, self.local, report.why, unnoticed_us=paused_ms * US_PER_MS)
             store_in_bounded_cache(self._ended_leases, report.where, outage)
 
