@@ -19,7 +19,8 @@ from standfast.runtime.agents.helper_environment import PARAMETER_PREFIX
 CATCH_UP_TIMEOUT_S = 3
 """How long commits wait for the replica in one attempt. A demotion waits as long, if it follows the monitor."""
 
-_SCRIPT_VARIABLE = "STANDFAST_PG_CTL"
+_SCRIPT_VARIABLE = "PG_CTL_SCRIPT"
+"""Carries the script through the agent to the database user's shell. It is no setting, so it lacks the prefix of those."""
 _BEHIND = "the replica is behind"
 _AWAIT_REPLICA = f"""DO $$
 DECLARE goal pg_lsn;
