@@ -6,12 +6,14 @@ import contextlib
 import time
 from collections.abc import Iterator
 
+import pytest
+
 from tests.live.data_faults import product, test_live_long_written_histories
 from tests.live.data_faults.cluster import NAMES, START_S, Cluster
 from tests.live.data_faults.guide import Guide
 from tests.live.data_faults.histories import SetUp
 from tests.live.data_faults.machines import Machine, Site
-from tests.live.data_faults.player import Log
+from tests.live.data_faults.player import SERVED_S, Log
 from tests.live.data_faults.waits import Waits
 from tests.live.rigs.durations import holds_for
 from tests.packages.systems import BUILD
@@ -20,6 +22,10 @@ pytestmark = test_live_long_written_histories.pytestmark
 
 MONITORS_S = 25
 """Long enough for PostgreSQL's agent to monitor its primary several times, even on a busy machine."""
+MARIADB_MONITORS_S = 12
+"""Long enough for a write of MariaDB's helper to time out, and for its next monitor."""
+LONG_SILENCE_MS = 30_000
+"""A cluster timeout that exceeds all of these waits."""
 
 
 def test_postgresql_replica_that_streams_but_is_behind_is_not_recorded_as_synchronous() -> None:
@@ -65,8 +71,24 @@ def test_mariadb_serves_again_after_the_replica_has_died_during_its_promotion() 
         assert_nothing_is_lost(cluster)
 
 
+@pytest.mark.parametrize(("database", "before_crash_s"), [("postgresql", 1), ("mariadb", MARIADB_MONITORS_S)])
+def test_cut_off_primary_acknowledges_nothing_although_its_cib_shows_the_replica_as_outdated(
+    database: str, before_crash_s: int
+) -> None:
+    with pair_with_witness(database, f"{database}-manager-crashes", LONG_SILENCE_MS) as (cluster, primary, replica):
+        primary.must("crm cluster wait-for-startup")
+        cluster.site.set_side(primary, is_far=True)
+        cluster.waits.until("the agent has written", SERVED_S, lambda: 'value="DISCONNECT"' in primary.must("cibadmin -Qo nodes"))
+        holds_for("the write is unconfirmed", before_crash_s)
+        assert primary.kill("sf-manager")
+        cluster.waits.until("the replica has taken over", START_S, lambda: cluster.primary() is replica)
+        cluster.waits.until("the old primary has stopped", SERVED_S, lambda: cluster.clients[1].values(primary.address) is None)
+        acknowledged = {write.value for write in cluster.writes()}
+        assert acknowledged - (cluster.served() or set()) == set()
+
+
 @contextlib.contextmanager
-def pair_with_witness(database: str, name: str) -> Iterator[tuple[Cluster, Machine, Machine]]:
+def pair_with_witness(database: str, name: str, silence_ms: int = 0) -> Iterator[tuple[Cluster, Machine, Machine]]:
     """Yield a cluster whose clients write, with the hosts of its primary and its replica. Keep the hosts' logs."""
     tested = product.prepare()
     logs = BUILD / "data-faults" / tested.name / name
@@ -76,7 +98,7 @@ def pair_with_witness(database: str, name: str) -> Iterator[tuple[Cluster, Machi
         contextlib.closing(Cluster(site, Guide(tested.guide, database), database, SetUp.WITNESS, Waits())) as cluster,
     ):
         try:
-            cluster.create()
+            cluster.create(silence_ms)
             yield cluster, *cluster.servers
         finally:
             site.save_logs(logs)
