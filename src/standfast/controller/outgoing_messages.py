@@ -36,7 +36,7 @@ from standfast.fencing.fencing_effects import (
     FencingJobFinished,
     RunFencingJob,
 )
-from standfast.remote.remote_effects import RemoteInput
+from standfast.remote.remote_effects import RemoteInput, RemoteVerdictDue
 from standfast.sharing.sharing_effects import (
     ListSecrets,
 )
@@ -59,6 +59,7 @@ Effect = (
     | AdminEvent
     | ExecutorInput
     | RemoteInput
+    | RemoteVerdictDue
     | KeeperRequest
     | CloudNotice
     | ListSecrets
