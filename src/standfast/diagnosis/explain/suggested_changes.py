@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from typing import Any
 
 from lxml import etree
 
@@ -141,11 +142,11 @@ def grant_ticket(name: str) -> CibEditFunction:
 
 
 def _add_pair(owner: etree._Element, set_tag: str, name: str, value: str) -> None:
-    block = get_or_create_child(owner, set_tag, f"{owner.tag}-{owner.get('id', '')}-{set_tag}")
+    block = get_or_create_child(owner, set_tag, f"{owner.tag!s}-{owner.get('id', '')}-{set_tag}")
     etree.SubElement(block, "nvpair", id=f"{block.get('id')}-{name}", name=name, value=value)
 
 
-def _deletion(xpath: str, **variables: str) -> CibEditFunction:
+def _deletion(xpath: str, **variables: Any) -> CibEditFunction:
     def apply(root: etree._Element) -> None:
         for element in root.xpath(xpath, **variables):
             _remove(element)
