@@ -14,7 +14,7 @@ import pytest
 
 from tests.openstack.os_lab import OpenStackLab, OwnNetwork
 
-LONG = ("cluster", "concurrent", "faults", "fence_cluster", "identity", "third", "tutorial")
+LONG = ("cluster", "concurrent", "faults", "fence_cluster", "identity", "ipv6", "third", "tutorial")
 """The test files that are slow because they start lab hosts."""
 
 

@@ -8,7 +8,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -22,17 +21,13 @@ from standfast.lab.namespaces import ending_with_parent
 from standfast.lab.openstack_servers import dropped
 from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
-from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port
-from standfast.openstack.openstack_effects import HttpRequest, Service
-from tests.openstack.cloud_hosts import prepare
+from tests.openstack.cloud_hosts import NEEDS_OVN, new_port, plug_into_ovn, prepare
 from tests.openstack.os_lab import PATIENCE_S, OpenStackLab, until
 from tests.openstack.third_vote_rig import DEVICE, LOCK_IP, drop_locks
-from tests.openstack_lab.ovn import Hypervisor
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 
-NEEDS_OVN = pytest.mark.skipif(not os.environ.get("OPENSTACK_OVN"), reason="needs OVN: ./run test --openstack --ovn")
 ROUTER = "172.16.0.1"
 
 
@@ -47,25 +42,16 @@ def rig(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Rig]:
         ends.callback(relay.close)
         with Rig(Standfast) as made:
             network = next(iter(cloud.ports().values())).network
-            ports = {host.name: new_port(cloud, network, host.address, ends) for host in made.lab.hosts.values()}
+            ports = {host.name: new_port(cloud, network, ends, host.address) for host in made.lab.hosts.values()}
             for name, port in ports.items():
                 prepare(made.lab.hosts[name], port.mac, relay)
             if os.environ["OPENSTACK_OVN"]:
-                ports[made.lab.client.name] = client = new_port(cloud, network, CLIENT_IP, ends)
+                ports[made.lab.client.name] = client = new_port(cloud, network, ends, CLIENT_IP)
                 made.lab.client.run(["ip", "link", "set", "eth0", "address", client.mac])
                 plug_into_ovn(made.lab, ports, ends)
             else:
                 plug_into_bridge(made.lab, ports, ends)
             yield made
-
-
-def new_port(cloud: OpenStackLab, network: str, ip: str, ends: contextlib.ExitStack) -> Port:
-    fields = {"network_id": network, "fixed_ips": [{"ip_address": ip}]}
-    port = neutron_api.parse_port_from_write_response(
-        cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.PORTS_PATH, body={"port": fields}))
-    )
-    ends.callback(cloud.owner.call, neutron_api.delete_port_request(replace(port, revision=None)))
-    return port
 
 
 def plug_into_bridge(lab: Lab, ports: dict[str, Port], ends: contextlib.ExitStack) -> None:
@@ -75,14 +61,6 @@ def plug_into_bridge(lab: Lab, ports: dict[str, Port], ends: contextlib.ExitStac
     ends.callback(switch.wait)
     ends.callback(switch.kill)
     until("the switch has the ports' rules", lambda: dropped(lab.switch) is not None)
-
-
-def plug_into_ovn(lab: Lab, ports: dict[str, Port], ends: contextlib.ExitStack) -> None:
-    """Each host and the client get a hypervisor of their own."""
-    for number, guest in enumerate((*lab.hosts.values(), lab.client), 1):
-        hypervisor = Hypervisor(lab, guest)
-        ends.callback(hypervisor.close)
-        hypervisor.start(Path(os.environ["OPENSTACK_OVN"]), f"192.0.2.{number}", ports[guest.name].id)
 
 
 def test_openstack_cloud_property_makes_the_failover_ip_reachable_on_either_node(rig: Rig) -> None:

@@ -27,6 +27,9 @@ _ROUTER, _OVERRIDE = 0x8000_0000, 0x2000_0000
 _ALL_NODES_MULTICAST_IP = IPv6Address("ff02::1")
 _SOLICITED_NODE_PREFIX = IPv6Address("ff02::1:ff00:0").packed[:13]
 _UNSPECIFIED_IPV6_ADDRESS = bytes(16)
+_LINK_LOCAL_PREFIX = IPv6Address("fe80::").packed[:8]
+_NEUTRON_MAC_PREFIX = bytes.fromhex("fa163e")
+"""How the MACs of OpenStack's ports begin, unless a cloud has changed `base_mac` in neutron.conf."""
 
 
 @lru_cache(maxsize=FAILOVER_IPS_MAX)
@@ -74,6 +77,29 @@ def _build_arp_frame(mac: bytes, operation: int, sender: bytes, target_mac: byte
 
 
 @lru_cache(maxsize=FAILOVER_IPS_MAX)
+def nd_probes(mac: bytes, ip: str) -> tuple[bytes, ...]:
+    """Build the frames that ask whether another host has the IPv6 address `ip`.
+
+    That is one frame of duplicate address detection, except on a port of OpenStack. OVN takes a solicitation that is sent to
+    `ip` or its solicited-node group for a claim, and binds the address to the sender (ovn-northd(8), "ARP/ND responder"). So
+    two solicitations go to all nodes instead. The one from :: tells the peers' keepers that this node wants the address.
+    Kernels discard it (RFC 4861 7.1.1), and answer the one from the link-local address.
+    """
+    if not mac.startswith(_NEUTRON_MAC_PREFIX):
+        return (nd_duplicate_address_probe(mac, ip),)
+    body = struct.pack("!BBHI", _SOLICITATION, 0, 0, 0) + socket.inet_pton(socket.AF_INET6, ip)
+    all_nodes = _ALL_NODES_MULTICAST_IP.packed
+    return (
+        _build_icmpv6_frame(mac, _UNSPECIFIED_IPV6_ADDRESS, all_nodes, body),
+        _build_icmpv6_frame(mac, _link_local_address_of(mac), all_nodes, body + b"\x01\x01" + mac),
+    )
+
+
+def _link_local_address_of(mac: bytes) -> bytes:
+    """Return the link-local address that follows from `mac` (RFC 4291, appendix A). Port security lets no other one pass."""
+    return _LINK_LOCAL_PREFIX + bytes((mac[0] ^ 2,)) + mac[1:3] + b"\xff\xfe" + mac[3:]
+
+
 def nd_duplicate_address_probe(mac: bytes, ip: str) -> bytes:
     """Build a neighbour solicitation from the address ::, as used in duplicate address detection (RFC 4862 5.4.2)."""
     target = socket.inet_pton(socket.AF_INET6, ip)
@@ -151,14 +177,15 @@ def parse_address_claim(frame: bytes) -> tuple[str, bytes, str] | None:
 def parse_sender_ip(frame: bytes) -> tuple[str, bool] | None:
     """Return the sender's IP address of an ARP, neighbour discovery or echo reply frame, and whether the frame is a reply.
 
-    Return None for other frames, and for probes, which have no sender address.
+    Return None for other frames, and for probes.
     """
     said = parse_address_claim(frame)
     if said is not None:
         ip, _, kind = said
         return None if kind in ("probe", "solicitation") else (ip, kind in ("reply", "advertisement", "echo"))
     is_solicitation = len(frame) >= 78 and frame[12:14] == b"\x86\xdd" and frame[20] == _ICMPV6 and frame[54] == _SOLICITATION
-    return (format_ipv6(frame[22:38]), False) if is_solicitation and frame[21] == 255 else None
+    is_probe = frame[38:54] == _ALL_NODES_MULTICAST_IP.packed  # See nd_probes.
+    return (format_ipv6(frame[22:38]), False) if is_solicitation and frame[21] == 255 and not is_probe else None
 
 
 def _parse_arp_claim(frame: bytes) -> tuple[str, bytes, str] | None:

@@ -176,7 +176,8 @@ class ArpNdpSockets:
         """Send an ARP or neighbour discovery probe that asks who uses `ip`: to all hosts, or only to the MAC `target_mac`."""
         mac, watched = self._require_interface(interface).mac, self._get_or_create_watched_interface(interface)
         if ":" in ip:
-            self._send(watched, ETH_IPV6, arp_ndp.as_unicast(arp_ndp.nd_duplicate_address_probe(mac, ip), target_mac))
+            for frame in arp_ndp.nd_probes(mac, ip):
+                self._send(watched, ETH_IPV6, arp_ndp.as_unicast(frame, target_mac))
             return
         self._send(watched, ETH_ARP, arp_ndp.as_unicast(arp_ndp.arp_probe(mac, ip), target_mac))
 

@@ -22,6 +22,7 @@ from standfast.runtime.keeper.arp_ndp import (
     is_arp_reply_made_by_switch,
     nd_advertisement,
     nd_duplicate_address_probe,
+    nd_probes,
     nd_solicitation,
     parse_address_claim,
     parse_sender_ip,
@@ -51,6 +52,16 @@ def test_arp_probe_and_announcements_have_the_expected_bytes() -> None:
     assert reply.hex() == (
         "ffffffffffff" "020000000001" "0806" "0001080006040002" "020000000001" "ac100064" "020000000001" "ac100064" + padding
     )  # fmt: skip
+
+
+def test_ipv6_probe_from_a_port_of_openstack_avoids_the_destinations_that_ovn_takes_for_a_claim() -> None:
+    assert nd_probes(MAC, "fd00::100") == (nd_duplicate_address_probe(MAC, "fd00::100"),)
+    mac = bytes.fromhex("fa163e010203")
+    for_keepers, for_kernels = nd_probes(mac, "fd00::100")
+    assert (destination_ip_of_frame(for_keepers), destination_ip_of_frame(for_kernels)) == ("ff02::1", "ff02::1")
+    assert parse_address_claim(for_keepers) == ("fd00::100", mac, "solicitation")
+    assert socket.inet_ntop(socket.AF_INET6, for_kernels[22:38]) == "fe80::f816:3eff:fe01:203"
+    assert (parse_address_claim(for_kernels), parse_sender_ip(for_kernels)) == (None, None), "neither a claim nor a client"
 
 
 def test_neighbour_discovery_frames_have_the_expected_bytes() -> None:
