@@ -94,6 +94,7 @@ class Recoveries(Procedures):
     def delete_a_secret(self) -> str:
         """secrets.md: the secret of a deleted resource is deleted at once"""
         self.first.must(f"crm -w -F configure delete db && {secrets('cibsecret -C delete db passwd')}")
+        self.first.must("cibsecret -C delete fence-a passwd")  # The rename has retired a copy under the old id.
         return self._night() or self.second.type("grep -rl hunter2 /var/lib/pacemaker/lrm", check=False)
 
     @staticmethod
