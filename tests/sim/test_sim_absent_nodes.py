@@ -153,3 +153,11 @@ def test_host_that_has_just_booted_waits_for_the_lease_of_a_routed_holder_whose_
         "nodes=2 resources=vip+app clients=0 parts=routing-provider+single-address-card setup=init witness=yes;"
         "at 7s cast app; at 7s stop B; at 12s pause A engine until 25s resume A; at 13500ms start B; safety 26s"
     )
+
+
+def test_host_that_rejoins_the_witness_waits_for_the_lease_of_a_routed_holder_whose_engine_has_died() -> None:
+    """The host has pinged its peer only while it was cut off itself."""
+    trace_without_findings(
+        "nodes=2 resources=vip+app clients=0 parts=routing-provider setup=container witness=yes; at 7s cast app;"
+        "at 7s isolate A until 23136ms rejoin A; at 20526ms restart-engine B 9000 until 29526ms start B; safety 30s"
+    )

@@ -6,6 +6,7 @@ from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS, DEFAULT_MEMBERSHIP_LEASE_MS
+from standfast.controller.rejoin.merge import merges_partitions
 from standfast.engine.engine_contract import NodesDeclaredLost, QuorumChanged, ViewInstalled
 
 MEMBERSHIP_BEYOND_TIMEOUT_US = with_drift_margin_us((DEFAULT_MEMBERSHIP_LEASE_MS - DEFAULT_FAILURE_TIMEOUT_FLOOR_MS) * US_PER_MS)
@@ -32,7 +33,7 @@ class EngineReport:
     is_lost_host_up: bool = False
     """True if the host of a lost node answers pings."""
     lease_end_us: int = 0
-    """When the membership lease of a lost node has ended."""
+    """When the membership lease of a lost node has ended, or 0 if its host has just stopped answering pings."""
     declared: NodesDeclaredLost | None = None
     """The nodes that may be fenced. It stays None with an engine that has waited long enough before it drops a node."""
     rejoin_until_us: int = 0
@@ -46,7 +47,9 @@ class EngineReport:
         self.down_members = event.down_members
         self.stopping_until_us = event.stopping_until_us
         self.is_lost_host_up = event.is_lost_host_up
-        self.lease_end_us = min(now_us + MEMBERSHIP_BEYOND_TIMEOUT_US, event.stopping_until_us)
+        # Pings from before a merge prove nothing, because this host may have been off, or cut off itself.
+        may_be_up = event.is_lost_host_up or merges_partitions(event.view) or event.view.has_witness_joined
+        self.lease_end_us = min(now_us + MEMBERSHIP_BEYOND_TIMEOUT_US, event.stopping_until_us) if may_be_up else 0
         self.rejoin_until_us = 0
 
     def on_quorum_changed(self, event: QuorumChanged) -> None:

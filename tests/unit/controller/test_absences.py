@@ -148,7 +148,8 @@ def test_unseen_node_is_awaited_only_without_a_majority() -> None:
     [
         ({"is_lost_host_up": True, "lost_members": (1,)}, True),
         ({"lost_members": (1,)}, False),
-        ({"expected": "", "was_seen": False}, True),
+        ({"lost_members": (1,), "joined": (3,)}, True),
+        ({"expected": "", "was_seen": False, "joined": (2, 3)}, True),
         ({"is_lost_host_up": True, "flags": ("2Node",)}, False),
         ({"is_lost_host_up": True, "expected": "down"}, False),
     ],

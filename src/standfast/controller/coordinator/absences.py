@@ -115,9 +115,7 @@ def _absence_of_silent_node(root: Element, managers: PresentManagers, node: Node
     if was_last_down and managers.is_node_state_current(node):
         return lost._replace(standing=Standing.DOWN, services_gone_us=0)
     if not is_member and _does_lost_node_stop(managers):
-        # The engine pings only a node that it has seen fail. With two_node, a host renews its own lease.
-        may_be_up = report.is_lost_host_up or node not in report.lost_members
-        lease_end_us = report.lease_end_us if may_be_up and not managers.has_two_node_quorum else 0
+        lease_end_us = 0 if managers.has_two_node_quorum else report.lease_end_us  # Such a host renews its own lease.
         lost = lost._replace(standing=Standing.STOPPING, services_gone_us=report.stopping_until_us, address_gone_us=lease_end_us)
     return _as_unseen(root, managers, lost) if _is_unseen(root, managers, node) else lost
 
