@@ -126,7 +126,8 @@ def test_forbidden_fencing_blocks_failover_until_nova_allows_it(scene: Scene) ->
 def test_dead_hypervisor_is_reported_and_blocks_failover_until_clearstate(scene: Scene) -> None:
     scene.nova.break_down("dead")
     scene.lose_the_holder()
-    blocked(scene, "Nova accepted the stop", "its hypervisor is probably dead or cut off")
+    # The last attempt is shown. It has met the stop that the first one has left unfinished.
+    blocked(scene, "Nova accepts no stop while it is busy", "its hypervisor is probably dead or cut off")
     assert scene.is_cut_off(), "it cannot send at least"
     scene.other.type(f"crm -F node clearstate {scene.holder.name}")
     recovered(scene.other)
