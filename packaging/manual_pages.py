@@ -67,6 +67,7 @@ SUMMARIES = {
     "standfast-alert-notify": "call keepalived's notify scripts when a resource starts or stops",
     "standfast-alert-patroni": "let Patroni elect a new leader as soon as the old one's host is lost",
     "standfast-alert-webhook": "post the cluster's alerts to a URL as JSON",
+    "standfast-dlm-fence": "tell DLM when a failed node has been fenced",
     "standfast-exporter": "serve the cluster's metrics to Prometheus",
     "standfast-web": "serve the cluster's web page",
     "stonith_admin": "show fence devices and the fencing history, and fence nodes by hand",

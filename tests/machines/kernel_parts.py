@@ -37,12 +37,15 @@ FENCING = """primitive switch stonith:fence_switch \\
 property stonith-enabled=true
 """
 """In a split, test-node-1 wins."""
-WRITER = """import itertools, os, sys, time
+WRITER = """import fcntl, itertools, os, sys, time
+flock = fcntl.flock if sys.argv[2:] == ["lock"] else lambda *_: None
 file = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_APPEND)
 for number in itertools.count():
     line = f"{os.uname().nodename}:{os.getpid()}:{number}"
+    flock(file, fcntl.LOCK_EX)
     os.write(file, f"{line}\\n".encode())
     os.fsync(file)
+    flock(file, fcntl.LOCK_UN)
     print(line, flush=True)
     time.sleep(0.5)
 """
@@ -157,10 +160,10 @@ class PowerSwitch:
 class Writer:
     """Appends numbered lines to a file on a machine, each with fsync. It opens the file once, and ends at the first error."""
 
-    def __init__(self, host: Machine, path: str) -> None:
+    def __init__(self, host: Machine, path: str, *, locks: bool = False) -> None:
         self.acknowledged: dict[str, float] = {}
         """Maps each acknowledged line to the monotonic time of its acknowledgement."""
-        self._process = host.start(f"python3 - {path}", stdin=WRITER.encode())
+        self._process = host.start(f"python3 - {path} {'lock' if locks else ''}", stdin=WRITER.encode())
         self._thread = threading.Thread(target=self._listen, daemon=True)
         self._thread.start()
 

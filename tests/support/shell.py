@@ -6,7 +6,7 @@ import contextlib
 import io
 import json
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 from unittest import mock
@@ -97,9 +97,13 @@ class Shell:
     def tool_answer(self, line: str, node: str = "n1") -> tuple[int, str]:
         """Run one of Pacemaker's tools as if on `node`, and return its exit code and its standard output."""
         tool, *words = shlex.split(line)
+        return self.program_answer(import_module(f"standfast.tools.pacemaker.{tool}").main, words, node)
+
+    def program_answer(self, main: Callable[[list[str]], int], words: list[str], node: str = "n1") -> tuple[int, str]:
+        """Call a program's `main` as if on `node`, and return its exit code and its standard output."""
         connection, printed = _Link(self._cluster, node), io.StringIO()
         with mock.patch.object(manager_client, "Connection", return_value=connection), contextlib.redirect_stdout(printed):
-            code = import_module(f"standfast.tools.pacemaker.{tool}").main(words)
+            code = main(words)
         return code, printed.getvalue()
 
     def doctor(self, node: str) -> dict[str, Any]:

@@ -20,6 +20,10 @@ NOTIFY_AGENT: Final = ("ocf", "standfast", "notify")
 REMOTE_CONNECTION_AGENT: Final = ("ocf", "pacemaker", "remote")
 """The agent that represents the connection to a remote node. Pacemaker's script of that name only prints meta-data."""
 
+DLM_AGENT: Final = ("ocf", "standfast", "controld")
+PACEMAKER_DLM_AGENT: Final = ("ocf", "pacemaker", "controld")
+"""DLM_AGENT runs in place of this agent, which would start DLM with a fencing program that needs Pacemaker."""
+
 NATIVE_AGENTS: Final = {
     FAILOVER_IP: "standfast.agents.ip",
     HEALTH_CHECK_AGENT: "standfast.agents.check",

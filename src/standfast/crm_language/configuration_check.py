@@ -91,9 +91,6 @@ _FENCE_PARAMETERS_READ_BY_CLUSTER = ("priority", "provides", "stonith-timeout")
 """The fencing device parameters that are meant for the cluster and not for the agent, besides the pcmk_ ones."""
 _IMPLICIT_FENCE_DEVICE_ACTIONS = ("start", "stop", "monitor")
 """The operations that every fencing device has, although fence agents do not advertise them."""
-DLM_CONTROLD_AGENT = ("ocf", "pacemaker", "controld")
-DLM_AGENTS = ("controld", "dlm", "lvmlockd", "clvm", "clvmd", "o2cb")
-DLM_FILESYSTEMS = ("gfs2", "ocfs2")
 _PROMOTABLE_ROLES = ("Promoted", "Unpromoted", "Master", "Slave")
 TYPO_SIMILARITY_MIN = 0.8
 """A word with at least this similarity (0 to 1) to a known word is treated as a typo."""
@@ -280,8 +277,6 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: AgentMet
     kind, provider, agent_type = (element.get(name) or "" for name in ("class", "provider", "type"))
     if agent_type in ADDRESS_AGENTS:
         yield from _check_ip_is_not_a_host_address(context, item, element)
-    if needs_dlm(item.element):
-        yield _dlm_unsupported_report(item)
     if problem := problem_of_primitive(item.element):
         yield error("crm.unrunnable", f"{item.ident} cannot be run", problem, "correct its definition")
         return
@@ -383,24 +378,6 @@ def _check_ipv6_lifetimes_on_router(objects: Iterable[ConfigObject], is_ipv6_rou
         why = f"this host routes IPv6, and dnsmasq would advertise the address's prefix as valid for only {lease_s} s"
         remedy = f"if this host advertises the prefix, set lease=0; otherwise set lease={lease_s} to silence this warning"
         yield warning("crm.lease-advertised", what, why, remedy)
-
-
-def needs_dlm(primitive: Element) -> bool:
-    """Return True if the resource is, or depends on, the kernel's distributed lock manager."""
-    agent_type = agent_of(primitive)[2].removesuffix(".service")
-    if agent_type == "Filesystem":
-        return device_parameters_of(primitive).get("fstype") in DLM_FILESYSTEMS
-    return agent_type in DLM_AGENTS
-
-
-def _dlm_unsupported_report(item: ConfigObject) -> Report:
-    """Return a report that the distributed lock manager (DLM) is not supported.
-
-    It is an error for the DLM agent itself (ocf:pacemaker:controld), and a warning for a resource that depends on DLM.
-    """
-    why = "DLM needs Corosync and Pacemaker's fencer; without them its locks hang"
-    report = error if agent_of(item.element) == DLM_CONTROLD_AGENT else warning
-    return report("crm.dlm", f"{item.ident}: DLM is not supported", why, "keep Pacemaker for this cluster")
 
 
 def _missing_parameters(

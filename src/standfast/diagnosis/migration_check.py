@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from lxml.etree import _Element as Element
 
 from standfast.agents.ip import ipaddr2_parameters
-from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT, REMOTE_CONNECTION_AGENT
+from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT, PACEMAKER_DLM_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS
@@ -26,7 +26,7 @@ from standfast.cib.element_lookup import option_value_in_section
 from standfast.compat.sbd_times import watchdog_timeout_s
 from standfast.config.cluster_config import ClusterConfig
 from standfast.config.service_defaults import SbdSettings
-from standfast.crm_language.configuration_check import needs_dlm
+from standfast.crm_language.dlm_check import dlm_downgrade_faults, dlm_migration_faults, dlm_primitives, dlm_rollback_faults
 from standfast.diagnosis import migration_history, migration_state
 from standfast.engine.embedded.engine_settings import timeouts_from_config
 from standfast.scheduler.old_data import OLD_DATA, guarded_resources
@@ -77,6 +77,7 @@ def check_migration_to_standfast(facts: MigrationCheckInput) -> list[Report]:
         *_link_local_findings(facts),
         *_authkey_findings(facts),
         *_failure_timeout_findings(facts),
+        *dlm_migration_faults(facts.cib, facts.corosync_users, is_on_corosync=facts.config.own.engine == "corosync"),
         *_corosync_client_findings(facts),
         *_agent_findings(facts),
         *_pacemaker_agent_findings(facts),
@@ -96,6 +97,7 @@ def check_migration_to_pacemaker(facts: MigrationCheckInput) -> list[Report]:
     return [
         *_etcd_engine_findings(facts),
         *_standfast_only_feature_findings(facts),
+        *dlm_rollback_faults(facts.cib, facts.corosync_users),
         *_sbd_findings(facts),
         *_cluster_state_findings(facts),
         *_history_findings(facts, is_carried_over=False),
@@ -131,6 +133,7 @@ def check_settings_for_older_release(facts: MigrationCheckInput, package_names: 
 
 
 def _settings_new_in_0_9(facts: MigrationCheckInput) -> Iterator[Report]:
+    yield from dlm_downgrade_faults(facts.cib)
     why = "a host that has missed data could become the primary, or start a service"
     stated = facts.cib.xpath("configuration//meta_attributes/nvpair[@name=$name and @value!='start']/../..", name=OLD_DATA)
     for owner in stated:
@@ -228,22 +231,13 @@ def _failure_timeout_findings(facts: MigrationCheckInput) -> Iterator[Report]:
 
 
 def _corosync_client_findings(facts: MigrationCheckInput) -> Iterator[Report]:
-    dlm = [
-        primitive.get("id") or ""
-        for primitive in facts.cib.iterfind("configuration/resources//primitive")
-        if needs_dlm(primitive)
-    ]
-    if dlm or "dlm_controld" in facts.corosync_users:
-        what = f"DLM is in use: {_format_name_list(dlm or ['dlm_controld'])}"
-        why = "DLM needs Corosync, and Pacemaker's fencer and agent ocf:pacemaker:controld"
-        yield error("migrate.dlm", what, why, "keep Pacemaker on this cluster, or first remove what needs DLM")
     others = [name for name in facts.corosync_users if name != "dlm_controld"]
     if others and facts.config.own.engine == "embedded":
         why = "Standfast's engine does not serve Corosync's libraries"
         yield error(
             "migrate.corosync-users", f"other programs use Corosync: {_format_name_list(others)}", why, _KEEP_COROSYNC_REMEDY
         )
-    elif not dlm and not facts.corosync_users:
+    elif not facts.corosync_users and not dlm_primitives(facts.cib):
         yield notice("migrate.corosync-users", "nothing but Pacemaker uses Corosync on this node")
 
 
@@ -276,7 +270,9 @@ def _pacemaker_agent_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     if facts.has_debian_packages:
         return
     agents = {agent_of(primitive) for primitive in facts.cib.iterfind("configuration/resources//primitive")}
-    at_risk = sorted(":".join(agent) for agent in agents - {REMOTE_CONNECTION_AGENT} if agent[:2] == ("ocf", "pacemaker"))
+    at_risk = sorted(
+        ":".join(agent) for agent in agents - {REMOTE_CONNECTION_AGENT, PACEMAKER_DLM_AGENT} if agent[:2] == ("ocf", "pacemaker")
+    )
     if at_risk:
         what = f"removing Pacemaker may delete {_format_name_list(at_risk)}"
         why = "on RPM systems, these agents are part of the package pacemaker"
@@ -295,7 +291,7 @@ def _unusable_agent_findings(facts: MigrationCheckInput, primitive: Element) -> 
         yield error("migrate.definition", f"Standfast cannot run {name}", problem, f"crm configure edit {quoted(name)}")
     elif uses_builtin_ipaddr2(primitive):
         yield from _ipaddr2_parameter_findings(name, primitive)
-    elif facts.has_agent(standard, provider, agent_type):
+    elif agent_of(primitive) == PACEMAKER_DLM_AGENT or facts.has_agent(standard, provider, agent_type):
         return
     elif standard == AgentClass.STONITH:
         why = f"{agent_type} is not installed here, or prints no meta-data"

@@ -9,7 +9,13 @@ import re
 from dataclasses import replace
 
 from standfast.base import runnable_definitions
-from standfast.base.agent_names import effective_fence_agent, full_unit_name, translate_glue_plugin_parameters
+from standfast.base.agent_names import (
+    DLM_AGENT,
+    PACEMAKER_DLM_AGENT,
+    effective_fence_agent,
+    full_unit_name,
+    translate_glue_plugin_parameters,
+)
 from standfast.base.dataclass import dataclass
 from standfast.base.input_limits import ENVIRONMENT_BYTES_MAX, PARAMETER_VALUE_BYTES_MAX, PARAMETERS_MAX
 from standfast.base.operations import Agent, AgentClass, OperationRequest, OpStatus
@@ -95,7 +101,8 @@ def agent_path(agent: Agent, settings: Settings) -> str:
     _refuse_name(runnable_definitions.problem_of_agent(*agent.parts), str(agent))
     if agent.standard is not AgentClass.OCF:
         return agent.type if runnable_definitions.is_full_path(agent.type) else f"{settings.init_dir}/{agent.type}"
-    return f"{settings.ocf_root}/resource.d/{agent.provider}/{agent.type}"
+    _, provider, agent_type = DLM_AGENT if agent.parts == PACEMAKER_DLM_AGENT else agent.parts
+    return f"{settings.ocf_root}/resource.d/{provider}/{agent_type}"
 
 
 def fence_agent_path(agent: Agent, settings: Settings) -> str:

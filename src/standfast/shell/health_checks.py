@@ -23,6 +23,7 @@ from standfast.client.local_files import STATE_DIR, is_disk_full, selected_cib_f
 from standfast.compat.corosync_text import qdevice_summary_line
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_check import check
+from standfast.crm_language.dlm_check import dlm_faults
 from standfast.diagnosis.cluster_summary import changes_under_way
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, names_or_count
@@ -48,7 +49,7 @@ from standfast.shell.hosts.next_boot_checks import lowered_votes_findings, units
 from standfast.shell.hosts.secret_checks import secret_findings
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_reports_with_unit_faults
-from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_two_node, read_cluster_config
+from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_on_corosync, is_two_node, read_cluster_config
 from standfast.shell.readiness_command import problems_and_risks
 from standfast.shell.why_and_what_if import current_scheduler_input
 
@@ -140,6 +141,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: database_disk_faults(host.configuration.root),
     lambda host: () if host.is_for_drill else rabbitmq_agent_findings(host.configuration.root),
     lambda host: check(host.configuration, cached_metadata, is_two_node=is_two_node, is_watched=is_watcher_running),
+    lambda host: dlm_faults(host.configuration.root, is_on_corosync),
     lambda host: sbd_faults(host.configuration.root, has_third_vote=has_tie_breaking_quorum_device()),
 )
 """A check that is shared with `crm verify` or `crm cluster start` yields their reports. Of those, only errors are problems."""

@@ -87,9 +87,10 @@ def test_fence_device_accepts_start_and_stop_operations_but_not_promote() -> Non
     assert complaints(cib(resources=device("ip=a login=u", operations))) == ["st: action promote is not in the agent's meta-data"]
 
 
-def test_dlm_resource_is_reported_as_unsupported() -> None:
-    resources = '<primitive id="dlm" class="ocf" provider="pacemaker" type="controld"/>'
-    assert "dlm: DLM is not supported" in complaints(cib("stonith-enabled=false", resources))
+def test_verify_reports_dlm_as_unsupported(cib_file: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    cib_file.write_text(cib("stonith-enabled=false", '<primitive id="dlm" class="ocf" provider="pacemaker" type="controld"/>'))
+    crm(["configure", "verify"])
+    assert "dlm: DLM is not supported" in "".join(capsys.readouterr())
 
 
 def test_verify_in_maintenance_mode_reports_no_node_as_unclean(cib_file: Path, capsys: pytest.CaptureFixture[str]) -> None:

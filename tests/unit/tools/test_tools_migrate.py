@@ -130,6 +130,20 @@ def test_other_corosync_client_blocks_the_migration_unless_corosync_is_kept() ->
     assert codes(replace(staying, corosync_users=("pmxcfs",)), Severity.ERROR) == []
 
 
+def test_cluster_with_dlm_moves_in_either_direction_only_on_corosync_with_fencing_and_while_dlm_is_stopped() -> None:
+    cib = running_cib(primitive("ocf:pacemaker:controld"))
+    stopped = facts(cib, more="standfast {\nengine: corosync\n}\n")
+    running = replace(stopped, corosync_users=("dlm_controld",))
+    assert codes(stopped, Severity.ERROR) == ["migrate.dlm"], "fencing is off"
+
+    cib.find(".//nvpair[@id='fencing']").set("value", "true")  # type: ignore[union-attr]
+    assert "migrate.dlm" in codes(facts(cib), Severity.ERROR), "Corosync would go"
+    for check in (check_migration_to_standfast, check_migration_to_pacemaker):
+        assert [report.severity for report in check(stopped) if report.code == "migrate.dlm"] == [Severity.WARNING]
+        assert Severity.ERROR in [report.severity for report in check(running) if report.code == "migrate.dlm"]
+    assert [report.code for report in check_settings_for_older_release(stopped, ["standfast_0.8.0.deb"])] == ["downgrade.feature"]
+
+
 def test_migration_is_blocked_by_an_offline_node_by_diskless_sbd_or_by_a_pending_move() -> None:
     assert codes(facts(running_cib(second="offline")), Severity.ERROR) == ["migrate.offline"]
     assert codes(replace(facts(running_cib()), sbd=SbdSettings()), Severity.ERROR) == ["migrate.diskless-sbd"]

@@ -14,13 +14,14 @@ from standfast.base.text_input import decode_text_file
 from standfast.compat.sbd_times import watchdog_fencing_errors
 from standfast.crm_language.configuration import Configuration, remove_references_to_hidden_objects
 from standfast.crm_language.configuration_check import check, check_new_definition
+from standfast.crm_language.dlm_check import dlm_faults, dlm_primitives
 from standfast.crm_language.rule_attributes import misspelt_attribute_warnings
 from standfast.host.sbd_host import is_watcher_running
 from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.changed_address_checks import changed_address_problems
 from standfast.shell.hosts.own_networks import primary_ipv4_addresses
-from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_two_node, read_cluster_config
+from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_on_corosync, is_two_node, read_cluster_config
 
 HOSTS = "/etc/hosts"
 HOSTS_FILE_BYTES_MAX = 1 << 20
@@ -41,6 +42,9 @@ def faults(configuration: Configuration, only_ids: Collection[str] | None = None
     if only_ids is None:
         found = (*found, *misspelt_attribute_warnings(configuration))
     options = [item.ident for item in configuration.objects() if item.keyword == "property"]
+    dlm = [primitive.get("id") for primitive in dlm_primitives(configuration.root)]
+    if only_ids is None or {*options, *dlm} & set(only_ids):
+        found = (*found, *dlm_faults(configuration.root, is_on_corosync))
     if only_ids is not None and not set(options) & set(only_ids):
         return found
     return (*found, *watchdog_fencing_errors(configuration.root, has_third_vote=has_tie_breaking_quorum_device()))

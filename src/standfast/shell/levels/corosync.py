@@ -122,6 +122,14 @@ def is_two_node() -> bool:
         return False
 
 
+def is_on_corosync() -> bool:
+    """Return True if this host's corosync.conf sets `engine: corosync`. Return False if the file is missing or invalid."""
+    try:
+        return read_cluster_config().own.engine == "corosync"
+    except (OSError, Refused):
+        return False
+
+
 def has_tie_breaking_quorum_device() -> bool:
     """Return True if this host's corosync.conf configures a quorum device or a witness that breaks ties."""
     try:
