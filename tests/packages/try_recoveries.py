@@ -57,7 +57,7 @@ class Recoveries(Procedures):
     def repair_damaged_files(self) -> str:
         """backup.md: doctor's commands repair a node whose configuration and votes are unreadable"""
         self.second.must(operations("crm cluster stop"))
-        self.second.must(f"cd {STATE_DIR}; for file in journal view-seq quorum; do echo damaged > $file; done")
+        self.second.must(f"cd {STATE_DIR}; for file in journal engine/view-seq engine/quorum; do echo damaged > $file; done")
         self.second.must(operations("crm cluster start"), exit_code=1)
         self._follow_doctor(self.second)
         self.site.wait_until_online()
@@ -178,7 +178,7 @@ class Recoveries(Procedures):
         self.site.reboot(self.second)
         self.site.wait_until_online()
         witness.must(f"systemctl stop standfast-engine && rm -r {STATE_DIR}/* && tar -xPf snapshot.tar")
-        witness.must(f"rm {STATE_DIR}/{third_vote('witness-note')} && systemctl start standfast-engine")
+        witness.must(f"rm {third_vote('/var/lib/standfast/engine/witness-note')} && systemctl start standfast-engine")
         self.site.wait_until_doctor_is_content()
         return self._night()
 
