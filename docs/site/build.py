@@ -52,6 +52,7 @@ MENU = {
         "docs/third-vote.md",
         "docs/two-sites.md",
         "docs/routed-networks.md",
+        "docs/bonds-and-vrfs.md",
         "docs/clouds.md",
         "docs/openstack.md",
         "docs/engines.md",

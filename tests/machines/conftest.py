@@ -140,7 +140,7 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector, report: pyte
     """Attach the end of each host's journal to a failure report, because the machines are gone after the tests."""
     given = getattr(node, "funcargs", {})
     hosts = given["cluster"].hosts.all() if "cluster" in given else given["pair"][1].all() if "pair" in given else []
-    hosts += [host for name in ("export", "disk") if name in given for host in given[name].hosts.all()]
+    hosts += [host for name in ("export", "disk", "network") if name in given for host in given[name].hosts.all()]
     for host in hosts:
         with contextlib.suppress(subprocess.TimeoutExpired, FileNotFoundError):
             said = host.run("journalctl -o short-precise -n 400 | grep -v pam_unix | tail -120", check=False, patience_s=60)
