@@ -256,7 +256,8 @@ class TenureReader:
         if holder.view_at(at_us).may_have(start.node) and holder.view_at(near_us).may_have(start.node):
             return False  # The holder has not noticed the split, so it was dead or paused.
         if tenure.release:
-            return tenure.release.at_us > (at_us if tenure.is_lapsed else near_us)
+            # A stop just after a takeover belongs to it, unless the successor's claim shows that it knew nothing of this holder.
+            return tenure.release.at_us > (at_us if tenure.is_lapsed or (claim and claim.node != tenure.node) else near_us)
         parted_us = max(tenure.began_us, holder.partings.last_until(near_us))
         is_alive = holder.has_outlived(at_us) or parted_us > at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX
         return is_alive and holder.boots.first_after(parted_us) > at_us
