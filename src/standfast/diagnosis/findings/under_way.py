@@ -7,6 +7,7 @@ from collections.abc import Collection
 from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import OperationStatus
 from standfast.base.holds import HeldAction, HoldReason
+from standfast.base.quoting import quoted
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.fault_reports import OP_STATUS_PENDING, failed_fencings, is_being_fenced, running_operations
 from standfast.diagnosis.findings.facts import Facts
@@ -29,7 +30,10 @@ def why_plan_is_stuck(facts: Facts) -> tuple[str, Advice] | None:
         advice = Advice(f"repair the fence device, or its settings for {node}; the cluster then tries again")
         return f"{node} may start nothing before it is unfenced, which has failed ({reason})", advice
     unfenced = [node.name for node in facts.situation.nodes if node.unclean and not is_being_fenced(facts.status, node.name)]
-    if unfenced and facts.advisor and not facts.stale_nodes:
+    if stale := next((name for name in unfenced if name in facts.stale_nodes), None):
+        advice = Advice(f"make sure that {stale} is gone for good", (f"crm node delete {quoted(stale)}",))
+        return f"{stale} has to be fenced first, but corosync.conf does not list it", advice
+    if unfenced and facts.advisor:
         return f"{unfenced[0]} has to be fenced first", facts.advisor.advise_on_lost_nodes()[1]
     for action in (HeldAction(**fields) for fields in facts.status.get("held", ())):
         if action.reason in _HOLDS_WITHOUT_END:
