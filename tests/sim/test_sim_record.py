@@ -104,7 +104,7 @@ DAYS = {
         ; at 12s cast db; at 12s power A until 16980ms start A; at 17670ms power A until 23330ms start A; safety 26s""",
     "holder that is unplugged while its peer's manager is dead": f"""{PAIR} resources=vip+notify setup=import
         ; at 10s cast vip; at 10s crash-manager B 16000; at 15s carrier A off; safety 29s""",
-    "holder that returns without having heard of its successor": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+db
+    "holder that returns and knows of no successor": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+db
         ; at 8s cast db; at 8s stop B until 12500ms start B; at 12s cut A B; at 12s cut A C until 26300ms mend A C
         ; at 26100ms cut B C; at 26100ms power C until 29076ms start C; safety 36s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
