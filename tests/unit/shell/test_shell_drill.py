@@ -116,7 +116,8 @@ class World:
             self.settle()
         answers = self.places()["ip"] == before and before in {*self.reached, self.local}
         situation = observed_cluster_state(self.question().unpack())
-        wrong = [*find_problems(Facts({"quorate": True, "situation": cluster_state_to_json(situation)})), *self.wrong]
+        status = {"quorate": True, "dc": self.local, "now_s": NOW_S + self.now_s, "situation": cluster_state_to_json(situation)}
+        wrong = [*find_problems(Facts(status)), *self.wrong]
         asked = [NetworkProbeTimes(PING, self.now_s, self.now_s if answers else None, is_local=before == self.local)]
         for effect in self.drill.step(self.now_s, ClusterSnapshot(self.question(), situation, wrong, not was_busy, asked)):
             if isinstance(effect, DrillFinished):
