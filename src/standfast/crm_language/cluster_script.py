@@ -96,7 +96,7 @@ class Script:
     is_complete: bool = True
     """False if some parameters are unknown because an included agent is not installed here."""
     warnings: tuple[Report, ...] = ()
-    """What the user is told at each use of this script, or of one that includes it."""
+    """The warnings to print whenever this script runs, including those of the scripts that it includes."""
 
 
 def read_script(name: str, data: Any, load_script: ScriptLoader, get_metadata: AgentMetadataLookup) -> Script:

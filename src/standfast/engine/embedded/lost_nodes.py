@@ -57,7 +57,7 @@ class LostNodeTracker:
         self.witnesses: frozenset[NodeId] = frozenset()
         """The nodes that only vote. They run nothing, so they are never missing, waited for or fenced."""
         self.down_members: tuple[NodeId, ...] = ()
-        """The missing nodes that a manager has found shut down or fenced in this view. The next manager is told."""
+        """The missing nodes that a manager has found shut down or fenced in this view, kept for the next manager."""
         self._hears_nobody = False
         self._reconnected_us = 0
         self._missing_us: dict[NodeId, int] = {}
