@@ -40,7 +40,7 @@ LACKS = (
     Lack("these tests need OpenStack", r"--openstack brings up", "./run test --openstack"),
     Lack("boto3 and moto are not installed", r"needs moto", "./run test --all", is_installed_by_ci=True),
     Lack("these tests need virtual machines", r"--machines builds", "./run test --machines"),
-    Lack("the packages are not built", r"mmdebstrap and dist/", "./run faults --data --histories 1"),
+    Lack("the packages are not built", r"mmdebstrap and dist/", "./run package --deb", is_installed_by_ci=True),
     NAMESPACES,
     Lack("these tests need root", r"(only|needs?) root|no raw socket|cannot be mounted", "sudo ./run test"),
     Lack("raising a priority is not allowed", r"(real-time|idle) priority", "sudo ./run test, outside a container"),
