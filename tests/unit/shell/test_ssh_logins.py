@@ -52,3 +52,12 @@ def test_neither_ssh_nor_sudo_may_ask_for_a_password() -> None:
     *words, remote_command = SshLogin("n2", "bob").argv("true")
     assert "-o BatchMode=yes" in " ".join(words)
     assert remote_command.startswith("sudo -n ")
+
+
+def test_without_ssh_the_other_nodes_are_unreachable_and_this_one_still_runs_the_command(tmp_path, monkeypatch) -> None:
+    """The package only recommends ssh, and commands such as `crm cluster init sbd` can be typed on each host instead."""
+    (tmp_path / "sh").symlink_to("/bin/sh")
+    monkeypatch.setenv("PATH", str(tmp_path))
+    here, there = other_nodes.run_command_on_nodes(["n1", "n2"], "n1", "echo done")
+    assert (here.code, here.out) == (0, b"done\n")
+    assert (there.code, there.err) == (255, "ssh is not installed here (apt-get install openssh-client)")

@@ -28,6 +28,8 @@ from standfast.shell.running_cluster import RunningCluster
 
 NODE_COMMAND_TIMEOUT_S = 600
 PARALLEL_NODES_MAX = 16
+SSH_UNREACHABLE_CODE = 255
+"""The exit code of ssh if it could not run the command (ssh(1), EXIT STATUS)."""
 
 _CONFIG_CHANGE_CODES_TO_PRINT = ("config.reloaded", "config.restart-needed", "config.not-written")
 
@@ -100,7 +102,7 @@ def _run_process_for_node(node: str, argv: Sequence[str], stdin: bytes = b"") ->
     try:
         done = subprocess.run(argv, check=False, capture_output=True, input=stdin, timeout=NODE_COMMAND_TIMEOUT_S)
     except FileNotFoundError:
-        raise Refused(error("shell.ssh", f"{argv[0]} is not installed here", "", "apt-get install openssh-client")) from None
+        return NodeResult(node, SSH_UNREACHABLE_CODE, b"", f"{argv[0]} is not installed here (apt-get install openssh-client)")
     except subprocess.TimeoutExpired:
         return NodeResult(node, EXIT_TIMEOUT, b"", f"it took longer than {NODE_COMMAND_TIMEOUT_S} s")
     return NodeResult(node, done.returncode, done.stdout, done.stderr.decode(errors="replace").strip())
@@ -143,10 +145,10 @@ def compare_file_copies(session: CommandContext, path: str, files: Mapping[str, 
 def print_node_results(session: CommandContext, results: Sequence[NodeResult]) -> bool:
     """Print each node's command output or error under the node's name. Return False if the command failed on any node."""
     for done in results:
-        if done.code:
-            what = f"{done.node}: {done.err or 'failed'}" if done.code != 255 else f"{done.node} cannot be reached by ssh"
-            why = f"exit code {done.code}" if done.code != 255 else done.err
-            session.output.say(error("shell.node-failed", what, why))
+        if done.code == SSH_UNREACHABLE_CODE:
+            session.output.say(error("shell.node-failed", f"{done.node} cannot be reached by ssh", done.err))
+        elif done.code:
+            session.output.say(error("shell.node-failed", f"{done.node}: {done.err or 'failed'}", f"exit code {done.code}"))
         else:
             session.output.write(f"OK: [{done.node}]\n{done.out.decode(errors='replace')}")
     return not any(done.code for done in results)
