@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeVar
 from standfast.lab.lab_network import wait_until
 from tests.live.rigs.keepalived_twins import block
 from tests.packages import rebooting_hosts, systems
-from tests.packages.systemd_hosts import SystemdHost, SystemdLab, install_on_all, play
+from tests.packages.systemd_hosts import SystemdHost, SystemdLab, documented, install_on_all, play
 from tests.packages.try_keepalived import CONF_PATH, typed
 
 CALLS = "/var/tmp/calls"
@@ -157,7 +157,7 @@ class Twins:
         """doctor notices the file that release 0.7.0 left, and its commands mend it"""
         for host in self.ours.nodes:
             host.must(f"sed -i '/^#/,$d' {CONF_PATH} && systemctl reload keepalived")
-            said = host.type(typed("crm doctor"), check=False)
+            said = host.type(documented("CHANGELOG.md", "crm doctor"), check=False)
             commands = re.findall(r"(printf .*keepalived.conf|systemctl \S+ keepalived)", said)
             if len(commands) != 2:
                 return said
