@@ -489,6 +489,7 @@ class Procedures:
             "systemd-run -E PEBBLE_VA_NOSLEEP=1 -E PEBBLE_WFE_NONCEREJECT=0 -E PEBBLE_AUTHZREUSE=0"
             " pebble -config /root/pebble.json"
         )
+        wait_until("the certificate authority listens", lambda: server.must("ss -Hltn sport = :14000"), UP_S, 0.2)
         (block,) = re.findall(r"(?s)```nginx\n(.*?)```", (systems.PACKAGING.parent / "docs/certificates.md").read_text())
         for host in self.site.nodes:
             host.write("/etc/letsencrypt/cli.ini", CERTBOT_INI.encode())
