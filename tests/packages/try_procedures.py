@@ -231,6 +231,8 @@ class Procedures:
             on_each(self.site.nodes, lambda host, line=line: host.must(line))
         self.site.wait_until_online()
         self.first.must(operations("crm configure property maintenance-mode=false"))
+        # An address that has stayed up proves nothing, and the night's reboot would replace a keeper that cannot start one.
+        self.first.must("crm --wait resource restart ha-vip")
 
     def switch_to_etcd(self) -> str:
         """engines.md: the nodes switch to etcd"""

@@ -35,10 +35,8 @@ def run_keeper(startup: StartupConfig) -> bool:
             log.report(report)
         log.output.start_writer_thread()  # Otherwise the first log line would start it, in the middle of a takeover.
         keeper = AddressKeeper(_peer_addresses(startup), HeldAddressesFile(startup.paths.run_dir).read())
-        paths, is_embedded = startup.paths, startup.config.own.engine == "embedded"
-        host = AddressKeeperProcessRunner(
-            keeper, paths.run_dir, log.report, hears_engine=is_embedded, ends_when_idle=paths.ends_when_idle
-        )
+        paths = startup.paths
+        host = AddressKeeperProcessRunner(keeper, paths.run_dir, log.report, ends_when_idle=paths.ends_when_idle)
 
         async def serve() -> bool:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.reopen)

@@ -74,20 +74,19 @@ class AddressKeeperProcessRunner:
 
     After the stop, the failover IPs stay configured until their lifetime in the kernel ends, so that the next keeper process
     can adopt them.
+
+    Membership is confirmed by the embedded engine itself, or by the manager of a node that uses Corosync or etcd. The keeper
+    outlives a switch of engines, so it learns which from each manager, and not from corosync.conf.
     """
 
-    def __init__(
-        self, keeper: AddressKeeper, run_dir: Path, tell: Callable[[Report], None], *, hears_engine: bool, ends_when_idle: bool
-    ) -> None:
+    def __init__(self, keeper: AddressKeeper, run_dir: Path, tell: Callable[[Report], None], *, ends_when_idle: bool) -> None:
         """Prepare to run the address keeper's decision logic (`keeper`) in this process.
 
-        With `hears_engine`, the process receives membership confirmations directly from the embedded engine. With
-        `ends_when_idle`, the process exits after a minute without a manager and without failover IPs.
+        With `ends_when_idle`, the process exits after a minute without a manager and without failover IPs.
         """
         self._keeper = keeper
         self._run_dir = run_dir
         self._log = tell
-        self._listens_to_engine = hears_engine
         self._ends_when_idle = ends_when_idle
         self._holdings = HeldAddressesFile(run_dir)
         self._probe_ports = ProbePorts(self._log_and_forward_report)
@@ -107,6 +106,7 @@ class AddressKeeperProcessRunner:
 
         It is None while no manager is connected.
         """
+        self._engine_listener: asyncio.Task[None] | None = None
         self._engine: asyncio.StreamWriter | None = None
         self._engine_wants_serving_state = False
         self._reported_serving_state: ServingState | None = None
@@ -131,20 +131,17 @@ class AddressKeeperProcessRunner:
         server = await asyncio.start_unix_server(self._serve_manager, path)
         os.chmod(path, 0o600)
 
-        tasks = []
-        if self._listens_to_engine:
-            confirmations = receive_membership_confirmations(self._run_dir, self._on_engine_connected, self._on_membership)
-            tasks.append(asyncio.create_task(confirmations))
-        if self._ends_when_idle:
-            tasks.append(asyncio.create_task(self._exit_when_idle()))
+        self._listen_to_engine()
+        idle_exit = asyncio.create_task(self._exit_when_idle()) if self._ends_when_idle else None
 
         gc.freeze()  # Startup objects live forever, so the garbage collector need not scan them again.
         try:
             await self._ended.wait()
             return self._is_unneeded
         finally:
-            for task in tasks:
-                task.cancel()
+            self._stop_listening_to_engine()
+            if idle_exit is not None:
+                idle_exit.cancel()
             server.close()
             self._probe_ports.close()
             self._network.close()
@@ -222,6 +219,16 @@ class AddressKeeperProcessRunner:
         if answers and self._manager is not None:
             self._manager.write(b"".join(answers))
 
+    def _listen_to_engine(self) -> None:
+        if self._engine_listener is None:
+            confirmations = receive_membership_confirmations(self._run_dir, self._on_engine_connected, self._on_membership)
+            self._engine_listener = asyncio.create_task(confirmations)
+
+    def _stop_listening_to_engine(self) -> None:
+        if self._engine_listener is not None:
+            self._engine_listener.cancel()
+        self._engine_listener = self._engine = None
+
     def _on_engine_connected(self, engine: asyncio.StreamWriter) -> None:
         """If the membership engine has restarted, send it the last cluster membership that its predecessor confirmed."""
         if self._engine is not None:
@@ -245,10 +252,13 @@ class AddressKeeperProcessRunner:
         if self._manager is not None:
             self._manager.transport.abort()  # A new manager process replaces the previous one.
         self._manager = writer
+        self._listen_to_engine()
         buffer = FrameBuffer(FRAME_BYTES_MAX)
         try:
             while data := await reader.read(1 << 16):
                 requests = [REQUEST_FRAMING.decode(body) for body in buffer.feed(data)]
+                if any(isinstance(request, ConfirmedMembership) for request in requests):
+                    self._stop_listening_to_engine()  # No embedded engine runs, so the attempts to connect only cost time.
                 self._network.catch_up_before(requests)
                 for at in range(0, len(requests), REQUESTS_PER_BATCH_MAX):
                     if self._manager is writer:
