@@ -187,6 +187,13 @@ def test_modify_increments_values_and_adds_missing_children() -> None:
     assert query(cib, expression="//nvpair").count("<nvpair") == 2
 
 
+def test_version_counter_is_no_score_and_so_counts_past_a_million() -> None:
+    cib = Cib.empty()
+    do(cib, OpKind.MODIFY, "", '<cib admin_epoch="999999"/>')
+    do(cib, OpKind.MODIFY, "", '<cib admin_epoch="admin_epoch++"/>')
+    assert cib.version.admin_epoch == 1_000_000
+
+
 def test_replaced_cib_keeps_its_status_and_gets_the_supplied_epoch_plus_one() -> None:
     cib = Cib.empty()
     do(cib, OpKind.MODIFY, "status", '<node_state id="1" uname="n1"/>', allow_create=True)

@@ -209,6 +209,14 @@ def test_object_deleted_on_one_side_and_changed_on_the_other_is_kept() -> None:
         assert things(taken(found.cib, 0).configuration) == {}
 
 
+def test_parameter_deleted_on_one_side_and_changed_on_the_other_is_kept() -> None:
+    changed, without = services(a="2"), Model({"a": {}})
+    for here, there in ((changed, without), (without, changed)):
+        found = merged(services(a="1"), here, there)
+        assert things(found.cib.configuration) == things(changed.cib().configuration)
+        assert things(taken(found.cib, 0).configuration) == things(without.cib().configuration)
+
+
 def test_object_deleted_on_one_side_and_newly_referenced_on_the_other_is_kept() -> None:
     there = services(a="1", b="1")
     there.places["l"] = ("b", 5)

@@ -573,6 +573,8 @@ def test_cib_sync_ignores_messages_from_another_membership_or_sync_attempt() -> 
     ):
         assert machine.step(MessageDelivered(NodeId(2), message)) == ()
     assert machine.step(MessageDelivered(NodeId(5), hello_of(3, "d" * 64))) == (), "not a member"
+    newcomer = hello_of(3, "d" * 64, round=(5, 1, 1), session=1, serial=1)
+    assert machine.step(MessageDelivered(NodeId(5), newcomer)) == (), "only a member may begin a round"
     assert machine.phase is CibSyncPhase.GATHERING
 
 

@@ -54,6 +54,21 @@ def test_silent_peer_is_polled_and_declared_down_at_the_minimum_timeout() -> Non
     assert (now_us - last_us) // MS == 375
 
 
+@pytest.mark.parametrize(("state", "state_on_return"), [(PeerState.SUSPECT, PeerState.ALIVE), (PeerState.ALIVE, PeerState.HELD)])
+def test_step_down_tests_the_link_only_of_a_peer_that_was_heard_and_did_not_hear(
+    state: PeerState, state_on_return: PeerState
+) -> None:
+    d = detector()
+    now_us = alive_until(d, 20_000)  # The peer has acknowledged none of this node's heartbeats.
+    while d.peers[P].state is not state:
+        now_us = d.next_deadline_us
+        d.run_timers(now_us)
+    d.declare_suspects_down(now_us)
+    assert not d.hears
+    d.on_packet(now_us + 60_000 * MS, P, 7)  # After a brief loss, a pair tests its link in any case.
+    assert d.peers[P].state is state_on_return
+
+
 def answering(d: FailureDetector, since_us: int, until_us: int) -> int:
     """Simulate a silent peer whose kernel answers pings until `until_us`.
 
