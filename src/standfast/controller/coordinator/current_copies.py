@@ -181,13 +181,14 @@ def next_record(
 ) -> DataRecord:
     """Return the record that says `copies`. Return `record` itself if it says so already."""
     behind = {node for each in resources if each.id in copies for node in each.nodes.difference(copies[each.id].current)}
-    # The other side of a split may be writing too. A record that says nothing new about the data must not outrank that one.
     members = _sorted(partition.managers) if partition.is_exclusive else ()
     identities = {each.id: each.identity for each in resources}
     entries = tuple(replace(copies[name], identity=identities.get(name, "")) for name in sorted(copies))
     content = members, _sorted(partition.nodes - behind), entries
     last = max(record.stamp, partition.note.stamp) if partition.note else record.stamp
-    if content == (record.members, record.complete, record.copies) and last == record.stamp and not is_override:
+    # The other side of a split may be writing too. A record that says nothing new about the data must not rival that one.
+    known_members = record.members if partition.is_exclusive else ()
+    if content == (known_members, record.complete, record.copies) and last == record.stamp and not is_override:
         return record
 
     primaries = {name: each.primary for name, each in recorded_copies(record, resources).items()}
