@@ -33,7 +33,10 @@ class DataPair(Cluster):
             self.world.people.set_property(A, "lone-boot", "serve", lambda _answer: None)
         for resource in (f"{DATABASE}-clone", SERVICE) if setup == "third node" else ():
             self.change(A, "constraints", f'<rsc_location id="{resource}-voter" rsc="{resource}" node="n3" score="-INFINITY"/>')
-        self.play(500, f"standby {A} {B} on", 1500, f"standby {A} {B} off", 2000)
+        self.play(500, f"standby {A} {B} on", 1500)
+        if self.serving() != ([A], [A]):
+            self.play(2000)  # The many plans of a first start can make the scheduler pause for this long.
+        self.play(f"standby {A} {B} off", 2000)
         assert self.serving() == ([A], [A])
 
     def change(self, node: NodeId, scope: str, xml: str) -> None:
