@@ -121,7 +121,8 @@ def fencing_comes_first(facts: Facts) -> Iterator[Claim]:
 def _unfenced_absences(facts: Facts, node: str) -> Times:
     """Return each time in which no other engine heard the node, up to the node's first fencing."""
     # Under heavy loss a node may be heard or not, and its peers may well get the report of its stop.
-    absences = facts.engines.without(lambda fault: fault.kind is Fault.PACKET_LOSS).alone(node)
+    # A node that has only lost the shared disk is heard like any other.
+    absences = facts.engines.without(lambda fault: fault.kind in (Fault.PACKET_LOSS, Seen.NO_DISK_ACCESS)).alone(node)
     if facts.configuration.has_watchdogs:
         # A node that returns while its peers wait for its watchdog is told to reset itself, and their wait goes on.
         waits = instants(facts.outlasting(absences).begins).extended(facts.configuration.fencing_delay_s)
