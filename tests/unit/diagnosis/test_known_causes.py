@@ -65,7 +65,7 @@ def test_loser_of_a_split_does_not_call_the_witness_offline(is_heard: bool) -> N
     assert "remove" not in said
 
 
-@pytest.mark.parametrize(("last_change_s", "blamed"), [(50, {"web"}), (110, set())])
+@pytest.mark.parametrize(("last_change_s", "blamed"), [(50, {"web"}), (100, set()), (110, set())])
 def test_boot_is_not_blamed_for_a_stop_that_follows_a_change(last_change_s: int, blamed: set[str]) -> None:
     probe, stop = (
         OperationStatus("web", "a", task, 0, call, 0, 0, "", at_s, 0, 0)

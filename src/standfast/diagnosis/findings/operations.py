@@ -168,7 +168,7 @@ def _address_conflict(resource: str, node: str, rival_mac: str) -> Finding:
 def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_change_s: int) -> set[str]:
     """Return the resources that a node's first probes found running, and that the cluster stopped there soon after.
 
-    A probe from before the configuration's last change proves nothing, because an administrator may have caused the stop.
+    A probe up to the second of the configuration's last change proves nothing: an administrator may have caused the stop.
     """
     first_calls = len({op.resource for op in node_history}) + 1
     probes = {
@@ -183,7 +183,7 @@ def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_
         and (probe := probes.get(op.resource))
         and op.call > probe.call
         and op.last_rc_change_s - probe.last_rc_change_s <= PROBE_TO_DUPLICATE_STOP_S_MAX
-        and probe.last_rc_change_s >= last_change_s
+        and probe.last_rc_change_s > last_change_s
     }
 
 
