@@ -74,7 +74,7 @@ MENU = {
 }
 REASONS = "docs/adr"
 OUTSIDE_MENU = b"---\norphan: true\n---\n"
-"""The front matter without which Sphinx warns of a page that no menu lists."""
+"""A header that tells Sphinx that a page is left out of the menu on purpose. Sphinx would otherwise warn."""
 
 
 def pages() -> list[str]:

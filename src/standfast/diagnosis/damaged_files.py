@@ -16,7 +16,7 @@ READERS: Mapping[str, Callable[[bytes], object]] = {
     MEMBERSHIP_NUMBER_FILE: decode_view_number_file,
     f"engine/{QUORUM_STATE_FILE}": load_stored_quorum_file,
 }
-"""Maps each file that a node needs for starting, by its path in the state directory, to the function that parses it."""
+"""The parser of each file that a node needs for starting. The paths are relative to the state directory."""
 
 
 def is_damaged(name: str, data: bytes) -> bool:

@@ -186,7 +186,8 @@ def next_record(
     entries = tuple(replace(copies[name], identity=identities.get(name, "")) for name in sorted(copies))
     content = members, _sorted(partition.nodes - behind), entries
     last = max(record.stamp, partition.note.stamp) if partition.note else record.stamp
-    # The other side of a split may be writing too. A record that says nothing new about the data must not rival that one.
+    # If the other side of a split may be writing too, a mere change of members is not recorded. That record could win the
+    # merge against one in which the other side has listed this side's copy as out of date.
     known_members = record.members if partition.is_exclusive else ()
     if content == (known_members, record.complete, record.copies) and last == record.stamp and not is_override:
         return record

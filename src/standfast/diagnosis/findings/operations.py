@@ -168,7 +168,7 @@ def _address_conflict(resource: str, node: str, rival_mac: str) -> Finding:
 def _running_at_boot_then_stopped(node_history: Sequence[OperationStatus], last_change_s: int) -> set[str]:
     """Return the resources that a node's first probes found running, and that the cluster stopped there soon after.
 
-    A probe up to the second of the configuration's last change proves nothing: an administrator may have caused the stop.
+    Only a probe after the configuration's last change counts. Otherwise that change may have caused the stop.
     """
     first_calls = len({op.resource for op in node_history}) + 1
     probes = {

@@ -78,7 +78,10 @@ KEEPER_START_RETRY_INTERVAL_S = 10.0
 
 HANG_CHECK_INTERVAL_S = 0.25
 HANG_CHECKS_BESIDE_NEW_ENGINE = 6
-"""How many more checks of the keeper follow an engine's restart. The new engine cannot see a hang that began before it."""
+"""How many times the manager still checks whether the keeper hangs, once a restarted engine is back.
+
+That is normally the engine's job, but a new engine does not notice a keeper that was hanging before it started.
+"""
 _IDLE_REQUEST = CancelNativeOperation(-1)
 """A request that the keeper of any release reads and ignores, because no operation has this id."""
 

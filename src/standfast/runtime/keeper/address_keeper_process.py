@@ -75,8 +75,8 @@ class AddressKeeperProcessRunner:
     After the stop, the failover IPs stay configured until their lifetime in the kernel ends, so that the next keeper process
     can adopt them.
 
-    Membership is confirmed by the embedded engine itself, or by the manager of a node that uses Corosync or etcd. The keeper
-    outlives a switch of engines, so it learns which from each manager, and not from corosync.conf.
+    The embedded engine confirms this node's membership directly. With Corosync or etcd, the manager does. The engine may be
+    switched while the keeper runs, so it listens for the embedded one until the current manager sends a confirmation.
     """
 
     def __init__(self, keeper: AddressKeeper, run_dir: Path, tell: Callable[[Report], None], *, ends_when_idle: bool) -> None:
