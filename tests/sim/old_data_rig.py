@@ -13,6 +13,7 @@ from tests.sim.world.faulty_agents import DATABASE
 from tests.sim.world.simulated_people import SERVICE
 
 A, B, THIRD = NodeId(1), NodeId(2), NodeId(3)
+OTHER_DATABASE = "other"
 _DATA = ClusterSettings(nodes=2, resources=f"{DATABASE}+{SERVICE}", has_silence_floor=True, clients=0)
 SETUPS = {
     "witness": replace(_DATA, witness=True),
@@ -50,8 +51,19 @@ class DataPair(Cluster):
     def accept_old_data(self, node: NodeId) -> None:
         self.set_attribute(node, ACCEPT_OLD_DATA_ATTRIBUTE, f"{DATABASE} {SERVICE}")
 
-    def primaries(self) -> list[NodeId]:
-        return [node for node, machine in self.world.machines.items() if machine.agents.promoted.get(DATABASE)]
+    def add_database_on_b(self) -> None:
+        """Add `OTHER_DATABASE`, with its primary on B and a replica on A."""
+        self.world.people.attribute(A, A, f"master-{OTHER_DATABASE}", "5")
+        self.world.people.attribute(A, B, f"master-{OTHER_DATABASE}", "10")
+        primitive = f'<primitive id="{OTHER_DATABASE}" class="ocf" provider="heartbeat" type="Stateful"/>'
+        meta = '<meta_attributes id="other-m"><nvpair id="other-p" name="promotable" value="true"/></meta_attributes>'
+        self.change(A, "resources", f'<clone id="other-clone">{meta}{primitive}</clone>')
+        self.play(4000)
+        assert self.primaries(OTHER_DATABASE) == [B]
+        assert self.copies(A).is_current(OTHER_DATABASE, "n1")
+
+    def primaries(self, database: str = DATABASE) -> list[NodeId]:
+        return [node for node, machine in self.world.machines.items() if machine.agents.promoted.get(database)]
 
     def serving(self) -> tuple[list[NodeId], list[NodeId]]:
         """Return the hosts with a primary, and those that run the service."""

@@ -9,8 +9,8 @@ from standfast.cib.data_copies import Doubt
 from standfast.engine.embedded.witness_memory import WITNESS_NOTE_FILE
 from standfast.sim.seeded_random import SeededRandom
 from tests.repeats import repeats
-from tests.sim.old_data_rig import BOOT_MS, FAILOVER_MS, SETUPS, THIRD, A, B, DataPair
-from tests.sim.world.faulty_agents import DATABASE
+from tests.sim.old_data_rig import BOOT_MS, FAILOVER_MS, OTHER_DATABASE, SETUPS, THIRD, A, B, DataPair
+from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 from tests.sim.world.simulated_people import SERVICE
 
 pytestmark = pytest.mark.slow
@@ -151,6 +151,16 @@ def test_replica_that_could_not_fence_does_not_outrank_the_primary_that_served_o
     pair.world.machines[primary].agents.scored = lambda _resource: None
     pair.play(f"start {A} {B}", FAILOVER_MS)
     assert pair.primaries() == []
+
+
+def test_primaries_on_both_sides_of_a_split_each_outrank_their_replica() -> None:
+    pair = DataPair("fenced pair")
+    pair.add_database_on_b()
+    pair.play("fence-device down", f"cut {A} {B}", FAILOVER_MS, f"power {A} {B}", "mend", "fence-device works")
+    pair.world.machines[A].agents.scored = lambda _resource: None
+    pair.world.machines[B].agents.behaviours[OTHER_DATABASE] = AgentBehaviour(fails=1000)
+    pair.play(f"start {A} {B}", FAILOVER_MS)
+    assert (pair.primaries(), pair.primaries(OTHER_DATABASE)) == ([], [])
 
 
 def test_note_of_the_witness_survives_its_reboot() -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from standfast.base.byte_reader import Malformed, Reader, Writer
 from standfast.base.ids import NODES_MAX, NodeId
@@ -22,7 +23,7 @@ _Nodes = Annotated[tuple[Annotated[NodeId, Meta(ge=0, le=0xFFFF_FFFF)], ...], Me
 
 
 class Stamp(Struct, frozen=True, order=True, array_like=True):
-    """Orders the records. Of two records, the one with the higher stamp counts.
+    """Orders the records. Of two records, or two entries for one resource, the one with the higher stamp counts.
 
     - `overrides` counts how often an operator has accepted old data. That decision beats whatever an absent node has recorded.
     - `view_seq` is the number of the view that wrote the record. If two partitions can both have quorum, only a takeover raises
@@ -42,6 +43,7 @@ class Copies(Struct, frozen=True, array_like=True):
     - `primary` is the node that was promoted last, or 0.
     - `given_up` lists the nodes whose newer data an operator has given up. A node leaves that list when it is current again.
     - `identity` finds the entry after the resource has got another id (base/service_identity.py).
+    - `stamp` is that of the last record that changed or confirmed this entry.
     """
 
     resource: str
@@ -49,6 +51,7 @@ class Copies(Struct, frozen=True, array_like=True):
     primary: NodeId = NodeId(0)
     given_up: _Nodes = ()
     identity: str = ""
+    stamp: Stamp = Stamp()
 
 
 class WitnessNote(Struct, frozen=True):
@@ -72,6 +75,19 @@ class DataRecord(Struct, frozen=True):
     @property
     def note(self) -> WitnessNote:
         return WitnessNote(self.stamp, self.complete)
+
+    def merged_with(self, other: DataRecord) -> DataRecord:
+        """Return the newer of the two records, with the newer entry of each resource. A tie goes to this one.
+
+        If both sides of a split can write records, each may have the primary of another database. Only that side knows that
+        its replica has missed writes, so neither record may win as a whole.
+        """
+        newer, older = (other, self) if other.stamp > self.stamp else (self, other)
+        in_older = {each.resource: each for each in older.copies}
+        copies = tuple(max(each, in_older.get(each.resource, each), key=lambda entry: entry.stamp) for each in newer.copies)
+        if copies == newer.copies:
+            return newer
+        return replace(newer, complete=tuple(node for node in newer.complete if node in older.complete), copies=copies)
 
 
 DATA_RECORD_CODEC: PiggybackedMessageCodec[DataRecord] = PiggybackedMessageCodec("data_record", DataRecord)

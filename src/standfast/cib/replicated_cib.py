@@ -24,7 +24,7 @@ The engine may deliver a change twice if its sender was cut off and sent it agai
 their sequence number.
 
 The record of who has missed nothing (base/data_record.py) travels and is saved beside the CIB. Whichever CIB wins, every member
-keeps the newest record.
+keeps the newest entry of each resource.
 """
 
 from __future__ import annotations
@@ -305,7 +305,7 @@ class ReplicatedCib:
                 effects += self._save_to_journal(again=True)
             case DataRecordDelivered(record):
                 self.members_without_data_record = ()
-                self._keep_if_newer(record)
+                self._merge_data_record(record)
             case DoubtChanged():
                 self.is_in_doubt = event.is_in_doubt
                 self._record_sync_if_quorate()
@@ -468,7 +468,7 @@ class ReplicatedCib:
             return tuple(effects)
         self._hellos[sender] = hello
         if hello.data_record is not None:
-            self._keep_if_newer(hello.data_record)
+            self._merge_data_record(hello.data_record)
         # Each Hello message lists the nodes whose manager daemon is down, which a newly started manager cannot know.
         for node in hello.absent:
             self._present.pop(NodeId(node), None)
@@ -775,9 +775,8 @@ class ReplicatedCib:
     def _data_record_if_any(self) -> DataRecord | None:
         return None if self.data_record == DataRecord() else self.data_record
 
-    def _keep_if_newer(self, record: DataRecord) -> None:
-        if record.stamp > self.data_record.stamp:
-            self.data_record = record
+    def _merge_data_record(self, record: DataRecord) -> None:
+        self.data_record = self.data_record.merged_with(record)
 
     def _lasting_status_xml(self) -> bytes:
         return compact_xml(self.cib.lasting_status(self._local))

@@ -15,7 +15,7 @@ time, they count as having died together.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -177,25 +177,41 @@ def next_record(
     partition: Partition,
     resources: Sequence[ResourceWithData],
     *,
-    is_override: bool = False,
+    accepted: Collection[str] = (),
 ) -> DataRecord:
-    """Return the record that says `copies`. Return `record` itself if it says so already."""
+    """Return the record that says `copies`. Return `record` itself if it says so already.
+
+    `accepted` names the resources for which an operator has just accepted old data.
+    """
     behind = {node for each in resources if each.id in copies for node in each.nodes.difference(copies[each.id].current)}
     members = _sorted(partition.managers) if partition.is_exclusive else ()
     identities = {each.id: each.identity for each in resources}
+    complete = _sorted(partition.nodes - behind)
     entries = tuple(replace(copies[name], identity=identities.get(name, "")) for name in sorted(copies))
-    content = members, _sorted(partition.nodes - behind), entries
+    unstamped = tuple(replace(each, stamp=Stamp()) for each in record.copies)
     last = max(record.stamp, partition.note.stamp) if partition.note else record.stamp
     # If the other side of a split may be writing too, a mere change of members is not recorded. That record could win the
     # merge against one in which the other side has listed this side's copy as out of date.
     known_members = record.members if partition.is_exclusive else ()
-    if content == (known_members, record.complete, record.copies) and last == record.stamp and not is_override:
+    if (members, complete, entries) == (known_members, record.complete, unstamped) and last == record.stamp and not accepted:
         return record
 
     primaries = {name: each.primary for name, each in recorded_copies(record, resources).items()}
     is_takeover = any(each.primary != primaries.get(name, each.primary) for name, each in copies.items())
     view_seq = max(last.view_seq, partition.view_seq) if partition.is_exclusive or is_takeover else last.view_seq
-    return DataRecord(Stamp(last.overrides + is_override, view_seq, last.changes + 1), *content)
+    stamp = Stamp(last.overrides + bool(accepted), view_seq, last.changes + 1)
+    # The only partition that can act speaks for all resources, and so does one that has rebuilt its record from a witness's
+    # note. Any other speaks only for what it changes, because the other side of the split may be serving the rest.
+    speaks_for_all = partition.is_exclusive or last != record.stamp
+    kept = {} if speaks_for_all else {each.resource: each for each in record.copies if each.resource not in accepted}
+    return DataRecord(stamp, members, complete, tuple(_stamped(each, kept.get(each.resource), stamp) for each in entries))
+
+
+def _stamped(entry: Copies, before: Copies | None, stamp: Stamp) -> Copies:
+    """Return `entry` with `stamp`, or with the stamp of `before` if that says the same about the nodes."""
+    if before is not None and replace(entry, identity=before.identity, stamp=before.stamp) == before:
+        return replace(entry, stamp=before.stamp)
+    return replace(entry, stamp=stamp)
 
 
 def _nodes_in(states: States, wanted: CopyState) -> frozenset[NodeId]:

@@ -86,8 +86,9 @@ class DataRecorder:
         self._unfinished_work = unfinished_work
         self._guarded: _GuardedResources | None = None
         self._last_outlook: _Outlook | None = None
-        self._sent = DataRecord()
-        """The last record that this node has sent. It counts from then on, although its delivery takes a moment."""
+        self._delivered = DataRecord()
+        self._newest = DataRecord()
+        """`_delivered` and what this node has sent. A record counts once it is sent, although its delivery takes a moment."""
         self._has_kept_quorum = False
         self._has_told_witness = False
         self._shown: DataCopies | None = None
@@ -138,7 +139,10 @@ class DataRecorder:
 
     @property
     def _record(self) -> DataRecord:
-        return self._sent if self._sent.stamp > self._replica.data_record.stamp else self._replica.data_record
+        if self._delivered is not self._replica.data_record:
+            self._delivered = self._replica.data_record
+            self._newest = self._delivered.merged_with(self._newest)
+        return self._newest
 
     @property
     def _is_in_use(self) -> bool:
@@ -166,7 +170,7 @@ class DataRecorder:
         if not (quorum.quorate or self._managers.settings.starts_resources_without_quorum):
             return None
         absences = replica.members_without_manager, replica.members_without_data_record
-        inputs = view, quorum, absences, self._has_kept_quorum, self._record.stamp, self._resources
+        inputs = view, quorum, absences, self._has_kept_quorum, self._record, self._resources
         if self._last_outlook is None or self._last_outlook.inputs != inputs:
             partition = self._partition(view, quorum)
             knowledge = current_copies.knowledge_of(self._record, partition, self._resources.listed)
@@ -232,7 +236,7 @@ class DataRecorder:
         if not self._managers.is_coordinator:
             return
         now_us, cib = self._out.now.us, self._replica.cib
-        inputs = cib, cib.changes, self._record.stamp, self._managers.settings, self._managers.quorum
+        inputs = cib, cib.changes, self._record, self._managers.settings, self._managers.quorum
         is_busy = self._is_in_use and any(self._unfinished_work())
         if (*inputs, is_busy) == self._reviewed and (self._next_review_us is None or now_us < self._next_review_us):
             return
@@ -287,7 +291,7 @@ class DataRecorder:
         is_witness_behind = view.has_witness and (view.witness_note is None or view.witness_note.stamp < record.stamp)
         if record.stamp > self._record.stamp or (is_witness_behind and not self._has_told_witness):
             self._log_changes(self._record, record)
-            self._sent, self._has_told_witness = record, True
+            self._newest, self._has_told_witness = record, True
             self._out.add(ToEngine(Broadcast(DATA_RECORD_CODEC.encode(record, self._managers.local, view.id.seq))))
 
     def _forget_copies(self) -> None:
@@ -313,7 +317,7 @@ class DataRecorder:
         if accepted := [name for name in copies if copies[name] != before[name]]:
             what = f"{', '.join(accepted)} may use the data on {self._managers.name(node)}, although it may be old"
             self._out.log(warning("controller.old-data-accepted", what, "an operator has accepted that"))
-            self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed, is_override=True))
+            self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed, accepted=accepted))
 
     def _log_changes(self, old: DataRecord, new: DataRecord) -> None:
         """Log which replicas have fallen behind or caught up. For a service, that only repeats the change of the view."""
