@@ -42,6 +42,12 @@ def test_database_follows_its_address_away_from_a_pulled_cable() -> None:
     assert started[0][0] != started[1][0]
 
 
+def test_database_leaves_a_dark_node_once_a_replica_has_started_elsewhere() -> None:
+    faults = "at 5s standby 1 2 on; at 6s carrier 1 off; at 16s standby 1 2 off"
+    trace = trace_of(f"{PAIR} parts=direct-cable resources=vip+app+db; {faults}; safety 22s")
+    assert ("n2", "db", "promote") in changes(trace, 16)
+
+
 @pytest.mark.parametrize("fault", ["power", "stop"])
 def test_direct_cable_that_goes_dark_with_the_standby_stops_nothing(fault: str) -> None:
     trace = trace_of(f"{PAIR} parts=direct-cable resources=vip+rep+app+grouped; at 6s cast app; at 6s {fault} B; safety 25s")

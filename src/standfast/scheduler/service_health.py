@@ -9,8 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from standfast.scheduler.check_resources import CheckResources
-from standfast.scheduler.cluster_model import Node, Resource, Variant, primitives, self_and_ancestors, walk_resources
+from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives, self_and_ancestors, walk_resources
 from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
+
+RECHECK_S = 2
+"""How often the nodes are compared again while an instance starts. A start that succeeds causes no new plan by itself."""
 
 
 def placed_with(resources: Iterable[Resource], score_min: int = 1) -> set[Resource]:
@@ -45,3 +48,15 @@ def has_healthy_instance(clone: Resource, node: Node) -> bool:
         all(is_disabled_by_target_role(leaf) or (node in leaf.active_nodes and not leaf.failed) for leaf in primitives(instance))
         for instance in clone.children
     )
+
+
+def recheck_while_instances_start(cluster: Cluster, clones: Iterable[Resource]) -> None:
+    """Ask for another plan soon if one of the clones may still start somewhere. Call this after the initial scores."""
+    if any(_may_start_on(clone, node) for clone in clones for node in cluster.nodes):
+        cluster.request_recheck(cluster.now_s + RECHECK_S)
+
+
+def _may_start_on(clone: Resource, node: Node) -> bool:
+    if not node.is_available() or has_healthy_instance(clone, node):
+        return False
+    return any(each.managed and node.id in each.allowed and each.allowed[node.id].score >= 0 for each in primitives(clone))

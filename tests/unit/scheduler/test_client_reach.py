@@ -105,6 +105,16 @@ def test_primary_leaves_a_dark_link_only_for_a_replica_that_can_be_promoted(
     assert promotions(root) == promoted
 
 
+@pytest.mark.parametrize("clone", ["master", "clone"])
+@pytest.mark.parametrize(("history_b", "recheck_s"), [("stop=0", NOW_S + 2), ("start=0", None)])
+def test_dark_node_is_judged_again_while_an_instance_starts_elsewhere(clone: str, history_b: str, recheck_s: int | None) -> None:
+    root = database("in-house", "start=0", history_b)
+    root.find(".//master").tag = clone
+    if clone == "clone":
+        del root.find(".//rsc_colocation").attrib["with-rsc-role"]
+    assert schedule(root, NOW_S).recheck_s == recheck_s
+
+
 def promotions(root: etree._Element) -> list[str]:
     return [each.node for each in schedule(root, NOW_S).graph.actions if each.node and each.operation == "promote"]
 

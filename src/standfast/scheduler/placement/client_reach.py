@@ -15,6 +15,7 @@ from standfast.scheduler.cluster_model import Cluster, Colocation, Node, Resourc
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.placement.colocation_scores import can_dependent_influence_primary
 from standfast.scheduler.placement.score_changes import add_scores, ban
+from standfast.scheduler.service_health import recheck_while_instances_start
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_instance_number
 
 REASON_SOURCE = "dark-link"
@@ -42,6 +43,8 @@ def ban_nodes_with_dark_links(cluster: Cluster) -> None:
             tops = _resources_on_one_node(top)
             judged.update(tops)
             _ban_worse_nodes(cluster, tops, links)
+            # A node can only do better once it runs the clones that the addresses follow.
+            recheck_while_instances_start(cluster, (each for each in tops if each.variant is Variant.CLONE))
 
 
 def _ban_worse_nodes(cluster: Cluster, tops: dict[Resource, _Need], links: dict[Node, DarkLinks]) -> None:

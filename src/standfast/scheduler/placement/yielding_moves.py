@@ -16,12 +16,10 @@ from standfast.base.health_ties import check_followed_by, is_tie_to_clone
 from standfast.base.node_attributes import CHECK_STAGE_ATTRIBUTE_PREFIX, CheckStage
 from standfast.base.quoting import quoted
 from standfast.base.report import notice
-from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Resource, Variant, primitives
-from standfast.scheduler.service_health import has_healthy_instance, placed_with
+from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Variant
+from standfast.scheduler.service_health import has_healthy_instance, placed_with, recheck_while_instances_start
 
 MOVE_YIELDS_CODE = "scheduler.move-yields"
-RECHECK_S = 2
-"""How often a pin is judged again while an instance starts. A start that succeeds causes no new plan by itself."""
 _PIN_PREFIXES = ("cli-prefer-", "cli-drill-")
 
 
@@ -66,8 +64,7 @@ def yielding_pins(cluster: Cluster) -> list[LocationScores]:
 def recheck_pins_while_instances_start(cluster: Cluster) -> None:
     """Ask for another plan soon if a start may change whether a pin yields. Call this after the initial scores."""
     for pin in _pins_to_unhealthy_nodes(cluster):
-        if any(_may_start_on(clone, node) for clone in pin.clones for node in cluster.nodes):
-            cluster.request_recheck(cluster.now_s + RECHECK_S)
+        recheck_while_instances_start(cluster, pin.clones)
 
 
 def _pins_to_unhealthy_nodes(cluster: Cluster) -> Iterator[_Pin]:
@@ -78,9 +75,3 @@ def _pins_to_unhealthy_nodes(cluster: Cluster) -> Iterator[_Pin]:
             if pin.node.is_available() and pin.faults_on(pin.node):
                 cluster.notes.current_subject = top
                 yield pin
-
-
-def _may_start_on(clone: Resource, node: Node) -> bool:
-    if not node.is_available() or has_healthy_instance(clone, node):
-        return False
-    return any(each.managed and node.id in each.allowed and each.allowed[node.id].score >= 0 for each in primitives(clone))
