@@ -18,6 +18,7 @@ from tests.sim.runs.run_plan import read
 from tests.sim.world import kept_record
 
 PAIR = "nodes=2 two_node=yes addresses=1 clients=1"
+MANAGED_PAIR = f"{PAIR} fencing=yes delay=base boots_alone=yes parts=management-network"
 CONTAINERS_ON_RENTED_SERVERS = "nodes=2 witness=yes setup=container addresses=1 clients=0 resources=vip+db parts=routing-provider"
 APP_BESIDE_WITNESS = "nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+app"
 ROUTED_PAIR = "nodes=2 two_node=yes setup=container addresses=1 clients=0 resources=vip+app parts=routing-provider"
@@ -68,6 +69,10 @@ DAYS = {
     "unplugged holder of a routed address": f"{ROUTED_PAIR}; at 10s carrier 1 off until 20s carrier 1 on; safety 23s",
     "suspended start after a lone boot": f"""{PAIR} resources=vip+app fencing=yes delay=base setup=init
         ; at 13s port 1 blocks until 29s port 1 forwards; at 26s stop 1 until 45s start 1; at 41s stop 2; safety 70s""",
+    "suspended address that returns just after a merge": f"""{MANAGED_PAIR} seed=27191282 resources=vip+db+pair
+        ; at 10s carrier 1 off until 15650ms carrier 1 on; safety 20s""",
+    "power cut of all hosts long after an upgrade": """nodes=3 resources=vip+db clients=1 addresses=1 setup=init
+        ; at 6s upgrade 1; at 70s power 1 until 80s start 1; at 70s power 2 until 80s start 2; at 70s power 3; safety 84s""",
     "reboot within the timeout": "nodes=3 resources=vip+db clients=1 addresses=1; at 6s power 1 until 11s start 1; safety 14s",
     "reboot while the peer's engine restarts": f"""{PAIR} resources=vip+db setup=container
         ; at 10s power 1 until 12254ms start 1; at 11322ms restart-engine 2 150; safety 15s""",

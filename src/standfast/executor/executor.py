@@ -360,6 +360,8 @@ class Executor:
         recurring = [job for job in jobs if job.request.interval_ms]
         monitors = [job for job in recurring if job.request.action == "monitor"]
         reason = printable_line(event.reason)
+        if not monitors and event.rc == Rc.OK:
+            return  # A cleanup has removed the monitor. The probe that follows finds the resource running.
         if not monitors:
             state = exit_status.describe_exit_code(event.rc)
             what = f"{event.resource} has changed state ({state}), but has no monitor operation"

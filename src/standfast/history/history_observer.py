@@ -217,8 +217,8 @@ class HistoryObserver:
         self._outages: dict[str, OutageOnset] = {}
         self._ended_leases: dict[str, OutageOnset] = {}
         self._asked: dict[str, int] = {}
-        self._suspended_starts: dict[str, str] = {}
-        """Maps each failover IP that was suspended at its start to its node. Only a monitor will report that it has come up."""
+        self._suspended: dict[str, str] = {}
+        """Maps each suspended failover IP to its node. Only a monitor or a probe will report that it has come up."""
         self._unanswered_starts: dict[str, str] = {}
         """Maps each resource to the node of a start that this member runs. A change of the view can swallow the result."""
         self._succeeded_us: dict[tuple[str, str], int] = {}
@@ -443,14 +443,14 @@ class HistoryObserver:
             return self._on_failure(now_us, event, resource_facts)
         store_in_bounded_cache(self._succeeded_us, (resource, node), now_us)
         self._extend_recovery_window(now_us, resource, node)
+        if event.interval_ms and operation == "monitor" and rc == 0 and self._is_down_after_failure_on(resource, node):
+            return self._on_resource_started(now_us, event, ResourceFacts(resource_facts.address))
         if self._shows_start(event):
             return self._on_resource_started(now_us, event, resource_facts)
         if operation in ("promote", "demote") and self._is_local_event(event):
             return (PendingHistoryEntry(f"{operation}d", {"resource": resource, **_remote_node_field(event)}),)
         if operation == "migrate_from":
             return self._on_migrated(now_us, event)
-        if event.interval_ms and operation == "monitor" and rc == 0 and self._is_down_after_failure_on(resource, node):
-            return self._on_resource_started(now_us, event, ResourceFacts(resource_facts.address))
         if operation == "stop" and self._is_local_event(event):
             self._routed_us.pop(resource, None)
             self._routed_since_stop.pop(resource, None)
@@ -465,9 +465,9 @@ class HistoryObserver:
     def _shows_start(self, success: OperationFinished) -> bool:
         """Return True for a start, and for the probe or monitor that finds the outcome of a start.
 
-        That happens if the start's result was lost with a coordinator or a view, or if a failover IP has started suspended.
+        That happens if the start's result was lost with a coordinator or a view, or if a failover IP was suspended.
         """
-        starting_on = (self._suspended_starts.get(success.resource), self._unanswered_starts.get(success.resource))
+        starting_on = (self._suspended.get(success.resource), self._unanswered_starts.get(success.resource))
         if success.node in starting_on and success.operation == "monitor":
             return success.rc == 0
         outage = self._outages.get(success.resource)
@@ -507,7 +507,7 @@ class HistoryObserver:
         outage = self._outages.pop(resource, None)
         asked_us = self._asked.pop(resource, 0)
         self._ended_leases.pop(resource, None)
-        self._suspended_starts.pop(resource, None)
+        self._suspended.pop(resource, None)
         self._unanswered_starts.pop(resource, None)
         if not self._is_local_event(event):
             return ()
@@ -562,8 +562,8 @@ class HistoryObserver:
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         elif operation == "start" and outage is not None and outage.cause == MOVED:
             self._outages[resource] = replace(outage, cause=FAILED, reason=reason)
-        if operation == "start" and ReasonCode.SUSPENDED in event.reason.codes:
-            store_in_bounded_cache(self._suspended_starts, resource, node)
+        if ReasonCode.SUSPENDED in event.reason.codes:
+            store_in_bounded_cache(self._suspended, resource, node)
         output = self._outputs.pop((resource, operation), "")
         if not self._is_local_event(event):
             return ()

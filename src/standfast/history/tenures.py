@@ -322,6 +322,8 @@ class TenureReader:
             has_booted = holder.boots.between(max(tenure.began_us, heard_us - RANGE_US_MIN), back_us + CONSEQUENCE_US_MAX)
             if (back_us < over_us and not has_booted) or holder.is_shutting_down(lost_us - SIMULTANEOUS_EVENTS_GAP_US_MAX):
                 continue  # A shutdown either stops the resources, or leaves them running on purpose.
+            if heard_us < latest_us and holder.boots.last_until(over_us) - back_us > REBOOT_LOOP_US_MAX:
+                continue  # The holder was back at once, as after an upgrade. Its much later boot is the likelier end.
             basis = Basis.UNSEEN_LOSS if heard_us < latest_us else Basis.HEARTBEAT if heard_us < lost_us else Basis.VIEW
             end = End(heard_us, latest_us, tenure.node, LOST, "", basis)
             if self._has_run_on(tenure, heard_us, min(lost_us, over_us)):

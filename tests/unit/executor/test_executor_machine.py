@@ -399,6 +399,7 @@ NATIVE = """
     timer 61001
     > 41002 changed ip rc=7
     ! executor.unwatched
+    > 41003 changed ip rc=0
 """
 
 NATIVE_START_THAT_WAITS_IS_GIVEN_UP = """
