@@ -53,6 +53,9 @@ class CauseTracker:
         self._placing_values: dict[tuple[str, str], str] = {}
         self._of_transition = Cause()
         self._epoch: tuple[str | None, str | None] | None = None
+        self._written: str | None = None
+        self._written_before_join = ""
+        """The CIB's `cib-last-written` when a node last joined. A join can raise the epoch without any change."""
         self._promoting: dict[str, str] = {}
         """The node of each resource whose promotion is running."""
         self._failures: dict[tuple[str | None, str], None] = {}
@@ -80,7 +83,9 @@ class CauseTracker:
         # So do the attributes that a database's agent stores while it promotes, such as the replication position.
         client = root.get("update-client")
         is_by_agent = client == "crm_attribute" and root.get("update-origin") in self._promoting.values()
-        if before not in (None, self._epoch) and client != "crmd" and not is_by_agent:
+        self._written = root.get("cib-last-written")
+        is_changed = before not in (None, self._epoch) and self._written != self._written_before_join
+        if is_changed and client != "crmd" and not is_by_agent:
             text = f"{root.get('update-user')} changed the configuration on {root.get('update-origin')}"
             self._latest = now_us + CHANGE_AGE_US_MAX, Cause(text)
         if before != self._epoch:
@@ -112,6 +117,7 @@ class CauseTracker:
                     self._on_primary_ended(now_us, resource, is_lost=True)
             case ViewChanged() if event.joined:
                 self._latest = now_us + CAUSE_AGE_US_MAX, Cause(f"{' and '.join(event.joined)} joined")
+                self._written_before_join = self._written or ""
             case TransitionChanged():
                 self._on_transition(now_us, event)
             case OperationStarted(node, resource, "demote") if self._primaries.get(resource) == node:

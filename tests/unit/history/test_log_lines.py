@@ -33,6 +33,19 @@ def test_cancelled_monitor_of_a_primary_is_no_failure():
     assert not is_failure(OperationFinished("a", "db", "cancel", 15_000, rc=8))
 
 
+@pytest.mark.parametrize(("written", "cause"), [("Monday", "b joined"), ("Friday", "ann changed the configuration on a")])
+def test_epoch_that_a_join_has_raised_is_not_blamed_on_the_last_author(written, cause):
+    def cib(epoch, written):
+        return etree.Element("cib", {"epoch": epoch, "cib-last-written": written, "update-user": "ann", "update-origin": "a"})
+
+    causes = CauseTracker()
+    causes.on_cib_changed(0, cib("5", "Monday"))
+    causes.on_event(S, ViewChanged(("a", "b"), joined=("b",)))
+    causes.on_cib_changed(S, cib("6", written))
+    causes.on_event(S, TransitionChanged(1, "running", 1))
+    assert causes.cause_of(S, "taken", "vip").text == cause
+
+
 def test_attribute_that_an_agent_stores_during_a_recovery_does_not_become_its_cause():
     def store(at_s):
         written = {"epoch": str(at_s), "update-client": "crm_attribute", "update-user": "root", "update-origin": "a"}
