@@ -60,6 +60,8 @@ DAYS = {
         ; at 10s pause 1 engine until 16s resume 1; safety 17s""",
     "hung engine of the last node": f"{PAIR} resources=vip+app; {LAST_ENGINE_HANGS}",
     "hung engine of the last routed node": f"{ROUTED_PAIR}; {LAST_ENGINE_HANGS}",
+    "routed address that returns as its peer boots": """nodes=2 two_node=yes clients=1 parts=routing-provider
+        ; at 6s stop 2 until 14490ms start 2; at 10s pause 1 engine until 14500ms resume 1; safety 22s""",
     "order to stop that never arrives": f"""{PAIR} fencing=yes delay=base resources=vip
         ; at 4s move 1 2; at 8s filter 1 2; at 8500ms move 1 1; safety 17s""",
     "holder that is back before the route moves": """nodes=2 two_node=yes clients=0 parts=routing-provider

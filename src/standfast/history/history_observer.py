@@ -329,10 +329,11 @@ class HistoryObserver:
     def on_address_resumed(self, now_us: int, resource: str, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         """Return the entry for an address that was back so soon after its lease ran out that its monitor has reported nothing."""
         outage = self._ended_leases.pop(resource, None)
-        if outage is None or resource_facts.is_routed or self._is_down_after_failure_on(resource, self.local):
+        if outage is None or self._is_down_after_failure_on(resource, self.local):
             return ()
         takeover = TakeoverTimeline(resource, resource_facts.address, outage, 0, 0, 0, now_us)
-        return (PendingHistoryEntry("taken", {}, (), takeover),)
+        entries = (PendingHistoryEntry("taken", {}, (), takeover),)
+        return tuple(self._hold_back_until_routed(now_us, entries)) if resource_facts.is_routed else entries
 
     def _on_address_released(self, now_us: int, report: Report, reason: ExitReason) -> None:
         self._ended_leases.pop(report.where, None)
@@ -443,14 +444,14 @@ class HistoryObserver:
             return self._on_failure(now_us, event, resource_facts)
         store_in_bounded_cache(self._succeeded_us, (resource, node), now_us)
         self._extend_recovery_window(now_us, resource, node)
-        if event.interval_ms and operation == "monitor" and rc == 0 and self._is_down_after_failure_on(resource, node):
-            return self._on_resource_started(now_us, event, ResourceFacts(resource_facts.address))
         if self._shows_start(event):
             return self._on_resource_started(now_us, event, resource_facts)
         if operation in ("promote", "demote") and self._is_local_event(event):
             return (PendingHistoryEntry(f"{operation}d", {"resource": resource, **_remote_node_field(event)}),)
         if operation == "migrate_from":
             return self._on_migrated(now_us, event)
+        if event.interval_ms and operation == "monitor" and rc == 0 and self._is_down_after_failure_on(resource, node):
+            return self._on_resource_started(now_us, event, ResourceFacts(resource_facts.address))
         if operation == "stop" and self._is_local_event(event):
             self._routed_us.pop(resource, None)
             self._routed_since_stop.pop(resource, None)

@@ -277,6 +277,16 @@ def test_suspended_address_counts_as_an_outage() -> None:
     assert node.said[-1].facts["unserved_ms"] == 200.0
 
 
+def test_takeover_that_began_suspended_is_blamed_on_the_lost_holder() -> None:
+    node = Watched("b", "a", "b")
+    reason = f"{VIP} is suspended on this node: it was held here unseen"
+    node.view(1000, ("b",), left=("a",))
+    node.ended(1100, "b", "start", rc=190, reason=reason, active_on=("a", "b"))
+    node.ended(1110, "b", "monitor", rc=190, interval_ms=10_000, reason=reason, active_on=("a", "b"))
+    node.ended(3000, "b", "monitor", interval_ms=10_000, active_on=("a", "b"))
+    assert (node.said[-1].facts["from"], node.said[-1].facts["cause"]) == ("a", "node-lost")
+
+
 def test_each_node_records_only_its_own_promotions_and_demotions() -> None:
     watched = Watched("b", "a", "b")
     for node, operation in (("a", "demote"), ("b", "promote"), ("b", "demote")):
