@@ -163,6 +163,22 @@ def test_primaries_on_both_sides_of_a_split_each_outrank_their_replica() -> None
     assert (pair.primaries(), pair.primaries(OTHER_DATABASE)) == ([], [])
 
 
+@pytest.mark.parametrize(("setup", "primary"), repeats([(setup, primary) for setup in reversed(SETUPS) for primary in (B, A)], 1))
+def test_replica_that_catches_up_just_as_it_is_cut_off_does_not_outrank_the_primary(setup: str, primary: NodeId) -> None:
+    """Until the cut is noticed, a coordinator on the replica's host writes records that the primary's host never gets."""
+    pair, replica = DataPair(setup), NodeId(A + B - primary)
+    pair.play(f"standby {A} {replica} on", 2000)
+    pair.set_attribute(replica, f"{DATABASE}-follows", "0")
+    pair.play(f"standby {A} {replica} off", 3000, "fence-device down", f"isolate {replica}", 10)
+    pair.set_attribute(replica, f"{DATABASE}-follows", "1")
+    pair.play(FAILOVER_MS)
+    assert pair.primaries() == [primary]
+    pair.play(f"power {A} {B}", f"rejoin {replica}", "fence-device works")
+    pair.world.machines[primary].agents.scored = lambda _resource: None
+    pair.play(f"start {A} {B}", FAILOVER_MS)
+    assert replica not in pair.primaries()
+
+
 def test_note_of_the_witness_survives_its_reboot() -> None:
     pair = pair_whose_replica_has_missed_data("witness")
     pair.play(f"power {THIRD}", f"start {THIRD} {B}")
@@ -310,3 +326,30 @@ def test_no_history_promotes_a_host_that_has_missed_data(setup: str, seed: int) 
     pair.play(f"standby {A} {A} off", f"standby {A} {B} off", 2 * FAILOVER_MS)
     (primary,), (_,) = pair.serving()
     assert missed_ms[primary] < 5000
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(24))
+def test_no_moment_of_a_split_lets_the_idle_side_outrank_the_one_that_served(seed: int) -> None:
+    """The split of a pair that cannot fence begins shortly before or after a change that the coordinator records."""
+    pair, chance = DataPair("fenced pair", seed=seed), SeededRandom(seed, "split")
+    replica = chance.choice((A, A, B))
+    follows = f"{DATABASE}-follows"
+    pair.play(f"standby {A} {replica} on", 2000)
+    pair.set_attribute(replica, follows, "0")
+    pair.play(f"standby {A} {replica} off", 3000, "fence-device down")
+    steps = [
+        lambda: pair.do(f"cut {A} {B}"),
+        lambda: pair.set_attribute(replica, follows, "1"),
+        lambda: pair.do(f"standby {A} {chance.choice((A, B))} {chance.choice(('on', 'off'))}"),
+    ]
+    while steps:
+        steps.pop(chance.between(0, len(steps) - 1))()
+        pair.play(chance.choice((0, 1, 10, 100)))
+    pair.play(FAILOVER_MS)
+    served = pair.primaries()
+    pair.play(f"power {A} {B}", "mend", "fence-device works")
+    for node in served:
+        pair.world.machines[node].agents.scored = lambda _resource: None
+    pair.play(f"start {A} {B}", FAILOVER_MS, f"standby {A} {A} off", f"standby {A} {B} off", FAILOVER_MS)
+    assert not served or set(pair.primaries()) <= set(served)

@@ -26,13 +26,13 @@ class Stamp(Struct, frozen=True, order=True, array_like=True):
     """Orders the records. Of two records, or two entries for one resource, the one with the higher stamp counts.
 
     - `overrides` counts how often an operator has accepted old data. That decision beats whatever an absent node has recorded.
-    - `view_seq` is the number of the view that wrote the record. If two partitions can both have quorum, only a takeover raises
-      it, so that the node that took over beats the node that merely went on.
+    - `era` is the number of the view that wrote the record. If both sides of a split can have quorum, a side that merely goes on
+      writes the era after that of the last common view. A side that takes over writes a still higher one.
     - `changes` counts the records.
     """
 
     overrides: _StampNumber = 0
-    view_seq: _StampNumber = 0
+    era: _StampNumber = 0
     changes: _StampNumber = 0
 
 
@@ -94,7 +94,7 @@ DATA_RECORD_CODEC: PiggybackedMessageCodec[DataRecord] = PiggybackedMessageCodec
 
 
 def write_witness_note(writer: Writer, note: WitnessNote) -> Writer:
-    writer.u64(note.stamp.overrides).u64(note.stamp.view_seq).u64(note.stamp.changes).u16(len(note.complete))
+    writer.u64(note.stamp.overrides).u64(note.stamp.era).u64(note.stamp.changes).u16(len(note.complete))
     for node in note.complete:
         writer.u32(node)
     return writer

@@ -18,9 +18,9 @@ def alone(node: int, view_seq: int = 5, *, is_exclusive: bool = False) -> Partit
     return Partition(view_seq, BOTH, frozenset({node}), frozenset({node}), is_exclusive=is_exclusive)
 
 
-def changed(record: DataRecord, partition: Partition, *entries: Copies, accepted: tuple[str, ...] = ()) -> DataRecord:
+def changed(record: DataRecord, partition: Partition, *entries: Copies, **names: tuple[str, ...]) -> DataRecord:
     copies = recorded_copies(record, DATABASES) | {each.resource: each for each in entries}
-    return next_record(record, copies, partition, DATABASES, accepted=accepted)
+    return next_record(record, copies, partition, DATABASES, **names)
 
 
 def current_after_merge(one: DataRecord, other: DataRecord) -> dict[str, tuple[int, ...]]:
@@ -62,6 +62,27 @@ def test_record_that_reached_only_the_lost_node_loses_to_the_only_partition_that
     on_a = changed(a_is_behind, WHOLE, Copies("stock", (A, B), B))
     on_b = changed(a_is_behind, alone(B, is_exclusive=True))
     assert current_after_merge(on_a, on_b)["stock"] == (B,)
+
+
+@pytest.mark.parametrize(("last_common_view", "remembered_view"), [(4, 4), (4, 0), (8, 8)])
+def test_record_that_reached_only_the_replica_loses_to_the_side_that_serves_on(
+    last_common_view: int, remembered_view: int
+) -> None:
+    a_is_behind = changed(BEFORE, WHOLE, Copies("stock", (B,), B))
+    on_a = changed(a_is_behind, WHOLE._replace(view_seq=last_common_view), Copies("stock", (A, B), B))
+    on_a = changed(on_a, alone(A, last_common_view + 1), Copies("orders", (A,), A), served=("orders",))
+    side_of_b = alone(B, last_common_view + 1)._replace(exclusive_view_seq=remembered_view)
+    on_b = changed(a_is_behind, side_of_b, served=("stock",))
+    assert current_after_merge(on_a, on_b) == {"orders": (A,), "stock": (B,)}
+    assert changed(on_b, side_of_b, served=("stock",)) is on_b
+
+
+def test_takeover_beats_a_primary_that_went_on_through_many_views() -> None:
+    on_a = changed(BEFORE, alone(A), Copies("stock", (A,), A), served=("stock",))
+    on_b = BEFORE
+    for view_seq, entry in enumerate((Copies("orders", (B,), A), Copies("stock", (B,), B)), start=20):
+        on_b = changed(on_b, alone(B, view_seq)._replace(exclusive_view_seq=4), entry, served=("stock",))
+    assert current_after_merge(on_a, on_b)["stock"] == (A,)
 
 
 def test_entry_that_the_newer_record_has_dropped_does_not_return() -> None:

@@ -11,8 +11,8 @@ from standfast.base.ids import NodeId
 from standfast.engine.embedded.witness_memory import WitnessMemory
 from standfast.engine.engine_effects import StepOutput
 
-OLD = DataRecord(Stamp(view_seq=4, changes=9), members=(1, 2), complete=(1, 2))
-NEW = DataRecord(Stamp(view_seq=5, changes=1), members=(2,), complete=(2,))
+OLD = DataRecord(Stamp(era=4, changes=9), members=(1, 2), complete=(1, 2))
+NEW = DataRecord(Stamp(era=5, changes=1), members=(2,), complete=(2,))
 
 
 @pytest.mark.parametrize("records", list(permutations((OLD, NEW))))

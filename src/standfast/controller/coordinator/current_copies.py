@@ -53,6 +53,7 @@ class Partition(NamedTuple):
     - `has_own_quorum` is True if the managers need no other host's vote. One of them then has the newest record.
     - `has_kept_quorum` is True if this manager has had quorum without a break since it last knew the newest record.
     - `is_exclusive` is True if no other partition can act at the same time.
+    - `exclusive_view_seq` is the last view in which this manager compared records in an exclusive partition, or 0.
     - `note` is what the witness remembers, if there is one in the view.
     """
 
@@ -64,6 +65,7 @@ class Partition(NamedTuple):
     has_own_quorum: bool = True
     has_kept_quorum: bool = False
     is_exclusive: bool = True
+    exclusive_view_seq: int = 0
     note: WitnessNote | None = None
 
 
@@ -177,11 +179,12 @@ def next_record(
     partition: Partition,
     resources: Sequence[ResourceWithData],
     *,
+    served: Collection[str] = (),
     accepted: Collection[str] = (),
 ) -> DataRecord:
     """Return the record that says `copies`. Return `record` itself if it says so already.
 
-    `accepted` names the resources for which an operator has just accepted old data.
+    `served` names the resources that the partition serves, and `accepted` those for which an operator has just accepted old data.
     """
     behind = {node for each in resources if each.id in copies for node in each.nodes.difference(copies[each.id].current)}
     members = _sorted(partition.managers) if partition.is_exclusive else ()
@@ -190,21 +193,48 @@ def next_record(
     entries = tuple(replace(copies[name], identity=identities.get(name, "")) for name in sorted(copies))
     unstamped = tuple(replace(each, stamp=Stamp()) for each in record.copies)
     last = max(record.stamp, partition.note.stamp) if partition.note else record.stamp
+    confirmed = {*accepted, *_entries_to_confirm(record, partition, served)}
     # If the other side of a split may be writing too, a mere change of members is not recorded. That record could win the
     # merge against one in which the other side has listed this side's copy as out of date.
     known_members = record.members if partition.is_exclusive else ()
-    if (members, complete, entries) == (known_members, record.complete, unstamped) and last == record.stamp and not accepted:
+    if (members, complete, entries) == (known_members, record.complete, unstamped) and last == record.stamp and not confirmed:
         return record
 
     primaries = {name: each.primary for name, each in recorded_copies(record, resources).items()}
     is_takeover = any(each.primary != primaries.get(name, each.primary) for name, each in copies.items())
-    view_seq = max(last.view_seq, partition.view_seq) if partition.is_exclusive or is_takeover else last.view_seq
-    stamp = Stamp(last.overrides + bool(accepted), view_seq, last.changes + 1)
+    era = max(last.era, _next_era(record, partition, is_takeover=is_takeover))
+    stamp = Stamp(last.overrides + bool(accepted), era, last.changes + 1)
     # The only partition that can act speaks for all resources, and so does one that has rebuilt its record from a witness's
-    # note. Any other speaks only for what it changes, because the other side of the split may be serving the rest.
+    # note. Any other speaks only for what it changes or confirms, because the other side of the split may be serving the rest.
     speaks_for_all = partition.is_exclusive or last != record.stamp
-    kept = {} if speaks_for_all else {each.resource: each for each in record.copies if each.resource not in accepted}
+    kept = {} if speaks_for_all else {each.resource: each for each in record.copies if each.resource not in confirmed}
     return DataRecord(stamp, members, complete, tuple(_stamped(each, kept.get(each.resource), stamp) for each in entries))
+
+
+def _entries_to_confirm(record: DataRecord, partition: Partition, served: Collection[str]) -> set[str]:
+    """Return the resources that one side of a split serves, and whose entries are still from before the split.
+
+    Until a split is noticed, the coordinator writes records that reach only its own side. One of them may list a replica as
+    current again. The side that goes on serving must outrank it, although it has nothing new to say.
+    """
+    if partition.is_exclusive:
+        return set()
+    before_split = _era_before_split(record, partition)
+    return {each.resource for each in record.copies if each.resource in served and each.stamp.era <= before_split}
+
+
+def _next_era(record: DataRecord, partition: Partition, *, is_takeover: bool) -> int:
+    """Return the lowest `Stamp.era` for the record that `partition` writes after `record`."""
+    if partition.is_exclusive:
+        return partition.view_seq
+    going_on = _era_before_split(record, partition) + 1
+    return max(partition.view_seq, going_on) + 1 if is_takeover else going_on
+
+
+def _era_before_split(record: DataRecord, partition: Partition) -> int:
+    """Return the highest era that a record from before the split can have, even one that this side has never seen."""
+    # Only an exclusive partition lists its members. Its record has to do for a manager that has restarted since.
+    return max(partition.exclusive_view_seq, record.stamp.era if record.members else 0)
 
 
 def _stamped(entry: Copies, before: Copies | None, stamp: Stamp) -> Copies:

@@ -90,6 +90,7 @@ class DataRecorder:
         self._newest = DataRecord()
         """`_delivered` and what this node has sent. A record counts once it is sent, although its delivery takes a moment."""
         self._has_kept_quorum = False
+        self._exclusive_view_seq = 0
         self._has_told_witness = False
         self._shown: DataCopies | None = None
         """What this node has proposed for the CIB, until the CIB says so."""
@@ -124,6 +125,8 @@ class DataRecorder:
         is_in_doubt = outlook.knowledge.doubt is not Doubt.NONE
         if self._replica.is_synced:
             self._has_kept_quorum = not is_in_doubt and self._managers.local in self._replica.data_record.members
+            if outlook.partition.is_exclusive:
+                self._exclusive_view_seq = outlook.partition.view_seq
         return is_in_doubt
 
     def current_nodes(self, action: Action) -> tuple[NodeId, ...] | None:
@@ -197,6 +200,7 @@ class DataRecorder:
             has_own_quorum=has_own_quorum or settings.starts_resources_without_quorum,
             has_kept_quorum=self._has_kept_quorum,
             is_exclusive=is_sole and not settings.starts_resources_without_quorum,
+            exclusive_view_seq=self._exclusive_view_seq,
             note=view.witness_note,
         )
 
@@ -277,11 +281,13 @@ class DataRecorder:
             return self._named(knowledge)
         if not is_claim:
             partition = partition._replace(newcomers=frozenset())
-        copies = dict(knowledge.copies)
+        copies, served = dict(knowledge.copies), set()
         for resource, states in self._states_of_copies(partition, ordered or {}):
             if found := current_copies.next_copies(resource, copies.pop(resource.id, None), states, partition):
                 copies[resource.id] = found
-        self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed))
+            if CopyState.SERVING in states.values():
+                served.add(resource.id)
+        self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed, served=served))
         return self._named(Knowledge(copies))
 
     def _send(self, record: DataRecord) -> None:
@@ -298,7 +304,7 @@ class DataRecorder:
         """Empty the record, because the manager of an older release may coordinate, and would not keep it true."""
         record = self._record
         if record.copies:
-            self._send(DataRecord(Stamp(record.stamp.overrides, record.stamp.view_seq, record.stamp.changes + 1)))
+            self._send(DataRecord(Stamp(record.stamp.overrides, record.stamp.era, record.stamp.changes + 1)))
 
     def _accept_old_data_if_asked(self) -> None:
         path = "status/node_state[transient_attributes/*/nvpair/@name=$name]/@id"
