@@ -75,6 +75,8 @@ DAYS = {
         ; at 10s carrier 1 off until 15650ms carrier 1 on; safety 20s""",
     "power cut of all hosts long after an upgrade": """nodes=3 resources=vip+db clients=1 addresses=1 setup=init
         ; at 6s upgrade 1; at 70s power 1 until 80s start 1; at 70s power 2 until 80s start 2; at 70s power 3; safety 84s""",
+    "lone boot of the standby long after the holder's upgrade": f"""{PAIR} resources=vip+db setup=init
+        ; at 6s upgrade 1; at 66s stop 2 until 73s start 2; at 70s power 1; safety 78s""",
     "reboot within the timeout": "nodes=3 resources=vip+db clients=1 addresses=1; at 6s power 1 until 11s start 1; safety 14s",
     "reboot while the peer's engine restarts": f"""{PAIR} resources=vip+db setup=container
         ; at 10s power 1 until 12254ms start 1; at 11322ms restart-engine 2 150; safety 15s""",

@@ -316,14 +316,16 @@ class TenureReader:
         # An older loss shows that the tenure began behind a split. But a holder that boots alone again had no peer at all.
         is_alone = successor is None or successor.node == tenure.node
         first_us = tenure.began_us if is_alone else holder.losses.last_until(tenure.began_us)
+        hosts = (holder, self._nodes[successor.node]) if successor else (holder,)
+        last_boot_us = max(host.boots.last_until(over_us) for host in hosts)
         for lost_us in holder.losses.between(first_us, over_us + SIMULTANEOUS_EVENTS_GAP_US_MAX):
             heard_us, latest_us = holder.last_heartbeats[lost_us]
             back_us = holder.sightings.first_after(lost_us - 1)
             has_booted = holder.boots.between(max(tenure.began_us, heard_us - RANGE_US_MIN), back_us + CONSEQUENCE_US_MAX)
             if (back_us < over_us and not has_booted) or holder.is_shutting_down(lost_us - SIMULTANEOUS_EVENTS_GAP_US_MAX):
                 continue  # A shutdown either stops the resources, or leaves them running on purpose.
-            if heard_us < latest_us and holder.boots.last_until(over_us) - back_us > REBOOT_LOOP_US_MAX:
-                continue  # The holder was back at once, as after an upgrade. Its much later boot is the likelier end.
+            if heard_us < latest_us and last_boot_us - back_us > REBOOT_LOOP_US_MAX:
+                continue  # The holder was back at once, as after an upgrade. It likelier died unseen, before a much later boot.
             basis = Basis.UNSEEN_LOSS if heard_us < latest_us else Basis.HEARTBEAT if heard_us < lost_us else Basis.VIEW
             end = End(heard_us, latest_us, tenure.node, LOST, "", basis)
             if self._has_run_on(tenure, heard_us, min(lost_us, over_us)):
