@@ -110,3 +110,17 @@ def test_start_waits_for_a_host_that_left_cleanly_and_has_since_returned_to_anot
     cluster.play("standby 2 3 on", 2000, "standby 2 3 off", 2000)
     cluster.play("rejoin 1", "cut 1 2", "cut 2 3", 4000)
     assert cluster.running() in ([1], [3])
+
+
+@pytest.mark.parametrize("after_us", repeats(range(300, 1500, 150), 2))
+def test_host_that_freezes_just_as_it_loses_quorum_stops_its_service_once_it_resumes(after_us: int) -> None:
+    """The timer that sends the manager's next step may have fired already, and still wait for the processor."""
+    cluster = Cluster(1, QUIET)
+    (host,) = cluster.running()
+    managers = cluster.world.machines[host].node.controller.managers
+    cluster.do(f"isolate {host}")
+    while managers.quorum.quorate:
+        cluster.world.run(50)
+    cluster.world.run(after_us)
+    cluster.play(f"freeze {host}", 2000, f"thaw {host}", 1000)
+    assert host not in cluster.running()

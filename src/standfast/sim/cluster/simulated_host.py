@@ -122,9 +122,9 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
     def reschedule_timers(self) -> None:
         """Set this process's timers again after its virtual machine was paused.
 
-        No timer fires during the pause, and the machine's clock may have shifted.
+        No timer fires during the pause, and the machine's clock may have shifted. A timer that fired before the pause stays
+        in the queue, as it does in a real event loop.
         """
-        self._queue = deque(event for event in self._queue if not isinstance(event, TimerFired))
         for timer in list(self.timers.values()):
             self._arm_timer(timer)
 
