@@ -9,7 +9,7 @@ which is how a wheel and `pip install git+URL` get their version.
 
 import os
 
-RELEASE = "0.9.0"
+RELEASE = "0.10.0.dev0"
 """The release number of this source code. With the suffix ".dev0", it names the next release, which is still in development.
 packaging/build appends the time and the commit.
 """

@@ -20,11 +20,11 @@ from tests.live.data_faults.histories import SetUp
 from tests.live.data_faults.machines import Machine, Site
 from tests.live.data_faults.player import DEFAULT_SILENCE_S, SERVED_S, Log
 from tests.live.data_faults.waits import Waits
+from tests.live.rigs.earlier_release import EIGHTH, SEVENTH
 from tests.packages import systems
 
 pytestmark = test_live_long_written_histories.pytestmark
 
-SEVENTH, EIGHTH = systems.ROLLING_COMMITS
 EIGHTH_LEVEL = 6
 PACKAGES = "./standfast_*.deb ./standfast-engine_*.deb"
 PRIMARY, REPLICA, WITNESS = range(3)

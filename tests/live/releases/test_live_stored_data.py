@@ -17,7 +17,19 @@ from standfast.lab.engine_clusters import CONF_PATH
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
 from tests.live.rigs.clean_stop import stop_nodes
-from tests.live.rigs.earlier_release import EIGHTH, FIFTH, FIFTH_REVISED, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD, install
+from tests.live.rigs.earlier_release import (
+    EIGHTH,
+    FIFTH,
+    FIFTH_REVISED,
+    FIRST,
+    FOURTH,
+    NINTH,
+    SECOND,
+    SEVENTH,
+    SIXTH,
+    THIRD,
+    install,
+)
 from tests.repeats import long_repeats
 
 pytestmark = [
@@ -59,7 +71,7 @@ def scheduler_inputs_with_db(host: Host) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    "commit", [*long_repeats([FIRST, SECOND, THIRD, FOURTH, FIFTH, FIFTH_REVISED], kept=2), SIXTH, SEVENTH, EIGHTH]
+    "commit", [*long_repeats([FIRST, SECOND, THIRD, FOURTH, FIFTH, FIFTH_REVISED], kept=2), SIXTH, SEVENTH, EIGHTH, NINTH]
 )
 def test_data_stored_by_an_earlier_release_opens_whole(commit: str, tmp_path: Path) -> None:
     has_history_and_secrets = commit != FIRST

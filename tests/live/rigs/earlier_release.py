@@ -13,17 +13,17 @@ import pytest
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "a252706", "67d3463", "982d6828", "b78e9378", "916e0bc6", "a97a5284"
 """The commits of the releases 0.1.0 to 0.6.0. Release 0.4.0 reports itself as 0.3.0."""
-SEVENTH, EIGHTH = "83955df5", "824567f5"
-"""The commits of the releases 0.7.0 and 0.8.0."""
+SEVENTH, EIGHTH, NINTH = "83955df5", "824567f5", "0372958a"
+"""The commits of the releases 0.7.0 to 0.9.0."""
 FIFTH_REVISED = "31fed39c"
 """A build after 0.5.0 that counts as a release too. It reports itself as 0.6.0.dev0."""
 SIXTH_REVISED, SEVENTH_REVISED = "e956a59f", "6bc6a5ce"
 """Builds after 0.6.0 and 0.7.0 that count as releases too."""
 
-WITH_ANSIBLE_ROLE = (FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED, SEVENTH, SEVENTH_REVISED, EIGHTH)
-WITH_CONTAINER = (SEVENTH, SEVENTH_REVISED, EIGHTH)
+WITH_ANSIBLE_ROLE = (FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED, SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
+WITH_CONTAINER = (SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
 
-ROLLING_UPGRADE_LEVELS = {SEVENTH: 6, EIGHTH: 6}
+ROLLING_UPGRADE_LEVELS = {SEVENTH: 6, EIGHTH: 6, NINTH: 7}
 """The protocol level of each release from which a rolling upgrade must work."""
 
 ROOT = Path(__file__).parents[3]
