@@ -80,9 +80,14 @@ class Machine:
         begun_s = time.monotonic()
         # The output goes to a file, because a server that the commands start would keep a pipe open.
         with tempfile.TemporaryFile("w+", errors="replace") as output:
-            exit_code = subprocess.call(
+            nsenter = subprocess.Popen(
                 [*enter, *shell], stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=_ENVIRONMENT, start_new_session=True
             )
+            # At a shutdown, systemd sends SIGSTOP to all processes, and nsenter stops with its child. It then cannot reap that
+            # child, so the host's PID namespace would never end.
+            while os.waitid(os.P_PID, nsenter.pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT).si_code == os.CLD_STOPPED:
+                nsenter.send_signal(signal.SIGCONT)
+            exit_code = nsenter.wait()
             output.seek(0)
             answer = Answer(exit_code, output.read())
         if is_logged:
