@@ -204,8 +204,8 @@ def next_record(
     is_takeover = any(each.primary != primaries.get(name, each.primary) for name, each in copies.items())
     era = max(last.era, _next_era(record, partition, is_takeover=is_takeover))
     stamp = Stamp(last.overrides + bool(accepted), era, last.changes + 1)
-    # The only partition that can act speaks for all resources, and so does one that has rebuilt its record from a witness's
-    # note. Any other speaks only for what it changes or confirms, because the other side of the split may be serving the rest.
+    # All entries get the new stamp if no other partition can act, or if the record was rebuilt from a witness's note. Otherwise
+    # only the changed and confirmed ones get it, so that the other side of the split wins the merge for what it serves.
     speaks_for_all = partition.is_exclusive or last != record.stamp
     kept = {} if speaks_for_all else {each.resource: each for each in record.copies if each.resource not in confirmed}
     return DataRecord(stamp, members, complete, tuple(_stamped(each, kept.get(each.resource), stamp) for each in entries))
@@ -224,7 +224,10 @@ def _entries_to_confirm(record: DataRecord, partition: Partition, served: Collec
 
 
 def _next_era(record: DataRecord, partition: Partition, *, is_takeover: bool) -> int:
-    """Return the lowest `Stamp.era` for the record that `partition` writes after `record`."""
+    """Return the `Stamp.era` that the next record of `partition` needs at least.
+
+    In a split, going on with the same primaries outranks every record from before the split, and a takeover outranks going on.
+    """
     if partition.is_exclusive:
         return partition.view_seq
     going_on = _era_before_split(record, partition) + 1
@@ -233,7 +236,8 @@ def _next_era(record: DataRecord, partition: Partition, *, is_takeover: bool) ->
 
 def _era_before_split(record: DataRecord, partition: Partition) -> int:
     """Return the highest era that a record from before the split can have, even one that this side has never seen."""
-    # Only an exclusive partition lists its members. Its record has to do for a manager that has restarted since.
+    # A restarted manager has forgotten `exclusive_view_seq`, so the era of its stored record stands in for that. This holds only
+    # for a record from before the split, which is one that lists members: a side of a split leaves that list empty.
     return max(partition.exclusive_view_seq, record.stamp.era if record.members else 0)
 
 
