@@ -106,7 +106,7 @@ def answers(python: str, path: str, typed: Sequence[str]) -> dict[str, Answer]:
 
 def differences(typed: Sequence[str], folder: Path) -> list[Difference]:
     """Return the differences between this checkout and the last release, which is unpacked into `folder`."""
-    release = earlier_release.install(earlier_release.EIGHTH, folder).partition(":")[0]
+    release = earlier_release.install(earlier_release.NINTH, folder).partition(":")[0]
     with ThreadPoolExecutor(2) as pool:
         released, today = pool.map(
             lambda commands: answers(f"{commands}/python", f"{commands}:/usr/bin:/bin", typed),
