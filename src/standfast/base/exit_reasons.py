@@ -29,6 +29,7 @@ The node's failover IPs were then released, but its other services kept running.
 _ADDRESS_SUSPENDED_TEXT = " is suspended on this node"
 _IN_USE_INFIX = " is in use by "
 _ADDRESS_ALSO_CLAIMED_TEXT = "also claimed by "
+_RIVAL_NODE_SUFFIX = ", a node of this cluster"
 _STRAY_ADDRESS_TEXT = " is on this node, which does not run it"
 _NO_HOST_ANSWERS_TEXT = "this node is cut off on "
 _WAS_CUT_OFF_TEXT = "this node was cut off on "
@@ -80,6 +81,7 @@ class ExitReason(NamedTuple):
     codes: tuple[ReasonCode, ...] = ()
     address: str = ""  # The failover IP that another program has added, if `codes` contains COPY_FOUND.
     rival_mac: str = ""  # The MAC of the other host that claims the address, if `codes` contains ALSO_CLAIMED.
+    is_rival_a_node: bool = False  # Whether `rival_mac` belongs to a node of this cluster.
     check: str = ""  # The command or URL of the failed health check, if `codes` contains CHECK_FAILED.
     check_error: str = ""  # Why the health check failed, if `codes` contains CHECK_FAILED.
     paused_ms: int = 0  # The pause that has cost a node its failover IP. Only the keeper knows it, and `parse` never sets it.
@@ -119,7 +121,8 @@ def parse(text: str | None) -> ExitReason:
     if text == _KEEPER_ABSENT_TEXT:
         return KEEPER_ABSENT_REASON
     if text.startswith(_ADDRESS_ALSO_CLAIMED_TEXT):
-        return address_also_claimed_reason(text.removeprefix(_ADDRESS_ALSO_CLAIMED_TEXT))
+        rival_mac = text.removeprefix(_ADDRESS_ALSO_CLAIMED_TEXT).removesuffix(_RIVAL_NODE_SUFFIX)
+        return address_also_claimed_reason(rival_mac, is_node=text.endswith(_RIVAL_NODE_SUFFIX))
     address, rest = _split_after_leading_address(text)
     if rest == _STRAY_ADDRESS_TEXT:
         return stray_address_reason(address)
@@ -245,9 +248,10 @@ def address_in_use_reason(address: object, holder: str) -> ExitReason:
     return ExitReason(f"{address}{_IN_USE_INFIX}{holder}", (ReasonCode.IN_USE,))
 
 
-def address_also_claimed_reason(rival_mac: str) -> ExitReason:
+def address_also_claimed_reason(rival_mac: str, *, is_node: bool = False) -> ExitReason:
     """Return the exit reason of a successful monitor that saw another host answer for the failover IP."""
-    return ExitReason(f"{_ADDRESS_ALSO_CLAIMED_TEXT}{rival_mac}", (ReasonCode.ALSO_CLAIMED,), rival_mac=rival_mac)
+    text = f"{_ADDRESS_ALSO_CLAIMED_TEXT}{rival_mac}{_RIVAL_NODE_SUFFIX if is_node else ''}"
+    return ExitReason(text, (ReasonCode.ALSO_CLAIMED,), rival_mac=rival_mac, is_rival_a_node=is_node)
 
 
 def stray_address_reason(address: str) -> ExitReason:

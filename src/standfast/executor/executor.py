@@ -75,6 +75,7 @@ from standfast.executor.operation_queues import (
     RunState,
     RunStateEvent,
     blocked_job_deadline_us,
+    claim_in,
     last_rc_change_s,
     note_pre_demote_notification,
     should_report_result,
@@ -714,7 +715,7 @@ class Executor:
     def _report_result(self, job: QueuedOperation, outcome: Outcome, began_s: int, exec_ms: int = 0, queue_ms: int = 0) -> None:
         changed_s = last_rc_change_s(job, began_s, self._wall_s)
         job.last_reported = (outcome.status, outcome.rc)
-        job.last_reported_reason_codes = outcome.reason_codes
+        job.last_reported_claim = claim_in(outcome)
         job.changed_s = changed_s
         how = (outcome.status, outcome.rc, outcome.reason)
         times = (began_s, changed_s, exec_ms, queue_ms)

@@ -55,7 +55,7 @@ class QueuedOperation:
     order: int
     due_us: int
     last_reported: tuple[OpStatus, int] | None = None
-    last_reported_reason_codes: tuple[ReasonCode, ...] = ()
+    last_reported_claim: str = ""
     changed_s: int | None = None
     unanswered_us: int | None = None
     """Since when this monitor has been retried for lack of a conclusive result, or None if it is not being retried."""
@@ -236,18 +236,23 @@ def _next_wakeup_us(now_us: int, queue: OperationQueue) -> int | None:
 PRE_DEMOTE_NOTIFY_META = {("notify_type", "pre"), ("notify_operation", "demote")}
 
 
+def claim_in(outcome: Outcome) -> str:
+    """Return the reason that names another host which claims the failover IP too, or "" if `outcome` names none."""
+    return outcome.reason if ReasonCode.ALSO_CLAIMED in outcome.reason_codes else ""
+
+
 def should_report_result(job: QueuedOperation, outcome: Outcome) -> bool:
     """Return True if this result of a recurring operation is its first, or differs from the last one reported.
 
     There are two exceptions:
     - An agent may demote its service as soon as it gets a pre-demote notification. The first "unpromoted" result after such a
       notification is therefore not reported, but a second one is.
-    - A successful monitor of a failover IP is reported again if another host has started or stopped claiming that IP.
+    - A successful monitor of a failover IP is reported again if another host has started or stopped claiming that IP, or if that
+      host turns out to be a node of this cluster.
     """
     is_demoted_early = job.is_to_be_demoted and (outcome.status, outcome.rc) == (OpStatus.DONE, Rc.OK)
     job.is_to_be_demoted = False
-    was_claimed = ReasonCode.ALSO_CLAIMED in job.last_reported_reason_codes
-    is_claim_new = (ReasonCode.ALSO_CLAIMED in outcome.reason_codes) != was_claimed
+    is_claim_new = claim_in(outcome) != job.last_reported_claim
     return (job.last_reported != (outcome.status, outcome.rc) or is_claim_new) and not is_demoted_early
 
 

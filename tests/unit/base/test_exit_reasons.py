@@ -62,6 +62,11 @@ def test_monitoring_client_does_not_see_agent_output_that_resembles_an_own_reaso
     assert b"MARK" not in msgspec.json.encode(filter_reply_for_monitoring({"situation": situation}))
 
 
+def test_claim_of_another_node_is_told_from_that_of_a_foreign_host() -> None:
+    reason = exit_reasons.parse(exit_reasons.address_also_claimed_reason(MAC, is_node=True).text)
+    assert (reason.rival_mac, reason.is_rival_a_node) == (MAC, True)
+
+
 def test_codes_from_the_address_keeper_do_not_depend_on_the_wording() -> None:
     answer = NativeOperationDone(7, 1, "any other words", reason_codes=(ReasonCode.CUT_OFF,))
     assert ANSWER_FRAMING.decode(ANSWER_FRAMING.encode(answer)[4:]) == answer

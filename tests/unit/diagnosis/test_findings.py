@@ -9,6 +9,7 @@ import pytest
 from lxml import etree
 
 from standfast.base.agent_output import reason_from_output
+from standfast.base.exit_reasons import address_also_claimed_reason
 from standfast.client.cib_file import status_reply_for_cib
 from standfast.diagnosis.engine_facts import EngineFault, EnginePeer
 from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, NO_FENCING_CODE, Advice
@@ -28,6 +29,9 @@ FAILED_START = f"""<lrm_resource {WEB}><lrm_rsc_op id="web_last_failure_0" opera
  transition-key="1:1:0:x" transition-magic="0:5;1:1:0:x" call-id="2" rc-code="5" op-status="0" interval="0"
  last-rc-change="1700000000" exit-reason="{{reason}}"/><lrm_rsc_op id="web_last_0" operation_key="web_stop_0" operation="stop"
  transition-key="2:2:0:x" transition-magic="0:0;2:2:0:x" call-id="3" rc-code="0" op-status="0" interval="0"/></lrm_resource>"""
+GOOD_MONITOR = f"""<lrm_resource {WEB}><lrm_rsc_op id="web_monitor_10000" operation_key="web_monitor_10000" operation="monitor"
+ transition-key="1:1:0:x" transition-magic="0:0;1:1:0:x" call-id="2" rc-code="0" op-status="0" interval="10000"
+ exit-reason="{{reason}}"/></lrm_resource>"""
 OUTPUT = ("unknown directive oops. Line 84", "ls: cannot access conf.d")
 
 
@@ -54,6 +58,16 @@ def test_output_of_an_agent_that_gave_no_reason_is_shown_whole_and_is_not_the_ca
     assert capsys.readouterr().out.count(f"   Output:  {OUTPUT[0]}\n            {OUTPUT[1]}\n") == 1
     crm(["status"])
     assert f"| {OUTPUT[0]}\n" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_node", [False, True])
+def test_only_a_foreign_host_that_claims_an_address_is_to_be_switched_off(is_node: bool) -> None:
+    history = GOOD_MONITOR.format(reason=address_also_claimed_reason("02:00:00:00:00:14", is_node=is_node).text)
+    root = etree.fromstring(CIB.format(resources=f"<primitive {WEB}/>", history=history))
+    (conflict,) = find_problems(Facts(status_reply_for_cib(root), None, lambda: root))
+    assert conflict.cause.startswith(f"another {'node' if is_node else 'host'} (02:00:00:00:00:14)")
+    assert ("switch it off" in conflict.as_one_line()) != is_node
 
 
 @pytest.mark.slow

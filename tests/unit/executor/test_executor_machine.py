@@ -8,6 +8,7 @@ from itertools import product
 import pytest
 
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.exit_reasons import address_also_claimed_reason
 from standfast.base.operations import (
     Agent,
     AgentClass,
@@ -525,6 +526,17 @@ def test_executor_becomes_idle_no_matter_at_which_step_a_scenario_is_interrupted
                 lab.step(NativeOperationDone(run, 0, ""))
             lab.step(TimerFired())
         assert lab.executor.is_idle, (name, cut)
+
+
+def test_monitor_reports_again_when_the_host_that_claims_its_address_turns_out_to_be_a_node() -> None:
+    lab = Lab()
+    lab.talk("> 0 perform ip monitor/10000 native\n> 1 answered 1 rc=0")
+    reported = []
+    for is_node in (False, False, True, True):
+        claim = address_also_claimed_reason("02:00:00:00:00:14", is_node=is_node)
+        effects = lab.step(NativeResourceStateChanged("ip", Rc.OK, claim.text, claim.codes))
+        reported.append(any(isinstance(each, Result) for each in effects))
+    assert reported == [True, False, True, False]
 
 
 def test_transition_table_covers_every_state_and_input() -> None:

@@ -137,6 +137,7 @@ def _failure_reason(failure: OperationStatus) -> str:
 def monitor_results(facts: Facts) -> Iterator[Finding]:
     """Yield what monitors and probes have found without failing: address conflicts, missing agents, and starts at boot."""
     agents = {leaf.id.partition(":")[0]: leaf.agent for leaf in all_primitives(facts.situation.resources)}
+    running = {(leaf.id.partition(":")[0], node) for leaf in all_primitives(facts.situation.resources) for node in leaf.nodes}
     by_node: dict[str, list[OperationStatus]] = {}
     for op in facts.situation.operations:
         by_node.setdefault(op.node, []).append(op)
@@ -146,9 +147,9 @@ def monitor_results(facts: Facts) -> Iterator[Finding]:
             name = op.resource.partition(":")[0]
             if op.task != "monitor" or name not in agents:
                 continue
-            if op.interval_ms:
-                if ReasonCode.ALSO_CLAIMED in op.parsed_exit_reason.codes:
-                    yield _address_conflict(name, node, op.parsed_exit_reason.rival_mac)
+            if op.interval_ms:  # A monitor's last result stays in the CIB after a stop.
+                if ReasonCode.ALSO_CLAIMED in op.parsed_exit_reason.codes and (name, node) in running:
+                    yield _address_conflict(name, node, op.parsed_exit_reason)
             elif op.rc == NOT_INSTALLED_RC or op.status == NOT_INSTALLED_STATUS:
                 if facts.advisor and not facts.advisor.is_banned_from_node(name, node):
                     cause = f"the agent {agents[name]}, or a program that it needs, is not installed on {node}"
@@ -158,10 +159,14 @@ def monitor_results(facts: Facts) -> Iterator[Finding]:
                 yield _started_outside_cluster(name, agents[name], node)
 
 
-def _address_conflict(resource: str, node: str, rival_mac: str) -> Finding:
-    remedy = f"find {rival_mac} in the switch's table, and give that host another address or switch it off"
+def _address_conflict(resource: str, node: str, claim: exit_reasons.ExitReason) -> Finding:
+    if claim.is_rival_a_node:
+        cause = f"another node ({claim.rival_mac}) has claimed the address of {resource} within the last minute"
+        remedy = "after a split, wait a minute. Otherwise run ip address on that node, and delete the address if it is there"
+        return Finding("address.conflict", f"clients may not all reach {node}", Advice(remedy), cause, resource=resource)
+    remedy = f"find {claim.rival_mac} in the switch's table, and give that host another address or switch it off"
     advice = Advice(remedy, no_command=NON_CLUSTER_HOST_NOTE)
-    cause = f"another host ({rival_mac}) uses the address of {resource} too"
+    cause = f"another host ({claim.rival_mac}) uses the address of {resource} too"
     return Finding("address.conflict", f"some clients reach that host instead of {node}", advice, cause, resource=resource)
 
 

@@ -347,6 +347,14 @@ def test_holder_keeps_the_address_if_another_host_has_it_configured_statically()
     assert sum("ask" in line for line in rig.log) < 100, "a rival that stays is not asked without a pause"
 
 
+def test_monitor_does_not_take_a_node_that_claims_the_address_for_a_foreign_host() -> None:
+    rig = holding()
+    rig.stranger, rig.stranger_until = PEER, 60 * S
+    rig.give(MajorityChanged(is_alone=True))
+    rig.run(20 * S)
+    assert rig.done[rig.operate("monitor")].reason == "also claimed by 02:00:00:00:00:02, a node of this cluster"
+
+
 def test_holder_that_keeps_the_address_answers_every_announcement_of_a_peer() -> None:
     """Clients follow the latest announcement, so the limit on defending against strangers must not apply to a peer."""
     rig = holding()

@@ -55,7 +55,7 @@ def on_monitor(step: Step, phase: Held, monitor: MonitorOperation) -> Held:
     if claimant := assignment.claims.recent_claimant(step.now_us):
         # Probe the host that also claims the address, so that the status shows the conflict while that host replies.
         step.emit(SendAddressProbe(assignment.place.interface, assignment.place.ip, claimant))
-        remark = exit_reasons.address_also_claimed_reason(mac_text(claimant))
+        remark = exit_reasons.address_also_claimed_reason(mac_text(claimant), is_node=step.isolation.is_peer_mac(claimant))
     elif step.now_us - phase.searched_us >= CLAIMANT_SEARCH_INTERVAL_US_MIN and not step.isolation.is_split_possible:
         _search_for_claimant(step, phase)  # During a split, a peer would take this probe for a takeover.
     step.answer(monitor.operation.run, Rc.OK, remark)
