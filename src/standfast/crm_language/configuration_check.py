@@ -602,24 +602,6 @@ def disk_needing_fencing(agent: str, parameters: Mapping[str, str]) -> str:
     )
 
 
-def split_brain_warning(root: Element, *, is_two_node: bool) -> Report | None:
-    """Return a split-brain warning if fencing is off and each node of a two-node cluster may run resources on its own.
-
-    A node may do so if `two_node` is set, or if no-quorum-policy is `ignore`.
-    """
-    members = [node for node in root.iterfind("configuration/nodes/node") if node.get("type", "member") == "member"]
-    ignores_quorum = len(members) == 2 and option_value(root, "no-quorum-policy") == "ignore"
-    if not (is_two_node or ignores_quorum) or option_value(root, "fencing-enabled") == "true":
-        return None
-    vote = "a third vote with no-quorum-policy=stop" if ignores_quorum else "a third vote"
-    return warning(
-        "cluster.split-brain",
-        "split brain: when the two nodes can't see each other, both hold the failover IP and run all services",
-        f"fencing is off, and {'no-quorum-policy is ignore' if ignores_quorum else 'there is no third vote'}",
-        f"add {vote}: crm cluster invite --witness; or crm cluster init sbd -s DISK, with a disk that both reach (docs/sbd.md)",
-    )
-
-
 def fence_race_warning(root: Element) -> Report | None:
     """Return a warning if the nodes of a two-node cluster may fence each other at once, because no fencing delay is set.
 

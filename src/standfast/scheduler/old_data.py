@@ -89,6 +89,11 @@ def resources_without_choice(root: Element, now: WallTime) -> tuple[ResourceWith
     return tuple(each for each in _resources_with_data(cluster) if each.waits is None)
 
 
+def resources_with_primary(root: Element, now: WallTime) -> tuple[ResourceWithData, ...]:
+    """Return the clones that have a single primary, whatever their `old-data` says."""
+    return tuple(each for each in _resources_with_data(_unpack_configuration(root, now)) if each.has_primary)
+
+
 def _unpack_configuration(root: Element, now: WallTime) -> Cluster:
     cluster = Cluster(root, now.wall_s, now.utc_offset_s, tells=False)
     cluster.ids = index_elements_by_id(root)

@@ -24,6 +24,7 @@ from standfast.compat.corosync_text import qdevice_summary_line
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_check import check
 from standfast.crm_language.dlm_check import dlm_faults
+from standfast.crm_language.split_brain import two_primaries_warning
 from standfast.diagnosis.cluster_summary import changes_under_way
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, names_or_count
@@ -35,6 +36,7 @@ from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import members_to_ping
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
+from standfast.diagnosis.migration_state import migration_marker
 from standfast.host.address_networks import network_reports
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.sbd_command import sbd_faults
@@ -50,7 +52,13 @@ from standfast.shell.hosts.next_boot_checks import lowered_votes_findings, units
 from standfast.shell.hosts.secret_checks import secret_findings
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_reports_with_unit_faults
-from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_on_corosync, is_two_node, read_cluster_config
+from standfast.shell.levels.corosync import (
+    has_third_vote,
+    has_tie_breaking_quorum_device,
+    is_on_corosync,
+    is_two_node,
+    read_cluster_config,
+)
 from standfast.shell.readiness_command import problems_and_risks
 from standfast.shell.why_and_what_if import current_scheduler_input
 
@@ -99,6 +107,17 @@ def _lone_boot(host: HostFacts) -> Iterator[Report]:
             yield report
 
 
+def _overruled_vote(host: HostFacts) -> Iterator[Finding]:
+    """Yield a finding if no-quorum-policy lets a primary outlast a lost vote. A drill skips this, because it splits nothing."""
+    root = host.configuration.root
+    if host.is_for_drill or host.session.cluster.is_cib_partial:  # ACLs may hide the fencing.
+        return
+    if not host.status["quorate"] or migration_marker(root):  # The remedy would stop what only the policy keeps running now.
+        return
+    if has_third_vote() and (risk := two_primaries_warning(root)):
+        yield Finding(risk.code, risk.what, Advice(commands=(risk.remedy,)), detail=risk.why, impact=Impact.WOULD_LOSE_DATA)
+
+
 def _next_boot(host: HostFacts) -> Iterator[Finding | Report]:
     if host.is_for_drill or selected_cib_file():
         return
@@ -138,6 +157,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: network_reports(host.configuration.root, _link_ports()),
     _authkey_permissions,
     _lone_boot,
+    _overruled_vote,
     _next_boot,
     _systemd_units,
     unmonitored_services,

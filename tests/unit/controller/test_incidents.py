@@ -364,6 +364,37 @@ def test_doctor_diagnoses_each_incident_and_its_suggested_commands_fix_it(incide
 
 
 @pytest.mark.slow
+def test_doctor_forgets_a_conflict_that_only_an_earlier_holder_has_reported() -> None:
+    site = small_site()
+    for step in (stranger, "crm resource move g-db n2", 11.0):
+        take(site, step)
+    assert "instead of n2" in site.shell.crm("n1", "doctor")[2]
+    for step in (repair, "crm resource move g-db n1", 1.0):
+        take(site, step)
+    assert "uses the address" not in site.shell.crm("n1", "doctor")[2]
+
+
+@pytest.mark.slow
+def test_doctor_names_a_policy_that_allows_two_primaries_unless_its_remedy_would_stop_services(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    site = small_site()
+    monkeypatch.setattr(health_checks, "has_third_vote", lambda: True)
+    take(site, "crm configure property no-quorum-policy=ignore")
+    found = site.shell.doctor("n1")
+    (problem,) = found["problems"]
+    assert (found["exit_code"], "two primaries of drbd" in problem["findings"][0]["what"]) == (WARNING, True)
+    site.part(FailingAgents).ended.clear()
+    for command in problem["commands"]:
+        take(site, command)
+    assert (site.shell.doctor("n1")["state"], site.part(FailingAgents).ended) == ("ok", [])
+
+    for step in ("crm configure property no-quorum-policy=ignore", lost(2, 3), 10.0):
+        take(site, step)
+    assert "two primaries" not in site.shell.crm("n1", "doctor")[2]
+
+
+@pytest.mark.slow
 def test_doctor_says_which_services_a_suggested_fix_would_interrupt() -> None:
     site = small_site()
     is_good, code, text = site.shell.crm("n2", "doctor")

@@ -8,7 +8,7 @@ import pytest
 from lxml import etree
 
 from standfast.crm_language.configuration import Configuration
-from standfast.crm_language.configuration_check import check, parse_duration_ms, split_brain_warning
+from standfast.crm_language.configuration_check import check, parse_duration_ms
 from standfast.crm_language.configuration_edit import LoadMethod, load
 from standfast.crm_language.statement_parser import parse_text
 from standfast.executor.agent_metadata import Action, AgentMetadata, Parameter
@@ -180,17 +180,6 @@ def test_fence_race_warning_names_the_device_that_lacks_the_delay(delay: str, ag
     reports = check(configuration, lambda *agent: KNOWN.get(agent), is_two_node=lambda: True)
     (race,) = (report for report in reports if report.code == "crm.fence-race")
     assert race.remedy.startswith(f"pcmk_delay_base=n1:5s on {device} (then n1 wins)")
-
-
-@pytest.mark.parametrize(("nodes", "policy", "is_told"), [(2, "ignore", True), (2, "stop", False), (1, "ignore", False)])
-def test_two_nodes_that_ignore_quorum_get_a_split_brain_warning_even_without_the_two_node_option(
-    nodes: int, policy: str, is_told: bool
-) -> None:
-    options = f'<nvpair id="a" name="stonith-enabled" value="false"/><nvpair id="b" name="no-quorum-policy" value="{policy}"/>'
-    members = "".join(f'<node id="{number}" uname="n{number}"/>' for number in range(nodes))
-    text = f'<crm_config><cluster_property_set id="o">{options}</cluster_property_set></crm_config><nodes>{members}</nodes>'
-    risk = split_brain_warning(etree.fromstring(f"<cib><configuration>{text}</configuration></cib>"), is_two_node=False)
-    assert (risk is not None and "no-quorum-policy=stop" in risk.remedy) == is_told
 
 
 def test_agent_whose_meta_data_is_slow_is_not_missing_and_its_parameters_are_not_unknown() -> None:

@@ -27,6 +27,8 @@ from standfast.scheduler.plan import cluster_status_from_cib, compute_plan
 from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.shell.databases import first_primary, mariadb_host, rebuild, switchover
 from standfast.shell.databases.server_host import CopyProgress
+from standfast.shell.levels import corosync as level_corosync
+from tests.unit.config.witness_conf import PAIR, conf_with_witness
 from tests.unit.shell.shell_rig import NOW_S, FakeManager, Shell
 
 ONE, TWO = "test-node-1", "test-node-2"
@@ -168,6 +170,26 @@ def test_init_with_a_wrong_parameter_changes_nothing(host: Host, words: tuple[st
     is_good, _, said = shell.run("database", "init", "postgresql", *words)
     assert (is_good, host.steps, manager.primitives()) == (False, [], {})
     assert reason in said
+
+
+@pytest.mark.parametrize(
+    ("conf", "policy", "warning"),
+    [
+        pytest.param(PAIR, "stop", "there is no third vote", id="plain pair"),
+        pytest.param(conf_with_witness(), "ignore", "two primaries of pg", id="witness that is ignored"),
+        pytest.param(conf_with_witness(), "stop", "", id="as in the guide"),
+    ],
+)
+def test_init_warns_if_both_sides_of_a_split_would_acknowledge_writes(
+    host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, conf: str, policy: str, warning: str
+) -> None:
+    (tmp_path / "corosync.conf").write_text(conf)
+    monkeypatch.setattr(level_corosync, "CONFIG_FILE", str(tmp_path / "corosync.conf"))
+    shell, manager = empty_cluster()
+    assert shell.run("configure", "property", f"no-quorum-policy={policy}")[0]
+    manager.rate(ONE, "1000", "")
+    is_good, _, said = shell.run("database", "init", *SCRIPT)
+    assert (is_good, warning in said, "split" in said) == (True, True, bool(warning)), said
 
 
 def test_rebuild_sets_the_old_data_aside_and_leaves_no_constraint(host: Host) -> None:

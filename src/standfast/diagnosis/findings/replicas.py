@@ -81,7 +81,7 @@ def _no_replica_in_sync(facts: Facts, clone_id: str, name: str, nodes: Sequence[
 def _unverified_replicas(clone_id: str, name: str, replicas: Sequence[str], marked_node: str) -> Finding:
     dismissal = f"crm node attribute {quoted(marked_node)} delete {quoted(name + UNVERIFIED_SUFFIX)}"
     first = f"if you have compared the servers and they agree, run {dismissal}. Otherwise log in to {english_list(replicas)}"
-    state, cause = f"the servers of {name} may differ", "their replication could skip rows before release 0.9.0"
+    state, cause = f"the servers of {name} may differ", "releases before 0.9.0 could skip rows in replication"
     return Finding("replica.unverified", state, Advice(first, (rebuild_command(name),)), cause, resource=clone_id)
 
 

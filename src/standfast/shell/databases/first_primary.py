@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from standfast.base.database_records import awaited_copy_constraint_id, rebuild_command
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, Severity, error
+from standfast.crm_language.split_brain import split_brain_warning
 from standfast.crm_language.statement_parser import parse_text
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import providers
@@ -24,6 +25,7 @@ from standfast.shell.databases.server_host import COMMAND_TIMEOUT_S, REPLICATION
 from standfast.shell.editing import run_script
 from standfast.shell.editing.configuration_attributes import require_node_name
 from standfast.shell.levels.configure import ConfigureLevel
+from standfast.shell.levels.corosync import has_third_vote, is_two_node
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -65,6 +67,8 @@ def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str,
             "  restart the server under the cluster's control, listening on all addresses; it no longer starts at boot",
         ]
         session.output.progress("\n".join(plan))
+        if risk := split_brain_warning(level.edit.now.root, is_two_node=is_two_node(), has_third_vote=has_third_vote()):
+            session.output.say(risk)
         if not is_agreed and not session.output.require_confirmation("Continue", "database", "add --yes"):
             return False
         host.release_server()

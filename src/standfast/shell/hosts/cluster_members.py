@@ -35,7 +35,7 @@ from standfast.client.daemon_connection import Connection, engine_sees_another_m
 from standfast.client.local_files import CONFIG_FILE, STATE_DIR, is_disk_full
 from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH, DEFAULT_FIRST_LINK_PORT
 from standfast.config.corosync_conf_edit import why_no_witness_can_join
-from standfast.crm_language.configuration_check import split_brain_warning
+from standfast.crm_language.split_brain import split_brain_warning
 from standfast.host import secret_files
 from standfast.host.atomic_file import write_file
 from standfast.host.sbd_host import is_watcher_running

@@ -140,6 +140,19 @@ def has_tie_breaking_quorum_device() -> bool:
     return (device is not None and device.is_usable) or any(node.is_witness for node in config.nodelist)
 
 
+def has_third_vote() -> bool:
+    """Return True if this host's corosync.conf has three or more voters, which may include a witness or a quorum device.
+
+    With `engine: etcd`, the nodes do not vote. Return False then, and if the file is missing or invalid.
+    """
+    try:
+        config = read_cluster_config()
+    except (OSError, Refused):
+        return False
+    voters = len(config.nodelist) + (config.quorum.device is not None)
+    return voters > 2 and config.own.engine != "etcd"
+
+
 class CorosyncLevel(Level):
     """The commands of `crm corosync`, which show and change corosync.conf.
 

@@ -97,14 +97,15 @@ class RootLevel(Level):
     def do_verify(self, call: CommandCall) -> bool:
         if call.words not in ((), ("scores",)):
             raise usage_error("verify [scores]")
-        from standfast.crm_language.configuration_check import check, split_brain_warning
+        from standfast.crm_language.configuration_check import check
         from standfast.crm_language.dlm_check import dlm_faults
         from standfast.crm_language.missing_protection import missing_data_protection_warnings
+        from standfast.crm_language.split_brain import split_brain_warning
         from standfast.host.sbd_command import sbd_faults
         from standfast.host.sbd_host import is_watcher_running
         from standfast.shell.agent_lookup import cached_metadata
         from standfast.shell.editing.configuration_faults import is_ipv6_router, verifiable_part
-        from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_on_corosync, is_two_node
+        from standfast.shell.levels.corosync import has_third_vote, has_tie_breaking_quorum_device, is_on_corosync, is_two_node
 
         configuration = verifiable_part(self.session, self.cluster.configuration())
         reports = [
@@ -119,7 +120,7 @@ class RootLevel(Level):
             *dlm_faults(configuration.root, is_on_corosync),
             *missing_data_protection_warnings(configuration),
         ]
-        if risk := split_brain_warning(configuration.root, is_two_node=is_two_node()):
+        if risk := split_brain_warning(configuration.root, is_two_node=is_two_node(), has_third_vote=has_third_vote()):
             reports.append(risk)
         said = {report.what for report in reports}
         # The scheduler would complain of every reference to an object that access rules hide.
