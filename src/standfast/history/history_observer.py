@@ -312,6 +312,8 @@ class HistoryObserver:
         pattern = f"{report.code} {report.as_one_line()}"
         if report.code not in CODES_LOGGED_BY_ALL_MEMBERS:
             pattern = without_numbers(pattern)
+        if report.code in ADDRESS_RELEASED_REPORT_CODES:
+            pattern += f" {report.where}"  # An outage counts from this entry, so that of vip2 is no repeat of vip1's.
         last_us = self._last_recorded_us.get(pattern)
         suppress_us = REPEATED_CARRIER_LOSS_SUPPRESS_US if report.code == "ip.blip" else REPEATED_REPORT_SUPPRESS_US
         if last_us is not None and now_us - last_us < suppress_us and not reason.paused_ms:

@@ -334,6 +334,12 @@ def test_repeated_error_is_recorded_at_most_once_a_minute() -> None:
     assert observer.on_report(0, notice("controller.view", "view 1: a")) == ()
 
 
+def test_loss_of_each_address_is_recorded_although_their_names_differ_only_in_a_number() -> None:
+    observer = HistoryObserver("a")
+    losses = [error("ip.suspended", "it is suspended", where=name) for name in ("vip1", "vip2", "vip2")]
+    assert [len(observer.on_report(0, each)) for each in losses] == [1, 1, 0]
+
+
 def test_observer_caches_stay_within_their_size_limit() -> None:
     node = Watched("a", "a", "b")
     for number in range(CACHE_ITEMS_MAX + 50):
