@@ -1,4 +1,4 @@
-"""Plays the histories in which release 0.8.0 lost acknowledged writes and one that proves that the judge sees a loss."""
+"""Plays the histories in which a release lost acknowledged writes or was stuck, and one that shows that the judge sees a loss."""
 
 from __future__ import annotations
 

@@ -214,6 +214,28 @@ def test_outdated_replica_is_promoted_only_if_an_administrator_has_set_its_score
 
 
 @pytest.mark.parametrize(
+    ("other", "is_electing", "deleted"), [("DISCONNECT", True, ["n2"]), ("STREAMING|SYNC", True, []), ("DISCONNECT", False, [])]
+)
+def test_outdated_server_takes_no_part_in_the_comparison_of_positions(
+    host: Host, other: str, is_electing: bool, deleted: list[str]
+) -> None:
+    (deletions := host.folder / "deletions").touch()
+    cases = f"*-xlog-loc-D) echo $4 >> {deletions} ;; n1*) echo LATEST ;; *) echo '{other}'"
+    host.program("crm_attribute", f"case $4$6$7 in {cases}; esac")
+    if is_electing:
+        (host.folder / "xlog_note.0").touch()
+    assert host.start("monitor", 4000) == "monitor"
+    assert deletions.read_text().split() == deleted
+
+
+@pytest.mark.parametrize(("position", "is_kept"), [("0000000003000028", True), ("", False)])
+def test_replica_needs_no_helper_for_its_monitors_once_the_comparison_is_over(host: Host, position: str, is_kept: bool) -> None:
+    host.program("crm_attribute", f"test $2 = reboot && echo {position}")
+    (note := host.folder / "xlog_note.0").touch()
+    assert (host.start("monitor", 4000), note.exists()) == ("monitor", is_kept)
+
+
+@pytest.mark.parametrize(
     ("awaited", "answer", "kept"),
     [('"n2"', "true", '"n2"'), ('"n2"', "echo ERROR: the replica is behind >&2", ""), ("", "echo the replica is behind", "")],
 )

@@ -15,6 +15,8 @@ the servers can prove that no such rows exist:
 Before a start, this module therefore queries the other servers, and removes the lock file if the proof holds. It also removes
 the file if the cluster's records say that no other server has taken over, as after a crash without a replica or of both hosts.
 See IDENTIFY_SYSTEM and TIMELINE_HISTORY under "Streaming Replication Protocol" in PostgreSQL's manual.
+
+A former primary must not keep its successor from being promoted again either. See `_withdraw_outdated_positions`.
 """
 
 from __future__ import annotations
@@ -63,6 +65,9 @@ _PG_CTL_WAIT_S = {"demote": 2, "promote": PG_CTL_PATIENCE_S}
 _REPLICA_SCORE, _NO_PROMOTION = "100", "-INFINITY"
 """The promotion scores that the agent of a primary gives to a replica."""
 
+_POSITION_SUFFIX = "-xlog-loc"
+"""Ends the name of the transient node attribute in which the agent publishes its server's WAL position."""
+
 TimelineSwitches = dict[int, int]
 """Maps each earlier PostgreSQL timeline to the WAL position at which the server switched to the next timeline."""
 
@@ -92,6 +97,8 @@ class ServerReplicationState(NamedTuple):
 def is_needed(action: str, environment: Mapping[str, str]) -> bool:
     """Return True if this module must run in front of the pgsql agent for `action`."""
     if action == "start" and _lock_file_path(_pgsql_parameters(environment)).exists():
+        return True
+    if action == "monitor" and _position_notes(environment):
         return True
     if action == "notify":
         return _is_about_to_hand_over(agent_parameters(environment))
@@ -166,6 +173,9 @@ def main(agent: str, action: str, environment: Mapping[str, str]) -> None:
             sys.exit(code)
     if action == "start":
         sys.exit(start_postgresql(agent, environment))
+    if action == "monitor" and _position_notes(environment):
+        _withdraw_outdated_positions(environment)
+        _delete_spent_position_notes(environment)
     if action == "promote" and _query_own_server(parameters, "SELECT pg_is_in_recovery()") == "t":
         _refuse_outdated_replica(environment)
         _record_promotion(environment)
@@ -195,6 +205,36 @@ def _refuse_outdated_replica(environment: Mapping[str, str]) -> None:
     if _ask_cluster(environment, "crm_attribute", *score, "-G", "-q") == _REPLICA_SCORE:
         _ask_cluster(environment, "crm_attribute", *score, "-v", _NO_PROMOTION)
         sys.exit(f"{environment.get('OCF_EXIT_REASON_PREFIX', '')}it may lack rows that the last primary has acknowledged")
+
+
+def _position_notes(environment: Mapping[str, str]) -> list[Path]:
+    """Return the files in which a replica's agent notes the servers' WAL positions while there is no primary."""
+    parameters = _pgsql_parameters(environment)
+    if parameters.get("CRM_meta_role") in ("Promoted", "Master"):
+        return []
+    return list(Path(parameters["tmpdir"]).glob("xlog_note.*"))
+
+
+def _delete_spent_position_notes(environment: Mapping[str, str]) -> None:
+    """Delete the notes once this server publishes no position. The agent leaves them on a server that was not promoted."""
+    own = _pgsql_parameters(environment).get("CRM_meta_on_node", "").lower()
+    name = resource_id(environment) + _POSITION_SUFFIX
+    if not _ask_cluster(environment, "crm_attribute", "-l", "reboot", "-N", own, "-n", name, "-G", "-q"):
+        for note in _position_notes(environment):
+            note.unlink(missing_ok=True)
+
+
+def _withdraw_outdated_positions(environment: Mapping[str, str]) -> None:
+    """Delete the published WAL position of each server that is recorded as outdated.
+
+    A server whose position is not the highest marks itself as outdated. A former primary may have published its position before
+    it learned of its successor, and that position may be the higher one, although its timeline was abandoned. Both servers would
+    then be outdated, and neither could be promoted.
+    """
+    name = resource_id(environment) + _POSITION_SUFFIX
+    for node in _pgsql_parameters(environment).get("node_list", "").lower().split():
+        if _data_status(environment, node) == DISCONNECTED:
+            _ask_cluster(environment, "crm_attribute", "-l", "reboot", "-N", node, "-n", name, "-D")
 
 
 def _record_promotion(environment: Mapping[str, str]) -> None:
