@@ -34,7 +34,10 @@ def split_brain_warning(root: Element, *, is_two_node: bool, has_third_vote: boo
 
 
 def two_primaries_warning(root: Element) -> Report | None:
-    """Return a warning if, in a cluster with three or more voters, a primary would go on after it has lost the vote."""
+    """Return a warning if no-quorum-policy keeps a cut-off primary running, and no fencing stops it.
+
+    Call this only for a cluster with three or more voters. In a plain pair, the advised policy would not help.
+    """
     policy = option_value(root, "no-quorum-policy")
     if policy not in QUORUM_POLICIES_THAT_KEEP_RESOURCES or option_value(root, "fencing-enabled") == "true":
         return None

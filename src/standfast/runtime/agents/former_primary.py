@@ -16,7 +16,8 @@ Before a start, this module therefore queries the other servers, and removes the
 the file if the cluster's records say that no other server has taken over, as after a crash without a replica or of both hosts.
 See IDENTIFY_SYSTEM and TIMELINE_HISTORY under "Streaming Replication Protocol" in PostgreSQL's manual.
 
-A former primary must not keep its successor from being promoted again either. See `_withdraw_outdated_positions`.
+While there is no primary, the agents compare the servers' WAL positions to choose one. This module keeps a replaced primary out
+of that comparison (`_withdraw_outdated_positions`).
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ _REPLICA_SCORE, _NO_PROMOTION = "100", "-INFINITY"
 """The promotion scores that the agent of a primary gives to a replica."""
 
 _POSITION_SUFFIX = "-xlog-loc"
-"""Ends the name of the transient node attribute in which the agent publishes its server's WAL position."""
+"""The agent publishes its server's WAL position in a transient node attribute, named by the resource's id and this suffix."""
 
 TimelineSwitches = dict[int, int]
 """Maps each earlier PostgreSQL timeline to the WAL position at which the server switched to the next timeline."""
@@ -216,7 +217,10 @@ def _position_notes(environment: Mapping[str, str]) -> list[Path]:
 
 
 def _delete_spent_position_notes(environment: Mapping[str, str]) -> None:
-    """Delete the notes once this server publishes no position. The agent leaves them on a server that was not promoted."""
+    """Delete the agent's notes of WAL positions if this server no longer takes part in the choice of a primary.
+
+    The agent leaves those files on a server that was not promoted. Each later monitor would then run this module for nothing.
+    """
     own = _pgsql_parameters(environment).get("CRM_meta_on_node", "").lower()
     name = resource_id(environment) + _POSITION_SUFFIX
     if not _ask_cluster(environment, "crm_attribute", "-l", "reboot", "-N", own, "-n", name, "-G", "-q"):
