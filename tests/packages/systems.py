@@ -23,8 +23,8 @@ OWN_RELEASE = platform.freedesktop_os_release().get("VERSION_CODENAME", "")
 FIRST_COMMIT = "a252706"
 """The commit of the first release. It cannot run in one cluster with later releases."""
 
-ROLLING_COMMITS = ("83955df5", "824567f5", "0372958a")
-"""The commits of the releases from which a rolling upgrade must work."""
+ROLLING_COMMITS = ("4f480d04", "0372958a")
+"""The commits of the releases from which a rolling upgrade must work. The last one is the target of a downgrade."""
 
 BASE = ("systemd", "dbus", "iproute2", "python3", "procps")
 DEPENDENCIES = ("libgnutls30", "iputils-ping", "pacemaker-common", "pacemaker-resource-agents")

@@ -22,7 +22,7 @@ from tests.sim.world.checked_cluster import CheckedCluster
 
 TESTS = Path(__file__).parents[1]
 SEEDS = 500
-SURROUNDINGS = "witness bgp routing-provider single-address-card init container import level-6 first-level-fails"
+SURROUNDINGS = "witness bgp routing-provider single-address-card init container import level-7 first-level-fails"
 FENCING = "fencing-level pcmk_delay_base pcmk_delay_max"
 SET_BY_COMMAND = {" cluster true": "maintenance-mode", "maintenance ": "maintenance", "role ": "target-role"}
 

@@ -35,7 +35,7 @@ def test_service_does_not_move_to_a_node_whose_check_has_not_reported_yet() -> N
 def test_plan_that_skips_a_settled_check_is_the_plan_from_scratch() -> None:
     """From seed 27050336. The simulator compares the two plans."""
     cluster = "seed=27050336 nodes=2 witness=yes resources=vip+app clients=0 fencing=yes parts=bgp setup=init"
-    trace_without_findings(f"{cluster} old_level=6 first_level=fails tuning=priority; safety 3s")
+    trace_without_findings(f"{cluster} old_level=7 first_level=fails tuning=priority; safety 3s")
 
 
 def test_refresh_just_after_a_pause_of_both_hosts_moves_nothing() -> None:

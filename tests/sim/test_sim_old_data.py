@@ -280,24 +280,15 @@ def test_cluster_from_pacemaker_keeps_its_behaviour() -> None:
 
 
 @pytest.mark.parametrize("order", repeats([[THIRD, A, B], [A, B, THIRD], [B, THIRD, A]], 1), ids=str)
-def test_upgrade_makes_a_cluster_safe_and_moves_nothing(order: list[NodeId]) -> None:
-    pair = DataPair("witness", old_level=6)
-    for step, node in enumerate(order):
-        assert bool(pair.copies(A).by_resource) == ({A, B} <= set(order[:step])), "the record begins with the last node"
+def test_upgrade_moves_nothing_and_a_replica_that_was_off_still_waits(order: list[NodeId]) -> None:
+    pair = DataPair("witness", old_level=7)
+    for node in order:
         pair.do(f"upgrade {node}")
         for _ in range(30):
             pair.play(200)
             assert pair.serving() == ON_A
     pair.play(f"power {B}", FAILOVER_MS, f"power {A}", f"start {B}")
     pair.assert_nothing_serves_for(FAILOVER_MS)
-
-
-@pytest.mark.thorough
-def test_replica_that_was_off_waits_also_beside_a_witness_of_the_last_release() -> None:
-    pair = DataPair("witness", old_level=6)
-    pair.play(f"upgrade {A}", 6000, f"upgrade {B}", 6000)
-    pair.play(f"power {B}", FAILOVER_MS, f"power {A}", f"start {B}")
-    pair.assert_nothing_serves_for(BOOT_MS)
 
 
 @pytest.mark.thorough

@@ -16,10 +16,10 @@ Messages that are newer than the cluster's level are not sent. Other code compar
 
 from __future__ import annotations
 
-LOWEST_PROTOCOL_LEVEL = 6
-"""The lowest protocol level that this release supports, that of release 0.7.0. Peers with an older release are refused."""
+LOWEST_PROTOCOL_LEVEL = 7
+"""The lowest protocol level that this release supports, that of release 0.9.0. Peers with an older release are refused."""
 
-NEWEST_PROTOCOL_LEVEL = 7
+NEWEST_PROTOCOL_LEVEL = 8
 """The highest protocol level that this release supports."""
 
 # Every behaviour that depends on the level. An entry goes, with the code for older nodes, once no supported node can be below it.
@@ -31,13 +31,13 @@ ASKED_CHECKS_LEVEL = 7  # A node says in `#stage-CHECK` how a check fares with a
 SHORT_DEVICE_DECISION_LEVEL = 7  # `token` no longer lengthens the time for which a node waits for the quorum device.
 REMOTE_WATCHDOG_LEVEL = 7  # A member answers the SBD watcher of a remote host (base/remote_watchdog.py).
 
-UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0"}
+UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0 or 0.8.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""
 
 
 def way_to_upgrade(level: int) -> str:
     """Return how a cluster gets from the unsupported `level` to this release."""
-    steps = "0.3.0 and then 0.7.0" if level < 3 else "0.7.0"
+    steps = "0.9.0" if level == 6 else "0.7.0 and then 0.9.0" if level >= 3 else "0.3.0, 0.7.0 and then 0.9.0"
     return f"upgrade all nodes to {steps} first, or stop the cluster on all nodes for the upgrade"
 
 

@@ -17,13 +17,13 @@ SEVENTH, EIGHTH, NINTH = "83955df5", "824567f5", "0372958a"
 """The commits of the releases 0.7.0 to 0.9.0."""
 FIFTH_REVISED = "31fed39c"
 """A build after 0.5.0 that counts as a release too. It reports itself as 0.6.0.dev0."""
-SIXTH_REVISED, SEVENTH_REVISED = "e956a59f", "6bc6a5ce"
-"""Builds after 0.6.0 and 0.7.0 that count as releases too."""
+SIXTH_REVISED, SEVENTH_REVISED, NINTH_REVISED = "e956a59f", "6bc6a5ce", "4f480d04"
+"""Builds after 0.6.0, 0.7.0 and 0.9.0 that count as releases too."""
 
 WITH_ANSIBLE_ROLE = (FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED, SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
 WITH_CONTAINER = (SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
 
-ROLLING_UPGRADE_LEVELS = {SEVENTH: 6, EIGHTH: 6, NINTH: 7}
+ROLLING_UPGRADE_LEVELS = {NINTH: 7, NINTH_REVISED: 7}
 """The protocol level of each release from which a rolling upgrade must work."""
 
 ROOT = Path(__file__).parents[3]

@@ -26,8 +26,8 @@ CLUSTERS = (*[PAIR] * 5, *[WITNESSED] * 3, TRIO, replace(PAIR, fencing=True, del
 SCRIPTED = ("vip", "vip+check", "vip+clone", "vip+clone+check", *["vip+app"] * 5, "vip+app+check", "vip+db", "vip+db")
 IMPORTED = ("vip", "vip+check", "vip+check+notify", "vip+notify+nopreempt", "vip+check+notify+nopreempt")
 NETWORKS = (*[""] * 4, "routing-provider", "routing-provider+single-address-card", "bgp")
-RELEASE_LEVELS = (6, 6)
-"""The protocol levels of the last two releases, 0.7.0 and 0.8.0."""
+RELEASE_LEVELS = (7, 7)
+"""The protocol levels of the releases from which a rolling upgrade works."""
 LONE_WAIT_MS = (28_000, 36_000)
 """Long enough for a host that has booted alone to stop waiting for its peer (dc-deadtime), and to act."""
 REROUTE_MS = 200

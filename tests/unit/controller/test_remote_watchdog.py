@@ -169,13 +169,6 @@ def test_host_that_boots_without_its_watcher_is_no_longer_fenced_by_waiting() ->
     assert far(cluster).running == {"web"}
 
 
-def test_watcher_is_not_bound_while_a_member_of_an_older_release_might_get_the_connection() -> None:
-    cluster = guarded_cluster(levels={"n3": 6})
-    cluster.lose("n1")
-    cluster.run(15)
-    assert far(cluster).resets == 0
-
-
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(2, 30))])
 def test_service_never_starts_on_a_member_while_it_runs_on_the_remote_host(seed: int) -> None:
     draw = random.Random(seed)

@@ -224,7 +224,7 @@ def test_view_number_file_includes_the_protocol_level() -> None:
     ] * 3
 
 
-@pytest.mark.parametrize(("level", "release"), [(3, "0.3.0 or 0.4.0"), (4, "0.5.0")])
+@pytest.mark.parametrize(("level", "release"), [(4, "0.5.0"), (6, "0.7.0 or 0.8.0")])
 def test_refusal_of_a_retired_release_names_the_way_to_upgrade(level: int, release: str) -> None:
     cluster = Cluster()
     cluster.kill(B)
@@ -233,4 +233,4 @@ def test_refusal_of_a_retired_release_names_the_way_to_upgrade(level: int, relea
     cluster.run(10 * US_PER_S)
     (fault,) = (fault for fault in cluster.faults(A) if fault.code == "links.old-release")
     assert f"it runs {release}" in fault.why
-    assert "upgrade all nodes to 0.7.0 first" in fault.remedy
+    assert "0.9.0 first" in fault.remedy
