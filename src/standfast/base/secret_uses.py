@@ -20,6 +20,11 @@ from standfast.base.secret_versions import SecretParameterId
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
 
+REPLICATION_KEY = "replication-key"
+"""The secret from which a database's TLS keys are derived (host/replication_tls.py).
+
+The primitive refers to it with a meta attribute of this name, because no agent has such a parameter.
+"""
 _PLACEHOLDERS = f"nvpair[@value='{SECRET_FILE_PLACEHOLDER}']"
 
 
@@ -64,6 +69,8 @@ def secret_uses(root: Element) -> SecretUses:
         pair_ids = {name: "" for name, value in parameters.items() if value == SECRET_FILE_PLACEHOLDER}
         for pair in primitive.iterfind(f".//instance_attributes/{_PLACEHOLDERS}"):
             pair_ids[pair.get("name", "")] = pair.get("id", "")
+        for pair in primitive.iterfind(f"meta_attributes/{_PLACEHOLDERS}[@name='{REPLICATION_KEY}']"):
+            pair_ids[REPLICATION_KEY] = pair.get("id", "")
         for name, pair_id in pair_ids.items():
             use = SecretUse(":".join(agent_of(primitive)), pair_id, parameters_digest(parameters))
             uses[SecretParameterId(primitive.get("id", ""), name)] = use

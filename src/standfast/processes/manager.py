@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
 from types import UnionType
 from typing import Any, cast
@@ -174,6 +174,7 @@ class ManagerStartupSettings:
     """The settings with which a manager starts.
 
     - `boot` is the unique id of this manager incarnation.
+    - `random_bytes` returns unpredictable bytes, for keys.
     - `agents` is the environment of resource agents, or None for the default.
     - `left_operations` are operations that the previous manager process started and that are still running.
     - `is_node_started` is True if the previous manager process left its services running.
@@ -191,6 +192,7 @@ class ManagerStartupSettings:
     boot: str
     cluster_name: str
     parallel_max: int
+    random_bytes: Callable[[int], bytes]
     admin_gid: int | None = None
     agents: Settings | None = None
     left_operations: tuple[ex.InheritedOperation, ...] = ()
@@ -245,7 +247,9 @@ class ManagerEventRouter:
         )
         self._keeper = KeeperRequestTracker(self.controller)
         self._outage = EngineOutageHandler(settings.id, settings.engine_grace_ms, settings.configured_nodes)
-        self._secrets = SharedSecrets(settings.id, self.controller.managers.name, is_encrypted=settings.has_encrypted_links)
+        self._secrets = SharedSecrets(
+            settings.id, self.controller.managers.name, settings.random_bytes, is_encrypted=settings.has_encrypted_links
+        )
         self.connections = SharedConnections(settings.id)
         self._resources = LocalResources()
         self._checks = HealthChecks(base_environment(agents), self._resources.holds_address)

@@ -1,17 +1,22 @@
 """Replicates resource secrets between members, including a node that joins or returns later (docs/adr/0033).
 
-This module decides which member sends which secret, and when. The caller stores and transports the values, so no
-value is kept here.
+This module decides which member sends which secret, and when, and seals the values for their recipient. The caller stores and
+transports the values, so no value is kept here.
 """
 
 from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
 
 import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.secret_uses import REPLICATION_KEY
 from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretInventory, SecretParameterId, SecretVersion
 from standfast.base.side_messages import PiggybackedMessageCodec
+from standfast.sharing.secret_seal import KEY_BYTES, public_key_of, seal, unseal
 
 RESEND_INTERVAL_US = 5 * US_PER_S
 """How long to wait before resending a list of secrets that was not delivered, or a secret that a member still lacks."""
@@ -32,12 +37,14 @@ class SecretVersionList(msgspec.Struct, frozen=True, tag="announcement"):
     """A message that lists the names and versions of the sender's secrets, without their values.
 
     If `asks` is True, every other member replies with its own list. `unexplained` is only for `crm doctor`: the sender counts
-    as lacking those secrets.
+    as lacking those secrets. Values are sealed for `public_key`, which is empty until the sender has lacked a secret. It is None
+    if the sender runs release 0.9.0, which cannot open a SealedBatch.
     """
 
     versions: tuple[tuple[SecretParameterId, SecretVersion], ...]
     asks: bool = False
     unexplained: tuple[SecretParameterId, ...] = ()
+    public_key: bytes | None = None
 
 
 class SecretInTransit(msgspec.Struct, frozen=True):
@@ -52,12 +59,19 @@ class SecretInTransit(msgspec.Struct, frozen=True):
 
 
 class SecretBatch(msgspec.Struct, frozen=True, tag="batch"):
-    """A message that carries the values of secrets that at least one member lacks."""
+    """The values of secrets that a member lacks. Only release 0.9.0 sends or gets them as a message, without a seal."""
 
     values: tuple[SecretInTransit, ...]
 
 
-Message = SecretVersionList | SecretBatch
+class SealedBatch(msgspec.Struct, frozen=True, tag="sealed"):
+    """A message that carries an encoded SecretBatch, which only the manager of `recipient` can read."""
+
+    recipient: NodeId
+    sealed: bytes
+
+
+Message = SecretVersionList | SecretBatch | SealedBatch
 _CODEC: PiggybackedMessageCodec[Message] = PiggybackedMessageCodec("secrets", Message)
 SECRET_MESSAGE_PREFIX = _CODEC.prefix
 """Every encoded message of this module starts with these bytes."""
@@ -67,6 +81,8 @@ encode = _CODEC.encode
 def decode(payload: bytes) -> Message:
     """Decode a payload that starts with SECRET_MESSAGE_PREFIX. Raise Malformed if it is invalid."""
     message = _CODEC.decode(payload)
+    if isinstance(message, SealedBatch):
+        return message
     if isinstance(message, SecretBatch):
         if any(len(value.data) > SECRET_BYTES_MAX for value in message.values):
             raise Malformed("secrets", "a value is too long")
@@ -88,10 +104,14 @@ class SecretExchange:
     are a conflict: neither replaces the other, because only an administrator knows which is right.
 
     Invariants: announcements are kept only for members of the view. Without encrypted links, no value and no digest is sent.
+    A value travels without a seal only if a member of release 0.9.0 lacks it, and a replication key never does.
     """
 
-    def __init__(self, local: NodeId, *, is_encrypted: bool) -> None:
+    def __init__(self, local: NodeId, random_bytes: Callable[[int], bytes], *, is_encrypted: bool) -> None:
         self._local = local
+        self._random_bytes = random_bytes
+        self._private_key = b""
+        self._public_keys: dict[NodeId, bytes | None] = {local: b""}
         self.is_encrypted = is_encrypted
         self._members: tuple[NodeId, ...] = ()
         self._versions: dict[NodeId, dict[SecretParameterId, SecretVersion]] = {local: {}}
@@ -105,6 +125,7 @@ class SecretExchange:
 
     def check(self) -> None:
         assert set(self._versions) | set(self._awaited) <= {*self._members, self._local}
+        assert self._public_keys.keys() == self._versions.keys()
         assert self.is_encrypted or not self._sent
 
     # ---- events ----
@@ -119,6 +140,7 @@ class SecretExchange:
         stayed = [node for node in members if node not in joined]
         self._versions = {node: known for node, known in self._versions.items() if node in stayed or node == self._local}
         self._unexplained = {node: self._unexplained[node] for node in self._versions}
+        self._public_keys = {node: self._public_keys[node] for node in self._versions}
         self._awaited = {node: None for node in self._awaited if node in members}
         if joined:
             self.request_version_announcements(now_us)
@@ -146,6 +168,7 @@ class SecretExchange:
         if sender == self._local:
             self._asks = self._asks and not message.asks
             is_current = dict(message.versions) == self._versions[sender] and not self._asks
+            is_current = is_current and message.public_key == self._public_keys[sender]
             is_sent = self._announce_us is not None and self._announce_us > now_us
             if is_current and is_sent:
                 self._announce_us = None
@@ -154,14 +177,22 @@ class SecretExchange:
             return
         self._versions[sender] = dict(message.versions)
         self._unexplained[sender] = message.unexplained
+        if self._public_keys.get(sender) != message.public_key:
+            self._sent.clear()  # Earlier attempts could not include this member.
+        self._public_keys[sender] = message.public_key
         self._awaited.pop(sender, None)
         self._sent = {key: sent for key, sent in self._sent.items() if self._is_needed_by_another_node(key)}
         if message.asks:
             self._announce_us = now_us
             self._sent.clear()
 
-    def values_to_store(self, batch: SecretBatch) -> tuple[SecretInTransit, ...]:
-        """Return the secrets of a delivered batch that are newer than this node's."""
+    def values_to_store(self, batch: SecretBatch | SealedBatch) -> tuple[SecretInTransit, ...]:
+        """Return the secrets of a delivered batch that are newer than this node's. Raise Malformed if its seal does not open."""
+        if isinstance(batch, SealedBatch):
+            if batch.recipient != self._local or not self._private_key:
+                return ()
+            opened = decode(unseal(batch.sealed, self._private_key))
+            return self.values_to_store(opened) if isinstance(opened, SecretBatch) else ()
         own = self._versions[self._local]
         return tuple(value for value in batch.values if self.is_encrypted and _is_older(own.get(value.key), value.version))
 
@@ -172,10 +203,15 @@ class SecretExchange:
 
         The list is due again every RESEND_INTERVAL_US until it has been delivered.
         """
+        if self.is_encrypted and not self._private_key and self._has_outdated_secrets(self._local):
+            self._private_key = self._random_bytes(KEY_BYTES)
+            self._public_keys[self._local] = public_key_of(self._private_key)
+            self._announce_us = now_us
         if self._announce_us is None or now_us < self._announce_us or len(self._members) < 2:
             return None
         self._announce_us = now_us + RESEND_INTERVAL_US
-        return SecretVersionList(tuple(self._versions[self._local].items()), self._asks, self._unexplained[self._local])
+        versions = tuple(self._versions[self._local].items())
+        return SecretVersionList(versions, self._asks, self._unexplained[self._local], self._public_keys[self._local])
 
     def secrets_to_broadcast(self, now_us: int) -> tuple[SecretParameterId, ...]:
         """Return the secrets whose values this node must broadcast now."""
@@ -189,9 +225,29 @@ class SecretExchange:
                 due.append(key)
         return tuple(due)
 
+    def messages_with(self, values: Sequence[SecretInTransit]) -> list[SecretBatch | SealedBatch]:
+        """Return the messages that carry `values` to the members that lack them: one for each such member."""
+        messages: list[SecretBatch | SealedBatch] = []
+        for node, public_key in self._public_keys.items():
+            batch = SecretBatch(tuple(value for value in values if self._can_send(value.key, node)))
+            if not batch.values:
+                continue
+            if public_key is None:
+                messages.append(batch)
+                continue
+            with contextlib.suppress(Malformed):  # A member with an unusable key gets nothing, and `crm doctor` says so.
+                sealed = seal(encode(batch, self._local, 0), public_key, self._random_bytes(KEY_BYTES))
+                messages.append(SealedBatch(node, sealed))
+        return messages
+
     def _is_needed_by_another_node(self, key: SecretParameterId) -> bool:
-        own = self._versions[self._local].get(key)
-        return own is not None and any(_is_older(known.get(key), own) for known in self._versions.values())
+        return any(self._can_send(key, node) for node in self._versions)
+
+    def _can_send(self, key: SecretParameterId, node: NodeId) -> bool:
+        """Return True if `node` lacks this node's version of the secret `key`, and is ready to receive it."""
+        own, public_key = self._versions[self._local].get(key), self._public_keys[node]
+        is_ready = key.name != REPLICATION_KEY if public_key is None else bool(public_key)
+        return is_ready and own is not None and _is_older(self._versions[node].get(key), own)
 
     def _node_that_sends_secret(self, key: SecretParameterId) -> NodeId:
         return min((-known[key].stamp_us, node) for node, known in self._versions.items() if key in known)[1]

@@ -15,7 +15,7 @@ from standfast.base.secret_uses import SecretUses, secret_uses
 from standfast.cib.cib_document import Cib
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ViewInstalled
 from standfast.sharing import secret_exchange
-from standfast.sharing.secret_exchange import SecretBatch, SecretExchange
+from standfast.sharing.secret_exchange import SecretExchange, SecretVersionList
 from standfast.sharing.sharing_effects import AccessSecrets, ListSecrets, SecretsAccessed
 
 SECRET_SCAN_INTERVAL_US = 10 * US_PER_S
@@ -35,8 +35,10 @@ class SharedSecrets:
     could be outdated.
     """
 
-    def __init__(self, local: NodeId, name_of: Callable[[NodeId], str], *, is_encrypted: bool) -> None:
-        self._exchange = SecretExchange(local, is_encrypted=is_encrypted)
+    def __init__(
+        self, local: NodeId, name_of: Callable[[NodeId], str], random_bytes: Callable[[int], bytes], *, is_encrypted: bool
+    ) -> None:
+        self._exchange = SecretExchange(local, random_bytes, is_encrypted=is_encrypted)
         self._local = local
         self._name_of = name_of
         self._view_seq = 0
@@ -92,7 +94,7 @@ class SharedSecrets:
         if now_us >= self._next_scan_us:
             self._scan(now_us)
         # After a batch of values, wait for its delivery, so that many large secrets do not flood the links.
-        if not (isinstance(event, SecretsAccessed) and event.values):
+        if not (isinstance(event, SecretsAccessed) and any(isinstance(effect, Broadcast) for effect in self._out)):
             self._send_due_messages(now_us)
         return self._finish_step(now_us)
 
@@ -103,7 +105,7 @@ class SharedSecrets:
         return (*effects, self._next_timer(now_us))
 
     def _on_message(self, now_us: int, sender: NodeId, message: secret_exchange.Message) -> None:
-        if isinstance(message, SecretBatch):
+        if not isinstance(message, SecretVersionList):
             if values := self._exchange.values_to_store(message):
                 self._access(AccessSecrets(self._name_of(sender), values))
             return
@@ -126,8 +128,8 @@ class SharedSecrets:
         self._out += map(LogReport, event.reports)
         if event.inventory is not None:
             self._exchange.on_secret_files_read(now_us, event.inventory)
-        if event.values:
-            self._broadcast(SecretBatch(event.values))
+        for message in self._exchange.messages_with(event.values):
+            self._broadcast(message)
 
     def _send_due_messages(self, now_us: int) -> None:
         if self._open_accesses:

@@ -137,6 +137,7 @@ def _node_settings(
         boot=boot_id,
         cluster_name=startup.config.totem.cluster_name,
         parallel_max=2 * (os.cpu_count() or 1),
+        random_bytes=os.urandom,
         admin_gid=local_host.group_id(local_host.ADMIN_GROUP),
         left_operations=inherited_operations,
         agents=_agent_settings(startup),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import itertools
+import os
 import shutil
 from pathlib import Path
 from random import Random
@@ -12,6 +13,7 @@ import pytest
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
+from standfast.base.secret_uses import REPLICATION_KEY
 from standfast.base.secret_versions import SECRET_FILE_NAME_BYTES_MAX, SECRETS_MAX, SecretParameterId, SecretVersion
 from standfast.controller import manager_messages
 from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
@@ -20,6 +22,7 @@ from standfast.host.secret_files import SecretMissing, read_secret
 from standfast.host.secret_ledger import SecretLedger
 from standfast.sharing.secret_exchange import (
     SECRET_SEND_ATTEMPTS_MAX,
+    SealedBatch,
     SecretBatch,
     SecretExchange,
     SecretInTransit,
@@ -27,6 +30,7 @@ from standfast.sharing.secret_exchange import (
     decode,
     encode,
 )
+from standfast.sharing.secret_seal import public_key_of
 
 SECOND_US = 1_000_000
 KEY = SecretParameterId("db", "password")
@@ -43,7 +47,7 @@ class Member:
     def __init__(self, node, top: Path, *, is_encrypted=True):
         self.node = NodeId(node)
         self.folder = top / str(node)
-        self.exchange = SecretExchange(self.node, is_encrypted=is_encrypted)
+        self.exchange = SecretExchange(self.node, os.urandom, is_encrypted=is_encrypted)
         self.ledger = SecretLedger(top / f"state-{node}", self.folder)
         self.is_disk_full = False
         self.reports = []
@@ -52,12 +56,9 @@ class Member:
         self.exchange.on_secret_files_read(now_us, self.ledger.inventory())
         if announcement := self.exchange.take_due_version_announcement(now_us):
             yield encode(announcement, self.node, 1)
-        if keys := self.exchange.secrets_to_broadcast(now_us):
-            yield encode(
-                SecretBatch(tuple(SecretInTransit(key, *self.ledger.read(key)) for key in keys)),
-                self.node,
-                1,
-            )
+        values = [SecretInTransit(key, *self.ledger.read(key)) for key in self.exchange.secrets_to_broadcast(now_us)]
+        for message in self.exchange.messages_with(values):
+            yield encode(message, self.node, 1)
         self.exchange.check()
 
     def receive(self, now_us, sender, payload):
@@ -234,12 +235,43 @@ def test_secret_and_its_digest_are_never_sent_if_cluster_traffic_is_unencrypted(
     assert two.exchange.current_secrets_by_member() == {1: (KEY,), 2: ()}
 
 
+def test_whoever_reads_every_broadcast_cannot_read_a_secret(tmp_path):
+    one, two, three = members = [Member(node, tmp_path) for node in (1, 2, 3)]
+    one.ledger.set(KEY, "hush-hush")
+    recorded = Network().join(members)
+    assert (two.value(), three.value()) == ("hush-hush", "hush-hush")
+    assert b"hush-hush" not in b"".join(recorded)
+
+    batches = {message.recipient: message for message in map(decode, recorded) if isinstance(message, SealedBatch)}
+    with pytest.raises(Malformed, match="another key"):
+        three.exchange.values_to_store(SealedBatch(three.node, batches[two.node].sealed))
+
+
+def test_member_of_the_last_release_gets_passwords_without_a_seal_but_never_a_replication_key(tmp_path):
+    one, old = Member(1, tmp_path), NodeId(2)
+    one.ledger.set(KEY, "hush-hush")
+    one.ledger.set(SecretParameterId("db", REPLICATION_KEY), "the key")
+    one.exchange.on_view(0, (one.node, old), (old,))
+    one.exchange.on_announcement(0, old, SecretVersionList(()))
+    (batch,) = [message for message in map(decode, one.send(0)) if not isinstance(message, SecretVersionList)]
+    assert [value.data for value in batch.values] == [b"hush-hush"]
+
+
+def test_member_with_an_unusable_public_key_gets_nothing_and_delays_nobody(tmp_path):
+    one = Member(1, tmp_path)
+    one.ledger.set(KEY, "hush-hush")
+    one.exchange.on_view(0, (1, 2, 3), (2, 3))
+    one.exchange.on_announcement(0, NodeId(2), SecretVersionList((), public_key=bytes(32)))
+    one.exchange.on_announcement(0, NodeId(3), SecretVersionList((), public_key=public_key_of(os.urandom(32))))
+    assert [message.recipient for message in map(decode, one.send(0)) if isinstance(message, SealedBatch)] == [3]
+
+
 def test_sending_a_secret_is_given_up_if_the_member_cannot_store_it(tmp_path):
     one, two = members = [Member(1, tmp_path), Member(2, tmp_path)]
     one.ledger.set(KEY, "hush-hush")
     two.is_disk_full = True
     network = Network()
-    assert sum(b"hush-hush" in payload for payload in network.join(members, 60)) == SECRET_SEND_ATTEMPTS_MAX
+    assert sum(isinstance(decode(payload), SealedBatch) for payload in network.join(members, 60)) == SECRET_SEND_ATTEMPTS_MAX
     assert one.exchange.current_secrets_by_member()[two.node] == ()
     assert not two.exchange.has_newest_secrets(network.now_us)
 
@@ -247,7 +279,7 @@ def test_sending_a_secret_is_given_up_if_the_member_cannot_store_it(tmp_path):
 def test_member_with_an_older_release_delays_secret_synchronization_only_briefly():
     payload = encode(SecretBatch((SecretInTransit(KEY, SecretVersion(1, "x"), b"hush"),)), NodeId(7), 12)
     assert manager_messages.decode(payload[1:]) == manager_messages.ManagerMessage(NodeId(7), 0, 12)
-    exchange = SecretExchange(NodeId(1), is_encrypted=True)
+    exchange = SecretExchange(NodeId(1), os.urandom, is_encrypted=True)
     exchange.on_view(0, (NodeId(1), NodeId(2)), (NodeId(2),))
     assert [exchange.has_newest_secrets(seconds * SECOND_US) for seconds in (0, 3)] == [False, True]
 

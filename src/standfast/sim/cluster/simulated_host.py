@@ -399,6 +399,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             f"{self.id}-{self.life}-{session:x}",
             "sim",
             PARALLEL_OPERATIONS_MAX,
+            SeededRandom(self.world.seed, f"keys {session}").bytes,
             left_operations=self.agents.running_operations(),
             finished_claims=self.finished_claims,
             newest_level=level,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import selectors
 from collections.abc import AsyncIterator, Callable, Coroutine
 from pathlib import Path
@@ -148,7 +149,7 @@ class Manager:
         ways = range(1, self.cluster.servers + 1)
         self.wires = [Wire(self.cluster.etcd, self.cluster.chance, self.cluster.delay_ms, number) for number in ways]
         self.wire = self.wires[0]
-        settings = ManagerStartupSettings(self.id, self.name, f"{self.id}-{self.life}", "test", 4, 990)
+        settings = ManagerStartupSettings(self.id, self.name, f"{self.id}-{self.life}", "test", 4, os.urandom, 990)
         session = 1000 * self.id + self.life
         self.node = ManagerEventRouter(
             settings, ReplicatedCib(self.id, session, recover_newest_record(self.disk) if self.disk else None)
