@@ -20,16 +20,13 @@ import socket
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
+from typing import NotRequired, TypedDict, cast
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR
-
-if TYPE_CHECKING:
-    from cryptography import x509
-
+from standfast.host.certificate_names import subject_alt_name
 
 DEFAULT_WEB_PORT = 7630
 """The web page's default port. It is the same as that of Hawk, the web interface that crmsh users know."""
@@ -92,7 +89,7 @@ def make_certificate(path: Path, names: Sequence[str], now: datetime) -> None:
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
         .not_valid_after(now + timedelta(days=CERTIFICATE_VALIDITY_DAYS))
-        .add_extension(x509.SubjectAlternativeName([_subject_alt_name(item) for item in names]), critical=False)
+        .add_extension(x509.SubjectAlternativeName(map(subject_alt_name, names)), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .sign(key, hashes.SHA256())
     )
@@ -103,15 +100,6 @@ def make_certificate(path: Path, names: Sequence[str], now: datetime) -> None:
             os.fchown(file.fileno(), -1, grp.getgrnam(WEB_SERVICE_UNIX_GROUP).gr_gid)
             os.fchmod(file.fileno(), 0o640)
         file.write(certificate.public_bytes(serialization.Encoding.PEM) + private)
-
-
-def _subject_alt_name(text: str) -> x509.GeneralName:
-    from cryptography import x509
-
-    try:
-        return x509.IPAddress(ipaddress.ip_address(text))
-    except ValueError:
-        return x509.DNSName(text)
 
 
 def login_socket_folder() -> str:

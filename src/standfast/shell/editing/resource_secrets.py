@@ -119,7 +119,7 @@ class ResourceSecrets:
 
     def sync(self) -> bool:
         """Copy all secrets of this host to the other online nodes. Return False if some node will not get them."""
-        return not self._store_secrets_on_all_nodes(intact_secrets(self._folder))
+        return not self.store_on_all_nodes(intact_secrets(self._folder))
 
     def _refuse_unless_agent_gets_secret(self, resource: str, name: str) -> None:
         """Raise Refused if the agent would get the placeholder instead of the secret."""
@@ -157,9 +157,9 @@ class ResourceSecrets:
         if len({key, *intact_secrets(self._folder)}) > SECRETS_MAX:
             what = f"this node already has {SECRETS_MAX} secrets"
             raise Refused(error("secret.limit", what, "", "cibsecret delete RESOURCE PARAMETER"), exit_code=EXIT_CONFIG)
-        self._store_secrets_on_all_nodes({key: value})
+        self.store_on_all_nodes({key: value})
 
-    def _store_secrets_on_all_nodes(self, values: dict[SecretParameterId, str]) -> tuple[str, ...]:
+    def store_on_all_nodes(self, values: dict[SecretParameterId, str]) -> tuple[str, ...]:
         """Store these secret values on all online nodes, replacing older ones. Return the nodes that did not receive them."""
         # Each secret has a version number, and the newest version wins.
         # Receive the other nodes' versions first, so that the value written here gets a higher number than all of them.
