@@ -98,13 +98,15 @@ grep -e corosync -e standfast-engine all.files >engine.files
 grep -v -e corosync -e standfast-engine all.files >manager.files
 
 # Pacemaker's agents and settings are files of its packages, and would go with them.
-%pre
+%pre -f packaging/check_cluster_level
 if [ "$1" = 1 ]; then
   mkdir -p %{kept}
   for path in /usr/lib/ocf/resource.d/pacemaker /etc/sysconfig/pacemaker /etc/sysconfig/corosync; do
     [ ! -e $path ] || cp -a --parents $path %{kept} || :
   done
 fi
+
+%pre engine -f packaging/check_cluster_level
 
 # Nothing is enabled or started: a host that joins a running cluster by itself could start a service twice.
 # An upgrade restarts the daemons once the old files are gone. Services and addresses keep running.

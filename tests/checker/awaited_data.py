@@ -8,7 +8,7 @@ from tests.checker.deadlines import MARGIN_S
 from tests.checker.facts import JOIN_S, MONITOR_S, Facts, remembered
 from tests.checker.service_data import RECORDING_S, after_refused_write, is_guarded, until_recorded
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
-from tests.checker.trace import Fault, Seen
+from tests.checker.trace import Fault
 
 
 @remembered
@@ -86,5 +86,4 @@ def _cannot_know(facts: Facts, node: str) -> Times:
 
 def _forgets(facts: Facts, host: str) -> Times:
     """Return when the host may have had no record, or an outdated one."""
-    no_record = facts.times(Fault.LOST_DISK, node=host) | facts.times(Seen.OLD_RELEASE)
-    return until_recorded(facts, no_record) | after_refused_write(facts, host)
+    return until_recorded(facts, facts.times(Fault.LOST_DISK, node=host)) | after_refused_write(facts, host)

@@ -906,8 +906,7 @@ def unrecorded_data(facts: Facts, claim: Claim) -> Times:
     """Return when no record that the node could reach said that it had missed something."""
     configuration, role, (node,) = facts.configuration, claim.role, claim.nodes
     unrecorded = union(_serves_without_quorum(facts, role, peer) for peer in facts.workers if peer != node)
-    unrecorded |= facts.times(Seen.OLD_RELEASE)
-    # Without a third vote, the quorum rules make a host wait that was away, whatever the release or the disk.
+    # Without a third vote, the quorum rules make a host wait that was away, whatever its disk holds.
     absent = outdated(facts, role, node) if configuration.has_third_vote or configuration.witness else NEVER
     behind = absent | left_out(facts, role, node)
     recorded = (absent & outdated(facts, role, node, unrecorded)) | left_out(facts, role, node, unrecorded)

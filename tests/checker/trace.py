@@ -59,7 +59,6 @@ class Seen(StrEnum):
     STOP_WITHOUT_MANAGER = auto()  # The cluster is stopped on the node while its manager is away after a crash.
     PLANNED_RESTART = auto()  # The node's manager ends, and has announced that it returns.
     KILLED_IN_SHUTDOWN = auto()  # The node's manager dies before it has finished its SHUTDOWN.
-    OLD_RELEASE = auto()  # The node runs a release before 0.9.0, which keeps no record of who has the newest data.
     NO_DISK_ACCESS = auto()  # Fencing keeps the node from the shared disk.
     CONFIRMED = auto()  # A user was told that the node has saved the change.
     AGREED = auto()  # The node is online beside all others that have this entry at the same moment, with one configuration.

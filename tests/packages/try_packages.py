@@ -97,8 +97,15 @@ class Life:
         return "".join(output for output in outputs if built not in output)
 
     def upgrade_released(self) -> str:
-        """apt-get install of what was built, over the first release, with the cluster stopped: the configuration is the same"""
-        for host in self.hosts:  # The two releases cannot share a cluster (docs/upgrading.md).
+        """apt-get install of what was built, over the first release: refused while the cluster runs; no setting is lost"""
+        for host in self.hosts:
+            version = host.must("standfast version")
+            for deb in self.packages["dist"].glob("*.deb"):
+                shutil.copy(deb, host.root / "srv")
+            said = host.must("! apt-get install -y --no-install-recommends /srv/*.deb 2>&1")
+            if "Standfast was not upgraded" not in said or host.must("standfast version") != version:
+                return f"{host.name}: the packages did not refuse a running cluster:\n{said}"
+        for host in self.hosts:
             host.type("systemctl stop standfast standfast-engine")
         install_on_all(self.hosts, self.packages["dist"])
         for host in self.hosts:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tomllib
 from pathlib import Path
 
 import pytest
+
+from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 
 PACKAGING = Path(__file__).resolve().parents[2] / "packaging"
 PACKAGES = {
@@ -49,6 +52,34 @@ def test_removing_a_package_stops_and_disables_its_systemd_units(package: str, t
         named = {word for call in calls if call.startswith(f"{tool} {verb} ") for word in call.split()[2:]}
         can_be_enabled = {u for u in PACKAGES[package] if "[Install]" in (PACKAGING / "systemd" / f"{u}.service").read_text()}
         assert named >= {f"{unit}.service" for unit in (PACKAGES[package] if verb == "stop" else can_be_enabled)}, verb
+
+
+@pytest.mark.parametrize(
+    ("is_running", "stored", "managers", "is_refused"),
+    [
+        (True, LOWEST_PROTOCOL_LEVEL, (), False),
+        (True, LOWEST_PROTOCOL_LEVEL - 1, (LOWEST_PROTOCOL_LEVEL,), True),
+        (False, LOWEST_PROTOCOL_LEVEL - 1, (), False),
+        (True, None, (LOWEST_PROTOCOL_LEVEL, "- (away)", 10), False),
+        (True, None, (10, LOWEST_PROTOCOL_LEVEL - 1), True),
+        (True, None, (), True),
+    ],
+)
+def test_packages_refuse_only_a_running_cluster_below_the_lowest_level(
+    tmp_path_factory: pytest.TempPathFactory, is_running: bool, stored: int | None, managers: tuple[object, ...], is_refused: bool
+) -> None:
+    folder = tmp_path_factory.mktemp("level")
+    script = (PACKAGING / "check_cluster_level").read_text()
+    script = script.replace("/run/standfast", str(folder)).replace("/var/lib/standfast/engine", str(folder))
+    (folder / "view-seq").write_text(f"128 0badf00d level {stored}\n" if stored else "128 0badf00d\n")
+    table = "".join(f"node-{number}   0.9.0  {level}\n" for number, level in enumerate(managers))
+    crm = f"crm() {{ echo 'Node  Release  Level\n{table}the cluster speaks level 6'; }}"
+    with socket.socket(socket.AF_UNIX) as engine:
+        engine.bind(str(folder / "engine.sock"))
+        if not is_running:
+            engine.close()
+        done = subprocess.run(["sh", "-ec", f"{crm}\n{script}"], capture_output=True, text=True, check=False)
+    assert (done.returncode, "Standfast was not upgraded" in done.stderr) == (is_refused, is_refused)
 
 
 def test_package_declares_the_systemd_version_that_its_units_need() -> None:

@@ -6,17 +6,14 @@ from enum import StrEnum
 from typing import NamedTuple
 
 DARK_LINKS_ATTRIBUTE = "#dark-links"
-"""Its value reads like `eth0/no-carrier/vip,ip2 eth1/down/rep`. Older releases ignore it."""
-
-SILENT_LINKS_LEVEL = 7
-"""The protocol level from which the attribute may name a silent link."""
+"""Its value reads like `eth0/no-carrier/vip,ip2 eth1/down/rep`."""
 
 
 class LinkFault(StrEnum):
     """Why a link carries no traffic. The values are part of the attribute, and of the keeper's messages."""
 
     NO_CARRIER = "no-carrier"
-    SILENT = "silent"  # The carrier is back, but no host answers. Only nodes at SILENT_LINKS_LEVEL know this value.
+    SILENT = "silent"  # The carrier is back, but no host answers.
     DOWN = "down"
     GONE = "gone"
     NO_ROUTE = "no-route"  # The host has lost its own address in the network of the failover IP.
@@ -43,11 +40,6 @@ _STATES = {
     LinkFault.GONE: "is gone",
     LinkFault.NO_ROUTE: "has lost its own address in that network",
 }
-
-
-def as_earlier_releases_know_them(links: DarkLinks) -> DarkLinks:
-    """Return the links with each silence given as a missing carrier. An earlier release would take a silent link for lit."""
-    return tuple(link._replace(fault=LinkFault.NO_CARRIER) if link.fault is LinkFault.SILENT else link for link in links)
 
 
 def format_dark_links(links: DarkLinks) -> str:

@@ -133,7 +133,7 @@ def parse(text: str | None) -> ExitReason:
 
 
 def from_message(text: str, codes: tuple[str, ...] | None) -> ExitReason:
-    """Return the exit reason in a message. A later release may send unknown `codes`, and an earlier one sends None."""
+    """Return the exit reason in a message. A later release may send unknown `codes`. Without any, read them from `text`."""
     return parse(text) if codes is None else ExitReason(text, tuple(code for code in ReasonCode if code in codes))
 
 

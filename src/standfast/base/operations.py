@@ -236,7 +236,7 @@ class NativeOperationDone:
     reason_codes: tuple[ReasonCode, ...] = ()
     """The conditions that `reason` reports about a failover IP."""
     ipaddr2_rc: int | None = None
-    """The exit code that IPaddr2 has for this failure, if it differs from `rc`. A manager of 0.7.0 or older ignores it."""
+    """The exit code that IPaddr2 has for this failure, if it differs from `rc`."""
 
 
 @dataclass(frozen=True, slots=True)

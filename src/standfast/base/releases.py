@@ -23,13 +23,7 @@ NEWEST_PROTOCOL_LEVEL = 8
 """The highest protocol level that this release supports."""
 
 # Every behaviour that depends on the level. An entry goes, with the code for older nodes, once no supported node can be below it.
-DATA_RECORD_LEVEL = 7  # The cluster records who has missed nothing, and a witness keeps a note of it (base/data_record.py).
-CONFIGURATION_LIMITS_LEVEL = 5  # Changes obey cib/configuration_limits.py. Release 0.7.0 sends level 3 while a manager is away.
-DOCUMENT_LIMITS_LEVEL = 7  # A change is refused if the nodes could not read the resulting CIB back.
-MATCHED_REFERENCES_LEVEL = 7  # A modification matches an element without an id by its `id-ref`.
-ASKED_CHECKS_LEVEL = 7  # A node says in `#stage-CHECK` how a check fares with a service that runs once.
-SHORT_DEVICE_DECISION_LEVEL = 7  # `token` no longer lengthens the time for which a node waits for the quorum device.
-REMOTE_WATCHDOG_LEVEL = 7  # A member answers the SBD watcher of a remote host (base/remote_watchdog.py).
+CHANGE_RULES_LEVEL = 7  # A change obeys the document's limits, and matches by `id-ref`. 0.9.0 sends 6 while a manager is away.
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0 or 0.8.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""
@@ -37,8 +31,8 @@ UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0",
 
 def way_to_upgrade(level: int) -> str:
     """Return how a cluster gets from the unsupported `level` to this release."""
-    steps = "0.9.0" if level == 6 else "0.7.0 and then 0.9.0" if level >= 3 else "0.3.0, 0.7.0 and then 0.9.0"
-    return f"upgrade all nodes to {steps} first, or stop the cluster on all nodes for the upgrade"
+    stop = "stop the cluster on all nodes for the upgrade"
+    return f"upgrade all nodes to 0.9.0 first, or {stop}" if level == LOWEST_PROTOCOL_LEVEL - 1 else stop
 
 
 CRM_DEBUG_ORIGIN = "standfast"

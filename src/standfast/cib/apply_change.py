@@ -23,7 +23,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
-from standfast.base.releases import CONFIGURATION_LIMITS_LEVEL, DOCUMENT_LIMITS_LEVEL, MATCHED_REFERENCES_LEVEL
+from standfast.base.releases import CHANGE_RULES_LEVEL
 from standfast.base.report import Refused
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
@@ -377,7 +377,7 @@ def _find_child_with_same_tag_and_id(edit: CibTransaction, parent: Element, inpu
     own, reference = input_element.get("id"), input_element.get("id-ref")
     if own is None:
         children = parent.iterchildren(tag_name(input_element))
-        if reference is not None and edit.level >= MATCHED_REFERENCES_LEVEL:
+        if reference is not None and edit.level >= CHANGE_RULES_LEVEL:
             return next((child for child in children if child.get("id-ref") == reference), None)
         return next(children, None)
     return next(iter(edit.children(parent, tag_name(input_element), own)), None)
@@ -469,15 +469,13 @@ def _validate_and_bump_version(
     if given != before and given > _USER_SETTABLE_VERSION_MAX:
         raise refused("bad-version", CibExitCode.CONFIG, f"the version {given} leaves no room for later changes")
 
-    if change.origin.level >= DOCUMENT_LIMITS_LEVEL and not is_accepted:
+    if change.origin.level >= CHANGE_RULES_LEVEL and not is_accepted:
         check_document_limits(root, change, changes_configuration=_includes_configuration_section(edit.changed_sections))
     after = given
     if _includes_configuration_section(edit.changed_sections):
         if not is_accepted:
             validate_schema(root, "input")
-            if change.origin.level >= CONFIGURATION_LIMITS_LEVEL and {"resources", "configuration"}.intersection(
-                edit.changed_sections
-            ):
+            if {"resources", "configuration"}.intersection(edit.changed_sections):
                 check_configuration_limits(root, change)
         if not is_patch or given == before:
             _record_author(root, edit, change.origin)

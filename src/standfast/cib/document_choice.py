@@ -66,11 +66,6 @@ def nodes_whose_cibs_to_merge(hellos: Hellos, excluded_nodes: Iterable[NodeId] =
     return _rerank_cibs_of_unrelated_clusters(found, left)
 
 
-def common_merge_rules_version(hellos: Hellos) -> int:
-    """Return the newest version of the algorithm for merging diverged CIBs that every member supports."""
-    return min(hello.merge_rules for hello in hellos.values())
-
-
 def nodes_that_kept_quorum(node: NodeId, hellos: Hellos) -> tuple[NodeId, ...]:
     hello = hellos[node]
     latest = max(each.lineage for each in hellos.values())

@@ -42,14 +42,11 @@ from standfast.cib.element_lookup import tag_name
 from standfast.cib.merge_conflicts import DELETED_VALUE_LABEL
 
 MERGE_RULES_VERSION = 3
-"""The newest version of the rules for merging CIB configurations that have diverged.
+"""The version of the rules for merging CIB configurations that have diverged, which each member announces.
 
-Each cluster member computes the merge on its own and must get the same result. So the members use the newest version that they
-all support. Any code change that alters the result for the same input needs a new version.
-
-Release 0.6.0 has version 2. Version 3 leaves out a separately created CIB that has a lower admin_epoch (merge_documents.py).
+Each cluster member computes the merge on its own and must get the same result. Any code change that alters the result for the
+same input therefore needs a new version, which may be used only if every member has announced it.
 """
-RULES_VERSION_THAT_HEEDS_ADMIN_EPOCH = 3
 
 RESOURCE_TAGS = frozenset(("primitive", "group", "clone", "master", "bundle"))
 REFERENCE_TAGS = frozenset(("obj_ref", "resource_ref"))

@@ -26,8 +26,6 @@ from standfast.cib.cib_document import Cib, compact_xml, parse_xml
 from standfast.cib.cib_effects import ConfigurationAncestry, common_ancestor, includes_state, may_share_ancestor
 from standfast.cib.element_lookup import children_with_id
 from standfast.cib.merge_configurations import (
-    MERGE_RULES_VERSION,
-    RULES_VERSION_THAT_HEEDS_ADMIN_EPOCH,
     Conflict,
     merge_configuration_sections,
 )
@@ -72,7 +70,7 @@ class MergedCib(NamedTuple):
     is_merged: bool
 
 
-def merge_source_cibs(sources: list[MergeSource], rules: int = MERGE_RULES_VERSION) -> MergedCib:
+def merge_source_cibs(sources: list[MergeSource]) -> MergedCib:
     """Merge all sources into a copy of the first one. The sources are not modified."""
     first = sources[0]
     cib = first.cib.copy()
@@ -83,7 +81,7 @@ def merge_source_cibs(sources: list[MergeSource], rules: int = MERGE_RULES_VERSI
         if other.majority and past is first.past and includes_state(other.past.states, past.current_state):
             # Only `other` has changed since the split, so the first source's configuration is the common ancestor.
             text = compact_xml(cib.configuration)
-        if text is None or (rules >= RULES_VERSION_THAT_HEEDS_ADMIN_EPOCH and _is_outranked_stranger(other, first)):
+        if text is None or _is_outranked_stranger(other, first):
             continue
         conflicts += _merge_source_into_cib(cib, first.node, parse_xml(text, "ancestor"), other)
         past = past.union(other.past)

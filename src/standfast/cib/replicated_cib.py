@@ -554,9 +554,7 @@ class ReplicatedCib:
                 names.get(str(int(each)), "") for each in document_choice.nodes_that_kept_quorum(node, self._hellos)
             )
             sources.append(self._documents[node]._replace(majority=majority))
-        return self._complete_sync_round(
-            self._sources[0], merge_source_cibs(sources, document_choice.common_merge_rules_version(self._hellos))
-        )
+        return self._complete_sync_round(self._sources[0], merge_source_cibs(sources))
 
     def _complete_sync_round(self, owner: NodeId, combined: MergedCib | None) -> Effects:
         """Finish the synchronization of the members' CIBs, and apply the changes that were queued meanwhile.

@@ -42,12 +42,9 @@ class CommandLineDefinition:
     """The definition of a tool's command line: its summary, its options grouped by heading, and notes for `--help`.
 
     `forms` lists the output formats for --output-as, starting with the default. A tool without any has no --output-as.
-
-    Adding an option can make an abbreviation ambiguous, which would break existing scripts. `first` therefore lists the long
-    options of the tool's first release, and an ambiguous abbreviation selects one of those.
     """
 
-    __slots__ = ("first", "forms", "groups", "name", "notes", "summary", "usage")
+    __slots__ = ("forms", "groups", "name", "notes", "summary", "usage")
 
     def __init__(
         self,
@@ -57,7 +54,6 @@ class CommandLineDefinition:
         notes: str = "",
         usage: str = "[OPTIONS]",
         forms: tuple[str, ...] = ("text", "xml"),
-        first: str = "",
     ) -> None:
         self.name = name
         self.summary = summary
@@ -65,7 +61,6 @@ class CommandLineDefinition:
         self.notes = notes
         self.usage = usage
         self.forms = forms
-        self.first = first
 
     def options(self) -> tuple[Option, ...]:
         """Return the tool's own options, followed by those that every tool has."""
@@ -134,15 +129,13 @@ def common_options(command: CommandLineDefinition, tool_options: Sequence[Option
     return [item for item in wanted if item.names]
 
 
-def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int = EXIT_USAGE, first: str = "") -> ParsedOptions:
+def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int = EXIT_USAGE) -> ParsedOptions:
     """Parse `argv`, which excludes the program name, according to the table `options`.
 
     Raise Refused with `exit_code` for an unknown, ambiguous or incomplete option.
-    `first` is a space-separated list of long options that win if an abbreviation matches several options.
     """
     letters = {name: item for item in options for name in item.names if len(name) == 1}
     words = {name: item for item in options for name in item.names if len(name) > 1}
-    older = {name: item for name, item in words.items() if name in first.split()}
     given: list[tuple[str, str]] = []
     rest: list[str] = []
     queue = list(reversed(argv))
@@ -152,7 +145,7 @@ def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int
             rest += reversed(queue)
             break
         if word.startswith("--"):
-            given.append(_parse_long_option(word, words, older, queue, exit_code))
+            given.append(_parse_long_option(word, words, queue, exit_code))
         elif word.startswith("-") and word != "-":
             given += _parse_short_options(word, letters, queue, exit_code)
         else:
@@ -161,11 +154,7 @@ def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int
 
 
 def _parse_long_option(
-    word: str,
-    options_by_name: Mapping[str, Option],
-    preferred_options: Mapping[str, Option],
-    remaining_args: list[str],
-    exit_code: int,
+    word: str, options_by_name: Mapping[str, Option], remaining_args: list[str], exit_code: int
 ) -> tuple[str, str]:
     name, has_value, value = word[2:].partition("=")
     found = (
@@ -173,8 +162,6 @@ def _parse_long_option(
         if name in options_by_name
         else [item for key, item in options_by_name.items() if key.startswith(name)]
     )
-    if len({item.key for item in found}) > 1:
-        found = [item for key, item in preferred_options.items() if key.startswith(name)] or found
     if not found and name.startswith("help-") and "help" in options_by_name:
         found = [options_by_name["help"]]  # Treat Pacemaker's --help-all and other --help-GROUP options as --help.
     if len({item.key for item in found}) != 1:

@@ -257,7 +257,7 @@ def run_tool_that_prints_directly(command: CommandLineDefinition, work: PlainWor
     """
 
     def whole(words: Sequence[str]) -> int:
-        options = parse_options(words, command.options(), first=command.first)
+        options = parse_options(words, command.options())
         if "help" in options:
             from standfast.cli.command_help import help_text
 

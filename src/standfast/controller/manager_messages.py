@@ -96,7 +96,7 @@ class OperationEnded(msgspec.Struct, frozen=True, tag="landed"):
     """The result of a resource operation on `node`. The coordinator matches it to an action by its transition key.
 
     `reason_codes` are the values of the codes of `reason`. They are plain strings, so that later releases can add codes.
-    Releases before 0.7.0 send None.
+    None means that the codes must be read from the sentence.
     """
 
     node: NodeId
@@ -146,9 +146,9 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
     """The highest protocol level that the sender supports (base/releases.py). The first release omits this field."""
     release: str = ""
     at_a_time: int = 0
-    """How many operations the sender runs in parallel. Older releases omit this field."""
+    """How many operations the sender runs in parallel."""
     start: str = ""
-    """The unique id of this run of the sender's manager process. Older releases omit this field."""
+    """The unique id of this run of the sender's manager process."""
     fenced: tuple[str, ...] = ()
     """The ids of the manager processes whose nodes were fenced, as far as the sender knows.
 
@@ -162,7 +162,7 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
     The size is 0 if the sender has just started, or if the others may have taken over from it (`Standing.rank`).
     """
     was_cut_off: bool = False
-    """True if no client could reach the sender before the merge. Older releases omit and ignore this field."""
+    """True if no client could reach the sender before the merge."""
     operations: tuple[PendingOperation, ...] = ()
     """The operations in progress on the sender and its remote nodes."""
 
@@ -320,7 +320,7 @@ class ManagerMessage(msgspec.Struct, frozen=True):
     - `action` is the id of the coordinator's action that completes when the message is delivered, or 0.
     - `base`, if set, is the `admin_epoch.epoch` that the change was made for. All nodes refuse the change if the
       configuration has another version.
-    - `holds` is (lineage, admin_epoch, epoch, num_updates) of the CIB in the sender's journal. Older releases omit it.
+    - `holds` is (lineage, admin_epoch, epoch, num_updates) of the CIB in the sender's journal.
     - `asks` requests that every node write the agreed CIB to its journal (pending_answers.py).
     - `more` holds further attachments that were batched with the first.
     """

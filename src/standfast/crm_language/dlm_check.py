@@ -68,12 +68,6 @@ def dlm_rollback_faults(cib: Element, corosync_users: Collection[str]) -> Iterat
             yield warning("migrate.dlm", "dlm.conf must no longer name standfast-dlm-fence", why, _MIGRATION_REMEDY)
 
 
-def dlm_downgrade_faults(cib: Element) -> Iterator[Report]:
-    """Yield an error if the cluster runs DLM's agent, which releases before 0.9.0 lack."""
-    if any(agent_of(primitive) in (DLM_AGENT, PACEMAKER_DLM_AGENT) for primitive in dlm_primitives(cib)):
-        yield error("downgrade.feature", "releases before 0.9.0 do not support DLM", "", "delete DLM and what needs it")
-
-
 def _running_daemon_faults(corosync_users: Collection[str]) -> Iterator[Report]:
     if "dlm_controld" in corosync_users:
         why = "it would keep a fencing program that no longer works, so its locks would hang after a failure"

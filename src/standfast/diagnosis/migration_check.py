@@ -1,4 +1,4 @@
-"""Decides whether a node can move from Pacemaker to Standfast, back, or to an older release. No I/O.
+"""Decides whether a node can move from Pacemaker to Standfast, back, or to the last release. No I/O.
 
 The severity of a finding is its verdict. An ERROR blocks the move, a WARNING names something that behaves differently
 afterwards, and a NOTICE names something that works.
@@ -13,7 +13,6 @@ from lxml.etree import _Element as Element
 
 from standfast.agents.ip import ipaddr2_parameters
 from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT, PACEMAKER_DLM_AGENT, REMOTE_CONNECTION_AGENT
-from standfast.base.configuration_reader import LocalTime
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentClass
@@ -26,24 +25,20 @@ from standfast.cib.element_lookup import option_value_in_section
 from standfast.compat.sbd_times import watchdog_timeout_s
 from standfast.config.cluster_config import ClusterConfig
 from standfast.config.service_defaults import SbdSettings
-from standfast.crm_language.dlm_check import dlm_downgrade_faults, dlm_migration_faults, dlm_primitives, dlm_rollback_faults
+from standfast.crm_language.dlm_check import dlm_migration_faults, dlm_primitives, dlm_rollback_faults
 from standfast.crm_language.remote_fencing_check import remote_watchdog_migration_warnings
 from standfast.diagnosis import migration_history, migration_state
 from standfast.engine.embedded.engine_settings import timeouts_from_config
-from standfast.scheduler.old_data import OLD_DATA, guarded_resources
 from standfast.scheduler.stakes import find_stake
 from standfast.scheduler.verify_configuration import verify_cib
 
 LISTED_NAMES_MAX = 8
 """A finding names at most this many resources or changes, so that it stays readable."""
 
-PARAMETERS_NEW_IN_0_7: dict[tuple[str, str, str], tuple[str, ...]] = {
-    FAILOVER_IP: ("routed_by", "api_token"),
-    HEALTH_CHECK_AGENT: ("user", "init_fail"),
-}
-"""The parameters of the built-in agents that releases before 0.7.0 lack."""
+LAST_RELEASE = (0, 9, 0)
+"""The only release to which a cluster can be downgraded."""
 
-_PACKAGE_VERSION_PATTERN = re.compile(r"[_-](?P<major>\d+)\.(?P<minor>\d+)\.(?P<patch>\d+)(?P<dev>[~.]dev)?")
+_PACKAGE_VERSION_PATTERN = re.compile(r"[_-](\d+)\.(\d+)\.(\d+)([~.]dev)?")
 _KEEP_COROSYNC_REMEDY = "keep Corosync: add `standfast { engine: corosync }` to corosync.conf on every node (docs/engines.md)"
 _LAST_NODE_IS_RESET = "the last node of the old cluster loses quorum, and its watchdog would reset it"
 
@@ -107,7 +102,7 @@ def check_migration_to_pacemaker(facts: MigrationCheckInput) -> list[Report]:
 
 
 def check_downgrade(facts: MigrationCheckInput, *, is_running: bool) -> list[Report]:
-    """Return the findings for a move to any older release of Standfast. A stopped node has only its stored CIB."""
+    """Return the findings for a move to the last release of Standfast. A stopped node has only its stored CIB."""
     if not is_running:
         return []
     remedy = "run crm cluster stop --all, then this command on every node"
@@ -118,49 +113,18 @@ def check_downgrade(facts: MigrationCheckInput, *, is_running: bool) -> list[Rep
     return [*_sbd_findings(facts), *_cluster_state_findings(facts), *_history_findings(facts, is_carried_over=True)]
 
 
-def check_settings_for_older_release(facts: MigrationCheckInput, package_names: Sequence[str]) -> list[Report]:
-    """Return a finding for each setting that the release in these package files would refuse or misread.
-
-    The findings are only warnings if no file's name shows a version.
-    """
-    versions = [found for name in package_names if (found := _PACKAGE_VERSION_PATTERN.search(name))]
-    if not versions:
-        reports = (*_settings_new_in_0_7(facts), *_settings_new_in_0_9(facts))
-        return [report._replace(severity=Severity.WARNING) for report in reports]
-    oldest = min((int(each["major"]), int(each["minor"]), int(each["patch"]), not each["dev"]) for each in versions)
-    return [
-        *(_settings_new_in_0_7(facts) if oldest < (0, 7, 0, True) else ()),
-        *(_settings_new_in_0_9(facts) if oldest < (0, 9, 0, False) else ()),
-    ]
+def check_settings_for_older_release(_facts: MigrationCheckInput, package_names: Sequence[str]) -> list[Report]:
+    """Return a finding for each package that is older than the last release."""
+    return [report for name in package_names for report in _too_old_package(name)]
 
 
-def _settings_new_in_0_9(facts: MigrationCheckInput) -> Iterator[Report]:
-    yield from dlm_downgrade_faults(facts.cib)
-    why = "a host that has missed data could become the primary, or start a service"
-    stated = facts.cib.xpath("configuration//meta_attributes/nvpair[@name=$name and @value!='start']/../..", name=OLD_DATA)
-    for owner in stated:
-        name = owner.get("id") or "rsc_defaults"
-        remedy = f"crm resource meta {quoted(name)} delete {OLD_DATA}"
-        if owner.tag == "rsc_defaults":
-            remedy = f"crm_attribute --type rsc_defaults --name {OLD_DATA} --delete"
-        yield error("downgrade.feature", f"releases before 0.9.0 ignore {OLD_DATA}=wait of {name}", why, remedy)
-    if not stated and any(each.has_primary for each in guarded_resources(facts.cib, LocalTime(facts.now_s))):
-        yield warning("downgrade.old-data", "releases before 0.9.0 do not record who has missed data", why)
-
-
-def _settings_new_in_0_7(facts: MigrationCheckInput) -> Iterator[Report]:
-    for witness in (node for node in facts.config.nodelist if node.is_witness):
-        what = "releases before 0.7.0 have no witness"
-        yield error("downgrade.feature", what, "", f"crm cluster remove {quoted(witness.name)}")
-    for primitive in facts.cib.iterfind("configuration/resources//primitive"):
-        resource_id, agent = primitive.get("id") or "", agent_of(primitive)
-        if agent == NOTIFY_AGENT:
-            what = f"releases before 0.7.0 lack the agent {':'.join(agent)} of {resource_id}"
-            yield error("downgrade.feature", what, "", f"crm configure delete --force {quoted(resource_id)}")
-        for name in PARAMETERS_NEW_IN_0_7.get(agent, ()):
-            if name in parameters_of(primitive):
-                what = f"releases before 0.7.0 lack the parameter {name} of {resource_id}"
-                yield error("downgrade.feature", what, "", f"crm resource param {quoted(resource_id)} delete {quoted(name)}")
+def _too_old_package(name: str) -> Iterator[Report]:
+    if found := _PACKAGE_VERSION_PATTERN.search(name):
+        *numbers, is_prerelease = found.groups()
+        if (*map(int, numbers), not is_prerelease) < (*LAST_RELEASE, True):
+            last = ".".join(map(str, LAST_RELEASE))
+            remedy = f"downgrade to {last}, and then use that release's command"
+            yield error("downgrade.release", f"{name} is too old", f"a downgrade goes only to {last}", remedy)
 
 
 def _as_blocking_finding(report: Report) -> Report:

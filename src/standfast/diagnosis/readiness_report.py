@@ -172,7 +172,7 @@ class UnitKind(StrEnum):
 
 
 class UnitState(Struct, frozen=True, omit_defaults=True):
-    """What systemd says about a unit on one node. Release 0.6.0 fills in only the first two fields.
+    """What systemd says about a unit on one node.
 
     - `load_state` is its LoadState (org.freedesktop.systemd1(5)), or "no-systemd".
     - `name` is its canonical name. `is_removable_alias` means that it was asked for by a name that `systemctl disable` deletes.
@@ -202,7 +202,6 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `key_id` identifies the key used for the files' checksums. Only checksums made with the same key are comparable.
     - `action_limit` is how many operations the node runs at once.
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
-    - `takes_turns` is always True. Without it, the commands of 0.6.0 and 0.7.0 request no log-in to a fence device.
     - `units` describes the systemd units of the resources, and those that the requests have asked about.
     - `listeners` are the sockets of all programs on the node.
     """
@@ -213,7 +212,6 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     action_limit: int = 0
     has_own_limit: bool = False
     units: Mapping[str, UnitState] = {}
-    takes_turns: bool = False
     listeners: tuple[Listener, ...] = ()
 
 

@@ -223,7 +223,6 @@ class EngineReportLogged(Struct, frozen=True):
     """Event: a line of the engine's or the keeper's log, for the cluster history.
 
     Only the keeper sets the other fields: those of its LogReport's reason, and when it has logged that, by CLOCK_MONOTONIC.
-    Releases before 0.9.0 neither send nor read them.
     """
 
     report: Report
@@ -297,17 +296,13 @@ ClientEvent = (
 class AttachManager(Struct, frozen=True):
     """Request: register the manager with the engine, which replies with the current view (ViewInstalled).
 
-    In that reply, all members count as having just joined. `wants_reports`, `wants_lost` and `wants_step_down` are for the
-    engines of 0.7.0 and 0.8.0, which leave out EngineReportLogged, NodesDeclaredLost and StepDownTerms unless these are True.
+    In that reply, all members count as having just joined.
 
     With `accepts_fewer_confirmations`, the embedded engine omits most MembershipConfirmed events while nothing else happens.
     Only a client that does not act on `until_us` may set it.
     """
 
-    wants_reports: bool = False
-    wants_lost: bool = False
     accepts_fewer_confirmations: bool = False
-    wants_step_down: bool = False
 
 
 class Broadcast(Struct, frozen=True):

@@ -54,7 +54,7 @@ class ConfirmedMembership(Struct, frozen=True):
     - `links_digest` identifies the key, addresses and ports by which the engine reaches its peers. It too is for a new engine.
     - `has_left` tells a new engine that its predecessor left the cluster on purpose, and did not crash.
     - `has_witness` is True if the nodelist has a witness. A lone manager's starts then wait for a round trip to it.
-    - `wants_serving_state` is set in the first message of a connection. An engine of 0.7.0 cannot decode a ServingState.
+    - `wants_serving_state` is set in the first message of a connection. The keeper sends no ServingState before that.
     """
 
     until_us: int = 0

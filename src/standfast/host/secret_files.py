@@ -26,7 +26,7 @@ from standfast.host.atomic_file import install_file, staged_file
 CIB_PLACEHOLDER = SECRET_FILE_PLACEHOLDER
 FOLDER = Path(SECRET_FILES_DIR)
 VERSIONS_FOLDER = ".versions"
-"""Release 0.5.0 keeps the versions in this subfolder. It is still written, so that a downgrade finds them."""
+"""This subfolder repeats the ledger's versions, so that a host that has lost it does not adopt the secrets as Pacemaker's."""
 RETIRED_FOLDER = ".retired"
 """This subfolder holds, for a limited time, the secrets that the configuration no longer uses."""
 _VERSION_LINE_PATTERN = re.compile(rb"(\d{1,18}) ([0-9a-f]{32}|deleted)\n")

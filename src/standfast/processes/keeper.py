@@ -26,7 +26,6 @@ from dataclasses import replace
 
 from standfast.agents.ip import ip_effects as ip
 from standfast.agents.ip.failover_ips import REMEMBERED_IP_RESOURCES_MAX, FailoverIps
-from standfast.base.dark_links import SILENT_LINKS_LEVEL, as_earlier_releases_know_them
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired
 from standfast.base.exit_reasons import left_behind_reason
@@ -66,7 +65,6 @@ class AddressKeeper:
         self._membership = ConfirmedMembership()
         self._confirmed_us = 0
         self._is_allowed_without_quorum = False
-        self._level = 0
         self._is_split_possible = False
         self._has_manager = False
         self._link_state = ip.ClusterLinkState()
@@ -226,7 +224,6 @@ class AddressKeeper:
 
     def _on_cluster_settings(self, now_us: int, settings: ip.KeeperClusterSettings, out: list[KeeperEffect]) -> None:
         self._is_allowed_without_quorum = settings.is_allowed
-        self._level = settings.level or 0
         if settings.unmanaged is not None:
             self._pass_event_to_failover_ips(now_us, ip.UnmanagedResourcesChanged(settings.unmanaged), out)
         if settings.groups is not None:
@@ -239,7 +236,6 @@ class AddressKeeper:
         if self._has_manager:
             self._on_manager_lost(now_us, out)
         self._has_manager = True
-        self._level = 0  # This manager may be of an earlier release.
         self._link_state = replace(self._link_state, dark_links=None)
         self._addresses_known_us = now_us + ADDRESSES_KNOWN_AFTER_US
         # If the same manager process reconnects, send it the notifications that it missed.
@@ -252,8 +248,6 @@ class AddressKeeper:
     def _report_link_state_if_changed(self, now_us: int, event: KeeperInput, out: list[KeeperEffect]) -> None:
         before = self._link_state
         dark_links = self._ips.reach.dark_links
-        if dark_links and self._level < SILENT_LINKS_LEVEL:
-            dark_links = as_earlier_releases_know_them(dark_links)
         if dark_links != before.dark_links and (dark_links or before.dark_links or now_us >= self._addresses_known_us):
             self._link_state = replace(before, dark_links=dark_links)
         if isinstance(event, ip.NetworkChanged | ip.ReachabilitySurveyDone):

@@ -41,7 +41,7 @@ from standfast.base.operations import (
     SecretsAwaited,
     StartMayBeRetried,
 )
-from standfast.base.releases import ASKED_CHECKS_LEVEL, NEWEST_PROTOCOL_LEVEL
+from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.clouds.cloud_contract import GateChanged, SetPermanentAttributes
@@ -352,9 +352,6 @@ class ManagerEventRouter:
 
     def _checked_services(self) -> dict[str, CheckedService]:
         """Return the services that the health checks ask about. The configuration is read only when it has changed."""
-        # The level seems to drop while the engine restarts, but a cluster never returns to a lower one.
-        if not self._services_by_epoch and self.controller.managers.decodable_protocol_level < ASKED_CHECKS_LEVEL:
-            return {}
         cib = self.controller.cib
         epoch = cib.version.admin_epoch, cib.version.epoch
         if epoch not in self._services_by_epoch:

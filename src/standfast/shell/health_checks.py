@@ -221,7 +221,7 @@ def _silent_managers(session: CommandContext) -> list[str]:
     try:
         for _ in range(MANAGER_PINGS):
             names = [name for name in names if not session.cluster.call("node.ping", node=name)["answered"]]
-    except Refused:  # The node has just left, or the local manager is of an older release.
+    except Refused:  # The node has just left.
         return []
     return names
 
@@ -244,7 +244,7 @@ def engine_status_with_peer_traffic(session: CommandContext) -> dict[str, Any]:
     """
     engine = dict(engine_status())
     if engine.get("port") and (hosts := absent_node_ids_by_address(EngineFacts.from_json(engine))):
-        with contextlib.suppress(Refused):  # A cluster manager of an older release lacks this API call, so ignore its refusal.
+        with contextlib.suppress(Refused):  # The manager may be down, or the user may not capture.
             engine["wire"] = session.cluster.call("network.look", hosts=[*hosts], port=engine["port"], wait=True)["wire"]
     return engine
 

@@ -20,12 +20,11 @@ from tests.live.data_faults.histories import SetUp
 from tests.live.data_faults.machines import Machine, Site
 from tests.live.data_faults.player import DEFAULT_SILENCE_S, SERVED_S, Log
 from tests.live.data_faults.waits import Waits
-from tests.live.rigs.earlier_release import EIGHTH, SEVENTH
+from tests.live.rigs.earlier_release import NINTH, NINTH_REVISED, ROLLING_UPGRADE_LEVELS
 from tests.packages import systems
 
 pytestmark = test_live_long_written_histories.pytestmark
 
-EIGHTH_LEVEL = 6
 PACKAGES = "./standfast_*.deb ./standfast-engine_*.deb"
 PRIMARY, REPLICA, WITNESS = range(3)
 
@@ -33,12 +32,12 @@ PRIMARY, REPLICA, WITNESS = range(3)
 @pytest.mark.parametrize(
     ("commit", "database", "first"),
     [
-        pytest.param(EIGHTH, "mariadb", PRIMARY, id="0.8.0-mariadb-primary"),
-        pytest.param(EIGHTH, "postgresql", REPLICA, id="0.8.0-postgresql-replica"),
-        pytest.param(EIGHTH, "postgresql", WITNESS, id="0.8.0-postgresql-witness"),
-        pytest.param(SEVENTH, "postgresql", PRIMARY, id="0.7.0-postgresql-primary"),
-        pytest.param(SEVENTH, "mariadb", REPLICA, id="0.7.0-mariadb-replica"),
-        pytest.param(SEVENTH, "mariadb", WITNESS, id="0.7.0-mariadb-witness"),
+        pytest.param(NINTH, "mariadb", PRIMARY, id="0.9.0-mariadb-primary"),
+        pytest.param(NINTH, "postgresql", REPLICA, id="0.9.0-postgresql-replica"),
+        pytest.param(NINTH, "postgresql", WITNESS, id="0.9.0-postgresql-witness"),
+        pytest.param(NINTH_REVISED, "postgresql", PRIMARY, id="4f480d04-postgresql-primary"),
+        pytest.param(NINTH_REVISED, "mariadb", REPLICA, id="4f480d04-mariadb-replica"),
+        pytest.param(NINTH_REVISED, "mariadb", WITNESS, id="4f480d04-mariadb-witness"),
     ],
 )
 def test_clients_are_served_through_an_upgrade_and_a_downgrade_whichever_host_goes_first(
@@ -58,9 +57,9 @@ def test_clients_are_served_through_an_upgrade_and_a_downgrade_whichever_host_go
         with undisturbed(cluster):
             downgrade(cluster, hosts)
             wait_for_all_votes(cluster)
-            wait_for_level(cluster, EIGHTH_LEVEL)
+            wait_for_level(cluster, ROLLING_UPGRADE_LEVELS[NINTH])
         for host in hosts:
-            host.must("standfast version | grep -F 0.8.0")
+            host.must("standfast version | grep -F 0.9.0")
 
         cluster.site.cut_power(in_turn(cluster, REPLICA)[0])
         lost_s = time.monotonic()
@@ -102,14 +101,14 @@ def upload(host: Machine, packages: Path) -> str:
 
 def downgrade(cluster: Cluster, hosts: Sequence[Machine]) -> None:
     """Downgrade the hosts in this order. A node's command ends only with the other node's, so they overlap."""
-    older = systems.released_packages(EIGHTH, systems.OWN_RELEASE)
+    older = systems.released_packages(NINTH, systems.OWN_RELEASE)
     with ThreadPoolExecutor() as pool:
         commands = []
         for host in hosts:
             commands.append(pool.submit(host.must, f"cd {upload(host, older)}; standfast downgrade {PACKAGES}"))
 
             def is_installed(host: Machine = host) -> bool:
-                is_started = "standfast version | grep -F 0.8.0 && systemctl is-active standfast-engine"
+                is_started = "standfast version | grep -F 0.9.0 && systemctl is-active standfast-engine"
                 return commands[-1].done() or not host.type(is_started, is_logged=False).exit_code
 
             cluster.waits.until(f"{host.name} runs the older release", START_S, is_installed)

@@ -58,7 +58,7 @@ class Pair:
 
     def assert_older_release_manages_everything(self) -> None:
         for host in self.hosts:
-            assert "the cluster speaks level 6" in host.type("crm cluster upgrade")
+            assert "the cluster speaks level 7" in host.type("crm cluster upgrade")
             assert host.type("cibsecret get app passwd") == "two words\n"
             assert "app" in host.type("crm history events --since yesterday")
         assert "standfast-migration" not in self.one.type("crm configure show")
@@ -68,7 +68,7 @@ class Pair:
 
 @pytest.fixture
 def pair(tmp_path: Path) -> Iterator[Pair]:
-    older_release = earlier_release.install(earlier_release.EIGHTH, tmp_path)
+    older_release = earlier_release.install(earlier_release.NINTH, tmp_path)
     with Lab(["one", "two"]) as lab:
         yield Pair(lab, older_release)
 

@@ -1,4 +1,4 @@
-"""Operate a pair that is half upgraded from release 0.7.0: change corosync.conf, add a host, and downgrade."""
+"""Operate a pair that is half upgraded from the last release, and refuse a peer that is older."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from tests.repeats import long_repeats
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(400)]
 
 SERVICE = "crm configure primitive service ocf:heartbeat:Dummy op monitor interval=10s"
+CHECK_OF_THE_PACKAGES = f"sh {earlier_release.ROOT}/packaging/check_cluster_level"
 STATE = "ls /run/resource-agents/Dummy-service.state"
 
 
@@ -52,14 +53,17 @@ class Pair:
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
-    release = earlier_release.install(earlier_release.SEVENTH, tmp_path_factory.mktemp("release"))
+    release = earlier_release.install(earlier_release.NINTH, tmp_path_factory.mktemp("release"))
     with Lab(["one", "two", "three"]) as lab:
         yield Pair(lab, release)
 
 
 def test_half_upgraded_pair_accepts_config_changes_and_a_new_host(pair: Pair) -> None:
     one, two, three = pair.one, pair.two, pair.three
+    one.type(CHECK_OF_THE_PACKAGES)
     pair.upgrade(one)
+    for host in (one, two, three):
+        host.type(CHECK_OF_THE_PACKAGES)
     for host, token_ms in ((one, 1200), (two, 1300)):
         assert "totem.token" in host.type(f"crm corosync set totem.token {token_ms}")
     pair.lab.cut("one")
@@ -80,22 +84,8 @@ def test_half_upgraded_pair_accepts_config_changes_and_a_new_host(pair: Pair) ->
     wait_until("the new host takes part", lambda: online(one) == online(three) == ["one", "three", "two"], 60, 0.2)
 
 
-@pytest.mark.long
-def test_node_downgraded_to_the_first_release_leaves_the_services_to_its_newer_peer(pair: Pair, tmp_path: Path) -> None:
-    """The first release knows nothing about protocol levels, and in this cluster either node may run alone."""
-    pair.upgrade(pair.one)
-    pair.upgrade(pair.two)
-    first = earlier_release.install(earlier_release.FIRST, tmp_path)
-    pair.install(pair.two, first)
-    log = pair.stack.log(pair.two)
-    wait_until("it says that it does not start", lambda: "does not start without it" in log.read_text(), 30)
-    wait_until("the other one serves", lambda: pair.one.holds() and pair.one.type(STATE, check=False).startswith("/run"), 30)
-    assert not pair.two.holds()
-    assert not pair.two.type(STATE, check=False).startswith("/run")
-
-
 @pytest.mark.parametrize(
-    ("commit", "release"), long_repeats([(earlier_release.SIXTH, "0.6.0"), (earlier_release.FIRST, "0.1.0")], kept=1)
+    ("commit", "release"), long_repeats([(earlier_release.EIGHTH, "0.7.0 or 0.8.0"), (earlier_release.FIRST, "0.1.0")], kept=1)
 )
 def test_upgraded_host_waits_while_its_peer_runs_an_unsupported_release(commit: str, release: str, tmp_path: Path) -> None:
     """The peer on the old release keeps running all resources, and does not see the upgraded host."""
@@ -104,9 +94,13 @@ def test_upgraded_host_waits_while_its_peer_runs_an_unsupported_release(commit: 
     with Lab(["one", "two", "three"]) as lab:
         pair = Pair(lab, earlier_release.install(commit, tmp_path))
         one, two = pair.one, pair.two
+        assert "upgrade every host to 0.9.0 first" in one.type(f"! {CHECK_OF_THE_PACKAGES} 2>&1")
+        stop_nodes(one)
+        one.type(CHECK_OF_THE_PACKAGES)
         pair.install(one, lab_network.path_of_commands())
         wait_until("it says why", lambda: f"it runs {release}" in one.type("crm status", check=False), 30, 0.5)
         holds_for("the upgraded host starts nothing", 10, lambda: not one.type(STATE, check=False).startswith("/run"))
         assert two.type(STATE).startswith("/run")
         pair.install(two, lab_network.path_of_commands())
         wait_until("all are online", pair.stack.is_settled, 60, 0.2)
+        one.type(CHECK_OF_THE_PACKAGES)

@@ -9,7 +9,6 @@ import signal
 import threading
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -48,7 +47,6 @@ class Upgrade:
         self.old = dict(self.lab.hosts)
         self.confirmed: dict[str, str] = {}
         """Maps each acknowledged change to the host that acknowledged it and the time."""
-        self.refused: Host | None = None
         """The host with release 0.1.0. While alone, it accepts changes without warning that the others will overwrite them."""
         self._is_over = threading.Event()
         self._writer = threading.Thread(target=self._write, daemon=True)
@@ -75,7 +73,7 @@ class Upgrade:
             host, name = self.lab.hosts[NAMES[number % 3]], f"change-{number}"
             line = f"timeout 20 crm_attribute -t crm_config -n {name} -v yes >/dev/null && echo confirmed"
             said = host.type(line, check=False)  # This fails while the host is down or a node is joining.
-            is_alone = host is self.refused or "which has no quorum" in said  # A host may lack quorum just after it boots.
+            is_alone = "which has no quorum" in said  # A host may lack quorum just after it boots.
             if "confirmed" in said and not is_alone:
                 self.confirmed[name] = f"{host.name} at {time.strftime('%H:%M:%S')}"
 
@@ -185,33 +183,4 @@ def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) ->
     cluster.install(last)
     cluster.settle()
     assert {cluster.level(host) for host in cluster.lab.hosts.values()} == {NEWEST_PROTOCOL_LEVEL}
-    cluster.check()
-
-
-@pytest.mark.timed
-def test_cluster_refuses_a_node_that_runs_release_0_1_0(cluster: Upgrade, tmp_path: Path) -> None:
-    release = earlier_release.install(earlier_release.FIRST, tmp_path)
-    for host in cluster.lab.hosts.values():
-        stop_nodes(host)
-        cluster.install(host)
-        cluster.settle()
-    serving = cluster.probe.wait_steady(30)
-    away, stays = next(host for name, host in cluster.lab.hosts.items() if name != serving), cluster.lab.hosts[serving]
-    stop_nodes(away)
-    away.path, cluster.refused = release, away
-    cluster.stack.boot_host(away)
-    wait_until("it does not start", lambda: "view-seq" in cluster.stack.log(away).read_text(), 30, 0.2)
-
-    stop_nodes(away)
-    away.type("rm /var/lib/standfast/engine/view-seq")  # Imitate a fresh installation of that release.
-    cluster.stack.boot_host(away)
-    wait_until("it is refused", lambda: "refused" in stays.type("crm cluster upgrade", check=False), 30, 0.2)
-    said = stays.type("crm cluster upgrade; echo code $?", check=False)
-    assert f"{away.name}: refused, because the release there does not know level {NEWEST_PROTOCOL_LEVEL}" in said
-    assert "code 1" in said
-    assert "it runs 0.1.0 (upgrade all nodes to 0.3.0 and then 0.7.0 first" in cluster.stack.log(stays).read_text()
-    assert "the peer runs another release" in cluster.stack.log(away).read_text()
-    stop_nodes(away)
-    cluster.install(away)
-    cluster.settle()
     cluster.check()

@@ -84,28 +84,20 @@ def test_new_id_restarts_no_server_and_a_switchover_follows(variant: str) -> Non
         assert cluster.writer.lost() == []
 
 
-@pytest.mark.parametrize(("name", "is_rolling"), [("postgresql", False), ("mariadb", False), ("mariadb", True)])
-def test_pair_of_the_last_release_can_switch_over_and_drill_after_the_upgrade(
-    name: str, tmp_path: Path, *, is_rolling: bool
-) -> None:
-    """Unless the upgrade is rolling, the servers run on, as they do when the packages are upgraded."""
+@pytest.mark.parametrize("name", ["postgresql", "mariadb"])
+def test_pair_of_release_0_8_0_can_switch_over_and_drill_after_both_hosts_are_upgraded(name: str, tmp_path: Path) -> None:
+    """The servers run on meanwhile."""
     database = DATABASES[name]
     if why := database.missing():
         pytest.skip(why)
     with DatabaseCluster(database, release=earlier_release.install(earlier_release.EIGHTH, tmp_path)) as cluster:
         cluster.settle()
-        replica, primary = sorted(cluster.lab.hosts, key=cluster.primary().__eq__)
-        if is_rolling:
-            for node in (replica, primary):
-                cluster.upgrade(node)
-                cluster.settle()
-        else:
-            cluster.host().type("crm --wait maintenance on")
-            cluster.upgrade(replica, primary)
-            cluster.host().type("crm cluster wait-for-startup; crm --wait maintenance off")
-            cluster.settle()
+        cluster.host().type("crm --wait maintenance on")
+        cluster.upgrade(*sorted(cluster.lab.hosts, key=cluster.primary().__eq__))
+        cluster.host().type("crm cluster wait-for-startup; crm --wait maintenance off")
+        cluster.settle()
 
-        replica, primary = sorted(cluster.lab.hosts, key=cluster.primary().__eq__)
+        replica = min(cluster.lab.hosts, key=cluster.primary().__eq__)
         assert ("the servers of mariadb may differ" in cluster.host().type("crm doctor", check=False)) == (name == "mariadb")
         if name == "mariadb":
             cluster.host(replica).type("crm database rebuild --yes")

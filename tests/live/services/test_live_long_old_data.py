@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from standfast.lab import lab_network
-from standfast.lab.cluster_stacks import online
 from standfast.lab.lab_network import VIP, Host, Lab, wait_until
-from tests.live.rigs import earlier_release
 from tests.live.rigs.durations import holds_for
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.timeout(400)]
@@ -79,27 +76,3 @@ def test_replica_that_was_off_waits_until_its_old_data_is_accepted(lab: Lab) -> 
     primary.type("crm cluster start")
     wait_until("the old primary follows", lambda: current_nodes(replica) == "node-1 node-2", BACK_S)
     assert primary_of(replica) == replica.name
-
-
-@pytest.mark.parametrize(
-    ("commit", "first"), [(earlier_release.EIGHTH, 2), (earlier_release.EIGHTH, 0), (earlier_release.SEVENTH, 1)]
-)
-def test_rolling_upgrade_makes_the_cluster_safe_whichever_host_goes_first(
-    lab: Lab, commit: str, first: int, tmp_path: Path
-) -> None:
-    hosts, older = list(lab.hosts.values()), earlier_release.install(commit, tmp_path)
-    for host in hosts:
-        host.path = older
-    set_up(lab)
-    for host in hosts[first:] + hosts[:first]:
-        host.type("crm cluster stop")
-        host.path = lab_network.path_of_commands()
-        host.type("crm cluster start")
-        wait_until("the mixed cluster is whole", lambda: online(hosts[0]) == ["node-1", "node-2"], BACK_S)
-        wait_until(
-            "the witness votes", lambda: "Total votes:      3" in hosts[0].type("corosync-quorumtool -s", check=False), BACK_S
-        )
-        hosts[0].type("crm cluster wait-for-startup")
-        wait_until("it serves", lambda: lab.holders() == [primary_of(hosts[0])], BACK_S)
-    primary = lab.hosts[primary_of(hosts[0])]
-    boot_replica_that_has_missed_data(lab, primary, hosts[1] if primary is hosts[0] else hosts[0])

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 from xml.etree import ElementTree
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.releases import DATA_RECORD_LEVEL
 from standfast.sim.cluster.network_segment import CLIENT_PING_INTERVAL_US
 from standfast.sim.cluster.simulated_kernel import DiskFault
 from standfast.sim.cluster.simulated_processes import FULL_CPU_PER_MILLE, AgentProcess
@@ -208,7 +207,6 @@ class TraceRecorder:
         yield Fault.DEAD, "engine", not host.is_up
         yield Fault.HUNG, "engine", host.is_up and host.is_paused and not machine.is_frozen
         yield Seen.REACHED, VIP, machine.id in self._reached_nodes
-        yield Seen.OLD_RELEASE, "", world.newest_level(machine.id) < DATA_RECORD_LEVEL
         yield Fault.SICK, "", machine.id in world.sick_hosts
         for name, process in () if machine.is_witness else (("manager", machine), ("keeper", machine.keeper)):
             yield Fault.DEAD, name, not process.is_running

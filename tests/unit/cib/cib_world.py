@@ -12,8 +12,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from msgspec.structs import replace
-
 from standfast.base.ids import NodeId
 from standfast.base.report import LogReport, Report
 from standfast.cib import merge_conflicts
@@ -25,7 +23,6 @@ from standfast.cib.cib_effects import (
     Broadcast,
     ChangeDelivered,
     CibChangeProcessed,
-    Hello,
     MemberAbsent,
     MessageDelivered,
     ReplicaInput,
@@ -84,7 +81,6 @@ class World:
     """The simulated cluster. Every host is in exactly one view, and a view with a majority of all hosts is quorate."""
 
     def __init__(self, count: int) -> None:
-        self.merge_rules: dict[int, int] = {}
         self.is_of_one_release = True
         self.hosts = {node: Host(node) for node in range(1, count + 1)}
         self.is_two_node = False
@@ -254,8 +250,6 @@ class World:
         for effect in host.machine.step(event):
             match effect:
                 case Broadcast(message):
-                    if isinstance(message, Hello) and node in self.merge_rules:
-                        message = replace(message, merge_rules=self.merge_rules[node])
                     host.outbox.append(Sent(node, encode_message(message), boot=host.boot))
                 case AppendToJournal(data):
                     assert host.disk, "an append to a file that was never begun"

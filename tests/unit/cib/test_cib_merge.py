@@ -365,14 +365,14 @@ def edited(model: Model, chance: random.Random, side: str) -> Model:
 
 
 @pytest.mark.slow
-def test_merge_with_version_2_rules_is_byte_identical_to_earlier_releases() -> None:
-    """Each member merges independently, so releases must agree. The expected digest was computed with commit 6bc6a5ce."""
+def test_merge_is_byte_identical_to_that_of_the_last_release() -> None:
+    """Each member merges independently, so releases must agree. The expected digest was computed with release 0.9.0."""
     places = [closed(standby=standby, banned=banned) for standby in range(3) for banned in range(3)]
     cases = [(closed(), here, there) for here, there in itertools.product(places, places)]
     for chance in map(random.Random, range(200)):
         base = edited(services(a="1", b="1", c="1", d="1"), chance, "z")
         cases.append((base.cib(), edited(base, chance, "x").cib(), edited(base, chance, "y").cib()))
-    digest = hashlib.sha256(b"".join(merge_source_cibs(apart(*case), rules=2).cib.to_compact_xml() for case in cases))
+    digest = hashlib.sha256(b"".join(merge_source_cibs(apart(*case)).cib.to_compact_xml() for case in cases))
     assert digest.hexdigest()[:16] == "3662276a2b6a0bf5"
 
 

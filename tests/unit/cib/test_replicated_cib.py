@@ -142,10 +142,8 @@ def test_changes_from_both_sides_of_a_split_are_merged() -> None:
     assert [host.synced[-1].gave_way for host in world.hosts.values()] == [False, False, True]
 
 
-@pytest.mark.parametrize("announced", [{}, {2: 2}], ids=["newest", "beside-0.6.0"])
-def test_merge_undoes_a_standby_from_the_minority(announced: dict[int, int]) -> None:
+def test_merge_undoes_a_standby_from_the_minority() -> None:
     world = started(3)
-    world.merge_rules = announced
     world.list_nodes(1)
     world.run()
     world.settle_views([[1, 2], [3]])

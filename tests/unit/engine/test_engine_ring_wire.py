@@ -44,7 +44,7 @@ EVENTS: list[ClientEvent] = [
 ]
 REQUESTS: list[ClientRequest] = [
     AttachManager(),
-    AttachManager(wants_reports=True),
+    AttachManager(accepts_fewer_confirmations=True),
     Broadcast(b"x" * 5000),
     Alive(),
     LeaveCluster(),

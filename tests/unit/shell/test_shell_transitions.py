@@ -70,11 +70,8 @@ def test_history_transition_save_creates_a_shadow_cib(tmp_path: Path) -> None:
     assert not Shell().run("history", "transition", "save", "10", "that-night", "more")[0]
 
 
-def test_history_transition_without_arguments_lists_transitions() -> None:
-    listed = Shell().run("history", "transitions")
-    assert "pe-input-11" in listed[1]
-    assert Shell().run("history", "transition") == listed
-    assert Shell().run("history", "transition", "--since", "1h") == Shell().run("history", "transitions", "--since", "1h")
+def test_history_transition_without_arguments_shows_the_latest() -> None:
+    assert Shell().run("history", "transition") == Shell().run("history", "transition", "11")
 
 
 def test_transition_log_ends_where_the_next_transition_begins(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,7 +3,7 @@
 released_commands.txt lists the commands, which run on CIB files or against a fake engine. Each heading starts with fresh
 files. A release's output is recorded once, and then kept:
 
-    python -m tests.unit.tools.released_sessions a252706 0.1.0
+    python -m tests.unit.tools.released_sessions 0372958a 0.9.0
 """
 
 from __future__ import annotations

@@ -141,7 +141,6 @@ def test_cluster_with_dlm_moves_in_either_direction_only_on_corosync_with_fencin
     for check in (check_migration_to_standfast, check_migration_to_pacemaker):
         assert [report.severity for report in check(stopped) if report.code == "migrate.dlm"] == [Severity.WARNING]
         assert Severity.ERROR in [report.severity for report in check(running) if report.code == "migrate.dlm"]
-    assert [report.code for report in check_settings_for_older_release(stopped, ["standfast_0.8.0.deb"])] == ["downgrade.feature"]
 
 
 def test_migration_is_blocked_by_an_offline_node_by_diskless_sbd_or_by_a_pending_move() -> None:
@@ -365,36 +364,17 @@ def downgrade_blockers(found: MigrationCheckInput, *, is_running: bool) -> list[
 
 
 @pytest.mark.parametrize(
-    ("resource", "remedies"),
+    ("package", "is_refused"),
     [
-        (primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9"), []),
-        (primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", routed_by="hetzner"), ["crm resource param x delete routed_by"]),
-        (primitive("ocf:standfast:check", check="true", user="nobody"), ["crm resource param x delete user"]),
-        (primitive("ocf:heartbeat:Dummy", user="nobody"), []),
-        (primitive("ocf:standfast:notify"), ["crm configure delete --force x"]),
+        ("standfast-engine_0.8.0_all.deb", True),
+        ("standfast_0.9.0~dev0+git20261201.ge956a59f_amd64.deb", True),
+        ("standfast-0.9.0-1.x86_64.rpm", False),
+        ("standfast_0.10.0~dev0+git20270104.g4f480d04_amd64.deb", False),
     ],
 )
-def test_downgrade_is_blocked_only_by_what_the_older_release_lacks(resource: str, remedies: list[str]) -> None:
-    found = facts(running_cib(resource))
-    assert [report.remedy for report in check_settings_for_older_release(found, ["standfast_0.6.0_amd64.deb"])] == remedies
-    assert check_settings_for_older_release(found, ["standfast_0.7.0_amd64.deb"]) == []
-    assert downgrade_blockers(found, is_running=True) == []
-
-
-@pytest.mark.parametrize(
-    ("packages", "severities"),
-    [
-        (["standfast-engine_0.6.0_all.deb"], [Severity.ERROR]),
-        (["standfast_0.7.0~dev0+git20261201.ge956a59f_amd64.deb"], [Severity.ERROR]),
-        (["standfast-0.7.0-1.x86_64.rpm"], []),
-        ([], [Severity.WARNING]),
-    ],
-)
-def test_witness_blocks_a_downgrade_to_a_release_before_0_7(packages: list[str], severities: list[Severity]) -> None:
-    witness = "node {\nname: third\nnodeid: 3\nring0_addr: 192.0.2.3\nwitness: yes\n}\n"
-    conf = f"totem {{\nversion: 2\n}}\nnodelist {{\n{NODES}{witness}}}\nquorum {{\nprovider: corosync_votequorum\n}}\n"
-    found = replace(facts(running_cib()), config=parse_config(conf.encode(), "corosync.conf"))
-    assert [report.severity for report in check_settings_for_older_release(found, packages)] == severities
+def test_downgrade_goes_no_further_than_the_last_release(package: str, *, is_refused: bool) -> None:
+    reports = check_settings_for_older_release(facts(running_cib()), [package])
+    assert [(report.severity, report.what) for report in reports] == [(Severity.ERROR, f"{package} is too old")] * is_refused
 
 
 @pytest.mark.parametrize("found", [facts(running_cib(second="offline")), replace(facts(running_cib()), sbd=SbdSettings())])
@@ -405,6 +385,7 @@ def test_offline_node_or_diskless_sbd_blocks_only_the_downgrade_of_a_running_nod
 
 def test_downgrade_forgets_the_level_and_the_lone_run_but_keeps_the_view_number(tmp_path: Path) -> None:
     stored = {"view-seq": encode_view_number_file(4711, level=6), "level": b"6\n", "ran-alone": b"1\n", "quorum": b"votes"}
+    stored["witness-note"] = b"note"
     for name, data in stored.items():
         (tmp_path / name).write_bytes(data)
     downgrade.reset_engine_state(tmp_path)

@@ -81,28 +81,10 @@ def options_in(text: str) -> set[str]:
     return found
 
 
-@pytest.mark.parametrize(
-    ("tool", "short", "key"),
-    [
-        ("cibadmin", "--sco=nodes", "scope"),
-        ("cibadmin", "--qu", "query"),
-        ("crm_resource", "--res=web", "resource"),
-        ("crm_resource", "--forc", "force"),
-        ("crm_resource", "--list-a", "all-operations"),
-        ("crm_attribute", "--li=reboot", "lifetime"),
-        ("crm_mon", "--show-d", "detail"),
-    ],
-)
-def test_option_abbreviation_keeps_its_meaning_when_later_releases_add_similar_options(tool: str, short: str, key: str) -> None:
-    module = import_module("standfast.tools.pacemaker.crm_mon") if tool == "crm_mon" else import_command_module(tool)
-    command = module.COMMAND
-    assert parse_options([short], command.options(), first=command.first).given[0][0] == key
-
-
 def test_ambiguous_option_abbreviation_is_refused() -> None:
     command = import_command_module("cibadmin").COMMAND
     with pytest.raises(Refused, match="it is ambiguous"):
-        parse_options(["--s=nodes"], command.options(), first=command.first)
+        parse_options(["--s=nodes"], command.options())
 
 
 @pytest.mark.parametrize(
@@ -110,16 +92,3 @@ def test_ambiguous_option_abbreviation_is_refused() -> None:
 )
 def test_number_after_the_crm_report_depth_option_is_not_taken_as_the_report_name(words: list[str], rest: list[str]) -> None:
     assert translate_report_arguments(words) == rest
-
-
-@pytest.mark.parametrize(
-    "tool",
-    [
-        *("cibadmin", "crm_attribute", "crm_failcount", "crm_mon", "crm_node"),
-        *("crm_resource", "crm_standby", "crmadmin", "stonith_admin"),
-    ],
-)
-def test_every_option_of_the_first_release_still_exists(tool: str) -> None:
-    command = import_module(f"standfast.tools.pacemaker.{tool}").COMMAND
-    assert command.first
-    assert set(command.first.split()) - {name for option in command.options() for name in option.names} == set()

@@ -1,4 +1,4 @@
-"""Tests that tools which work on files or query the engine keep the output and exit codes of earlier releases.
+"""Tests that tools which work on files or query the engine keep the output and exit codes of the last release.
 
 released_sessions.py has the commands. XML and JSON output may gain elements and attributes, but must not lose any. A command
 that an earlier release refused as unknown may work now.
@@ -18,29 +18,7 @@ from tests.unit.tools.engine_status_sample import STATUS
 from tests.unit.tools.tool_rig import run, utc
 
 USAGE, NOT_THERE = 64, 127
-BETTER = {
-    "0.1.0": {
-        "crm_mon -1 --resource=vip --node=db1": "shows of a group what was asked for",
-        "crm_mon --output-as=xml": "tells of no daemon where it reads a file",
-        "crm_mon -1 --include=nothing": "refuses a section that does not exist",
-        "crm_resource -a -r web": "tells colocations, and no rule without its score",
-        "crm_resource -A -r web": "the same",
-        "crm_resource -r vip -p ip -v 192.0.2.11": "names a set where it makes one",
-        "crm_resource --ban -r data-clone -N db2": "warns on stdout, as Pacemaker does",
-        "crm_resource --cleanup -r apache": "says what it would do, where it was refused",
-        "cibadmin -R -x /no/such.xml": "ends as Pacemaker's",
-        "crm_attribute -n maintenance-mode -D": "says option, as Pacemaker does",
-        "stonith_admin": "its usage is on stderr",
-        "crm_simulate -L -s": "begins the lines of scores as Pacemaker 2.1.5 does",
-        "standfast config check corosync.conf": "tells two times apart",
-    },
-    "0.2.0": {
-        "cibadmin -R -x /no/such.xml": "ends as Pacemaker's",
-        "crm_mon -1 -L -c": "a blank behind the ticket's name, as Pacemaker has it",
-        "crm_simulate -L -s": "begins the lines of scores as Pacemaker 2.1.5 does",
-        "standfast config check corosync.conf": "its two sentences about timeouts are reworded for people",
-    },
-}
+BETTER: dict[str, dict[str, str]] = {"0.9.0": {}}
 """For each release, the commands whose result has changed on purpose since then, with the reason."""
 
 __all__ = ["utc"]

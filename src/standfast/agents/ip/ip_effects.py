@@ -416,14 +416,9 @@ class ManagerConnected:
 
     `is_new` is True if the manager has just started. It must then ask about each held failover IP within two minutes, or the
     keeper removes that IP.
-
-    The other fields are for the keepers of 0.7.0 and 0.8.0, which leave out some messages unless these are True.
     """
 
     is_new: bool
-    wants_reports: bool = False
-    prepares_takeovers: bool = False
-    wants_link_state: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -714,18 +709,15 @@ class KeeperClusterSettings:
     - `is_allowed` is True if no-quorum-policy lets resources keep running without quorum.
     - `unmanaged` lists the resources that the cluster must leave alone.
     - Each of `groups` lists failover IPs that must run on the same node.
-    - `level` is the highest protocol level that all nodes support, or None if the manager does not know it yet.
     - `routed_by_agents` lists the failover IPs for which a resource agent tells a provider.
     - `on_host_interfaces` lists the failover IPs with the meta attribute `host-interface`.
 
-    `unmanaged` and `groups` are None if the manager has no configuration yet or is of an earlier release. The keeper then
-    keeps their previous values.
+    `unmanaged` and `groups` are None if the manager has no configuration yet. The keeper then keeps their previous values.
     """
 
     is_allowed: bool
     unmanaged: tuple[str, ...] | None = None
     groups: tuple[tuple[str, ...], ...] | None = None
-    level: int | None = 0
     routed_by_agents: tuple[str, ...] = ()
     on_host_interfaces: tuple[str, ...] = ()
 
@@ -779,12 +771,10 @@ class LateLeaseRenewalCount:
 class ClusterLinkState:
     """Tells the manager what the keeper knows about the networks of the failover IPs.
 
-    `is_forwarding` is never set. It remains because a manager of 0.7.0 cannot decode the message without it.
     `is_network_empty` is True if the cluster may be split, and no host has answered on the networks of the failover IPs.
     `dark_links` are the links on which this node reaches no clients, or None if the keeper cannot say yet.
     """
 
-    is_forwarding: bool = False
     is_network_empty: bool = False
     dark_links: DarkLinks | None = None
 

@@ -108,8 +108,7 @@ class LinkStates:
 
     def on_membership_confirmed(self, terms: MayHoldAddressesUntil) -> None:
         self._has_peers = terms.has_peers
-        # An engine of 0.7.0 or older names its timeout only if it is patient.
-        timeout_us = terms.timeout_us or terms.patience_us or FAST_TIMEOUT_US
+        timeout_us = terms.timeout_us or FAST_TIMEOUT_US
         if timeout_us != self._timeout_us:
             self._timeout_us = timeout_us
             self._note_change()

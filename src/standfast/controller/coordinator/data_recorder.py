@@ -9,7 +9,6 @@ from typing import NamedTuple
 from standfast.base.data_record import DATA_RECORD_CODEC, DataRecord, Stamp
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.releases import DATA_RECORD_LEVEL
 from standfast.base.report import notice, warning
 from standfast.cib.address_lookup import resources_running_on
 from standfast.cib.change_format import Operation, OpKind
@@ -157,10 +156,9 @@ class DataRecorder:
         managers = self._managers
         # The quorum rule of a plain pair makes a service wait already, and no-quorum-policy=ignore asks for no wait.
         is_pair = managers.has_two_node_quorum
-        is_supported = managers.decodable_protocol_level >= DATA_RECORD_LEVEL
-        key = managers.settings, is_pair, is_supported
+        key = managers.settings, is_pair
         if self._guarded is None or self._guarded.key != key:
-            found = guarded_resources(self._replica.cib.root, self._out.now) if is_supported else ()
+            found = guarded_resources(self._replica.cib.root, self._out.now)
             has_services = not (is_pair or managers.settings.starts_resources_without_quorum)
             self._guarded = _GuardedResources(key, tuple(each for each in found if each.has_primary or has_services))
         return self._guarded
@@ -235,8 +233,6 @@ class DataRecorder:
         """Bring the record and the CIB up to date, if anything has changed. The controller calls this after each event."""
         if not self._replica.is_synced:
             return
-        if self._managers.decodable_protocol_level < DATA_RECORD_LEVEL:
-            self._forget_copies()
         if not self._managers.is_coordinator:
             return
         now_us, cib = self._out.now.us, self._replica.cib
@@ -299,12 +295,6 @@ class DataRecorder:
             self._log_changes(self._record, record)
             self._newest, self._has_told_witness = record, True
             self._out.add(ToEngine(Broadcast(DATA_RECORD_CODEC.encode(record, self._managers.local, view.id.seq))))
-
-    def _forget_copies(self) -> None:
-        """Empty the record, because the manager of an older release may coordinate, and would not keep it true."""
-        record = self._record
-        if record.copies:
-            self._send(DataRecord(Stamp(record.stamp.overrides, record.stamp.era, record.stamp.changes + 1)))
 
     def _accept_old_data_if_asked(self) -> None:
         path = "status/node_state[transient_attributes/*/nvpair/@name=$name]/@id"
@@ -437,7 +427,7 @@ class DataRecorder:
 class _GuardedResources:
     """The guarded resources of one configuration. `key` holds all that they were derived from."""
 
-    def __init__(self, key: tuple[Settings, bool, bool], listed: tuple[ResourceWithData, ...]) -> None:
+    def __init__(self, key: tuple[Settings, bool], listed: tuple[ResourceWithData, ...]) -> None:
         self.key = key
         self.listed = listed
 

@@ -62,7 +62,8 @@ class Wait(Flag):
 
 
 def _table() -> dict[tuple[Standing, Work], Wait]:
-    catch_up, stop, lease, report, holder, blip, verdict, grace, release, back = Wait
+    catch_up, stop, lease, report, holder = Wait.CATCH_UP, Wait.STOP, Wait.LEASE, Wait.REPORT, Wait.HOLDER
+    blip, verdict, grace, release, back = Wait.BLIP, Wait.VERDICT, Wait.GRACE, Wait.RELEASE, Wait.RETURN
     no = Wait(0)
     # fmt: off
     rows = {

@@ -27,8 +27,7 @@ class FailedAddressStarts:
     for a while, such as keepalived during a migration. It is also wrong if this host was not ready: it lacked its own address in
     that network, or its keeper was not running.
 
-    A dark link normally fails no start (agents/ip/reach.py). It does while an older release is a member, and that ban is lifted
-    too. With `check_link_status=true` the ban stays, as under Pacemaker.
+    A dark link normally fails no start (agents/ip/reach.py). With `check_link_status=true` it does, and the ban stays.
 
     A validation reuses the id of the failed start, which the executor is done with.
 

@@ -54,7 +54,7 @@ class KeeperRequestTracker:
         """Keep a reference to `controller`, which this class queries but never modifies."""
         self._controller = controller
         self._was_connected = False
-        self._policy = KeeperClusterSettings(is_allowed=False, level=None)
+        self._policy = KeeperClusterSettings(is_allowed=False)
         self._waiting: dict[int, RunIpOperation] = {}
         self._starts_awaiting_lost_hosts: set[int] = set()
         """The open starts that were requested while a host was lost, and that may be waiting for the end of its lease."""
@@ -89,7 +89,7 @@ class KeeperRequestTracker:
                 self._waiting.pop(run, None)
             case KeeperClusterSettings():
                 yield from self._unwatch_deleted_addresses(request)
-                request = self._policy = replace(request, level=self._policy.level)
+                self._policy = request
         yield ToKeeper(request)
         if isinstance(request, KeeperClusterSettings):
             yield from self._watch_unmanaged_addresses()
@@ -107,9 +107,7 @@ class KeeperRequestTracker:
                     yield event
             # Tell the address keeper whether this manager has just started, then resend the quorum policy and open requests.
             case KeeperConnected():
-                first = ManagerConnected(
-                    is_new=not self._was_connected, wants_reports=True, prepares_takeovers=True, wants_link_state=True
-                )
+                first = ManagerConnected(is_new=not self._was_connected)
                 self._was_connected = True
                 yield from (ToKeeper(first), ToKeeper(self._policy), *map(ToKeeper, self._waiting.values()))
                 self._unwatched.on_keeper_replaced()
@@ -130,8 +128,7 @@ class KeeperRequestTracker:
             self._claimants.remember(controller.cib.root)  # Fencing is about to erase what the lost node has reported.
         if isinstance(event, ViewInstalled):
             self._suspended_awaiting_lost_hosts = set(self._suspended)
-        view, releases = controller.managers.view, controller.managers.releases.values()
-        if view is None or not controller.is_cib_synced:
+        if controller.managers.view is None or not controller.is_cib_synced:
             return
         yield from self._release_starts_from_old_leases()
         yield from self._release_suspended_addresses()
@@ -139,11 +136,6 @@ class KeeperRequestTracker:
             return
         yield from self._publish_dark_links()
         self._claimants.forget_served_addresses(controller.cib.root, controller.managers.present_node_ids)
-        # A manager that is still joining does not count, because each join would otherwise fail the addresses on dark links.
-        level = min([view.level, *(release.level for release in releases)])
-        if level != self._policy.level:
-            self._policy = replace(self._policy, level=level)
-            yield from self.messages_for_keeper(self._policy)
 
     def _publish_dark_links(self) -> Iterator[SetNodeAttribute]:
         """Correct the attribute if the CIB has another value. This is repeated, because a merge can discard the write."""

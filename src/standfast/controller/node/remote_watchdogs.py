@@ -13,7 +13,6 @@ Pacemaker records nothing. Its remote daemon exits if sbd does not run (pcmk__va
 
 from __future__ import annotations
 
-from standfast.base.releases import REMOTE_WATCHDOG_LEVEL
 from standfast.base.remote_watchdog import Verdict
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
@@ -80,13 +79,9 @@ class RemoteWatchdogs:
         return Verdict.VOUCHED
 
     def _is_left_alone(self, node: str) -> bool:
-        """Return True if no member might answer the watcher after this one has gone.
-
-        An unmanaged connection does not move, and a member of an older release ignores the question.
-        """
+        """Return True if no member would answer the watcher after this one, because an unmanaged connection does not move."""
         managers = self._managers
-        is_unmanaged = node in managers.settings.unmanaged_resources(managers.local)
-        return is_unmanaged or managers.decodable_protocol_level < REMOTE_WATCHDOG_LEVEL
+        return node in managers.settings.unmanaged_resources(managers.local)
 
     def _has_majority(self) -> bool:
         quorum = self._managers.quorum

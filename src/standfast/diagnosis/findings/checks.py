@@ -41,7 +41,6 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     nodes.absent_nodes,
     nodes.nodes_that_never_joined,
     witness.lost_witness,
-    witness.outdated_witness,
     nodes.skewed_clocks,
     configuration.running_orphans,
     operations.monitor_results,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from standfast.base.quoting import quoted
-from standfast.base.releases import DATA_RECORD_LEVEL
 from standfast.base.report import Report, warning
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import english_list
@@ -40,21 +39,6 @@ def lost_witness(facts: Facts) -> Iterator[Finding]:
             yield Finding(
                 LOST_WITNESS_CODE, f"the witness {name} is offline", advice, detail=_consequence(facts.engine), node=name
             )
-
-
-def outdated_witness(facts: Facts) -> Iterator[Finding]:
-    """Yield a finding if only the witness's release keeps the cluster from recording who has the newest data."""
-    older = [peer for peer in facts.engine.peers if peer.level < DATA_RECORD_LEVEL]
-    if not older or not all(peer.is_witness and peer.member for peer in older) or facts.cib is None:
-        return
-    # These modules load lxml, which is slow.
-    from standfast.base.configuration_reader import LocalTime
-    from standfast.scheduler.old_data import guarded_resources
-
-    if guarded_resources(facts.cib, LocalTime(int(facts.status["now_s"]))):
-        name = older[0].name
-        cause, advice = f"the witness {name} has a release before 0.9.0", Advice(f"upgrade Standfast on {name}")
-        yield Finding("quorum.witness-outdated", "a host that has missed data could take over", advice, cause, node=name)
 
 
 def nodes_without_vote(engine: EngineFacts) -> Iterator[Finding]:

@@ -12,7 +12,7 @@ from hashlib import sha256
 from standfast.base.assumptions import BLIP_US_MAX, BLIP_US_MIN, SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NODES_MAX, US_PER_MS, US_PER_S, NodeId
-from standfast.base.releases import NEWEST_PROTOCOL_LEVEL, SHORT_DEVICE_DECISION_LEVEL
+from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused, error
 from standfast.config.cluster_config import (
     DEFAULT_FAILURE_TIMEOUT_FLOOR_MS,
@@ -347,12 +347,13 @@ class EngineTimeouts:
         """Return the timeout of a cluster with services or fencing. It equals `promised_ms` if patience adds nothing to that."""
         return max(self.promised_ms or PATIENT_TIMEOUT_MS, self.corosync_timeout_ms)
 
-    def device_decision_us(self, level: int) -> int:
-        """Return how long a node of this protocol level keeps its services, after losing its peer, until a quorum device answers.
+    @property
+    def device_decision_us(self) -> int:
+        """Return how long a node keeps its services, after losing its peer, until a quorum device answers.
 
         The winner has to wait this long too. The timeout has already passed by then, so it is not counted a second time.
         """
-        return self.lease_ms * US_PER_MS if level >= SHORT_DEVICE_DECISION_LEVEL else self.lease_us
+        return self.lease_ms * US_PER_MS
 
     def with_patience(self, timeout_ms: int = 0) -> EngineTimeouts:
         """Return the timeouts of a cluster with services or fencing.

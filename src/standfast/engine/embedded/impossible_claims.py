@@ -125,19 +125,18 @@ def _describe_impossible_record(sender: Incarnation, records: Sequence[Record], 
     for record in records:
         if wrong := _why_record_is_invalid(sender, record, membership, last_seq):
             return wrong
-        if is_witness and (wrong := _why_no_witness_sends(sender, record, membership)):
+        if is_witness and (wrong := _why_no_witness_sends(record)):
             return wrong
     return ""
 
 
-def _why_no_witness_sends(witness: Incarnation, record: Record, membership: Membership) -> str:
+def _why_no_witness_sends(record: Record) -> str:
     """Describe `record` if it would let a witness send messages to the managers, in its own name or in a node's.
 
-    A witness has the highest id, so it coordinates no view that has another member. Only a coordinator of release 0.7.0 tells
-    a node to fetch entries from a witness.
+    A witness has the highest id, so it coordinates no view that has another member. No node fetches entries from it.
     """
     match record:
-        case OrderedSegment() if membership.recovery_source != witness.node:
+        case OrderedSegment():
             return "an entry that a witness has ordered"
         case SubmitSegment(kind=EntryKind.DATA):
             return "a message from a witness to the managers"

@@ -194,8 +194,6 @@ class Membership:
         self._proposal: _Proposal | None = None
         self._changing_since_us = 0
         self._ready_sent = False
-        self.recovery_source: NodeId | None = None
-        """The member from which the coordinator of the promised view has told this node to fetch entries."""
         self._early_proposal: tuple[Incarnation, ViewProposal] | None = None
         """The latest proposal that this node's table does not support yet, with its sender."""
 
@@ -510,7 +508,6 @@ class Membership:
         self._install = None
         self._unconfirmed = {}
         self._ready_sent = False
-        self.recovery_source = None
 
     def _send_proposal(self, output: StepOutput, proposal: _Proposal, *, is_again: bool = True) -> None:
         missing = proposal.members_yet_to_accept
@@ -623,7 +620,6 @@ class Membership:
         """
         if recover.id != self.promised or sender.node != recover.id.coordinator or recover.old != self.view:
             return
-        self.recovery_source = recover.holder
         if self._engine.fetch_missing_entries(now_us, output, recover.cut, recover.holder):
             output.send(sender.node, RecoveryCompleted(recover.id))
 

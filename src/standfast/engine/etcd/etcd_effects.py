@@ -159,8 +159,6 @@ class NodeRecord(msgspec.Struct, frozen=True, array_like=True):
     `boot` identifies the current run of the node's manager process. `address` is the host's address. `listed` holds the (id,
     address) pairs of the node's nodelist. `seq` is the highest membership number that the node has used, including memberships
     of that node alone.
-
-    Releases before 0.3.0 write only `boot`.
     """
 
     boot: int

@@ -59,7 +59,7 @@ class EngineConnection:
                 continue
             told = False
             self._writer = writer
-            attach = AttachManager(wants_reports=True, wants_lost=True, accepts_fewer_confirmations=True, wants_step_down=True)
+            attach = AttachManager(accepts_fewer_confirmations=True)
             writer.write(engine_protocols.encode_request(attach))
             # Reset the congestion state for the new connection.
             # The event also tells the manager that an engine is running, even before the first membership arrives.

@@ -61,7 +61,6 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
         key_id,
         settings.action_limit,
         settings.has_own_limit,
-        takes_turns=True,
         units=unit_states(units),
         listeners=tests.listeners_of_host(),
     )

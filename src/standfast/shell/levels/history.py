@@ -254,12 +254,8 @@ class HistoryLevel(Level):
     def do_transition(self, call: CommandCall) -> bool:
         """Show the transition for a saved scheduler input, given by number, name (pe-input-12) or path.
 
-        The input defaults to the latest. With no arguments at all, list the inputs instead, because in release 0.2.0
-        `transition` was an abbreviation of `transitions`.
+        The input defaults to the latest.
         """
-        if call.words[:1] in ((), ("--since",)):
-            return self.do_transitions(call)
-
         from standfast.shell.simulate_command import SIMULATE_KEYWORDS, simulate
 
         verb = call.words[0] if call.words[:1] in (("log",), ("save",)) else ""

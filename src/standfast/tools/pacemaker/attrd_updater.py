@@ -115,9 +115,9 @@ def _update_if_private_or_dampened(manager: ManagerClient, options: ParsedOption
     try:
         manager.call("attribute.update", node=node, name=name, value=value, private="private" in options, **delay)
     except Refused as refused:
-        if refused.reports[0].code not in ("api.unknown-verb", "remote.members-only"):
+        if refused.reports[0].code != "remote.members-only":
             raise
-        return False  # The daemon of an earlier release still runs, so store an ordinary attribute.
+        return False  # A remote host cannot make that call, so store an ordinary attribute.
     return True
 
 

@@ -92,10 +92,6 @@ Examples:
   cibadmin -Q -o resources                                 print the resources
   cibadmin -Q --xpath "//nvpair[@name='target-role']"      print all settings of that name
   cibadmin -D -X '<rsc_location id="old"/>'                remove a constraint""",
-    first=(
-        "allow-create bump create delete delete-all empty erase force help local modify no-children node-path obj_type "
-        "patch query replace scope sync-call timeout upgrade user verbose version xml-file xml-pipe xml-text xpath"
-    ),
 )  # fmt: skip
 _COMMANDS = tuple(item.key for item in COMMAND.groups["Commands"])
 _NUM_UPDATES_PATTERN = re.compile(r"""(<cib\b[^<>]*?)\snum_updates=(?:"\d*"|'\d*')""")

@@ -57,10 +57,6 @@ COMMAND = CommandLineDefinition(
 Examples:
   crm_attribute -N node1 -n location -v office        set an attribute of a node
   crm_attribute -n maintenance-mode -G -q             print a cluster option""",
-    first=(
-        "attr-id attr-name attr-value default delete delete-attr get-value help id lifetime name node node-uname "
-        "promotion query quiet set-name type uname update utilization verbose version"
-    ),
 )  # fmt: skip
 
 

@@ -33,7 +33,6 @@ COMMAND = CommandLineDefinition(
         ),
     },
     forms=(),
-    first="delete help interval node operation query quiet resource uname verbose",
 )
 _ZERO_INTERVALS = ("", "0", "0s", "0ms")
 

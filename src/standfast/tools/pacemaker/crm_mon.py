@@ -130,11 +130,6 @@ Examples:
   crm_mon --output-as=xml                     for programs
   crm_mon -d -i 10s --output-as=html --output-to=/var/www/html/cluster.html""",
     forms=("console", "text", "html", "xml"),
-    first=(
-        "as-xml brief disable-ncurses exclude failcounts fence-history group-by-node help hide-headers inactive include "
-        "interval node one-shot operations output-as output-to pending quiet resource show-detail show-node-attributes "
-        "simple-status text-fancy tickets timing-details verbose version"
-    ),
 )  # fmt: skip
 
 

@@ -31,7 +31,6 @@ COMMAND = CommandLineDefinition(
             option("idle", "C", "corosync", "A", "openais", "c", "cman", "H", "heartbeat"),
         ),
     },
-    first="cluster-id force help list name name-for-id partition quiet quorum remove verbose version",
 )
 _QUERY_COMMANDS = ("name", "id", "list", "partition", "quorum", "for")
 

@@ -106,11 +106,6 @@ Examples:
   crm_resource -r web --clear              let it run anywhere again
   crm_resource -r web -m -p target-role -v Stopped
   crm_resource -r web --cleanup            after you have fixed the cause""",
-    first=(
-        "ban cleanup clear constraints delete-parameter expired force get-parameter help host-uname lifetime list "
-        "list-all-operations list-operations list-raw locate master meta move node nvpair parameter-value promoted query-xml "
-        "quiet refresh reprobe resource set-name set-parameter stack timeout utilization verbose version wait"
-    ),
 )
 _HANDLER_NAME_BY_COMMAND = {
     "list": "show.resources",

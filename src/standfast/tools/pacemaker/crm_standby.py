@@ -31,7 +31,6 @@ COMMAND = CommandLineDefinition(
         ),
     },
     forms=(),
-    first="delete help id lifetime node query quiet uname update verbose",
 )  # fmt: skip
 _SECTIONS_BY_LIFETIME = {"forever": ("nodes",), "reboot": ("status",)}
 

@@ -32,7 +32,6 @@ COMMAND = CommandLineDefinition(
             option("quiet", "q", "quiet", text="print only names or states"),
         ),
     },
-    first="bash-export dc_lookup help nodes pacemakerd quiet status timeout verbose version",
 )
 DEFAULT_TIMEOUT_S = 30.0
 _TRANSITIONAL_ROLES = ("Starting", "Stopping", "Promoting", "Demoting", "Migrating")

@@ -69,10 +69,6 @@ COMMAND = CommandLineDefinition(
 Devices and levels are made in the configuration, and nowhere else:
   crm configure primitive fence-n1 stonith:fence_ipmilan params ...
   crm configure fencing_topology n1: fence-n1""",
-    first=(
-        "agent broadcast cleanup confirm delay fence help history last list list-installed list-registered list-targets "
-        "metadata output-as query quiet reboot tag timeout tolerance unfence verbose version"
-    ),
 )
 _ACTIONS = tuple(item.key for item in (*_QUERY_OPTIONS, *_FENCING_OPTIONS, _UNSUPPORTED_OPTIONS[0]))
 _FENCE_ACTION_BY_OPTION = {"fence": "off", "reboot": "reboot", "unfence": "on"}

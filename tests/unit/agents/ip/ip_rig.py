@@ -166,7 +166,9 @@ class FailoverIpRig:
 
     def confirmation(self, until: int) -> None:
         self.until = max(self.until, until)
-        self.give(MayHoldAddressesUntil(until, 0, self.patience_us, self.has_peers, timeout_us=self.timeout_us))
+        self.give(
+            MayHoldAddressesUntil(until, 0, self.patience_us, self.has_peers, timeout_us=self.timeout_us or self.patience_us)
+        )
 
     def give(self, event: IpInput) -> None:
         if isinstance(event, NetworkChanged):

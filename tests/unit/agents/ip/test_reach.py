@@ -17,7 +17,6 @@ from standfast.agents.ip.ip_effects import (
     Route,
     RunIpOperation,
 )
-from standfast.base.dark_links import as_earlier_releases_know_them
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import Rc
 from standfast.cib.cib_document import Cib
@@ -95,7 +94,6 @@ def test_holder_counts_a_blocked_switch_port_from_the_loss_of_its_carrier():
     assert rig.ips.reach.dark_links == ()
     rig.run(MS)
     assert rig.ips.reach.dark_links == SILENT
-    assert as_earlier_releases_know_them(rig.ips.reach.dark_links) == DARK
     rig.cut = False
     rig.run(400 * MS)
     assert (rig.ips.reach.dark_links, rig.is_up) == ((), True)

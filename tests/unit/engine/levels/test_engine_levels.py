@@ -233,4 +233,5 @@ def test_refusal_of_a_retired_release_names_the_way_to_upgrade(level: int, relea
     cluster.run(10 * US_PER_S)
     (fault,) = (fault for fault in cluster.faults(A) if fault.code == "links.old-release")
     assert f"it runs {release}" in fault.why
-    assert "0.9.0 first" in fault.remedy
+    assert ("0.9.0 first" in fault.remedy) == (level == 6)
+    assert "stop the cluster on all nodes" in fault.remedy
