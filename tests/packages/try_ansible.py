@@ -95,7 +95,8 @@ class Playbook:
         results, before = {first.name: "changed", second.name: "ok"}, self._state()
         wrong = self._expect((*words, "--check", "--diff"), results, "\n-primitive second-vip IPaddr2")
         wrong += "" if self._state() == before else "--check has changed the cluster"
-        wrong += self._expect(words, results, "second-vip is deleted")
+        wrong += self._expect(words, {first.name: "failed", second.name: "ok"}, "set standfast_allow_deletions=true")
+        wrong += self._expect((*words, "-e", "standfast_allow_deletions=true"), results, "second-vip is deleted")
         shown = first.must("crm configure show")
         is_right = "standby=on" in shown and "ha-vip" in shown and not self.lab.holders(SECOND_IP)
         first.must(f"crm -w node online {second.name}")
@@ -114,7 +115,7 @@ class Playbook:
             (f"# stonith-enabled=false\n{FENCE_DEVICE}", {"stonith-enabled=true", "lone-boot=wait"}),
             ("property stonith-enabled=false lone-boot=serve", {"stonith-enabled=false", "lone-boot=serve"}),
         ):
-            words = ("-e", json.dumps({"standfast_configuration": text}))
+            words = ("-e", json.dumps({"standfast_configuration": text, "standfast_allow_deletions": True}))
             wrong += self._expect(words, {first.name: "changed", second.name: "ok"})
             shown = first.must("crm configure show")
             wrong += "" if expected <= set(shown.split()) else shown

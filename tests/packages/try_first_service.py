@@ -89,7 +89,7 @@ class FirstService:
         self.first.write("/root/cluster.crm", "".join(lines).encode())
         self.first.write("/root/address.crm", lines[0].encode())
         said = self.first.must("cd /root; " + typed("crm configure apply --check cluster.crm"))
-        self.first.must("crm -w configure apply /root/address.crm && ! systemctl is-active nginx")
+        self.first.must("crm -w configure apply --yes /root/address.crm && ! systemctl is-active nginx")
         self.first.must("cd /root; " + typed("crm configure apply cluster.crm") + " && crm wait 60")
         self._wait_for_page_from(self.first)
         return "" if "already matches" in said else said

@@ -55,7 +55,9 @@ class Container:
         if text:
             (file := self.folder / f"{self.host.name}.crm").write_text(text)
             words += ["-v", f"{file}:/etc/standfast/cluster.crm:ro"]
-        for name, value in ({"NODES": "172.16.0.10,172.16.0.20", "VIP": f"{VIP}/24"} | variables).items():
+        for name, value in (
+            {"NODES": "172.16.0.10,172.16.0.20", "VIP": f"{VIP}/24", "ALLOW_DELETIONS": "true"} | variables
+        ).items():
             words += ["-e", f"STANDFAST_{name}={value}"]
         done = podman(
             "run", "-d", "--pull", "never", "--name", self.name, *LIMITS, *self.options, *self.capabilities, *words, IMAGE

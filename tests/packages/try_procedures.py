@@ -113,7 +113,7 @@ class Procedures:
             "followed-ip id=web check=http://127.0.0.1/",
         )
         self.first.write("/root/cluster.crm", "".join(f"{first_steps(f'script {line}')}\n" for line in lines).encode())
-        self.first.must(f"{first_steps('crm configure apply cluster.crm')} && crm wait 60")
+        self.first.must(f"{first_steps('crm configure apply cluster.crm')} --yes && crm wait 60")
         return "" if self._hosts_with_nginx() == len(self.site.nodes) else "nginx does not run everywhere"
 
     def _hosts_with_nginx(self) -> int:
@@ -314,7 +314,7 @@ class Procedures:
         removed, third = self.second, self._add_a_third_node()
         self.site.nodes.append(third)
         self.site.wait_until_online()
-        self.first.must(nodes("crm cluster remove NODE").replace("NODE", removed.name))
+        self.first.must(nodes("crm cluster remove NODE").replace("NODE", removed.name) + " --yes")
         self.site.nodes.remove(removed)
         self.site.voters.append(removed)  # Without ssh, it keeps its files, and boots with the others.
         return self._night()
@@ -396,7 +396,7 @@ class Procedures:
 
     def remove_the_witness(self) -> str:
         """third-vote.md: the cluster becomes a plain pair again"""
-        self.first.must(third_vote("crm cluster remove NAME").replace("NAME", self.site.voters[0].name))
+        self.first.must(third_vote("crm cluster remove NAME").replace("NAME", self.site.voters[0].name) + " --yes")
         return self._night()
 
     def lose_the_third_vote_and_a_node(self) -> str:
@@ -425,7 +425,7 @@ class Procedures:
             return command in self.first.type("crm doctor", check=False)
 
         wait_until("doctor names the way on", is_advised, UP_S, 2)
-        self.first.must(command)
+        self.first.must(f"{command} --yes")
         return self._night()
 
     def use_qnetd(self) -> str:

@@ -193,7 +193,7 @@ class Recoveries(Procedures):
         self.first.must(third_vote("systemctl restart standfast-engine"))
         command = third_vote("crm node accept-old-data test-node-2").replace("test-node-2", self.first.name)
         self._wait_for_advice(self.first, command)
-        self.first.must(command)
+        self.first.must(f"{command} --yes")
         self.site.wait_until_served(f"without {lost.name}")
         return self._night()
 

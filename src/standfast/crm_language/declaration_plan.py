@@ -33,6 +33,7 @@ from standfast.crm_language.declared_configuration import (
     configuration_declared_by,
     ownership_keys,
 )
+from standfast.crm_language.grammar_tables import PROPERTY_SET_KEYWORDS, RESOURCE_KEYWORDS
 from standfast.crm_language.parse_objects import OcfProviderLookup
 from standfast.crm_language.removed_resources import removed_resources
 from standfast.crm_language.renamed_resources import find_renames, rename_in
@@ -45,6 +46,8 @@ INITIAL_STICKINESS = "1000"
 """The resource-stickiness that `crm cluster init` sets."""
 _SAFETY_OPTIONS = ("stonith-enabled", "lone-boot")
 """The cluster options that `crm cluster init` sets. Their defaults would keep a pair without fencing from serving."""
+_KEYWORDS_DELETED_OTHERWISE = RESOURCE_KEYWORDS | PROPERTY_SET_KEYWORDS | {"node"}
+"""Resources have a rule of their own, options only return to their defaults, and the cluster keeps its nodes."""
 NAMES_LISTED_MAX = 8
 
 
@@ -84,7 +87,8 @@ class Plan:
     """The change from `present` to `wanted`. Without `changes`, the two differ at most in the records of declarations.
 
     `deleted_resources` are the ids of the primitives and bundles that go. Those in `renames`, which maps old ids to new ones,
-    are not among them, because they keep running.
+    are not among them, because they keep running. `deletions` are the ids of all objects that go, such as constraints, apart
+    from nodes and sets of options.
     """
 
     present: Configuration
@@ -93,6 +97,7 @@ class Plan:
     notices: Sequence[Report]
     deleted_resources: frozenset[str]
     renames: Mapping[str, str]
+    deletions: Sequence[str]
 
 
 class Consent(Enum):
@@ -100,7 +105,7 @@ class Consent(Enum):
 
     NONE = auto()
     ANSWER = auto()
-    """The change deletes a running resource. A user at a terminal is asked first, and a script continues."""
+    """The change deletes something. A user at a terminal is asked first, and a script must pass a flag."""
     FORCE = auto()
     """The change deletes every running resource, as a file does that was cut short."""
 
@@ -116,6 +121,7 @@ def plan_change(
     undo_stop(settled)
     statements = (*declared.implied, *declared.definitions)
     wanted, notices = configuration_declared_by(statements, settled, declared.deletable_keys(settled))
+    renamed = settled
     if renames := find_renames(settled, wanted):
         # Stops, moves and bans are carried over by id, so they need the new ones.
         renamed = settled.copy()
@@ -133,13 +139,14 @@ def plan_change(
     _record_ownership(declared, wanted)
     removed = removed_resources(present, wanted).values()
     deleted = frozenset(item.ident for item in removed if item.keyword in ("primitive", "bundle")).difference(renames)
-    return Plan(present, wanted, changes, (*notices, *_first_run_notices(declared, present, wanted)), deleted, renames)
+    notices = (*notices, *_first_run_notices(declared, present, wanted))
+    return Plan(present, wanted, changes, notices, deleted, renames, _deletions(renamed, wanted))
 
 
 def needed_consent(plan: Plan, running: Collection[str]) -> Consent:
     """Return the consent that the plan needs in a cluster where the resources in `running` are active."""
     if plan.deleted_resources.isdisjoint(running):
-        return Consent.NONE
+        return Consent.ANSWER if plan.deletions else Consent.NONE
     active = [each for each in plan.present.section("resources").iter("primitive", "bundle") if each.get("id") in running]
     services = [each for each in active if not _only_supports_others(each)] or active
     return Consent.FORCE if all(each.get("id") in plan.deleted_resources for each in services) else Consent.ANSWER
@@ -148,6 +155,21 @@ def needed_consent(plan: Plan, running: Collection[str]) -> Consent:
 def abridged_list(names: Sequence[str]) -> str:
     more = len(names) - NAMES_LISTED_MAX
     return ", ".join(names[:NAMES_LISTED_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def _deletions(before: Configuration, after: Configuration) -> list[str]:
+    """Return the ids of the objects that `after` lacks. A constraint that only gets another id is not deleted."""
+    ids = {item.ident for item in after.objects()}
+    gone = [item for item in before.objects() if item.ident not in ids and item.keyword not in _KEYWORDS_DELETED_OTHERWISE]
+    contents = {_content_of(item.element) for item in after.constraints()} if gone else set()
+    others = (item.ident for item in gone if _content_of(item.element) not in contents)
+    return [*sorted(removed_resources(before, after)), *sorted(others)]
+
+
+def _content_of(element: etree._Element) -> tuple[object, ...]:
+    """Return what an element and its descendants state, without their own ids. The id of a `resource_ref` names a resource."""
+    stated = frozenset((name, value) for name, value in element.items() if name != "id" or element.tag == "resource_ref")
+    return element.tag, stated, *map(_content_of, element)
 
 
 def _refuse_past_limits(present: Configuration, wanted: Configuration) -> None:

@@ -23,7 +23,7 @@ def accept_old_data(session: CommandContext, name: str, only: Sequence[str], *, 
     lines = [f"{each.id}: what {english_list(each.awaited) or 'its last node'} served without {name}" for each in waiting]
     session.output.write("\n  ".join([f"{name} will serve with the data that it has. This gives up:", *lines]))
     session.output.write("A node that returns may have its newer data overwritten. Save that data before it starts the cluster.")
-    if session.output.is_interactive and not is_agreed and not session.output.ask("Give that data up"):
+    if not is_agreed and not session.output.require_confirmation("Give that data up", "shell", "if you mean that, add --yes"):
         session.output.info("nothing was changed")
         return False
     return session.run_and_wait(lambda: _accept(session, name, waiting), shows_progress=True)

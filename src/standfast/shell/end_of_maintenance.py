@@ -6,7 +6,6 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import is_true
 from standfast.base.quoting import quoted
-from standfast.base.report import warning
 from standfast.cib.element_lookup import option_value_in_section
 from standfast.client.local_files import selected_cib_file
 from standfast.shell.command_context import CommandContext
@@ -44,20 +43,35 @@ def may_maintenance_end(session: CommandContext, resource: str = "") -> bool:
 
 
 def may_commit_end_maintenance(session: CommandContext, before: Element, after: Element) -> bool:
-    """Return True if the CIB may change from `before` to `after`. Ask first if that turns `maintenance-mode` off."""
+    """Return True if the CIB may change from `before` to `after`. Ask first if that ends any maintenance."""
     was_on, is_on = (is_true(option_value_in_section(root, "crm_config", "maintenance-mode") or "") for root in (before, after))
-    return is_on or not was_on or may_maintenance_end(session)
+    if was_on and not is_on and not may_maintenance_end(session):
+        return False
+    return all(
+        may_node_maintenance_end(session, owner.get("uname", ""))
+        if owner.tag == "node"
+        else may_maintenance_end(session, owner.get("id", ""))
+        for owner in _owners_that_leave_maintenance(before, after)
+    )
+
+
+def _owners_that_leave_maintenance(before: Element, after: Element) -> list[Element]:
+    """Return the nodes and resources of `after` whose attribute `maintenance` was true in `before`, and no longer is."""
+    ended = _ids_in_maintenance(before) - _ids_in_maintenance(after)
+    return [each for each in after.iterfind("configuration//*[@id]") if each.get("id") in ended] if ended else []
+
+
+def _ids_in_maintenance(root: Element) -> set[str]:
+    pairs = root.xpath("configuration/*[self::nodes or self::resources]//nvpair[@name='maintenance']")
+    return {ident for pair in pairs if is_true(pair.get("value", "")) for ident in pair.xpath("../../@id")}
 
 
 def _confirm(session: CommandContext, node: str, what: str, question: str, command: str) -> bool:
-    """Ask the question. Without a terminal, warn and proceed, because scripts for crmsh and earlier releases expect none."""
+    """Ask the question. Raise Refused if there is no terminal."""
     output = session.output
-    why = f"without maintenance, its resources start elsewhere, and run twice unless {node} is off or fenced"
-    if not output.is_interactive:
-        output.say(warning("shell.not-asked", what, why, f"in scripts, write crm -F {command}"))
-        return True
-    output.write(f"{what}: {why}.")
-    if output.ask(question):
+    output.write(f"{what}: without maintenance, its resources start elsewhere, and run twice unless {node} is off or fenced.")
+    remedy = f"first run crm cluster start on {node}; or, if you know that it is off: crm -F {command}"
+    if output.require_confirmation(question, "shell", remedy, f"{node} is offline, and there is no terminal to confirm this"):
         return True
     output.info(f"nothing was changed; first run this on {node}: crm cluster start")
     return False

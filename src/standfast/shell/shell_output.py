@@ -102,7 +102,11 @@ class Output:
     def require_confirmation(
         self, question: str, subject: str, remedy: str, what: str = "there is no terminal to confirm this"
     ) -> bool:
-        """Ask the user a yes/no question, and return True for yes. Raise Refused if there is no terminal."""
+        """Ask a question that guards data or a running service, and return True for yes.
+
+        No terminal means no: raise Refused, with a `remedy` that names the flag. That includes output that goes into a pipe,
+        where the user may never see what the question is about.
+        """
         if not self.is_interactive:
             raise Refused(error(f"{subject}.not-agreed", what, "", remedy))
         return self.ask(question)

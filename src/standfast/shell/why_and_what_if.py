@@ -315,8 +315,7 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     The user is not asked if -F (force) was given. Nor is the user asked about an online or unknown node, because the cluster
     manager refuses to mark such a node as off anyway.
 
-    Without a terminal, print a warning and proceed. crmsh would insist on -F, but scripts written for earlier Standfast
-    releases do not pass it.
+    Raise Refused if there is no terminal.
     """
     from standfast.diagnosis.explain.english_grammar import english_list
     from standfast.diagnosis.explain.suggested_changes import confirm_node_down
@@ -336,16 +335,12 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     is_up = absence is not None and absence.code in _FAULT_CODES_IMPLYING_HOST_IS_UP
     doubt = f"{name} " + ("is not off: its host answered a moment ago" if is_up else "does not answer, but may only be cut off")
     risk = f"If {name} is still running, these services then run twice, which can destroy their data"
-    if not output.is_interactive:
-        why = f"{'; '.join(lines)}. {risk}" if lines else ""
-        what = f"{doubt}; there is no terminal to ask on, so it is taken as off"
-        output.say(warning("shell.not-asked", what, why, f"in scripts, write crm -F node clearstate {name}"))
-        return True
     output.write(f"{doubt}.")
     if lines:
         output.write("\n  ".join(["If you confirm that it is off:", *lines]))
         output.write(f"{risk}.")
-    if output.ask(f"Are you sure that {name} is off"):
+    remedy = f"if you know that it is off: crm -F node clearstate {quoted(name)}"
+    if output.require_confirmation(f"Are you sure that {name} is off", "shell", remedy):
         return True
     output.info(f"nothing was changed; check the power of {name} first, or fence it: crm node fence {quoted(name)}")
     return False

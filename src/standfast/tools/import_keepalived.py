@@ -38,13 +38,14 @@ SCRIPT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 TOOL = "standfast import"
 HELP = """\
 usage: standfast import keepalived.conf [HOST=FILE...]
-       standfast import --apply [--force] keepalived.conf [HOST=FILE...]
+       standfast import --apply [--yes|--force] keepalived.conf [HOST=FILE...]
        standfast import --without-vrrp keepalived.conf
 
 Prints a text for crm, the commands to type, and how Standfast will differ. Give the files of all hosts, this host's first.
 If something that matters cannot be converted, it says so on stderr, prints no commands, and exits with 1.
 
   --apply          load the text into the cluster, in place of what an earlier import has made
+  --yes            with --apply: do not ask before deleting what the files no longer have
   --force          with --apply: go on in spite of errors, even if that deletes every running resource
   --without-vrrp   print the keepalived.conf that remains if keepalived must run on, as for virtual_server
 """
@@ -63,8 +64,8 @@ def _run_import(argv: Sequence[str]) -> int:
 
     options = [word for word in argv if word.startswith("--")]
     files = [word for word in argv if word not in options]
-    if not files or set(options) not in (set(), {"--apply"}, {"--apply", "--force"}):
-        usage = "standfast import [--apply [--force]] keepalived.conf [HOST=FILE...]"
+    if not files or set(options) not in (set(), {"--apply"}, {"--apply", "--yes"}, {"--apply", "--force"}):
+        usage = "standfast import [--apply [--yes|--force]] keepalived.conf [HOST=FILE...]"
         raise Refused(error("keepalived.usage", f"cannot use {' '.join(options)} like this", "", usage), exit_code=EXIT_USAGE)
 
     reports: list[Report] = []
@@ -81,17 +82,17 @@ def _run_import(argv: Sequence[str]) -> int:
         return int(has_errors)
     if has_errors:
         raise Refused(error("keepalived.incomplete", "nothing was changed", "the errors above"))
-    return _load(text, is_forced="--force" in options)
+    return _load(text, is_agreed="--yes" in options, is_forced="--force" in options)
 
 
-def _load(text: str, *, is_forced: bool) -> int:
+def _load(text: str, *, is_agreed: bool, is_forced: bool) -> int:
     """Run `crm configure load update` on the text, and return its exit code. Standard input stays free for its questions."""
     from standfast.shell.crm_command import main as run_crm
 
     with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="import-", suffix=".crm") as file:
         file.write(text)
         file.flush()
-        return run_crm([*(["--force"] if is_forced else []), "configure", "load", "update", file.name])
+        return run_crm([*["--force"] * is_forced, "configure", "load", "update", file.name, *["--yes"] * is_agreed])
 
 
 def _print_remainder(arguments: Sequence[str]) -> int:

@@ -16,7 +16,7 @@ from dataclasses import replace
 from typing import Any
 
 from standfast.base.dataclass import dataclass
-from standfast.base.report import Refused
+from standfast.base.report import Refused, error
 from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.config.service_defaults import (
     SBD_GETOPT_OPTIONS,
@@ -50,7 +50,7 @@ The shared disk that fences (SBD): each node has a mailbox on it, and resets its
   ping NODE               check that the node's watcher responds
   watch                   watch this node's mailbox and feed the watchdog, in the background
   query-watchdog          the watchdogs of this host
-  test-watchdog           test the watchdog: THIS RESETS THE HOST
+  test-watchdog           test the watchdog: THIS RESETS THE HOST. Without a terminal, it needs --force
 
   -d DISK   up to three times; default: SBD_DEVICE, or the one in /etc/default/sbd
   -n NODE   this node's name; default: the one in corosync.conf, or the host name
@@ -102,7 +102,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _run_sbd_command(argv: Sequence[str]) -> int:
     try:
-        options, words = getopt.gnu_getopt(list(argv), SBD_GETOPT_OPTIONS, ["help"])
+        options, words = getopt.gnu_getopt(list(argv), SBD_GETOPT_OPTIONS, ["help", "force"])
     except getopt.GetoptError as wrong:
         return _usage_error(f"sbd: {wrong}\n")
 
@@ -344,7 +344,7 @@ def _test_watchdog(call: SbdInvocation) -> bool:
         say("       which device to reset the system with\n")
         _query_watchdog(call)
         return False
-    if sys.stdin.isatty() and not _confirm_watchdog_reboot():
+    if ("--force", "") not in call.options and not _confirm_watchdog_reboot():
         say("\nAborting watchdog test!!!\n")
         return True
 
@@ -370,6 +370,10 @@ def _test_watchdog(call: SbdInvocation) -> bool:
 
 
 def _confirm_watchdog_reboot() -> bool:
+    """Return True if the user agrees to the reset. Raise Refused if there is no terminal."""
+    if not sys.stdin.isatty():
+        what, why = "the test resets this host", "there is no terminal to confirm this"
+        raise Refused(error("sbd.not-agreed", what, why, "if you mean that: sbd test-watchdog --force"))
     say("\nWARNING: This operation is expected to force-reboot this system\n")
     say("         without following any shutdown procedures.\n\nProceed? [NO/Proceed] ")
     sys.stdout.flush()

@@ -14,7 +14,7 @@ from tests.live.data_faults.cluster import on_each
 from tests.live.data_faults.machines import Machine
 from tests.live.data_faults.waits import Waits
 from tests.live.rigs.databases import ADDRESS
-from tests.sim.advice.owner import Owner, Scene
+from tests.sim.advice.owner import Owner, Scene, asks_for_consent
 from tests.sim.advice.printed_advice import Problem, Promise
 
 NOTICED_S = 10
@@ -174,6 +174,8 @@ class LiveDay(Scene):
                 host, command = hosts[name], "crm cluster start"
             case ["crm", "database", *_]:
                 command += " --yes"
+            case ["crm", *words] if asks_for_consent(command):
+                command = shlex.join(["crm", "--force", *words])
             case ["scp", "-p", *places]:
                 source, target = (hosts.get(each.partition(":")[0], host).root / each.partition("/")[2] for each in places)
                 return bool(shutil.copy(source, target))

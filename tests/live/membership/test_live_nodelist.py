@@ -93,7 +93,7 @@ def test_new_cluster_grows_from_two_hosts_to_five_and_shrinks_while_its_failover
             wait_until("all online", lambda: online(one) == online(host) == sorted(NAMES[:count]), BACK_S)  # noqa: B023
             assert "2Node" not in flags(one)
         for count, host in enumerate(reversed(others), start=1):
-            one.type(f"crm cluster remove {host.name}")
+            one.type(f"crm cluster remove {host.name} --yes")
             wait_until("the rest online", lambda: online(two) == sorted(NAMES[: 5 - count]), BACK_S)  # noqa: B023
         assert len(done) > 10
     assert "2Node" in flags(one)

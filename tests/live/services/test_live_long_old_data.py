@@ -69,7 +69,7 @@ def test_replica_that_was_off_waits_until_its_old_data_is_accepted(lab: Lab) -> 
         print(f"# {command}\n{said}")
         assert override in " ".join(said.split())
 
-    print(replica.type(f"crm -w node accept-old-data {replica.name}"))
+    print(replica.type(f"crm -w node accept-old-data {replica.name} --yes"))
     wait_until("the replica serves", lambda: primary_of(replica) == replica.name and replica.holds(VIP), BACK_S)
     assert f"is running on: {replica.name}" in replica.type("crm resource status app")
     lab.restore_power(primary.name)

@@ -84,6 +84,11 @@ class Scene(ABC):
     def transcript(self) -> list[str]: ...
 
 
+def asks_for_consent(command: str) -> bool:
+    """Return True if the advised command may ask a question. The owner has no terminal, so a flag stands for the answer."""
+    return command.startswith(("crm node clearstate", "crm node accept-old-data", "crm node ready", "crm maintenance off"))
+
+
 class Owner:
     """Each public method raises BrokenRule if doctor breaks a rule."""
 

@@ -17,7 +17,7 @@ from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
 from standfast.tools.exporter import services_under_way_metric, unavailable_services_metric
 from standfast.web.cluster_view import BAD, ViewApiReplies, build_cluster_view
 from tests.sim.advice.days import HARMLESS_LEFTOVERS, LEFTOVERS, PLANNED_EVENTS, TOP_BY_SCRIPT, Day
-from tests.sim.advice.owner import Owner, Scene
+from tests.sim.advice.owner import Owner, Scene, asks_for_consent
 from tests.sim.advice.printed_advice import Problem, Promise
 from tests.sim.guides.choices import FIRST_ADDRESS, FIRST_SERVICE, Case
 from tests.sim.guides.typed_cluster import TypedCluster
@@ -204,7 +204,7 @@ class SimulatedDay(Scene):
                 self._cluster.note(command)
                 return True
             case ["crm", *words]:
-                return self._cluster.crm(shlex.join(words))[0]
+                return self._cluster.crm(shlex.join(words), is_forced=asks_for_consent(command))[0]
         return False
 
     # ---- what only the judge sees ----

@@ -81,7 +81,7 @@ class Pair:
         self.cluster.ran.clear()
         self.scripts.calls.clear()
 
-    def load(self, text: str, commands_path: str = "", *, succeeds: bool = True) -> str:
+    def load(self, text: str, commands_path: str = "", *, succeeds: bool = True, flags: str = "--yes") -> str:
         files = []
         for name, priority in (("n1", "250"), ("n2", "50")):
             (self.folder / name).write_text(text.replace("PRIORITY", priority))
@@ -93,7 +93,7 @@ class Pair:
             with contextlib.redirect_stdout(printed):
                 assert import_keepalived.main(files) == 0
         (self.folder / "web.crm").write_text(printed.getvalue())
-        is_good, _, said = self.shell.crm("n1", "configure", "load", "update", str(self.folder / "web.crm"))
+        is_good, _, said = self.shell.crm("n1", "configure", "load", "update", str(self.folder / "web.crm"), *flags.split())
         assert is_good is succeeds, said
         self.cluster.run(5)
         return said
@@ -323,3 +323,9 @@ def test_check_that_passed_before_a_second_import_still_runs_afterwards(tmp_path
     pair.scripts.failing_hosts.add("n2")
     pair.cluster.run(10)
     assert pair.cluster.holders() == ["n1"]
+
+
+def test_import_deletes_no_address_without_a_terminal(tmp_path: Path) -> None:
+    pair = Pair(tmp_path, conf(A, B))
+    assert "add --yes" in pair.load(conf(A), succeeds=False, flags="")
+    assert not [each for each in pair.cluster.ran if "stop" in each]

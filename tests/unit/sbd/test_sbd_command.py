@@ -239,3 +239,10 @@ def test_fence_sbd_accepts_the_parameters_and_actions_of_the_upstream_agent() ->
     theirs = subprocess.run(["/usr/sbin/fence_sbd", "-o", "metadata"], check=True, capture_output=True, text=True).stdout
     names = re.compile(r'<(?:parameter|action) name="([^"]+)"')
     assert set(names.findall(theirs)) - set(names.findall(fence("metadata")[1])) == {"manpage"}
+
+
+def test_watchdog_test_needs_force_without_a_terminal(tmp_path: Path) -> None:
+    watchdog = tmp_path / "watchdog"
+    watchdog.touch()
+    code, out, err = sbd(f"-w {watchdog} test-watchdog")
+    assert (code, "Initializing" in out, "test-watchdog --force" in err) == (1, False, True)

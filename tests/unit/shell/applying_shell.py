@@ -22,6 +22,8 @@ UNCHANGED = "The cluster already matches the text.\n"
 
 
 class Cluster(Shell):
+    consent: tuple[str, ...] = ("--yes",)
+
     def __init__(self, file: Path) -> None:
         super().__init__(None, ())
         self.path = file
@@ -29,7 +31,7 @@ class Cluster(Shell):
     def apply(self, text: str, *options: str) -> tuple[bool, str, str]:
         self.path.write_text(text)
         self.manager.requests.clear()
-        return self.run("configure", "apply", *options, str(self.path))
+        return self.run("configure", "apply", *self.consent, *options, str(self.path))
 
     def commits(self) -> list[str]:
         return [str(request["operations"]) for request in self.manager.requests if request["verb"] == "cib.apply"]

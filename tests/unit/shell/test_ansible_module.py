@@ -23,7 +23,8 @@ class Role(Cluster):
     check_mode = False
 
     def play(self, text: str, **parameters: Any) -> dict[str, Any]:
-        self.params = {"text": text, "vip": None, "exclusive": False, "force": False, "variable_names": []} | parameters
+        flags = dict.fromkeys(("exclusive", "allow_deletions", "force"), False)
+        self.params = {"text": text, "vip": None, "variable_names": []} | flags | parameters
         self.warnings: list[str] = []
         with pytest.MonkeyPatch.context() as patch:
             patch.setitem(sys.modules, "ansible.module_utils.basic", SimpleNamespace(AnsibleModule=lambda *_, **__: self))
@@ -70,13 +71,14 @@ def test_playbook_that_names_only_some_resources_changes_nothing(role: Role, tex
 
 def test_line_that_is_taken_out_deletes_its_object_but_not_in_check_mode(role: Role) -> None:
     assert role.play("primitive a Dummy\nprimitive b Dummy")["changed"]
+    assert "set standfast_allow_deletions=true" in role.play("primitive a Dummy")["msg"]
     for role.check_mode, left in ((True, {"a", "b"}), (False, {"a"})):
-        assert role.play("primitive a Dummy")["diff"][0] == {"before": "primitive b Dummy\n", "after": ""}
+        assert role.play("primitive a Dummy", allow_deletions=True)["diff"][0] == {"before": "primitive b Dummy\n", "after": ""}
         assert role.resources() == {"vip", "disk", "db", *left}
 
 
 def test_exclusive_role_needs_force_to_delete_everything(role: Role) -> None:
-    assert "standfast_force=true" in role.play("property batch-limit=3", exclusive=True)["msg"]
+    assert "standfast_force=true" in role.play("property batch-limit=3", exclusive=True, allow_deletions=True)["msg"]
     assert role.play("property batch-limit=3", exclusive=True, force=True)["changed"]
     assert role.resources() == set()
 

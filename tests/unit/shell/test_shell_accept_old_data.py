@@ -30,7 +30,7 @@ def values(shell: Shell, name: str) -> list[str]:
 @pytest.mark.parametrize(("named", "accepted"), [((), "db app"), (("app",), "app")])
 def test_command_lists_what_is_given_up_and_names_it_to_the_coordinator(named: tuple[str, ...], accepted: str) -> None:
     shell = shell_on_b()
-    is_good, printed, errors = shell.run("node", "accept-old-data", "b", *named)
+    is_good, printed, errors = shell.run("node", "accept-old-data", "b", *named, "--yes")
     assert is_good, errors
     assert "  app: what a served without b\n" in printed
     assert values(shell, ACCEPT_OLD_DATA_ATTRIBUTE) == [accepted]
@@ -42,6 +42,12 @@ def test_nothing_changes_if_the_user_says_no() -> None:
     assert (len(shell.questions), values(shell, ACCEPT_OLD_DATA_ATTRIBUTE)) == (1, [])
 
 
+def test_nothing_changes_without_a_terminal() -> None:
+    shell = shell_on_b()
+    is_good, _, errors = shell.run("node", "accept-old-data", "b")
+    assert (is_good, "add --yes" in errors, values(shell, ACCEPT_OLD_DATA_ATTRIBUTE)) == (False, True, [])
+
+
 def test_yes_skips_the_question() -> None:
     shell = shell_on_b(answers=("n",))
     assert shell.run("node", "accept-old-data", "b", "--yes")[0]
@@ -51,7 +57,7 @@ def test_yes_skips_the_question() -> None:
 @pytest.mark.parametrize("copies", [BOTH_WAIT, DataCopies()], ids=["the cluster forbids it too", "only the agent forbids it"])
 def test_record_of_the_agent_is_overridden_too(copies: DataCopies) -> None:
     shell = shell_on_b(copies, statuses=("LATEST", "DISCONNECT"))
-    assert shell.run("node", "accept-old-data", "b")[0]
+    assert shell.run("node", "accept-old-data", "b", "--yes")[0]
     assert values(shell, "db-data-status") == ["DISCONNECT", "LATEST"]
 
 

@@ -46,11 +46,39 @@ def running(cluster: Cluster) -> set[str]:
 
 @pytest.mark.parametrize(("answer", "left"), [("n", {"vip", "disk", "db"}), ("y", {"vip"})])
 def test_user_at_a_terminal_is_asked_before_a_running_resource_is_deleted(cluster: Cluster, answer: str, left: set[str]) -> None:
-    cluster.output.is_interactive, cluster.answers = True, [answer]
+    cluster.output.is_interactive, cluster.answers, cluster.consent = True, [answer], ()
     assert cluster.apply(TEXT.replace("fake=1", "fake=2"))[0]
     assert cluster.apply(WITHOUT_DATA)[0] == (answer == "y")
-    assert cluster.questions == ["Do you want to stop and delete db, disk (y/n)? "]
+    assert cluster.questions == ["Do you want to stop and delete data, db, disk, vip-with-data (y/n)? "]
     assert running(cluster) == left
+
+
+@pytest.mark.parametrize(
+    "last_line",
+    [
+        "primitive more Dummy",
+        "primitive more Dummy meta target-role=Stopped",
+        "order more Mandatory: data vip",
+        "location more vip 50: test-node-2",
+        "clone more vip",
+        "alert more /bin/true",
+    ],
+)
+def test_file_that_has_lost_its_last_line_deletes_nothing_without_a_terminal(cluster: Cluster, last_line: str) -> None:
+    text = TEXT.replace("colocation vip-with-data inf: vip data\n", "")
+    assert cluster.apply(text + last_line)[0]
+    cluster.consent = ()
+    is_good, _, errors = cluster.apply(text)
+    assert (is_good, cluster.commits()) == (False, [])
+    assert "delete more, and there is no terminal" in errors
+    assert "add --yes" in errors
+    assert cluster.apply(text, "--yes")[0]
+
+
+def test_change_that_deletes_nothing_needs_no_consent(cluster: Cluster) -> None:
+    cluster.consent = ()
+    renamed = TEXT.replace("vip-with-data", "tie").replace("vip", "address")
+    assert cluster.apply(renamed.replace("fake=1", "fake=2").replace("property no-quorum-policy=ignore", ""))[0]
 
 
 @pytest.mark.parametrize("survivor", ["", "primitive idle Dummy\n", "primitive check ocf:standfast:check params check=true\n"])

@@ -298,11 +298,24 @@ def test_clearstate_lists_the_resources_that_would_start_and_asks_for_confirmati
     assert shell.questions == ["Are you sure that node1 is off (y/n)? "]
     assert confirmed(shell) == ["node1"]
 
-    for shell in (Shell(Manager(cib), answers=("n",), is_forced=True), script := Shell(Manager(cib))):
-        good, out, err = shell.run("node", "clearstate", "node1")
-        assert (good, out) == (True, ""), "scripts of earlier releases go on working"
-        assert ("ha-vip starts on node2" in err, "crm -F node clearstate node1" in err) == (shell is script,) * 2
-        assert (shell.questions, confirmed(shell)) == ([], ["node1"])
+    shell = Shell(Manager(cib))
+    good, _, err = shell.run("node", "clearstate", "node1")
+    assert (good, "crm -F node clearstate node1" in err, confirmed(shell)) == (False, True, [])
+
+    shell = Shell(Manager(cib), answers=("n",), is_forced=True)
+    assert shell.run("node", "clearstate", "node1")[0]
+    assert (shell.questions, confirmed(shell)) == ([], ["node1"])
+
+
+@pytest.mark.parametrize("answer", ["y", "n"])
+def test_fencing_an_online_node_asks_at_a_terminal(answer: str) -> None:
+    class Manager(FakeManager):
+        def verb_fence(self, request: dict[str, str]) -> dict[str, str]:
+            return {"delegate": "test-node-1"}
+
+    shell = Shell(Manager(), answers=(answer,))
+    shell.run("node", "fence", "test-node-2")
+    assert any(request["verb"] == "fence" for request in shell.manager.requests) == (answer == "y")
 
 
 def test_ready_asks_before_it_starts_what_an_offline_node_has_left_running() -> None:
@@ -329,12 +342,20 @@ def test_ready_asks_before_it_starts_what_an_offline_node_has_left_running() -> 
 
     agreed = Shell(Manager(offline), answers=("y",))
     forced = Shell(Manager(offline), answers=("n",), is_forced=True)
-    script = Shell(Manager(offline))
     usual = Shell(Manager(online.encode()), answers=("n",))
-    for shell in (agreed, forced, script, usual):
-        good, _, err = shell.run("node", "ready", "node1")
+    for shell in (agreed, forced, usual):
+        good = shell.run("node", "ready", "node1")[0]
         assert (good, has_changed(shell)) == (True, True)
-        assert (bool(shell.questions), "run twice" in err) == (shell is agreed, shell is script)
+        assert bool(shell.questions) == (shell is agreed)
+
+    for command in (
+        "node ready node1",
+        "node attribute node1 delete maintenance",
+        "configure node 1: node1 attributes maintenance=off",
+    ):
+        script = Shell(Manager(offline))
+        good, _, err = script.run(*command.split())
+        assert (good, has_changed(script), "crm -F node ready node1" in err) == (False, False, True), err
 
 
 @pytest.mark.parametrize(
@@ -343,6 +364,7 @@ def test_ready_asks_before_it_starts_what_an_offline_node_has_left_running() -> 
         ("maintenance on", "maintenance off"),
         ("maintenance on web", "resource maintenance web off"),
         ("maintenance on", "configure property maintenance-mode=false"),
+        ("maintenance on web", "resource meta web delete maintenance"),
     ],
 )
 def test_end_of_a_maintenance_asks_first_while_a_node_is_offline(begin: str, end: str) -> None:
@@ -351,7 +373,7 @@ def test_end_of_a_maintenance_asks_first_while_a_node_is_offline(begin: str, end
             return cluster_status_from_cib(copy.deepcopy(self.cib.root), NOW_S)
 
     def end_maintenance(*, is_offline: bool = True, was_on: bool = True, **options) -> tuple[bool, bool, bool]:
-        """Return whether the command succeeded, asked and warned."""
+        """Return whether the command succeeded, asked, and named the flag."""
         shell = Shell(Manager(etree.tostring(settled(etree.fromstring(CIB)))), **options)
         assert not was_on or shell.run(*begin.split())[0]
         if is_offline:
@@ -359,11 +381,11 @@ def test_end_of_a_maintenance_asks_first_while_a_node_is_offline(begin: str, end
             state.attrib.update({"in_ccm": "false", "crmd": "offline", "expected": "down"})
         good, _, err = shell.run(*end.split())
         assert any(each["maintenance"] for each in shell.session.cluster.resources()) != good
-        return good, bool(shell.questions), "node1 is offline, and still runs its services" in err
+        return good, bool(shell.questions), "crm -F maintenance off" in err
 
     assert end_maintenance(answers=("n",)) == (False, True, False)
     assert end_maintenance(answers=("y",)) == (True, True, False)
-    assert end_maintenance() == (True, False, True)
+    assert end_maintenance() == (False, False, True)
     assert end_maintenance(answers=("n",), is_forced=True) == (True, False, False)
     assert end_maintenance(answers=("n",), is_offline=False) == (True, False, False)
     assert end_maintenance(answers=("n",), was_on=False) == (True, False, False)

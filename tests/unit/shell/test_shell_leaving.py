@@ -248,7 +248,9 @@ def test_cluster_stop_warns_if_sbd_would_reset_the_other_host(hosts: Hosts, word
     assert f"WARNING: {reset} will be reset: SBD cannot read /dev/lost" in err
 
     good, _, err = Shell().run("cluster", *words.split())
-    assert (good, bool(hosts.stopped), "will be reset" in err) == (True, True, True), "a script is not held up"
+    assert (good, hosts.stopped, "crm --force" in err) == (False, [], True)
+    assert Shell(is_forced=True).run("cluster", *words.split())[0]
+    assert hosts.stopped
 
 
 @pytest.mark.parametrize(
@@ -318,3 +320,12 @@ def test_host_forgets_its_cluster_only_by_force_and_while_it_is_stopped(
     shell.session.options.is_forced = is_forced
     is_removed = shell.run("cluster", "remove", "test-node-1", "--yes")[0]
     assert (is_removed, conf.exists()) == ((True, False) if is_forced and not is_running else (False, True))
+
+
+def test_online_node_is_not_removed_without_a_terminal(conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(remove_nodes, "_is_member", lambda _node: True)
+    monkeypatch.setattr(remove_nodes, "_refuse_if_rest_cannot_finish", lambda _removal: None)
+    shell = Shell()
+    good, _, err = shell.run("cluster", "remove", "test-node-2")
+    assert (good, "add --yes" in err) == (False, True)
+    assert not [request for request in shell.manager.requests if request["verb"] == "cib.apply"]

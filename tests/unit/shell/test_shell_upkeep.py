@@ -182,9 +182,9 @@ def test_cluster_service_commands_run_only_on_the_named_nodes(
     assert not Shell().run("cluster", "restart", "test-node-2", "test-node-1")[0]
     everywhere = ("test-node-1", "test-node-2")
     assert asked == [
-        (("test-node-2",), "crm cluster stop"),
+        (("test-node-2",), "crm --force cluster stop"),
         (everywhere, "crm cluster enable --now"),
-        (("test-node-2",), "crm cluster restart"),
+        (("test-node-2",), "crm --force cluster restart"),
     ], "a restart that failed is the last one"
     assert systemctl.read_text() == "", "this host was not named"
 
@@ -368,7 +368,7 @@ def test_cluster_rename_stops_and_restarts_all_nodes_after_confirmation(
     assert commands == ["true"]
     assert conf.read_text() == CONF
     assert shell.run("cluster", "rename", "berlin")[0]
-    assert commands[1:] == ["true", "crm cluster stop", "copy corosync.conf to test-node-2", "crm cluster start"]
+    assert commands[1:] == ["true", "crm --force cluster stop", "copy corosync.conf to test-node-2", "crm cluster start"]
     assert "cluster_name: berlin\n" in conf.read_text()
     assert shell.run("configure", "get-property", "cluster-name")[1] == "berlin\n"
     assert "is already called berlin" in shell.run("cluster", "rename", "berlin")[2]

@@ -165,6 +165,7 @@ class Cluster(Shell):
 
     def start(self, node: str, version: int | str, **variables: str) -> str:
         """Start a node with this version of the declaration, or with this text. Return the resources of the cluster."""
+        variables = {"ALLOW_DELETIONS": "true"} | variables
         declaration = declared(f"primitive v{version} Dummy" if isinstance(version, int) else version, **variables)
         reconcile.reconcile(self.session, declaration, self.session.cluster.status() | {"local_node": node} | self.status)
         return " ".join(re.findall(r"primitive (v\d+|manual)", self.run("configure", "show")[1]))
@@ -308,6 +309,13 @@ def test_standby_with_a_slip_changes_nothing_and_doctor_does_not_spread_it(
         cluster.start(TWO, text, **variables)
     assert message in refusal.value.reports[0].as_one_line()
     assert (cluster.run("configure", "show")[1], cluster.lagging()) == (before, [])
+
+
+def test_declaration_deletes_nothing_unless_the_user_allows_it(cluster: Cluster) -> None:
+    with pytest.raises(Refused) as refusal:
+        cluster.start(TWO, 2, ALLOW_DELETIONS="")
+    assert "STANDFAST_ALLOW_DELETIONS=true" in refusal.value.reports[0].remedy
+    assert cluster.start(TWO, "primitive v1 Dummy\nprimitive v2 Dummy", ALLOW_DELETIONS="") == "v1 v2"
 
 
 def test_deleting_everything_needs_force_even_before_anything_runs(cluster: Cluster) -> None:

@@ -39,11 +39,14 @@ from standfast.shell.why_and_what_if import current_scheduler_input
 
 EXIT_WOULD_CHANGE = 2
 """The exit code of `apply --check` if the cluster differs from the text, as in `terraform plan -detailed-exitcode`."""
+DELETES_UNASKED_CODE = "apply.not-agreed"
+"""The code of the error for a change that deletes something while there is no terminal to ask on."""
 DELETES_ALL_CODE = "crm.deletes-all"
 """The code of the error for a change that needs --force. Each entrance names its own equal of that option."""
 
 _OPTIONS = (
     option("check", "check"),
+    option("yes", "y", "yes"),
     option("force", "F", "force"),
     option("exclusive", "exclusive"),
     *(option(name, name, takes="value") for name in ("source", "vip")),
@@ -54,12 +57,12 @@ _SOURCE_NAME_PATTERN = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,62}")
 def apply_file(session: CommandContext, words: Sequence[str]) -> bool:
     """Run `crm configure apply` with these arguments. Return False on failure."""
     given = parse_options(words, _OPTIONS)
-    source, is_agreed = given.value("source"), "force" in given
+    source, is_forced = given.value("source"), "force" in given
     needs_source = any(name in given for name in ("source", "exclusive", "vip"))
     if len(given.rest) != 1 or (needs_source and not _SOURCE_NAME_PATTERN.fullmatch(source)):
         raise usage_error(APPLY_USAGE)
     statements = read_declared_statements(given.rest[0], session.output)
-    if not statements and not (source and is_agreed):
+    if not statements and not (source and is_forced):
         raise empty_file_error(given.rest[0], "apply")
 
     present = session.cluster.configuration()
@@ -68,34 +71,42 @@ def apply_file(session: CommandContext, words: Sequence[str]) -> bool:
         declared, warnings = with_initial_address(declared, given.value("vip"), present)
         session.output.print_reports(warnings)
     declared = with_statements(declared, statements, present, session.options.script_folders)
-    return apply_declared(session, declared, is_check="check" in given, is_agreed=is_agreed)
+    return apply_declared(session, declared, is_check="check" in given, is_agreed="yes" in given, is_forced=is_forced)
 
 
-def apply_declared(session: CommandContext, declared: DeclaredObjects, *, is_check: bool, is_agreed: bool = False) -> bool:
+def apply_declared(
+    session: CommandContext, declared: DeclaredObjects, *, is_check: bool, is_agreed: bool = False, is_forced: bool = False
+) -> bool:
     """Print how the cluster differs from the declaration, and change it unless `is_check` is set. Return False on failure.
 
-    `is_agreed` is the consent to delete any running resource.
+    `is_agreed` is the consent to deletions. `is_forced` extends it to every running resource, and to those in maintenance.
     """
-    plan = show_plan(session, declared, is_agreed=is_agreed)
+    plan = show_plan(session, declared, is_forced=is_forced)
     if is_check:
         session.custom_exit_code = EXIT_WOULD_CHANGE if plan.changes else 0
         return not plan.changes
-    if not is_confirmed(session, plan, is_agreed=is_agreed):
+    if not is_confirmed(session, plan, is_agreed=is_agreed or is_forced):
         session.output.info("nothing was changed")
         return False
     return carry_out(session, declared, plan)
 
 
-def is_confirmed(session: CommandContext, plan: Plan, *, is_agreed: bool) -> bool:
-    """Return False if the plan deletes running resources, and a user at a terminal declines that."""
-    if is_agreed or session.options.is_forced or not session.output.is_interactive:
+def is_confirmed(session: CommandContext, plan: Plan, *, is_agreed: bool, flag: str = "--yes") -> bool:
+    """Return False if the plan deletes something, and the user declines that. Without a terminal, raise Refused naming `flag`.
+
+    A text that was cut short looks like a wish to delete its rest. A lost constraint lets a database start without its disk,
+    and a resource that is stopped now may be needed later, so each deletion counts.
+    """
+    if is_agreed or session.options.is_forced or not plan.deletions or selected_cib_file():
         return True
-    running = sorted(plan.deleted_resources & _running_resources(session))
-    return not running or session.output.ask(f"Do you want to stop and delete {abridged_list(running)}")
+    verb = "delete" if plan.deleted_resources.isdisjoint(_running_resources(session)) else "stop and delete"
+    change = f"{verb} {abridged_list(plan.deletions)}"
+    refusal = f"nothing was changed: this would {change}, and there is no terminal to confirm that"
+    return session.output.require_confirmation(f"Do you want to {change}", "apply", f"if you mean that, add {flag}", refusal)
 
 
-def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_agreed: bool) -> Plan:
-    """Print and return how the cluster differs from the declaration. Raise Refused if that has errors, or lacks consent."""
+def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_forced: bool = False) -> Plan:
+    """Print and return how the cluster differs from the declaration. Raise Refused if that has errors, or needs --force."""
     present = session.cluster.configuration()
     if session.cluster.is_cib_partial:
         raise Refused(error("crm.partial", "apply needs the whole configuration", "ACLs hide a part of it", "run it as root"))
@@ -106,10 +117,10 @@ def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_agreed: 
         _print_changes(session, (), (), in_force)
         return plan
 
-    is_agreed = is_agreed or session.options.is_forced
-    _refuse_errors(session, declared, plan, is_agreed=is_agreed)
+    is_forced = is_forced or session.options.is_forced
+    _refuse_errors(session, declared, plan, is_forced=is_forced)
     _print_changes(session, plan.changes, _forecast(session, plan), in_force)
-    if not is_agreed and plan.deleted_resources:
+    if not is_forced and plan.deleted_resources:
         refuse_deletion_of_all(plan, _running_resources(session))
     return plan
 
@@ -150,14 +161,14 @@ def _running_resources(session: CommandContext) -> frozenset[str]:
     return frozenset() if selected_cib_file() else session.cluster.running_resource_ids()
 
 
-def _refuse_errors(session: CommandContext, declared: DeclaredObjects, plan: Plan, *, is_agreed: bool) -> None:
+def _refuse_errors(session: CommandContext, declared: DeclaredObjects, plan: Plan, *, is_forced: bool) -> None:
     """Print the problems of the new configuration. Raise Refused if there is an error, unless the user forces the change."""
     changed = EditState(plan.present, plan.wanted).changed_ids
     reports = list(problems_after_change(plan.present, plan.wanted, changed, is_declared=True))
     reports += new_errors_that_disable_resources(session, plan.present, plan.wanted, changed)
     reports += _problems_of_script_lines(session, declared, plan)
     reports += _fencing_problems(session, plan)
-    if not is_agreed:
+    if not is_forced:
         reports += _errors_for_deleting_unmanaged(session, plan)
     session.output.print_reports(reports, "configure")
     if any(report.severity is Severity.ERROR for report in reports) and not session.options.is_forced:
@@ -299,7 +310,7 @@ def _stopped_in_order(session: CommandContext, stopping: Sequence[str]) -> Itera
 def replan(session: CommandContext, declared: DeclaredObjects, agreed: Plan) -> Plan:
     """Plan again, for the configuration as it is now. Raise Refused if that deletes more than the user has seen."""
     plan = plan_change(declared, session.cluster.configuration(), providers)
-    if more := sorted(plan.deleted_resources - agreed.deleted_resources):
+    if more := [name for name in plan.deletions if name not in agreed.deletions]:
         what, why = "nothing was changed", f"somebody has added {abridged_list(more)} meanwhile, which the text would delete"
         raise Refused(error("crm.conflict", what, why, "apply the text again"))
     return plan

@@ -27,7 +27,7 @@ from standfast.shell.preferences import Preferences
 from standfast.shell.shell_output import Output, coloured_configuration
 
 FILTER_COMMAND_TIMEOUT_S = 60
-APPLY_USAGE = "apply [--check] [--force] [--source NAME [--exclusive] [--vip ADDRESS/PREFIX]] FILE|-"
+APPLY_USAGE = "apply [--check] [--yes|--force] [--source NAME [--exclusive] [--vip ADDRESS/PREFIX]] FILE|-"
 
 
 _KEYWORD_BY_SET_TAG = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}

@@ -25,9 +25,10 @@ from standfast.shell.editing.apply_command import carry_out, is_confirmed, show_
 FIRST_RESULTS_WAIT_S = 10.0
 
 
-def apply_imported(session: CommandContext, imported: ImportedText) -> Sequence[Definition]:
+def apply_imported(session: CommandContext, imported: ImportedText, *, is_agreed: bool) -> Sequence[Definition]:
     """Commit the statements of the import, and return the text's other statements. Raise Refused on failure.
 
+    `is_agreed` is the consent to delete what an earlier import has made, and this one lacks.
     If the user is collecting changes for a later commit, change nothing, and return all statements.
     """
     present = session.cluster.configuration()
@@ -43,7 +44,8 @@ def apply_imported(session: CommandContext, imported: ImportedText) -> Sequence[
 
     session.edit = None
     final = replacement.final()
-    _review(session, imported, replacement, final)
+    if not is_confirmed(session, _review(session, imported, replacement, final), is_agreed=is_agreed):
+        raise Refused(error("crm.not-committed", "nothing was changed"))
     for step in replacement.earlier_steps():
         if _commit(session, step).changes and not selected_cib_file() and not session.cluster.wait():
             raise Refused(error("keepalived.busy", "the import is not finished", "the cluster is still busy", "import again"))
@@ -66,13 +68,13 @@ def _warn_of_checks_that_pass_nowhere(session: CommandContext) -> None:
             session.output.say(warning("keepalived.check-fails", f"the check {check} fails on every host", why, remedy))
 
 
-def _review(session: CommandContext, imported: ImportedText, replacement: Replacement, final: DeclaredObjects) -> None:
-    """Print what the import changes. Raise Refused if that looks like a slip, or if the user declines."""
+def _review(session: CommandContext, imported: ImportedText, replacement: Replacement, final: DeclaredObjects) -> Plan:
+    """Print and return what the import changes. Raise Refused if that looks like a slip."""
     if imported.has_commented_notify_lines and replacement.dropped_scripts and not session.options.is_forced:
         what = f"the import would remove the scripts for {', '.join(replacement.dropped_scripts)}"
         why = "the files have notify lines that are commented out, as during the migration"
         raise Refused(error("keepalived.commented", what, why, "restore those lines or delete them, and import again"))
-    plan = show_plan(session, final, is_agreed=False)
+    plan = show_plan(session, final)
     if not replacement.owned and not selected_cib_file():
         # The forecast knows nothing of the addresses that keepalived holds, because no probe has run yet.
         session.output.info("an address that keepalived holds now is taken over on that host")
@@ -80,8 +82,7 @@ def _review(session: CommandContext, imported: ImportedText, replacement: Replac
     if is_guarded and _begins_to_need_stopped_keepalived(plan):
         what, why = "nothing was changed", "the new files need keepalived, and a host without it would hold no address"
         raise Refused(error("keepalived.stopped", what, why, "start it without VRRP on each host: see docs/from-keepalived.md"))
-    if not is_confirmed(session, plan, is_agreed=False):
-        raise Refused(error("crm.not-committed", "nothing was changed"))
+    return plan
 
 
 def _begins_to_need_stopped_keepalived(plan: Plan) -> bool:

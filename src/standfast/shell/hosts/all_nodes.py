@@ -48,7 +48,8 @@ def run_cluster_command_on_nodes(session: CommandContext, verb: str, words: Sequ
             raise no_such_node("shell.no-node", name, known)
     nodes = _without_witness(session, known) if ALL in words else tuple(dict.fromkeys(names))
     flag = f" {NOW}" if NOW in words else ""
-    command = f"crm cluster {verb}{flag}"
+    # The user has already agreed to the whole. A single node would refuse to stop if the others then lose their quorum.
+    command = f"crm cluster {verb}{flag}" if verb in ("start", "enable") else f"crm --force cluster {verb}{flag}"
     if verb != "restart":
         return print_node_results(session, run_command_on_nodes(nodes, local, command))
     return all(print_node_results(session, run_command_on_nodes((node,), local, command)) for node in nodes)
@@ -110,7 +111,7 @@ def rename_cluster(session: CommandContext, name: str) -> bool:
         "Go on", "cluster", f"crm -F cluster rename {quoted(name)}"
     ):
         return False
-    if not print_node_results(session, run_command_on_nodes(nodes, local, "crm cluster stop")):
+    if not print_node_results(session, run_command_on_nodes(nodes, local, "crm --force cluster stop")):
         remedy = "fix that, then crm cluster start --all, and try again"
         raise Refused(error("cluster.renamed", "corosync.conf still has the old name", "not every node has stopped", remedy))
 

@@ -185,7 +185,8 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
     if _is_member(removal.node):
         _refuse_if_rest_cannot_finish(removal)
         question = f"Remove the witness {removal.name}" if is_witness else f"Stop everything on {removal.name} and remove it"
-        if not is_agreed and session.output.answer(question) is False:
+        remedy = f"{removal.name} is online; if you mean that, add --yes"
+        if not is_agreed and not session.output.require_confirmation(question, "cluster", remedy):
             return False
         if not is_witness and not _move_resources_away(session, removal.name):
             return False

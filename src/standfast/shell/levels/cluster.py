@@ -159,7 +159,7 @@ class ClusterLevel(Level):
     def _confirm_nodes_may_stop(self, names: Sequence[str]) -> bool:
         """Return True if the named nodes (by default this one) may stop. Warn if the others would suffer from that.
 
-        Only an interactive user is asked to confirm. Scripts continue after the warning.
+        The user must then confirm. Raise Refused if there is no terminal for that.
         """
         from standfast.client.daemon_connection import engine_status
         from standfast.diagnosis.engine_facts import EngineFacts
@@ -170,7 +170,7 @@ class ClusterLevel(Level):
         if risk is None:
             return True
         self.output.say(risk)
-        return self.is_forced or not self.output.is_interactive or self.output.ask("Stop anyway")
+        return self.is_forced or self.output.require_confirmation("Stop anyway", "cluster", "to stop anyway, write crm --force")
 
     def _run_on_nodes(self, verb: str, call: CommandCall) -> bool:
         from standfast.shell.hosts.all_nodes import ALL, NOW, run_cluster_command_on_nodes

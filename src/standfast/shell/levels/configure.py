@@ -38,6 +38,7 @@ from standfast.shell.command_table import (
     command,
     exactly_one,
     one_or_more,
+    split_flags,
     split_output_option,
     usage_error,
 )
@@ -365,9 +366,10 @@ class ConfigureLevel(Level):
         """Load a configuration file into the pending edit.
 
         `update` merges objects by id. `replace` first erases everything except nodes. `push` merges, then deletes the objects
-        that the file does not contain. A text of `standfast import` also replaces what an earlier import has made.
+        that the file does not contain. A text of `standfast import` also replaces what an earlier import has made,
+        and asks before it deletes anything, unless you add --yes.
         """
-        words = [word for word in call.words if word != "xml"]
+        words, is_agreed = split_flags([word for word in call.words if word != "xml"], "--yes")
         if len(words) != 2 or words[0] not in LOAD_METHODS:
             raise usage_error("load [xml] update|replace|push FILE|-")
         definitions = read_definitions_from_file(words[1], self.output, is_xml=True if "xml" in call.words else None)
@@ -379,7 +381,7 @@ class ConfigureLevel(Level):
         if method is editing.LoadMethod.UPDATE and (imported := find_imported(definitions)):
             from standfast.shell.editing.imported_text import apply_imported
 
-            definitions = tuple(apply_imported(self.session, imported))
+            definitions = tuple(apply_imported(self.session, imported, is_agreed=is_agreed))
         is_guarded = method is not editing.LoadMethod.UPDATE and not self.is_forced
         running = self.cluster.running_managed_resources() if is_guarded else frozenset()
         self.output.print_reports(self.edit.replace(editing.load(self.edit.now, definitions, method, (), running)))
@@ -389,8 +391,8 @@ class ConfigureLevel(Level):
     def do_apply(self, call: CommandCall) -> bool:
         """Make the cluster match a file at once. Standby, maintenance and moves stay. With --check, change nothing.
 
-        A line `script NAME PARAMETER=VALUE...` stands for the objects that `crm script run` makes. On a terminal, deleting a
-        running resource needs an answer. Deleting every running resource needs --force.
+        A line `script NAME PARAMETER=VALUE...` stands for the objects that `crm script run` makes. Deleting anything needs
+        an answer at a terminal, or --yes. Deleting every running resource needs --force.
 
         With --source, delete only what the last file of that NAME declared, or with --exclusive all else too.
         --vip sets ha-vip whenever its value changes.

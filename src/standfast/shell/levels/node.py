@@ -8,6 +8,7 @@ from typing import Any
 
 from lxml import etree
 
+from standfast.base.cib_values import is_true
 from standfast.base.quoting import quoted
 from standfast.client.local_files import selected_cib_file
 from standfast.crm_language.configuration import Configuration
@@ -121,9 +122,15 @@ class NodeLevel(Level):
         takes=exactly_one(),
     )
     def do_fence(self, call: CommandCall) -> bool:
-        """Reboot a node through its fence device, and wait until the device confirms it."""
+        """Reboot a node through its fence device, and wait until the device confirms it.
+
+        A user at a terminal is asked first if the node is online.
+        """
         from standfast.fencing.fencing_devices import FENCING_ANSWER_TIMEOUT_S
 
+        asks = self.output.is_interactive and not self.is_forced and self._is_online_member(call.words[0])
+        if asks and not self.output.ask(f"{call.words[0]} is online. Cut its power, without stopping its services"):
+            return False
         done = self.cluster.call("fence", FENCING_ANSWER_TIMEOUT_S, node=call.words[0], action="reboot", client="crm")
         self.output.info(f"node {call.words[0]} was fenced by {done.get('delegate', '')}")
         return True
@@ -206,6 +213,9 @@ class NodeLevel(Level):
                 raise configuration_attributes.missing_attribute_error(f"crm node show {quoted(name)}", key, name)
             self.output.write(f"scope={scope}  name={key} value={found}")
             return True
+        is_ending = key == "maintenance" and scope != "utilization" and not (verb == "set" and is_true(words[3]))
+        if is_ending and not may_node_maintenance_end(self.session, name):
+            return False
         if verb == "set":
             return self.session.run_and_wait(lambda: attributes.put([name], key, words[3]))
 

@@ -291,6 +291,10 @@ class ResourceLevel(Level):
             else:
                 self.output.write(value)
             return True
+        values = dict(zip(words[2::2], words[3::2], strict=True)) if verb == "set" else {key: ""}
+        is_ending = kind == configuration_attributes.META_ATTRIBUTES_TAG and not is_true(values.get("maintenance", "true"))
+        if is_ending and not may_maintenance_end(self.session, name):
+            return False
         from standfast.shell.editing.configuration_faults import refuse_new_configuration_errors
 
         lines: list[str] = []

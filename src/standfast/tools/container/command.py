@@ -40,6 +40,8 @@ Runs a node of the cluster that these variables declare. Give every host the sam
   STANDFAST_OPTION     any other --option of `crm cluster init --help`, such as STANDFAST_NAME or STANDFAST_STRICT=true
   STANDFAST_CRM_FILE   a crm text with everything else (default {DEFAULT_CRM_FILE}, if it exists)
   STANDFAST_KEY_FILE   the cluster's key (default {DEFAULT_KEY_FILE})
+  STANDFAST_ALLOW_DELETIONS
+                       true lets the declaration delete resources and constraints
   STANDFAST_FORCE      true lets the declaration delete every running resource
 
 Or, in place of all these:

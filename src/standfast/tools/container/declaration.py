@@ -32,6 +32,7 @@ from standfast.shell.hosts import create_cluster
 from standfast.shell.levels.corosync import parse_conf_without_dns
 from standfast.tools.container.variables import (
     CHECK_VARIABLE,
+    DELETIONS_VARIABLE,
     FORCE_VARIABLE,
     NODES_VARIABLE,
     OPTION_BY_VARIABLE,
@@ -106,6 +107,7 @@ class Declaration:
     secrets: Mapping[tuple[str, str], str] = field(repr=False)
     digest: str
     verbatim_digest: str = ""
+    allows_deletions: bool = False
     is_forced: bool = False
     doubts: tuple[Report, ...] = ()
     is_vip_empty: bool = False
@@ -199,6 +201,7 @@ def parse_declaration(
         secrets,
         digest,
         verbatim_digest=digest if verbatim == words else _digest(verbatim, nodes, crm_text, secrets),
+        allows_deletions=flag_of(DELETIONS_VARIABLE, value_of(environment, DELETIONS_VARIABLE)),
         is_forced=flag_of(FORCE_VARIABLE, value_of(environment, FORCE_VARIABLE)),
         doubts=tuple(unknown_variable_errors(environment)),
         is_vip_empty=VIP_VARIABLE in environment and VIP_VARIABLE not in values,

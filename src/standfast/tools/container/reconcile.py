@@ -24,14 +24,21 @@ from standfast.crm_language.declaration_plan import DeclaredObjects, Plan
 from standfast.crm_language.declaration_record import read_declaration_record, record_declaration
 from standfast.crm_language.unfinished_apply import undo_stop, unfinished_apply
 from standfast.shell.command_context import CommandContext
-from standfast.shell.editing.apply_command import DELETES_ALL_CODE, carry_out, refuse_deletion_of_all, show_plan
+from standfast.shell.editing.apply_command import (
+    DELETES_ALL_CODE,
+    DELETES_UNASKED_CODE,
+    carry_out,
+    is_confirmed,
+    refuse_deletion_of_all,
+    show_plan,
+)
 from standfast.shell.editing.declared_text import INITIAL_ADDRESS_ID
 from standfast.shell.editing.resource_secrets import ResourceSecrets
 from standfast.shell.hosts.declaration_checks import DECLARATION_FAULT_FILE
 from standfast.shell.hosts.other_nodes import replace_corosync_conf_on_members
 from standfast.shell.levels.corosync import parse_conf_without_dns, read_corosync_conf
 from standfast.tools.container.declaration import Declaration, with_declared_node
-from standfast.tools.container.variables import FORCE_VARIABLE, VIP_VARIABLE
+from standfast.tools.container.variables import DELETIONS_VARIABLE, FORCE_VARIABLE, VIP_VARIABLE
 
 STARTUP_POLL_S, STARTUP_S = 0.02, 10.0
 """Poll a starting node every STARTUP_POLL_S for at most STARTUP_S, because no failover IP starts until it is configured."""
@@ -39,7 +46,7 @@ POLL_S = 1.0
 RETRY_DELAYS_S = (0.1, 1, 2, 5, 10, *(30,) * 20)
 """The pauses after a refusal, such as that of removing a node that still runs. After the last one, only a restart tries again."""
 ESTABLISHED_ADMIN_EPOCH = 1
-_FINAL_REFUSAL_CODES = (DELETES_ALL_CODE, "container.unknown-variable", "container.variable")
+_FINAL_REFUSAL_CODES = (DELETES_ALL_CODE, DELETES_UNASKED_CODE, "container.unknown-variable", "container.variable")
 """The refusals that only a corrected declaration ends."""
 
 
@@ -126,14 +133,14 @@ def reconcile(session: CommandContext, declaration: Declaration, status: StatusR
 
 
 def _approved_plan(session: CommandContext, declaration: Declaration, objects: DeclaredObjects) -> Plan:
-    """Print and return the plan. Raise Refused if the declaration is in doubt, or deletes too much without consent."""
+    """Print and return the plan. Raise Refused if the declaration is in doubt, or deletes something without consent."""
     if declaration.doubts:
         first = declaration.doubts[0]  # The start of the container has printed all of them.
         raise Refused(first._replace(what="nothing was changed", why=first.what))
     session.output.info(f"applying the declaration {declaration.digest}")
     consent = f"if you mean that, add {FORCE_VARIABLE}=true"
     try:
-        plan = show_plan(session, objects, is_agreed=declaration.is_forced)
+        plan = show_plan(session, objects, is_forced=declaration.is_forced)
         if not declaration.is_forced:  # After a restart of all hosts, nothing runs yet.
             refuse_deletion_of_all(plan, frozenset(plan.present.resource_names()))
     except Refused as refused:
@@ -143,6 +150,9 @@ def _approved_plan(session: CommandContext, declaration: Declaration, objects: D
     if declaration.is_vip_empty and INITIAL_ADDRESS_ID in plan.deleted_resources and not declaration.is_forced:
         what, why = "nothing was changed", f"{VIP_VARIABLE} is empty, which would delete {INITIAL_ADDRESS_ID}"
         raise Refused(error("container.variable", what, why, "give it a value; if you mean that, remove it"))
+    is_agreed = declaration.allows_deletions or declaration.is_forced
+    if not is_confirmed(session, plan, is_agreed=is_agreed, flag=f"{DELETIONS_VARIABLE}=true"):
+        raise Refused(error(DELETES_UNASKED_CODE, "nothing was changed"))
     return plan
 
 

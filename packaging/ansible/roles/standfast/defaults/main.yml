@@ -21,6 +21,9 @@ standfast_configuration: ""
 # Also DELETE every resource, constraint and option that neither standfast_configuration nor standfast_vip declares.
 standfast_exclusive: false
 
+# A run that would delete anything fails without this. Pass it for one run: -e standfast_allow_deletions=true
+standfast_allow_deletions: false
+
 # Allow a run to delete every running resource, or one in maintenance. Pass it for one run: -e standfast_force=true
 standfast_force: false
 

@@ -12,10 +12,17 @@ ARGUMENTS = {
     "text": {"type": "str", "required": True, "no_log": True},
     "vip": {"type": "str"},
     "exclusive": {"type": "bool", "default": False},
+    "allow_deletions": {"type": "bool", "default": False},
     "force": {"type": "bool", "default": False},
     "variable_names": {"type": "list", "elements": "str", "default": []},
 }
-DECLARING_VARIABLES = ("standfast_configuration", "standfast_vip", "standfast_exclusive", "standfast_force")
+DECLARING_VARIABLES = (
+    "standfast_configuration",
+    "standfast_vip",
+    "standfast_exclusive",
+    "standfast_allow_deletions",
+    "standfast_force",
+)
 TYPO_SIMILARITY_MIN = 0.92
 
 
@@ -25,8 +32,9 @@ def main():
     lines = [line.strip() for line in module.params["text"].lstrip("\ufeff").splitlines()]
     if not module.params["force"] and all(line.startswith("#") for line in lines if line):
         module.exit_json(changed=False, msg="standfast_configuration has no statement, so the cluster is left alone")
-    if "--source" in module.run_command(["crm", "configure", "help", "apply"])[1]:
-        apply_text(module)
+    usage = module.run_command(["crm", "configure", "help", "apply"])[1]
+    if "--source" in usage:
+        apply_text(module, knows_yes="--yes" in usage)
     else:
         load_into_older_release(module)
 
@@ -36,14 +44,17 @@ def report_misspelt_variables(module):
     for name in sorted(set(module.params["variable_names"]).difference(DECLARING_VARIABLES)):
         for meant in difflib.get_close_matches(name.lower(), DECLARING_VARIABLES, n=1, cutoff=TYPO_SIMILARITY_MIN):
             message = f"the role does not know the variable {name} (did you mean {meant}?)"
-            if module.params["exclusive"] or module.params["force"]:
+            if any(module.params[each] for each in ("exclusive", "allow_deletions", "force")):
                 module.fail_json(msg=f"nothing was changed: {message}")
             module.warn(message)
 
 
-def apply_text(module):
+def apply_text(module, *, knows_yes):
+    """Apply the text. The role never upgrades a member, and a release that lacks --yes deletes without it."""
     words = ["configure", "apply", "--check"] if module.check_mode else ["--wait", "configure", "apply"]
     words += [f"--source={SOURCE}", *(f"--{name}" for name in ("exclusive", "force") if module.params[name])]
+    if module.params["allow_deletions"] and knows_yes:
+        words.append("--yes")
     if module.params["vip"] is not None:
         words.append("--vip=" + module.params["vip"].strip(" \t\r\n\"'"))
     result = json.loads(run_crm(module, ["-o", "json", *words, "-"], module.params["text"]))
@@ -69,6 +80,7 @@ def run_crm(module, words, text=None):
     data = None if text is None else f"{text}\n"
     code, out, err = module.run_command(["crm", *words], data=data, expand_user_and_vars=False)
     err = err.replace("stdin:", "standfast_configuration:").replace("add --force", "set standfast_force=true")
+    err = err.replace("add --yes", "set standfast_allow_deletions=true")
     if code not in (0, EXIT_WOULD_CHANGE):
         module.fail_json(msg=err.strip() or f"crm ended with {code}", rc=code)
     for line in err.splitlines():

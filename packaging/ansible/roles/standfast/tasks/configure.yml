@@ -3,6 +3,7 @@
     text: "{{ standfast_configuration | default('', true) }}"
     vip: "{{ standfast_vip if standfast_vip is string else omit }}"
     exclusive: "{{ standfast_exclusive }}"
+    allow_deletions: "{{ standfast_allow_deletions }}"
     force: "{{ standfast_force }}"
     variable_names: "{{ query('ansible.builtin.varnames', '(?i)^stan') }}"
   when:
