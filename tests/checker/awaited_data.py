@@ -6,22 +6,51 @@ from tests.checker.causes import may_act
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MARGIN_S
 from tests.checker.facts import JOIN_S, MONITOR_S, Facts, remembered
-from tests.checker.service_data import RECORDING_S, after_refused_write, is_guarded, until_recorded
+from tests.checker.service_data import RECORDING_S, after_refused_write, has_arbiter, is_guarded, overrules_policy, until_recorded
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
-from tests.checker.trace import Fault
+from tests.checker.trace import Fault, Seen
 
 
 @remembered
 def awaits_data(facts: Facts, roles: frozenset[Role], node: str) -> Times:
     """Return when the node may refuse these related roles, because it has missed data or cannot know."""
+    if any(overrules_policy(facts, role) for role in roles):
+        strict = facts.by_majority
+        return ~strict.in_quorum(node) | awaits_data(strict, roles, node)
     guarded = [role for role in roles if is_guarded(facts, role)]
     if not guarded:
         return NEVER
     waiting = union(_behind(facts, role, node) for role in guarded) | _cannot_know(facts, node)
+    waiting |= union(_awaits_silent_peer(facts, role, node) for role in guarded if role.is_primary and not has_arbiter(facts))
     if facts.configuration.witness:  # A witness only remembers who was current for everything.
         everything = (role for role in facts.configuration.roles if is_guarded(facts, role))
         waiting |= union(_behind(facts, role, node) for role in everything) & _may_have_missed_a_record(facts, node)
     return waiting
+
+
+def _awaits_silent_peer(facts: Facts, role: Role, node: str) -> Times:
+    """Return when a host of a pair could not rule out that its peer had been the primary without it.
+
+    It can if it has been the primary alone, or has seen its peer shut down. With fencing, it can unless it has booted since.
+    """
+    configuration, found = facts.configuration, []
+    for peer in (each for each in facts.workers if each != node):
+        met, well = facts.together(node, peer).after(JOIN_S), ~facts.unwell(node)
+        if configuration.has_fencing:
+            restarts = facts.times(Fault.DEAD, node=node, subject="engine")
+            is_blind = configuration.ignores_quorum or not configuration.waits_for_all
+            unsure = between(restarts.begins, met.begins) if is_blind else NEVER
+        else:
+            shutdowns = facts.times(Fault.SHUTDOWN, node=peer)
+            troubled = facts.cut(node, peer) | ~well | facts.times(Seen.KILLED_IN_SHUTDOWN, node=peer) | facts.active(role, peer)
+            farewells = instants(shutdowns.touching(instants(shutdowns.begins) & met).ends) - troubled
+            unsure = ~met - between(farewells.begins, well.ends + facts.unwell(peer).ends)
+        serving = facts.ready(role, node)
+        alone = (serving & well) - facts.engines.together(node, peer)
+        recorded = alone.after(configuration.timeout_s + RECORDING_S)
+        knows = between(recorded.begins, facts.engines.together(node, peer).begins) - _forgets(facts, node)
+        found.append(unsure - knows - serving)
+    return union(found)
 
 
 def _may_have_missed_a_record(facts: Facts, node: str) -> Times:

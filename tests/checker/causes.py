@@ -12,6 +12,7 @@ from math import inf
 from tests.checker.configuration import Role
 from tests.checker.deadlines import MANAGER_RESTART_S, MARGIN_S, REPAIR_S, storms
 from tests.checker.facts import JOIN_S, MONITOR_S, NOT_RUNNING, PROMOTED, REJOIN_S, SUCCESS, Facts, bans, remembered
+from tests.checker.service_data import overrules_policy
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Entry, Fault, Seen, times_of
 
@@ -100,6 +101,8 @@ def lost_node(facts: Facts, role: Role, node: str) -> Times:
         taken_over = union(facts.active(each, peer) for each in exclusive for peer in facts.workers if peer != node)
         trouble = facts.members.unwell(node) | facts.unreachable(node) | facts.times(Fault.PACKET_LOSS)
         away = away.touching(taken_over | trouble.extended(facts.configuration.timeout_s))
+    if any(overrules_policy(facts, each) for each in _moves_with(facts, role)):
+        away |= lost(facts.by_majority.members, node, 0 if has_address else facts.configuration.service_silence_s)
     return _until_acted_on(facts, role, node, away)
 
 

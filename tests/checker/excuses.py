@@ -25,7 +25,7 @@ from tests.checker.facts import (
     remembered,
 )
 from tests.checker.rules import ROUTE_S, Claim, Harm
-from tests.checker.service_data import after_refused_write, has_data, left_out, outdated, until_recorded
+from tests.checker.service_data import after_refused_write, has_data, is_guarded_primary, left_out, outdated, until_recorded
 from tests.checker.times import ALWAYS, INSTANT_S, NEVER, Times, between, instants, union
 from tests.checker.trace import Fault, Seen, times_of
 
@@ -231,7 +231,10 @@ def _started_without_quorum(facts: Facts, claim: Claim) -> Times:
 def split_brain(facts: Facts, claim: Claim) -> Times:
     silence = _split(facts, claim)
     split = _taken_for_dead(facts, claim, silence)
-    if not (facts.configuration.serves_alone or facts.configuration.ignores_quorum):
+    if is_guarded_primary(facts, claim.role):
+        accepted = _on_nodes(facts, claim, Seen.COMMAND, subject="accept old data")
+        split &= facts.times(Fault.FORCED_QUORUM) | between(accepted.begins, facts.together(*claim.nodes).begins)
+    elif not (facts.configuration.serves_alone or facts.configuration.ignores_quorum):
         split &= facts.times(Fault.FORCED_QUORUM)
     if not split:
         return NEVER
@@ -884,13 +887,14 @@ def old_data(facts: Facts, claim: Claim) -> Times:
     configuration, (node,) = facts.configuration, claim.nodes
     absent = outdated(facts, claim.role, node)
     behind = absent | left_out(facts, claim.role, node)
-    if configuration.serves_alone and (configuration.ignores_quorum or not configuration.waits_for_all):
+    may_boot_blind = configuration.serves_alone and (configuration.ignores_quorum or not configuration.waits_for_all)
+    if may_boot_blind and not is_guarded_primary(facts, claim.role):
         return absent
     if configuration.may_start_on_old_data and (configuration.has_third_vote or configuration.witness):
         return absent
     accepted = facts.times(Seen.COMMAND, node=node, subject="accept old data") & behind
     chosen = between(accepted.begins, behind.ends) | (behind & facts.times(Fault.FORCED_QUORUM))
-    if not configuration.serves_alone:
+    if not configuration.serves_alone or is_guarded_primary(facts, claim.role):
         return chosen
     met = facts.engines.together(*facts.nodes)
     restarts = facts.reboots(node) | (facts.crashes(node, "engine") & facts.crashes(node, "keeper"))
@@ -915,7 +919,7 @@ def unrecorded_data(facts: Facts, claim: Claim) -> Times:
 
 def _serves_without_quorum(facts: Facts, role: Role, node: str) -> Times:
     """Return when the node may have lacked quorum, and could not stop the role yet, or at all."""
-    if facts.configuration.ignores_quorum:
+    if facts.configuration.ignores_quorum and not is_guarded_primary(facts, role):
         return ~facts.in_quorum(node)
     unmanaged = facts.maybe_unmanaged(frozenset({role}), node)
     stalled = _failed(facts, facts.related(role), node, "stop") | facts.times(Fault.BAD_DISK, node=node, subject="")

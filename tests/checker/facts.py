@@ -220,6 +220,12 @@ class Facts:
         return self.without(lambda fault: fault.subject in ("manager", "keeper"))
 
     @cached_property
+    def by_majority(self) -> Facts:
+        """What follows about the nodes if only real votes give quorum, whatever no-quorum-policy says."""
+        configuration = replace(self.configuration, serves_alone=False, ignores_quorum=False)
+        return Facts(Trace(configuration, self.trace.entries(*Fault, *Seen)))
+
+    @cached_property
     def members(self) -> Facts:
         """What follows if a manager's hang counts as a silence only from when that silence would end the membership."""
         hangs = self.trace.entries(Fault.HUNG, subject="manager")

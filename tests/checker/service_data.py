@@ -25,6 +25,23 @@ def is_guarded(facts: Facts, role: Role) -> bool:
     return configuration.serves_after_lone_boot and has_data(facts, role) and (role.is_primary or not configuration.serves_alone)
 
 
+def has_arbiter(facts: Facts) -> bool:
+    """Return True if the votes decide a split, so that at most one side has quorum."""
+    configuration = facts.configuration
+    has_tie_breaker = configuration.has_minority_quorum and bool(configuration.tie_breaker)
+    return len(facts.nodes) > 2 or configuration.has_third_vote or has_tie_breaker
+
+
+def is_guarded_primary(facts: Facts, role: Role) -> bool:
+    """Return True for a primary that no split may double, and that no node may take with old data, whatever the policy."""
+    return role.is_primary and role in facts.configuration.roles and is_guarded(facts, role)
+
+
+def overrules_policy(facts: Facts, role: Role) -> bool:
+    """Return True for either role of a database that stops without a majority, although no-quorum-policy lets services run."""
+    return facts.configuration.ignores_quorum and has_arbiter(facts) and is_guarded_primary(facts, Role(role.resource, True))
+
+
 def outdated(facts: Facts, role: Role, node: str, not_counting: Times = NEVER) -> Times:
     """Return when another host had served the role without this node, which has met no peer since.
 

@@ -35,6 +35,10 @@ and 35 s to be demoted and stopped.
 """
 
 
+def allow_failover_without_third_vote(hosts: Machines) -> None:
+    hosts[1].run("crm configure rsc_defaults split-brain=lose-writes")
+
+
 def add_postgresql(hosts: Machines) -> None:
     server = databases.PostgreSQL()
     first, second = hosts.all()
@@ -155,7 +159,7 @@ def pair(request: pytest.FixtureRequest) -> Iterator[tuple[Server, Machines, Cli
     if why := machines.missing():
         pytest.skip(why)
     server: Server = request.param
-    steps = (make_cluster, be_patient, server.add)
+    steps = (make_cluster, be_patient, allow_failover_without_third_vote, server.add)
     with Machines(2, PACKAGES, holder_faults.SOFTWARE, steps) as hosts, ClientView(hosts.folder, ADDRESS) as view:
         yield server, hosts, view
 

@@ -21,6 +21,23 @@ SETUPS = {
     "third node": replace(_DATA, nodes=3),
     "fenced pair": replace(_DATA, two_node=True, fencing=True),
 }
+PLAIN_PAIRS = {
+    "two_node": replace(_DATA, two_node=True, wait_for_all=True),
+    "two_node, ignore": replace(_DATA, two_node=True, wait_for_all=True, policy="ignore"),
+    "wait_for_all: 0": replace(_DATA, two_node=True, boots_alone=True),
+    "only ignore": replace(_DATA, policy="ignore"),
+}
+LAX_POLICIES = {
+    f"{vote}, {policy}": replace(SETUPS[vote], policy=policy)
+    for vote in ("witness", "qnetd", "third node")
+    for policy in ("ignore", "freeze")
+}
+_ALL_SETUPS = {
+    **SETUPS,
+    **PLAIN_PAIRS,
+    **LAX_POLICIES,
+    "fenced pair, wait_for_all: 0": replace(SETUPS["fenced pair"], boots_alone=True),
+}
 FAILOVER_MS, BOOT_MS = 8000, 16_000
 """Times that are long enough for a takeover, and for a lone host to get the vote of qnetd."""
 
@@ -29,10 +46,10 @@ class DataPair(Cluster):
     """The primary and the service run on A, and a replica on B. Without `is_guarded`, the cluster is one from Pacemaker."""
 
     def __init__(self, setup: str, *, seed: int = 1, is_guarded: bool = True, old_level: int = 0) -> None:
-        super().__init__(seed, QUIET, replace(SETUPS[setup], old_level=old_level), ready_ms=3000)
+        super().__init__(seed, QUIET, replace(_ALL_SETUPS[setup], old_level=old_level), ready_ms=3000)
         if is_guarded:
             self.world.people.set_property(A, "lone-boot", "serve", lambda _answer: None)
-        for resource in (f"{DATABASE}-clone", SERVICE) if setup == "third node" else ():
+        for resource in (f"{DATABASE}-clone", SERVICE) if setup.startswith("third node") else ():
             self.change(A, "constraints", f'<rsc_location id="{resource}-voter" rsc="{resource}" node="n3" score="-INFINITY"/>')
         self.play(500, f"standby {A} {B} on", 1500)
         if self.serving() != ([A], [A]):

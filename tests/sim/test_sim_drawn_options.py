@@ -58,6 +58,7 @@ TESTED_ELSEWHERE = {
     # Seeds draw both of its values only as defaults, with and without lone-boot=serve.
     "unit/scheduler/test_scheduler_old_data.py": "old-data",
     # The checker does not know what these options promise.
+    "sim/test_sim_one_primary.py": "split-brain",
     "live/services/test_live_long_rare_options.py": """
         startup-fencing shutdown-lock shutdown-lock-limit requires op.interval-origin check.init_fail demote-on-dark-link
     """,

@@ -214,27 +214,27 @@ def test_store_of_an_earlier_release_waits_at_the_very_first_boot(monkeypatch: p
 
 
 def test_host_that_never_got_the_providers_route_does_not_count_as_the_last() -> None:
-    """From seed 27121226. Only the peer has served clients, so this host must not promote its copy after a lone boot."""
-    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+db clients=0 parts=routing-provider setup=container
+    """From seed 27121226. Only the peer has served clients, so this host must not start the service after a lone boot."""
+    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+app clients=0 parts=routing-provider setup=container
         at 3s provider down; at 3s port 2 blocks; at 15s power 2 until 17s start 2; safety 39s""")
-    promotions = [call for call in trace.entries(Seen.CALL, node="n2", subject="db") if call.action == "promote"]
-    assert promotions[-1].begin_s < 15
+    starts = [call for call in trace.entries(Seen.CALL, node="n2", subject="app") if call.action == "start"]
+    assert starts[-1].begin_s < 15
 
 
 @pytest.mark.parametrize(("peer_fault", "forwards_s", "is_last"), [("mark 2", 30, False), ("power 2", 12, True)])
 def test_host_counts_as_the_last_only_while_its_address_is_not_suspended(
     peer_fault: str, forwards_s: int, *, is_last: bool
 ) -> None:
-    """From seed 27140100. The primary keeps running on the cut-off host, but the clients write to the peer."""
-    trace = trace_without_findings(f"""nodes=2 two_node=yes resources=vip+db clients=1 setup=init
+    """From seed 27140100. The service keeps running on the cut-off host, but the clients write to the peer."""
+    trace = trace_without_findings(f"""nodes=2 two_node=yes resources=vip+app clients=1 setup=init
         at 3s {peer_fault}; at 3s port 1 blocks until {forwards_s}s port 1 forwards
         at 16s stop 1 until 17s start 1; at 16s power 2; safety 39s""")
-    promotions = [call for call in trace.entries(Seen.CALL, node="n1", subject="db") if call.action == "promote"]
-    assert (promotions[-1].begin_s > 17) == is_last
+    starts = [call for call in trace.entries(Seen.CALL, node="n1", subject="app") if call.action == "start"]
+    assert (starts[-1].begin_s > 17) == is_last
 
 
 def test_old_holder_that_cannot_ask_its_provider_does_not_count_as_the_last() -> None:
     """From seed 27140148. Its last answer says that it has the route, which the peer has taken since."""
-    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+db clients=0 parts=routing-provider setup=container
+    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+app clients=0 parts=routing-provider setup=container
         at 3s port 1 blocks; at 16s stop 1 until 17s start 1; safety 39s""")
-    assert all(call.begin_s < 16 for call in trace.entries(Seen.CALL, node="n1", subject="db") if call.action == "promote")
+    assert all(call.begin_s < 16 for call in trace.entries(Seen.CALL, node="n1", subject="app") if call.action == "start")

@@ -24,7 +24,18 @@ def test_cluster_may_act_on_a_slow_command_just_before_its_answer(stop_s: float,
     ("stop", "is_reported"), [("55 stop n2 db; 55.2 start n2 db", False), ("56 stop n2 db; 56.2 start n2 db", True), ("", True)]
 )
 def test_replica_that_is_stopped_before_the_primarys_death_is_known_may_wait(stop: str, *, is_reported: bool) -> None:
-    assert has_outage("init db", f"50- off n1; {stop}", "the primary of db") == is_reported
+    assert has_outage("witness serves_after_lone_boot db", f"50- off n1; {stop}", "the primary of db") == is_reported
+
+
+@pytest.mark.parametrize(
+    ("history", "is_reported"),
+    [
+        ("50- off n1", False),
+        ("50-51 shutdown n1; 50 demote n1 db; 50.2 stop n1 db; 51- dead n1 manager; 51- dead n1 engine", True),
+    ],
+)
+def test_replica_of_a_plain_pair_may_wait_only_for_a_primary_that_fell_silent(history: str, *, is_reported: bool) -> None:
+    assert has_outage("init db", history, "the primary of db") == is_reported
 
 
 @pytest.mark.parametrize(("setting", "fence_s", "is_reported"), [("n1", 83.5, False), ("n1", 84.5, True), ("n3", 83.5, True)])

@@ -4,6 +4,7 @@ The coordinator derives this element from the cluster's record (base/data_record
 
     <data_copies doubt="unknown">
       <copies id="db" current="node1" primary="node1"/>
+      <copies id="shop" current="node1 node2" primary="node1" failover="manual" silent="node1"/>
     </data_copies>
 """
 
@@ -35,11 +36,26 @@ class Doubt(StrEnum):
 
 
 class NamedCopies(NamedTuple):
-    """The `Copies` of one resource, with the names of the nodes. Under a doubt, `current` lists the nodes that are awaited."""
+    """The `Copies` of one resource, with the names of the nodes. Under a doubt, `current` lists the nodes that are awaited.
+
+    The other fields concern only a clone with a primary, and say what holds in this partition. The record lacks them.
+
+    - `is_failover_manual` is True if neither a third vote nor fencing could stop the primary behind a split.
+    - `silent` lists the missing nodes that may be the primary now. No node of this partition is promoted while there are any.
+    - `is_outvoted` is True if the missing nodes may have quorum. The clone then stops, whatever no-quorum-policy says.
+    """
 
     current: tuple[str, ...]
     primary: str = ""
     given_up: tuple[str, ...] = ()
+    is_failover_manual: bool = False
+    silent: tuple[str, ...] = ()
+    is_outvoted: bool = False
+
+    @property
+    def awaited(self) -> tuple[str, ...]:
+        """The nodes for which a node waits that is not current."""
+        return self.silent or self.current
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +68,19 @@ class DataCopies:
     def is_current(self, resource: str, node: str) -> bool:
         """Return True unless the node has missed, or may have missed, what another node has served of `resource`."""
         copies = self.by_resource.get(resource)
-        return copies is None or node in copies.current
+        return copies is None or (node in copies.current and not copies.silent)
 
     def xml(self) -> str:
         rows = []
         for resource, copies in self.by_resource.items():
-            values = {"current": " ".join(copies.current), "primary": copies.primary, "given-up": " ".join(copies.given_up)}
+            values = {
+                "current": " ".join(copies.current),
+                "primary": copies.primary,
+                "given-up": " ".join(copies.given_up),
+                "failover": "manual" if copies.is_failover_manual else "",
+                "silent": " ".join(copies.silent),
+                "outvoted": "true" if copies.is_outvoted else "",
+            }
             rows.append(f"<copies{format_xml_attributes({'id': resource} | {k: v for k, v in values.items() if v})}/>")
         doubt = format_xml_attributes({"doubt": self.doubt} if self.doubt else {})
         return f"<{DATA_COPIES_TAG}{doubt}>{''.join(rows)}</{DATA_COPIES_TAG}>"
@@ -70,7 +93,12 @@ def read_data_copies(root: Element) -> DataCopies:
         return DataCopies()
     by_resource = {
         row.get("id", ""): NamedCopies(
-            tuple(row.get("current", "").split()), row.get("primary", ""), tuple(row.get("given-up", "").split())
+            current=tuple(row.get("current", "").split()),
+            primary=row.get("primary", ""),
+            given_up=tuple(row.get("given-up", "").split()),
+            is_failover_manual=row.get("failover") == "manual",
+            silent=tuple(row.get("silent", "").split()),
+            is_outvoted=row.get("outvoted") == "true",
         )
         for row in element.iterchildren("copies")
     }

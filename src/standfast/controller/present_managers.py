@@ -20,6 +20,7 @@ from standfast.controller.engine_report import EngineReport
 from standfast.controller.node_effects import Now
 from standfast.controller.rejoin.merge import Merge, merges_partitions
 from standfast.engine.engine_contract import Quorum, View
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.scheduler.settings import Settings
 
 CLOCK_JUMP_THRESHOLD_S = 5
@@ -223,6 +224,10 @@ class PresentManagers:
         """
         return node in self._present_since_merge
 
+    def has_met(self, node: NodeId) -> bool:
+        """Return True if this manager has known a manager on `node`, or its engine has lost that node as a member."""
+        return node in self.incarnations or node in self.engine_report.lost_members
+
     def mark_fenced(self, incarnation_ids: Iterable[str]) -> None:
         """Record the manager processes with the ids in `incarnation_ids` as fenced, and stop counting them as present."""
         self.fenced.update(dict.fromkeys(incarnation_ids))
@@ -263,6 +268,23 @@ class PresentManagers:
     def has_two_node_quorum(self) -> bool:
         """Return True if either node of a pair may have quorum alone, by `two_node` of votequorum(5)."""
         return self.quorum is not None and "2Node" in self.quorum.flags
+
+    @property
+    def has_arbiter(self) -> bool:
+        """Return True if the votes decide a split: one side may get quorum, and the other then has none.
+
+        A pair has no arbiter unless a third vote, a tie-breaker or etcd gives it one.
+        """
+        quorum = self.quorum
+        if quorum is None or self.has_two_node_quorum:
+            return False
+        return quorum.expected_votes != 2 or quorum.is_sole or "AutoTieBreaker" in quorum.flags
+
+    @property
+    def is_outvoted(self) -> bool:
+        """Return True if this partition lacks quorum, and the missing nodes may have it. No policy keeps a primary here then."""
+        quorum = self.quorum
+        return quorum is not None and not quorum.quorate and (self.has_arbiter or NO_CLUSTER_LAYER_FLAG in quorum.flags)
 
     @property
     def members(self) -> tuple[NodeId, ...]:

@@ -6,7 +6,8 @@ This module says which resources the rule guards, and bans the nodes that the CI
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from lxml.etree import _Element as Element
@@ -19,7 +20,7 @@ from standfast.base.durations import interval_ms
 from standfast.base.ids import NodeId
 from standfast.base.primitive_settings import ParameterReader
 from standfast.base.service_identity import identity_of
-from standfast.cib.data_copies import Doubt, read_data_copies
+from standfast.cib.data_copies import DataCopies, Doubt, NamedCopies, read_data_copies
 from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Resource, Variant, primitives, walk_resources
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints.location_constraints import unpack_location
@@ -31,6 +32,9 @@ from standfast.scheduler.unpack.unpack_resources import unpack_resources
 
 OLD_DATA = "old-data"
 """The name of the meta attribute, and the source of the bans in the scheduler's reasons."""
+
+SPLIT_BRAIN, LOSE_WRITES = "split-brain", "lose-writes"
+"""The meta attribute, and the value by which the owner of a plain pair prefers a failover to the writes of a cut-off primary."""
 
 _MAY_HAVE_SERVICES_PATH = (
     "boolean(configuration/resources//primitive[not(@type=$address or @provider='standfast' or @class='stonith')]"
@@ -53,6 +57,8 @@ class ResourceWithData(NamedTuple):
     - `monitor_ms` is the longest interval of the resource's monitors.
     - `identity` is the digest of the first primitive's agent and parameters, which outlasts a rename.
     - `following_score` is the lowest promotion score with which the agent marks a replica that follows its primary.
+    - `is_fenced_first` is True if the resource is recovered from a lost node only after that node was fenced.
+    - `accepts_split_brain` is True with `split-brain=lose-writes`.
     """
 
     primitives: tuple[str, ...]
@@ -64,6 +70,8 @@ class ResourceWithData(NamedTuple):
     monitor_ms: int = 0
     identity: str = ""
     following_score: int = 0
+    is_fenced_first: bool = False
+    accepts_split_brain: bool = False
 
     @property
     def id(self) -> str:
@@ -112,9 +120,10 @@ def _resources_with_data(cluster: Cluster) -> Iterator[ResourceWithData]:
         if top.variant in (Variant.PRIMITIVE, Variant.GROUP):
             services = [rsc for rsc in primitives(top) if _may_have_data(rsc)]
             nodes = _nodes_with_a_copy(cluster, top) if services else frozenset()
-            yield from (_describe([rsc], nodes, reader, has_primary=False) for rsc in services)
+            yield from (_describe(cluster, [rsc], nodes, reader, has_primary=False) for rsc in services)
         elif _has_one_primary(top):
-            yield _describe(list(primitives(top.children[0])), _nodes_with_a_copy(cluster, top), reader, has_primary=True)
+            members = list(primitives(top.children[0]))
+            yield _describe(cluster, members, _nodes_with_a_copy(cluster, top), reader, has_primary=True)
 
 
 def _may_have_data(rsc: Resource) -> bool:
@@ -138,7 +147,7 @@ def _nodes_with_a_copy(cluster: Cluster, top: Resource) -> frozenset[NodeId]:
 
 
 def _describe(
-    members: list[Resource], nodes: frozenset[NodeId], reader: ParameterReader, *, has_primary: bool
+    cluster: Cluster, members: list[Resource], nodes: frozenset[NodeId], reader: ParameterReader, *, has_primary: bool
 ) -> ResourceWithData:
     first = members[0]
     choice = first.meta.get(OLD_DATA)
@@ -154,21 +163,48 @@ def _describe(
         monitor_ms=max((interval_ms(op.get("interval") or "0") for op in monitors), default=0),
         identity=identity_of(first.agent, parameters),
         following_score=lowest_score_of_mirror(parameters, len(nodes)) if first.agent == DRBD_AGENT else 0,
+        is_fenced_first=cluster.fencing_enabled and first.needs_fencing,
+        accepts_split_brain=first.meta.get(SPLIT_BRAIN, "").lower() == LOSE_WRITES,
     )
 
 
 def ban_nodes_with_old_data(cluster: Cluster) -> None:
-    """Ban each service, and the promotion of each clone, from the nodes that are not current."""
-    cluster.data_copies = read_data_copies(cluster.root)
+    """Ban each service, and the promotion of each clone, from the nodes that are not current. Stop an outvoted clone."""
+    cluster.data_copies = _with_lost_primaries_silent(cluster, read_data_copies(cluster.root))
     if not cluster.data_copies.by_resource:
         return
     for top in cluster.resources_to_plan():
         for rsc in (top,) if top.promotable else primitives(top):
             rsc.old_data_nodes = _nodes_with_old_data(cluster, rsc)
             if rsc.old_data_nodes and not top.promotable:
-                scores = [(node, -INFINITY) for node in rsc.old_data_nodes]
-                ban = LocationScores(OLD_DATA, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, scores, "its data may be old")
-                rsc.variant_methods().apply_location(cluster, rsc, ban)
+                _ban(cluster, rsc, rsc.old_data_nodes, "its data may be old")
+        # A demotion would not do: the instance would miss the notification about its successor, and follow nobody.
+        if is_outvoted(cluster, top):
+            _ban(cluster, top, cluster.nodes, "the nodes that have quorum may promote another primary")
+
+
+def is_outvoted(cluster: Cluster, rsc: Resource) -> bool:
+    """Return True if `rsc` is part of a database that stops without quorum, although no-quorum-policy would let it run."""
+    if cluster.quorate or not rsc.outermost_parent().promotable:
+        return False
+    copies = cluster.data_copies.by_resource.get(record_id(rsc))
+    return copies is not None and copies.is_outvoted
+
+
+def _ban(cluster: Cluster, rsc: Resource, nodes: Iterable[Node], reason: str) -> None:
+    ban = LocationScores(OLD_DATA, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, -INFINITY) for node in nodes], reason)
+    rsc.variant_methods().apply_location(cluster, rsc, ban)
+
+
+def _with_lost_primaries_silent(cluster: Cluster, copies: DataCopies) -> DataCopies:
+    """Return `copies` as the coordinator will write them, for a plan that only supposes the loss of a primary's node."""
+    lost = {node.name for node in cluster.nodes if node.expected_up and not node.online}
+
+    def after_loss(row: NamedCopies) -> NamedCopies:
+        is_lost = row.is_failover_manual and row.primary in lost and row.primary in row.current
+        return row._replace(silent=row.silent or (row.primary,)) if is_lost else row
+
+    return replace(copies, by_resource={name: after_loss(row) for name, row in copies.by_resource.items()})
 
 
 def record_id(rsc: Resource) -> str:
@@ -184,7 +220,7 @@ def _nodes_with_old_data(cluster: Cluster, rsc: Resource) -> tuple[Node, ...]:
     top = rsc.outermost_parent()
     if not top.promotable and any(node.online and node.kind == "member" and node not in old for node in cluster.nodes):
         return ()  # The hosts of a service replicate as soon as they meet.
-    if copies.doubt is not Doubt.UNKNOWN:
+    if not old or not (copies.doubt is Doubt.UNKNOWN or copies.by_resource[name].silent):
         return old
     serving = [leaf for leaf in primitives(top) if leaf.role == Role.PROMOTED] if top.promotable else [rsc]
     return tuple(node for node in old if not any(node in leaf.active_nodes and not leaf.failed for leaf in serving))

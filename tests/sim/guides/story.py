@@ -108,6 +108,8 @@ class Story:
         if fault == "hangs" and holder in cluster.nodes_running(FIRST_SERVICE):
             cluster.hung.add(holder)
         if fault == "host-dies":
+            if self.case.cluster == "pair" and self.case.is_promoted and not self._is_cloned:
+                self._outdated = set(world.members) - {holder}  # Nothing tells the replica that its primary has stopped.
             world.power_off(holder)
         if fault == "all-reboot":
             self._reboot_all()

@@ -17,6 +17,7 @@ SERVICES = """<clone id="mirror"><meta_attributes id="m">
 <instance_attributes id="p"><nvpair id="p-resource" name="drbd_resource" value="r0"/></instance_attributes><operations>
   <op id="promoted" name="monitor" interval="3s" role="Promoted"/><op id="unpromoted" name="monitor" interval="4s"/>
 </operations></primitive></clone>"""
+LOSE_WRITES = '<meta_attributes id="risk"><nvpair id="risk-1" name="split-brain" value="lose-writes"/></meta_attributes>'
 
 
 def rate(pair: SimulatedCluster, node: str, score: int) -> None:
@@ -67,11 +68,23 @@ def test_secondary_succeeds_a_dead_primary_unless_it_had_long_been_disconnected(
     disconnected_s: int, successors: list[str]
 ) -> None:
     pair = mirrored_pair()
+    pair.shell.type("crm resource meta mirror set split-brain lose-writes")
     rate(pair, "n2", DISCONNECTED)
     pair.run(disconnected_s)
     pair.lose("n1")
     pair.run(60)
     assert primaries(pair) == successors
+
+
+@pytest.mark.slow
+def test_secondary_of_a_plain_pair_succeeds_a_silent_primary_only_if_the_owner_accepts_lost_writes() -> None:
+    pair = mirrored_pair()
+    pair.lose("n1")
+    pair.run(10)
+    assert primaries(pair) == []
+    pair.configure("n2", "rsc_defaults", LOSE_WRITES, "create")
+    pair.run(5)
+    assert primaries(pair) == ["n2"]
 
 
 @pytest.mark.slow

@@ -568,6 +568,7 @@ TESTED_ELSEWHERE = {
     "demote-on-dark-link": "test_attribute_keeps_a_primary_and_not_the_name_of_its_agent",
     "host-interface": "test_address_with_host_interface_never_sets_it_up",
     "old-data": "test_meta_attribute_decides_which_resources_are_guarded",
+    "split-brain": "test_secondary_of_a_plain_pair_succeeds_a_silent_primary_only_if_the_owner_accepts_lost_writes",
 }
 ONLY_INFORMATION = {"cluster-infrastructure", "last-lrm-refresh", "description"}
 LIKE_PE_INPUT_SERIES_MAX = {"pe-error-series-max", "pe-warn-series-max"}

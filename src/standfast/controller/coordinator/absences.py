@@ -76,11 +76,14 @@ def absences(
     now_us: int,
     being_fenced: Collection[str] = (),
     current: Collection[NodeId] | None = None,
+    *,
+    is_for_primary: bool = False,
 ) -> tuple[Absence, ...]:
     """Return one value for each node that has a standing. In a healthy cluster, there is none.
 
     `being_fenced` names the targets of the pending fencings. `current` lists the nodes that have missed nothing of the resource
-    in question, or is None if no data is at stake.
+    in question, or is None if no data is at stake. `is_for_primary` is True if that resource is a guarded primary, which a node
+    without quorum stops under every no-quorum-policy.
     """
     root, present = replica.cib.root, managers.present_node_ids
     late = managers.members_still_awaited(now_us, replica.members_without_manager)
@@ -92,13 +95,15 @@ def absences(
                 name, Standing.LATE, managers.since_us, reported_us=until_us, services_gone_us=NEVER_US, fenceable_us=until_us
             )
         elif node not in present:
-            found[name] = _absence_of_silent_node(root, managers, node, name)
+            found[name] = _absence_of_silent_node(root, managers, node, name, is_for_primary=is_for_primary)
         elif current is not None and node not in current:
             found[name] = Absence(name, Standing.BEHIND)
     return tuple(found.values())
 
 
-def _absence_of_silent_node(root: Element, managers: PresentManagers, node: NodeId, name: str) -> Absence:
+def _absence_of_silent_node(
+    root: Element, managers: PresentManagers, node: NodeId, name: str, *, is_for_primary: bool
+) -> Absence:
     report, is_member = managers.engine_report, node in managers.members
     was_last_down = cib_queries.expected_node_state(root, node) == "down"
     fenceable_us = 0 if is_member or report.allows_fencing(node) else NEVER_US
@@ -114,7 +119,7 @@ def _absence_of_silent_node(root: Element, managers: PresentManagers, node: Node
     # A CIB from before a boot, a restart or a split may show a node as down that has served since.
     if was_last_down and managers.is_node_state_current(node):
         return lost._replace(standing=Standing.DOWN, services_gone_us=0)
-    if not is_member and _does_lost_node_stop(managers):
+    if not is_member and _does_lost_node_stop(managers, is_for_primary=is_for_primary):
         lease_end_us = 0 if managers.has_two_node_quorum else report.lease_end_us  # Such a host renews its own lease.
         lost = lost._replace(standing=Standing.STOPPING, services_gone_us=report.stopping_until_us, address_gone_us=lease_end_us)
     return _as_unseen(root, managers, lost) if _is_unseen(root, managers, node) else lost
@@ -122,12 +127,13 @@ def _absence_of_silent_node(root: Element, managers: PresentManagers, node: Node
 
 def _is_unseen(root: Element, managers: PresentManagers, node: NodeId) -> bool:
     """Return True if neither this manager, its engine nor the CIB knows the node. No status is kept on disk."""
-    has_met = node in managers.incarnations or node in managers.engine_report.lost_members
-    return not (has_met or cib_queries.expected_node_state(root, node))
+    return not (managers.has_met(node) or cib_queries.expected_node_state(root, node))
 
 
-def _does_lost_node_stop(managers: PresentManagers) -> bool:
+def _does_lost_node_stop(managers: PresentManagers, *, is_for_primary: bool) -> bool:
     """Return True if a node that is cut off stops its services by itself."""
+    if is_for_primary and managers.has_arbiter:
+        return True
     if managers.quorum is None or managers.settings.keeps_resources_without_quorum:
         return False
     # With two_node, a host that is cut off keeps quorum. A host that answers pings has a hung engine, and stops.

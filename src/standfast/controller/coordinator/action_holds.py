@@ -85,7 +85,9 @@ class ActionHolds:
         works = works_of(action, self._managers.settings, len(cib_queries.configured_nodes(self._replica.cib.root)))
         if not works:
             return self._hold_for_returning_quorum(action)
-        nodes = absences(self._managers, self._replica, self._out.now.us, self._being_fenced(), self._current_nodes(action))
+        current, now_us = self._current_nodes(action), self._out.now.us
+        is_for_primary = current is not None and action.operation == "promote"
+        nodes = absences(self._managers, self._replica, now_us, self._being_fenced(), current, is_for_primary=is_for_primary)
         return self._hold_for_cloud(action) or self._hold_for_isolation(works, nodes) or self._hold_for_node(action, works, nodes)
 
     def must_wait(self, work: Work) -> bool:

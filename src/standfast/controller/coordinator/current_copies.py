@@ -1,12 +1,18 @@
 """Decides which nodes have all that a resource has served. Everything here is a pure function.
 
 Invariant: a node is listed as current for a resource only if no other node has served that resource without it since it last
-caught up. Three rules keep it:
+caught up. Four rules keep it:
 
 1. A node is dropped from the list before another node serves without it, or as soon as the cluster notices its loss.
 2. It returns to the list only beside a node that is on the list. A replica must also follow a running primary.
 3. Only a partition that surely has the newest record may act on it, or write the next one. Any other partition has a `Doubt`,
    and starts nothing that a missing node may have served.
+4. If nothing stops a primary behind a split, it may have dropped this partition's nodes unheard. Such a partition promotes a
+   node only if no current node is silent (`silent_nodes`). A primary that is running continues, and drops the others.
+
+Rule 4 gives a pair without a third vote or fencing at most one primary, whatever records were lost in the split. A side may
+promote only the last current node of its own record. The list passes from one node to the other only by way of both, and
+the old primary is demoted after that record, in the same total order. So its own record never lists it alone any longer.
 
 What a primary serves between the loss of its replica and the view without that replica is not covered. If both die within that
 time, they count as having died together.
@@ -53,6 +59,7 @@ class Partition(NamedTuple):
     - `has_own_quorum` is True if the managers need no other host's vote. One of them then has the newest record.
     - `has_kept_quorum` is True if this manager has had quorum without a break since it last knew the newest record.
     - `is_exclusive` is True if no other partition can act at the same time.
+    - `has_arbiter` is True if a third vote or a tie-breaker leaves quorum to at most one side of a split.
     - `exclusive_view_seq` is the last view in which this manager compared records in an exclusive partition, or 0.
     - `note` is what the witness remembers, if there is one in the view.
     """
@@ -65,8 +72,21 @@ class Partition(NamedTuple):
     has_own_quorum: bool = True
     has_kept_quorum: bool = False
     is_exclusive: bool = True
+    has_arbiter: bool = True
     exclusive_view_seq: int = 0
     note: WitnessNote | None = None
+
+
+class MissingNodes(NamedTuple):
+    """The configured nodes whose managers do not answer.
+
+    - `stopped` were seen to stop a resource and to shut down.
+    - `unseen` have not been met since the boot, and no quorum rule has made this node wait for them.
+    """
+
+    all: frozenset[NodeId]
+    stopped: frozenset[NodeId]
+    unseen: frozenset[NodeId]
 
 
 class Knowledge(NamedTuple):
@@ -128,6 +148,24 @@ def _awaiting(
     return Knowledge({**copies, **waiting}, doubt if waiting else Doubt.NONE)
 
 
+def is_failover_manual(resource: ResourceWithData, partition: Partition) -> bool:
+    """Return True if only an operator may replace a primary of `resource` whose host has fallen silent."""
+    return resource.has_primary and not (partition.has_arbiter or resource.is_fenced_first or resource.accepts_split_brain)
+
+
+def silent_nodes(
+    resource: ResourceWithData, copies: Copies | None, partition: Partition, missing: MissingNodes
+) -> tuple[NodeId, ...]:
+    """Return the nodes that may have been the primary unheard. Call this only if the partition has no primary itself.
+
+    With fencing, a lost primary acknowledges nothing alone unless it fences this node first. An unseen one may have done that.
+    """
+    if not resource.has_primary or partition.has_arbiter or resource.accepts_split_brain:
+        return ()
+    current = resource.nodes if copies is None else frozenset(copies.current)
+    return _sorted(current & (missing.unseen if resource.is_fenced_first else missing.all) - missing.stopped)
+
+
 def next_copies(resource: ResourceWithData, copies: Copies | None, states: States, partition: Partition) -> Copies | None:
     """Return who is current after a look at the `states` of the copies. None stands for all nodes."""
     known = copies or Copies(resource.id, _sorted(resource.nodes))
@@ -164,13 +202,16 @@ def _current_for_service(
     return here if _nodes_in(states, CopyState.SERVING) else current | here
 
 
-def with_old_data_accepted(resource: ResourceWithData, copies: Copies, states: States, node: NodeId) -> Copies:
-    """Return `copies` with `node` as the only current node, if the resource waits for data that `node` lacks."""
-    if node in copies.current or node not in resource.nodes:
-        return copies
-    if _nodes_in(states, CopyState.SERVING) & {*copies.current, REMOTE_NODES}:
-        return copies
-    return Copies(resource.id, (node,), given_up=copies.current if resource.has_primary else ())
+def with_old_data_accepted(
+    resource: ResourceWithData, copies: Copies | None, states: States, node: NodeId, silent: tuple[NodeId, ...] = ()
+) -> Copies | None:
+    """Return the entry that has `node` as the only current node, or None if the resource waits for no data that `node` lacks."""
+    current = _sorted(resource.nodes) if copies is None else copies.current
+    if (node in current and not silent) or node not in resource.nodes:
+        return None
+    if _nodes_in(states, CopyState.SERVING) & {*current, REMOTE_NODES}:
+        return None
+    return Copies(resource.id, (node,), given_up=_sorted(set(current) - {node}) if resource.has_primary else ())
 
 
 def next_record(

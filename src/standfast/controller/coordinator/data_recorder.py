@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
 from typing import NamedTuple
 
-from standfast.base.data_record import DATA_RECORD_CODEC, DataRecord, Stamp
+from standfast.base.data_record import DATA_RECORD_CODEC, Copies, DataRecord, Stamp
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import notice, warning
@@ -23,9 +23,10 @@ from standfast.cib.data_copies import (
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator import current_copies
+from standfast.controller.coordinator.absences import Standing, absences
 from standfast.controller.coordinator.awaited_results import primitive_id
 from standfast.controller.coordinator.copy_evidence import Instance, does_replica_follow, instance_on
-from standfast.controller.coordinator.current_copies import REMOTE_NODES, CopyState, Knowledge, Partition, States
+from standfast.controller.coordinator.current_copies import REMOTE_NODES, CopyState, Knowledge, MissingNodes, Partition, States
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
@@ -34,7 +35,7 @@ from standfast.scheduler.old_data import ResourceWithData, guarded_resources
 from standfast.scheduler.plan_result import Action, ActionKind
 from standfast.scheduler.settings import Settings
 
-QUORUM_DEVICE_FLAG = "Qdevice"
+QUORUM_DEVICE_FLAG, WAIT_FOR_ALL_FLAG = "Qdevice", "WaitForAll"
 
 LAG_TOLERANCE_US = 20 * US_PER_S
 """How long, beyond the timeout, a replica stays current although its agent says that it does not follow.
@@ -67,7 +68,7 @@ class DataRecorder:
 
     - A record precedes, in the total order, the command that makes it necessary. A start waits until the members have received
       a later message (node_commands.py), so the witness has its note before anything is served. No wait is added.
-    - Nothing is written without quorum or under a doubt, unless an operator accepts old data.
+    - Nothing is written by a partition that is outvoted. Nothing is written under a doubt, unless an operator accepts old data.
     - No start or promotion is ordered on a node that is not current, even if the plan is older than the record.
     """
 
@@ -134,10 +135,35 @@ class DataRecorder:
         A plan that is older than the record may have put the action on another node. waits.py then holds it.
         """
         resource = self._resource_served_by(action)
-        if resource is None or (outlook := self._outlook()) is None:
+        if resource is None:
             return None
+        if (outlook := self._outlook()) is None:
+            return () if resource.has_primary and self._managers.is_outvoted else None
         copies = outlook.knowledge.copies.get(resource.id)
-        return None if copies is None else copies.current
+        return self._silent_nodes(resource, copies, outlook.partition) or (None if copies is None else copies.current)
+
+    def _silent_nodes(self, resource: ResourceWithData, copies: Copies | None, partition: Partition) -> tuple[NodeId, ...]:
+        """Return the missing nodes that may have the primary of `resource`, and that nothing would stop."""
+        managers, root, present = self._managers, self._replica.cib.root, self._managers.present_node_ids
+        missing = partition.nodes.difference(present)
+        if not (missing and resource.has_primary) or partition.has_arbiter:
+            return ()
+        if any(instance_on(root, node, resource) is Instance.PROMOTED for node in (*map(str, present), *self._remote_members())):
+            return ()
+        down = {each.name for each in absences(managers, self._replica, self._out.now.us) if each.standing is Standing.DOWN}
+        # A node that was only declared to be off has no history. It may have served alone before.
+        stopped = frozenset(
+            node
+            for node, name in cib_queries.configured_nodes(root)
+            if name in down and instance_on(root, node, resource) is Instance.DOWN
+        )
+        has_waited = managers.quorum is not None and managers.quorum.quorate and WAIT_FOR_ALL_FLAG in managers.quorum.flags
+        unseen = frozenset(node for node in missing if not (has_waited or managers.has_met(node)))
+        return current_copies.silent_nodes(resource, copies, partition, MissingNodes(missing, stopped, unseen))
+
+    def _remote_members(self) -> list[str]:
+        states = self._replica.cib.root.iterfind("status/node_state[@remote_node='true'][@in_ccm='true']")
+        return [state.get("id", "") for state in states]
 
     @property
     def _record(self) -> DataRecord:
@@ -168,10 +194,10 @@ class DataRecorder:
         view, quorum, replica = self._managers.view, self._managers.quorum, self._replica
         if view is None or quorum is None or not self._is_in_use:
             return None
-        if not (quorum.quorate or self._managers.settings.starts_resources_without_quorum):
+        if self._managers.is_outvoted or not (quorum.quorate or self._managers.settings.starts_resources_without_quorum):
             return None
-        absences = replica.members_without_manager, replica.members_without_data_record
-        inputs = view, quorum, absences, self._has_kept_quorum, self._record, self._resources
+        lacking = replica.members_without_manager, replica.members_without_data_record
+        inputs = view, quorum, lacking, self._has_kept_quorum, self._record, self._resources
         if self._last_outlook is None or self._last_outlook.inputs != inputs:
             partition = self._partition(view, quorum)
             knowledge = current_copies.knowledge_of(self._record, partition, self._resources.listed)
@@ -179,7 +205,6 @@ class DataRecorder:
         return self._last_outlook
 
     def _partition(self, view: View, quorum: Quorum) -> Partition:
-        settings = self._managers.settings
         members = frozenset(view.members)
         nodes = members.union(node for node, _ in cib_queries.configured_nodes(self._replica.cib.root))
         managers = members.difference(self._replica.members_without_manager)
@@ -195,9 +220,10 @@ class DataRecorder:
             members,
             managers,
             newcomers=frozenset() if newcomers == nodes else newcomers,
-            has_own_quorum=has_own_quorum or settings.starts_resources_without_quorum,
+            has_own_quorum=has_own_quorum or not quorum.quorate,
             has_kept_quorum=self._has_kept_quorum,
-            is_exclusive=is_sole and not settings.starts_resources_without_quorum,
+            is_exclusive=is_sole,
+            has_arbiter=self._managers.has_arbiter,
             exclusive_view_seq=self._exclusive_view_seq,
             note=view.witness_note,
         )
@@ -271,10 +297,10 @@ class DataRecorder:
     def _update(self, ordered: _Ordered | None = None, *, is_claim: bool = False) -> DataCopies:
         """Send the next record if it differs, and return what the CIB must say."""
         if (outlook := self._outlook()) is None:
-            return self._named(Knowledge(current_copies.recorded_copies(self._record, self._resources.listed)))
+            return self._named(Knowledge(current_copies.recorded_copies(self._record, self._resources.listed)), None)
         _, partition, knowledge = outlook
         if knowledge.doubt is not Doubt.NONE:
-            return self._named(knowledge)
+            return self._named(knowledge, partition)
         if not is_claim:
             partition = partition._replace(newcomers=frozenset())
         copies, served = dict(knowledge.copies), set()
@@ -284,7 +310,7 @@ class DataRecorder:
             if CopyState.SERVING in states.values():
                 served.add(resource.id)
         self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed, served=served))
-        return self._named(Knowledge(copies))
+        return self._named(Knowledge(copies), partition)
 
     def _send(self, record: DataRecord) -> None:
         """Send `record` if it is new, or if the witness has joined without it."""
@@ -306,11 +332,14 @@ class DataRecorder:
 
     def _accept_old_data(self, outlook: _Outlook, node: NodeId, names: set[str]) -> None:
         partition, before = outlook.partition, outlook.knowledge.copies
-        copies = dict(before)
+        accepted = {}
         for resource, states in self._states_of_copies(partition, {}):
-            if resource.id in names and resource.id in before:
-                copies[resource.id] = current_copies.with_old_data_accepted(resource, before[resource.id], states, node)
-        if accepted := [name for name in copies if copies[name] != before[name]]:
+            known = before.get(resource.id)
+            silent = self._silent_nodes(resource, known, partition)
+            if resource.id in names and (entry := current_copies.with_old_data_accepted(resource, known, states, node, silent)):
+                accepted[resource.id] = entry
+        if accepted:
+            copies = {**before, **accepted}
             what = f"{', '.join(accepted)} may use the data on {self._managers.name(node)}, although it may be old"
             self._out.log(warning("controller.old-data-accepted", what, "an operator has accepted that"))
             self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed, accepted=accepted))
@@ -332,7 +361,7 @@ class DataRecorder:
     def _states_of_copies(self, partition: Partition, ordered: _Ordered) -> Iterator[tuple[ResourceWithData, States]]:
         root, work = self._replica.cib.root, tuple(self._unfinished_work())
         busy = {primitive_id(name) for name, _ in work}
-        remote = [state.get("id", "") for state in root.iterfind("status/node_state[@remote_node='true'][@in_ccm='true']")]
+        remote = self._remote_members()
         # All starts of a plan are recorded with the first one, so that a takeover of many services needs one record.
         is_service_start = any(not self._resources.by_primitive[name].has_primary for name, _ in ordered)
         serving = {primitive_id(name) for name, operation in work if is_service_start and operation == "start"}
@@ -384,27 +413,40 @@ class DataRecorder:
 
     # ---- The CIB ----
 
-    def _named(self, knowledge: Knowledge) -> DataCopies:
-        names = dict(cib_queries.configured_nodes(self._replica.cib.root)) if knowledge.copies else {}
+    def _named(self, knowledge: Knowledge, partition: Partition | None) -> DataCopies:
+        """Return what the CIB must say. `partition` is None if this one may write no record."""
+        names = dict(cib_queries.configured_nodes(self._replica.cib.root)) if self._resources.listed else {}
+        is_outvoted = self._managers.is_outvoted and self._managers.settings.keeps_resources_without_quorum
 
-        def named(nodes: tuple[NodeId, ...]) -> tuple[str, ...]:
+        def named(nodes: Iterable[NodeId]) -> tuple[str, ...]:
             return tuple(names[node] for node in nodes if node in names)
 
-        guarded = self._resources.by_primitive
-        copies = {
-            name: NamedCopies(named(each.current), names.get(each.primary, ""), named(each.given_up))
-            for name, each in knowledge.copies.items()
-            if name in guarded
-        }
-        return DataCopies(copies, knowledge.doubt)
+        rows = {}
+        for resource in self._resources.listed:
+            known = knowledge.copies.get(resource.id)
+            entry = known or Copies(resource.id, tuple(sorted(resource.nodes)))
+            row = NamedCopies(
+                named(entry.current),
+                names.get(entry.primary, ""),
+                named(entry.given_up),
+                is_failover_manual=partition is not None and current_copies.is_failover_manual(resource, partition),
+                silent=() if partition is None else named(self._silent_nodes(resource, known, partition)),
+                is_outvoted=is_outvoted and resource.has_primary,
+            )
+            if known or row.silent or row.is_outvoted:
+                rows[resource.id] = row
+        return DataCopies(rows, knowledge.doubt)
 
     def _changes_plan(self, wanted: DataCopies) -> bool:
         """Return True if `wanted` bans other members than the CIB does, or names another last primary."""
         shown = self._shown or read_data_copies(self._replica.cib.root)
         members = {self._managers.name(node) for node in self._managers.members}
 
-        def inputs_of_plan(copies: DataCopies) -> dict[str, tuple[set[str], str]]:
-            rows = {name: (members.difference(each.current), each.primary) for name, each in copies.by_resource.items()}
+        def inputs_of_plan(copies: DataCopies) -> dict[str, tuple[object, ...]]:
+            rows = {
+                name: (members.difference(each.current), each.primary, each.silent, each.is_outvoted)
+                for name, each in copies.by_resource.items()
+            }
             return {name: row for name, row in rows.items() if any(row)}
 
         return wanted.doubt != shown.doubt or inputs_of_plan(wanted) != inputs_of_plan(shown)

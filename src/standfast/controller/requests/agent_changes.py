@@ -46,7 +46,7 @@ class AgentChanges:
     """The changes of the configuration that this node's agents have made, until each is confirmed or undone.
 
     Invariants:
-    - An agent's change succeeds only while no other partition can take over (`_obstacle`).
+    - An agent's change succeeds only while no other partition can take over (`_obstacle_for`).
     - The agent of a replaced primary changes nothing, even if its node has quorum again. It would mark its successor as outdated.
     - An agent does not read back an unconfirmed change. A node may apply a change before any peer has received it, so the
       agent's next requests wait. If quorum is lost meanwhile, the change is undone.
@@ -85,7 +85,7 @@ class AgentChanges:
         may_have_inherited = self._may_have_inherited_change(resource)
         if not (resource in self._unconfirmed or may_have_inherited) or self._is_giving_up(resource):
             return
-        if may_have_inherited and self._replica.is_synced and self._obstacle is _Obstacle.NO_QUORUM:
+        if may_have_inherited and self._replica.is_synced and self._obstacle_for(resource) is _Obstacle.NO_QUORUM:
             raise self._abort(resource, _Obstacle.NO_QUORUM)
         raise RequestMustWait(*_refusal(resource, _Obstacle.EARLIER_CHANGE).reports, exit_code=EXIT_TEMPORARY_FAILURE)
 
@@ -98,7 +98,7 @@ class AgentChanges:
             return False
         if self._is_replaced_primary(resource):
             raise self._abort(resource, _Obstacle.REPLACED)
-        obstacle = _Obstacle.EARLIER_CHANGE if resource in self._unconfirmed else self._obstacle
+        obstacle = _Obstacle.EARLIER_CHANGE if resource in self._unconfirmed else self._obstacle_for(resource)
         if obstacle is not None and obstacle is not _Obstacle.NO_QUORUM:
             if may_wait:
                 raise RequestMustWait(*_refusal(resource, obstacle).reports, exit_code=EXIT_TEMPORARY_FAILURE)
@@ -117,22 +117,23 @@ class AgentChanges:
         Call this after each input, before any change is confirmed to its client. While the cluster layer is congested, a
         change may still be on its way although its client has had an answer.
         """
-        if self._is_journal_unproven and self._replica.is_synced and self._obstacle is None:
+        if self._is_journal_unproven and self._replica.is_synced and self._obstacle(is_guarded=True) is None:
             self._is_journal_unproven = False
         if not self._unconfirmed:
             return
-        obstacle = self._obstacle
-        replaced = [resource for resource in self._unconfirmed if self._is_replaced_primary(resource)]
-        self._out.answers.may_confirm_agent_changes = obstacle is None and not replaced
+        obstacles = {
+            resource: _Obstacle.REPLACED if self._is_replaced_primary(resource) else self._obstacle_for(resource)
+            for resource in self._unconfirmed
+        }
+        self._out.answers.may_confirm_agent_changes = not any(obstacles.values())
         if is_congested or self._managers.view is None or not self._replica.is_synced:
             return
-        for resource in list(self._unconfirmed):
+        for resource, obstacle in obstacles.items():
             progress = self._out.answers.progress_of_agent_change(resource)
-            own_obstacle = _Obstacle.REPLACED if resource in replaced else obstacle
-            if own_obstacle is None and progress is ChangeProgress.ANSWERED:
+            if obstacle is None and progress is ChangeProgress.ANSWERED:
                 del self._unconfirmed[resource]
-            elif own_obstacle in (_Obstacle.NO_QUORUM, _Obstacle.REPLACED) and progress is not ChangeProgress.SENT:
-                self._undo(resource, own_obstacle)
+            elif obstacle in (_Obstacle.NO_QUORUM, _Obstacle.REPLACED) and progress is not ChangeProgress.SENT:
+                self._undo(resource, obstacle)
 
     def _undo(self, resource: str, obstacle: _Obstacle) -> None:
         """Refuse the change of `resource`, and send the operation that undoes it. Forget it once nothing is left to undo."""
@@ -181,11 +182,19 @@ class AgentChanges:
         is_probing = any(each.resource == resource and each.action == "monitor" for each in self._pending.own)
         return instance is Instance.PROMOTED or (instance is Instance.UNPROBED and not is_probing)
 
-    @property
-    def _obstacle(self) -> _Obstacle | None:
-        """Return why another partition may take over, or None if none can or if the configuration accepts a split brain."""
+    def _obstacle_for(self, resource: str) -> _Obstacle | None:
+        copies = self._recorded_copies(resource)
+        return self._obstacle(is_guarded=copies is not None and bool(copies.primary))
+
+    def _obstacle(self, *, is_guarded: bool) -> _Obstacle | None:
+        """Return why another partition may take over, or None if none can or if the configuration accepts a split brain.
+
+        `is_guarded` is True for a primary that the data record covers. Its peer in a plain pair never takes over unasked.
+        """
         quorum, settings = self._managers.quorum, self._managers.settings
         if quorum is None or not (quorum.quorate or settings.starts_resources_without_quorum):
+            return _Obstacle.NO_QUORUM
+        if is_guarded and self._managers.is_outvoted:
             return _Obstacle.NO_QUORUM
         if self._managers.coordinator is None:
             return _Obstacle.NO_COORDINATOR  # A witness learns who misses the data together with the coordinator's claim.

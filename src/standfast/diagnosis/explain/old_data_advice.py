@@ -44,14 +44,19 @@ def _is_banned_only_for_old_data(cluster: Cluster, rsc: Resource, node: Node) ->
 
 def _waiting_cause(cluster: Cluster, rsc: Resource, old: list[Node], code: str) -> Cause:
     copies = cluster.data_copies.by_resource[record_id(rsc)]
-    awaited = [node for name in copies.current if (node := cluster.find_node(name)) is not None]
+    awaited = [node for name in copies.awaited if (node := cluster.find_node(name)) is not None]
     override = f"crm node accept-old-data {quoted(old[0].name)}"
     if not awaited:
         what = f"{_names(old)} has missed data, and the node that had it is gone or was installed anew"
         return Cause(code, what, source=OLD_DATA, remedy=f"to go on without what it has missed: {override}")
 
+    if copies.silent and copies.is_failover_manual:
+        what = f"{_names(old)} waits for {_names(awaited)}, which is silent and may still be taking writes"
+        remedy = f"bring {awaited[0].name} back; or make sure that it is off, and then, {override_with_price(old[0])}"
+        return Cause(code, f"{what} (no third vote or fencing can tell)", source=OLD_DATA, remedy=remedy)
+
     what = f"{_names(old)} has missed what {_names(awaited)} served"
-    if cluster.data_copies.doubt is Doubt.UNKNOWN:
+    if cluster.data_copies.doubt is Doubt.UNKNOWN or copies.silent:
         what = f"{_names(old)} cannot know whether {_names(awaited)} served without it"
     return Cause(code, what, source=OLD_DATA, remedy=f"{_way_back(awaited[0])}; or, {override_with_price(old[0])}")
 
@@ -116,4 +121,4 @@ def _is_locked(cluster: Cluster, clone: Resource, node: Node) -> bool:
 
 
 def _awaited(cluster: Cluster, rsc: Resource) -> tuple[str, ...]:
-    return cluster.data_copies.by_resource[record_id(rsc)].current
+    return cluster.data_copies.by_resource[record_id(rsc)].awaited
