@@ -27,8 +27,6 @@ FENCE_AGENT = b"""#!/bin/sh
 case "$* $(cat)" in *metadata*) echo '<resource-agent name="fence_idle"><parameters/><actions/></resource-agent>' ;; esac
 """
 PLAYBOOK_S_MAX = 900
-COMMITS_WITHOUT_OWNERS = ("83955df5",)
-"""Release 0.7.0 does not record who declared an object, so the role only adds and redefines there."""
 _RECAP = re.compile(r"^(\S+) +: ok=\d+ +changed=(\d+) +unreachable=(\d+) +failed=(\d+)", re.MULTILINE)
 
 
@@ -175,7 +173,7 @@ class Playbook:
 
 
 class OlderReleasePlaybook(Playbook):
-    """The steps of today's role on hosts with an earlier release. Its own steps are for a release that records no owners."""
+    """The steps of today's role on hosts with an earlier release."""
 
     def __init__(self, lab: SystemdLab, release: str, commit: str) -> None:
         super().__init__(lab, release)
@@ -184,32 +182,11 @@ class OlderReleasePlaybook(Playbook):
     def packages(self) -> list[Path]:
         return list(released_packages(self.commit, self.release).glob("*.deb"))
 
-    def other_text(self) -> str:
-        """another text: --check changes nothing; the run warns, adds an object, and deletes none even if it is exclusive"""
-        first, second = self.hosts
-        words = ("-e", json.dumps({"standfast_configuration": "property batch-limit=7", "standfast_exclusive": True}))
-        before = self._state()
-        wrong = self._expect((*words, "--check"), dict.fromkeys(self.lab.hosts, "ok"), "cannot --check")
-        wrong += "" if self._state() == before else "--check has changed the cluster"
-        wrong += self._expect(words, {first.name: "changed", second.name: "ok"}, "the role deletes nothing")
-        shown = first.must("crm configure show")
-        return wrong + ("" if "batch-limit=7" in shown else shown) + self._is_whole()
-
-    def faulty_text(self) -> str:
-        """a text with a mistake, or with a script line, fails and changes nothing"""
-        first, second = self.hosts
-        before, wrong = self._state(), ""
-        for line in ("primitiv web Dummy", "primitive web Dumy", "script virtual-ip id=third ip=172.16.0.102/24"):
-            words = ("-e", json.dumps({"standfast_configuration": f"property batch-limit=8\n{line}"}))
-            wrong += self._expect(words, {first.name: "failed", second.name: "ok"})
-        return wrong + ("" if self._state() == before else "a failed run has changed the cluster")
-
 
 def try_older_release(commit: str, release: str) -> int:
     with SystemdLab(list(engine_clusters.NAMES), system(release, "tools")) as lab:
         book = OlderReleasePlaybook(lab, release, commit)
-        changes = (book.other_text, book.faulty_text) if commit in COMMITS_WITHOUT_OWNERS else (book.deletion, book.fencing)
-        return play((book.prepare, book.create, book.again, *changes))
+        return play((book.prepare, book.create, book.again, book.deletion, book.fencing))
 
 
 def try_ansible(release: str) -> int:

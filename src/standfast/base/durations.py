@@ -46,6 +46,11 @@ def interval_ms(text: str | None) -> int:
     return 0 if value is None or value < 0 else min(value, UINT_MAX)
 
 
+def parse_duration_ms(text: str | None) -> int | None:
+    """Parse a time with units or an ISO 8601 duration (`20`, `2min`, `PT1H`). Return None if it is missing or invalid."""
+    return interval_ms(text) if text and text.startswith("P") else parse_ms(text)
+
+
 def format_duration(ms: float) -> str:
     """Format a duration for people: 43 ms, 0.43 s, 12 s, 3 min 20 s, 2 h 5 min."""
     if ms < 100:

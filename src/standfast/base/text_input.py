@@ -1,28 +1,20 @@
 """Decodes hand-written files into text, regardless of the editor, terminal or operating system that saved them.
 
-It handles UTF-8 with or without a byte order mark, UTF-16, UTF-32 and Windows-1252 (a superset of Latin-1). It also handles
-Unix, DOS and Mac line ends, colour codes pasted from a terminal, and invisible characters. Line numbers are preserved. If the
-encoding had to be guessed, a warning gives the position. The caller reads the file and interprets the text.
+It reads UTF-8, UTF-16 and UTF-32, and guesses no other encoding. It also handles Unix, DOS and Mac line ends, colour codes
+pasted from a terminal, and invisible characters. Line numbers are preserved. The caller reads the file and interprets the text.
 """
 
 from __future__ import annotations
 
-import codecs
-import contextlib
+import json
 import re
-from typing import NamedTuple
 
-from standfast.base.report import Report, warning
+from standfast.base.exit_codes import EXIT_DATA_ERROR
+from standfast.base.report import Refused, Report, error
 
-_BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # This mark starts with the UTF-16 mark, so it must be tested first.
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
-_ENCODING_SAMPLE_BYTES = 512
-WARNING_EXCERPT_CHARS_MAX = 60
+UNREADABLE = "\ufffd"
+"""The character that stands for a byte which is invalid in its file's encoding."""
+UNREADABLE_TEXT_CODE = "text.encoding"
 
 # The patterns are compiled on first use. Every tool that reads a file imports this module, and few files need them.
 _INVALID_BYTE_PATTERN = "[\udc80-\udcff]"
@@ -35,25 +27,57 @@ _UNICODE_LINE_SEPARATORS = "[\u2028\u2029]"
 _DOS_END_OF_FILE = "\x1a"
 """The Ctrl-Z character, which DOS editors append to a file."""
 _UNICODE_SPACE_PATTERN = "[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]"
+_HASH_COMMENT_PATTERN = r"(?m:^[ \t]*#.*)"
+_XML_COMMENT_PATTERN = r"(?s:<!--.*?(?:-->|\Z))"
 _XML_DECLARATION = r"(?<!\s)\s*<\?xml\s[^>]*\?>"
 _DECLARED_ENCODING_PATTERN = rb"""\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']"""
 _COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN = r"""(?s)<!--.*?-->|"[^"]*"|'[^']*'|[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]"""
 
 
-class DecodedText(NamedTuple):
-    """Decoded text with Unix line ends, and any warnings about its decoding."""
+def decode_text_file(data: bytes, source: str) -> str:
+    """Decode a hand-written file of crm text or XML. Raise Refused if a byte outside of a comment cannot be read."""
+    encoding = _declared_encoding(data) or json.detect_encoding(data)
+    try:
+        text = _clean(data.decode(encoding, "surrogateescape"))
+    except LookupError:
+        what, remedy = f"the encoding {encoding} is unknown", "save the file as UTF-8, and delete its XML declaration"
+        raise Refused(error(UNREADABLE_TEXT_CODE, what, "", remedy, f"{source}:1"), exit_code=EXIT_DATA_ERROR) from None
+    except UnicodeDecodeError as bad:
+        line = data[: bad.start].decode(encoding, "replace").count("\n") + 1
+        what, remedy = f"the file is damaged, or not in {encoding.upper()}", "save the file as UTF-8"
+        raise Refused(
+            error(UNREADABLE_TEXT_CODE, what, bad.reason, remedy, f"{source}:{line}"), exit_code=EXIT_DATA_ERROR
+        ) from None
+    if text.isascii() or not re.search(_INVALID_BYTE_PATTERN, text):
+        return text
+    comment = _XML_COMMENT_PATTERN if text.lstrip().startswith("<") else _HASH_COMMENT_PATTERN
+    for found in re.finditer(f"{comment}|({_INVALID_BYTE_PATTERN})", text):
+        if found[1]:
+            line = text.count("\n", 0, found.start()) + 1
+            raise Refused(unreadable_text_error(f"{source}:{line}"), exit_code=EXIT_DATA_ERROR)
+    return re.sub(_INVALID_BYTE_PATTERN, UNREADABLE, text)
 
-    text: str
-    notes: tuple[Report, ...] = ()
+
+def decode_leniently(data: bytes) -> str:
+    """Decode a hand-written file, of which the caller uses only some values. The caller must refuse those with UNREADABLE."""
+    return _clean(data.decode(json.detect_encoding(data), "replace"))
 
 
-def decode_text_file(data: bytes, source: str) -> DecodedText:
-    """Decode a hand-written file. `source` is the file name to use in warnings.
+def unreadable_text_error(where: str) -> Report:
+    """Return the error for a value that cannot be decoded. `where` is FILE:LINE."""
+    remedy = "save the file as UTF-8, for example with: iconv -f WINDOWS-1252 -t UTF-8"
+    return error(UNREADABLE_TEXT_CODE, "this line is not valid UTF-8", "", remedy, where)
 
-    This never raises. Bytes that are not valid UTF-8 are read as Windows-1252, with a warning.
-    """
-    notes: list[Report] = []
-    text = _decode_with_detected_encoding(data, source, notes)
+
+def _declared_encoding(data: bytes) -> str:
+    """Return the encoding that an XML declaration names, or "". A declaration that is readable as ASCII cannot be UTF-16."""
+    declared = re.match(_DECLARED_ENCODING_PATTERN, data)
+    name = declared[1].decode().lower() if declared else ""
+    return "" if name.startswith(("utf", "ucs")) else name
+
+
+def _clean(text: str) -> str:
+    """Return `text` with Unix line ends, and without the characters that its author cannot see."""
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
     if not text.isascii():
@@ -63,7 +87,7 @@ def decode_text_file(data: bytes, source: str) -> DecodedText:
     if "\0" in text:
         text = _strip_nul_padding(text)
     text = text.removesuffix(_DOS_END_OF_FILE)
-    return DecodedText(text if text.isascii() else re.sub(_INVISIBLE_CHAR_PATTERN, "", text), tuple(notes))
+    return text if text.isascii() else re.sub(_INVISIBLE_CHAR_PATTERN, "", text)
 
 
 def decode_one_word_file(data: bytes) -> str:
@@ -71,7 +95,7 @@ def decode_one_word_file(data: bytes) -> str:
 
     The end of `data` may have been trimmed as if it were ASCII, which leaves half a character of UTF-16.
     """
-    return decode_text_file(data, "").text.rstrip("\ufffd").strip()
+    return decode_leniently(data).rstrip(UNREADABLE).strip()
 
 
 def _strip_nul_padding(text: str) -> str:
@@ -86,69 +110,17 @@ def replace_unicode_spaces(text: str) -> str:
     return text if text.isascii() else re.sub(_UNICODE_SPACE_PATTERN, " ", text)
 
 
-def decode_xml_file(data: bytes, source: str) -> tuple[bytes, tuple[Report, ...]]:
-    """Convert a hand-written XML document to UTF-8 that any parser accepts, and return it with any warnings.
+def decode_xml_file(data: bytes, source: str) -> bytes:
+    """Convert a hand-written XML document to UTF-8 that any parser accepts. Raise Refused if a value cannot be read.
 
     The declared encoding is honoured. Whitespace before the declaration and no-break spaces between attributes are tolerated.
     No-break spaces inside values are kept.
     """
-    declared = re.match(_DECLARED_ENCODING_PATTERN, data)
-    name = declared.group(1).decode().lower() if declared else "utf-8"
-    # Convert the file from its declared encoding, unless that is a Unicode encoding.
-    # A declared UTF-16 would be wrong here, because the declaration was readable as ASCII.
-    if not name.startswith(("utf", "ucs")) and not data.startswith(codecs.BOM_UTF8):
-        # If the declared encoding is wrong, decode_text_file guesses from the bytes.
-        with contextlib.suppress(LookupError, UnicodeError):
-            data = data.decode(name).encode()
-    text, notes = decode_text_file(data, source)
+    text = decode_text_file(data, source)
     if "<?xml" in text:  # This test is much faster than the regular expression on a large document.
         text = re.sub(_XML_DECLARATION, lambda found: "\n" * found.group().count("\n"), text, count=1)
     if not text.isascii() and re.search(_UNICODE_SPACE_PATTERN, text):
         text = re.sub(
             _COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN, lambda found: " " if len(found.group()) == 1 else found.group(), text
         )
-    return text.encode("utf-8", "replace"), notes
-
-
-def _decode_with_detected_encoding(data: bytes, source: str, warnings: list[Report]) -> str:
-    for mark, encoding in _BYTE_ORDER_MARKS:
-        if data.startswith(mark):
-            if encoding == "utf-8":
-                data = data[len(mark) :]
-                break
-            return data[len(mark) :].decode(encoding, "replace")
-    else:
-        unmarked = _detect_utf16_without_bom(data)
-        if unmarked:
-            return data.decode(unmarked, "replace")
-    try:
-        return data.decode()
-    except UnicodeDecodeError as bad:
-        text = re.sub(_INVALID_BYTE_PATTERN, _decode_windows_1252_byte, data.decode("utf-8", "surrogateescape"))
-        before = re.sub("\r\n?", "\n", data[: bad.start].decode())
-        number = before.count("\n") + 1
-        shown = re.split("\r\n?|\n", text)[number - 1].strip()
-        shown = shown if len(shown) <= WARNING_EXCERPT_CHARS_MAX else shown[: WARNING_EXCERPT_CHARS_MAX - 3] + "..."
-        what, why = "not UTF-8, so read as Windows-1252", f"this line as {shown!r}"
-        place = f"{source}:{number}:{len(before) - before.rfind(chr(10))}"
-        warnings.append(warning("text.encoding", what, why, "save the file as UTF-8", place))
-        return text
-
-
-def _decode_windows_1252_byte(byte_match: re.Match[str]) -> str:
-    """Decode a byte that is invalid in UTF-8 as Windows-1252. Bytes that Windows-1252 does not define become U+FFFD."""
-    return bytes((ord(byte_match.group()) - 0xDC00,)).decode("cp1252", "replace")
-
-
-def _detect_utf16_without_bom(data: bytes) -> str:
-    """Return the codec's name if `data` looks like UTF-16 without a byte order mark, and "" otherwise.
-
-    Such text is recognised by its alternating zero bytes.
-    """
-    first = data[:_ENCODING_SAMPLE_BYTES]
-    half = len(first) // 2
-    if half < 2 or b"\0" not in first:
-        return ""
-    if first[1::2].count(0) > half * 0.7 and first[::2].count(0) == 0:
-        return "utf-16-le"
-    return "utf-16-be" if first[::2].count(0) > half * 0.7 and first[1::2].count(0) == 0 else ""
+    return text.encode("utf-8", "replace")

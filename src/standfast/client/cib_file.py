@@ -330,24 +330,20 @@ def status_reply_for_cib(root: Element) -> StatusReply:
     return cluster_status_fields_from_cib(root, now_s, cluster_state_to_json(found))
 
 
-def read_xml_file(path: str, notes: list[Report] | None = None) -> bytes:
+def read_xml_file(path: str) -> bytes:
     """Return the XML in a file as UTF-8, after decompressing it if necessary.
 
-    If the file's encoding had to be guessed, append a report about that to `notes`. Raise OSError if the file is unreadable or
-    too large, or if its compressed data is damaged.
+    Raise OSError if the file is unreadable or too large, or if its compressed data is damaged. Raise Refused if it is no text.
     """
     with open(path, "rb") as stream:
-        return read_xml_stream(stream, path, notes)
+        return read_xml_stream(stream, path)
 
 
-def read_xml_stream(stream: IO[bytes], source: str = "standard input", notes: list[Report] | None = None) -> bytes:
+def read_xml_stream(stream: IO[bytes], source: str = "standard input") -> bytes:
     """Return the XML in an open stream as UTF-8, after decompressing it if necessary. See `read_xml_file`."""
     from standfast.base.text_input import decode_xml_file
 
-    data, found = decode_xml_file(_decompress(read_all_within_limit(stream, CIB_BYTES_MAX)), source)
-    if notes is not None:
-        notes += found
-    return data
+    return decode_xml_file(_decompress(read_all_within_limit(stream, CIB_BYTES_MAX)), source)
 
 
 def _decompress(data: bytes) -> bytes:

@@ -6,6 +6,7 @@ Checks that involve several keys are in parse_corosync_conf.py and nodelist.py.
 from __future__ import annotations
 
 from standfast.base.report import Report, Severity, error, notice, warning
+from standfast.base.text_input import UNREADABLE, unreadable_text_error
 from standfast.base.unknown_names import nearest_word
 from standfast.config.cluster_config import PARSE_ERRORS_MAX, KeyValueLine, Place, Section
 from standfast.config.known_keys import OLD_SECTIONS, OLD_TOP_KEYS, SECTIONS, KeyDefinition, KeySupportLevel, Value
@@ -128,6 +129,10 @@ class CheckedCorosyncConf:
             self.warn("unknown-key", f"unknown key {key_path}: kept, but ignored", item.source_position, remedy)
 
     def _check_value(self, item: KeyValueLine, key_path: str, key: KeyDefinition) -> None:
+        if UNREADABLE in item.value and key.use is KeySupportLevel.USED:
+            fault = unreadable_text_error("")
+            self.add_error("encoding", fault.what, "", fault.remedy, item.value_source_position)
+            return
         try:
             value = key.read(item.value)
         except ValueError as bad:

@@ -17,6 +17,7 @@ from the value. Corosync stops at the first error, whereas this parser reports a
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import field
 from typing import Literal
@@ -24,7 +25,7 @@ from typing import Literal
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, error
-from standfast.base.text_input import decode_text_file, replace_unicode_spaces
+from standfast.base.text_input import decode_leniently, replace_unicode_spaces
 from standfast.config.corosync_timers import CorosyncTimers
 
 COROSYNC_CONF_BYTES_MAX = 1 << 20
@@ -183,10 +184,8 @@ def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Repo
         reader.add_error((1, 1), "too-large", "the file is too large to be a corosync.conf", why, "is this the right file?")
         return Section("", ()), reader.reports
 
-    content, notes = decode_text_file(raw, file)
-    lines = replace_unicode_spaces(content).split("\n")
-    # Drop the encoding warnings about comment lines, because old files often have comments in Latin-1.
-    reader.reports.extend(note for note in notes if not lines[int(note.where.rsplit(":", 2)[1]) - 1].lstrip().startswith("#"))
+    raw = re.sub(rb"(?<![\x80-\xff])\xa0+", b" ", raw)  # Corosync's parser takes Latin-1's no-break space for a space.
+    lines = replace_unicode_spaces(decode_leniently(raw)).split("\n")
     for number, text in enumerate(lines, 1):
         if reader.error_count >= PARSE_ERRORS_MAX:
             break  # Stop at the error limit: further errors would not be shown.

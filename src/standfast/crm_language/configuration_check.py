@@ -31,7 +31,7 @@ from standfast.base.agent_names import (
     is_cluster_glue_plugin,
 )
 from standfast.base.cib_values import is_true
-from standfast.base.durations import interval_ms, parse_ms
+from standfast.base.durations import interval_ms, parse_duration_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.posix_regex import compile_posix_regex
 from standfast.base.primitive_settings import agent_of, fencing_devices, uses_builtin_ipaddr2
@@ -104,13 +104,6 @@ SINGLE_HOST_FILESYSTEMS = frozenset(("btrfs", "exfat", "ext2", "ext3", "ext4", "
 """File systems that are destroyed if two hosts mount them."""
 _XPATH_STRING_LITERAL_PATTERN = re.compile(r"'[^']*'|\"[^\"]*\"")
 _UNQUOTED_XPATH_VALUE_PATTERN = re.compile(r"(@[\w-]+)=([A-Za-z_][\w.-]*)(?=[\] ])")
-
-
-def parse_duration_ms(text: str | None) -> int | None:
-    """Parse a CIB duration (`20`, `20s`, `2min`, `PT1H`) into milliseconds. Return None if it is missing or invalid."""
-    if text is None:
-        return None
-    return interval_ms(text) if text.startswith("P") else parse_ms(text)
 
 
 class CheckContext:

@@ -16,6 +16,7 @@ from lxml import etree
 
 from standfast.base.agent_names import ADDRESS_AGENTS, HEALTH_CHECK_AGENT
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_duration_ms
 from standfast.base.primitive_settings import agent_of
 from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Report, notice
@@ -24,7 +25,6 @@ from standfast.cib.configuration_limits import check_configuration_limits
 from standfast.cib.known_agents import meet_needs
 from standfast.crm_language.configuration import Configuration, assign_unique_ids, used_ids
 from standfast.crm_language.configuration_changes import differences
-from standfast.crm_language.configuration_check import parse_duration_ms
 from standfast.crm_language.configuration_text import DEFAULT_MASK_PATTERNS
 from standfast.crm_language.declaration_record import owned_by, owners, record_owners
 from standfast.crm_language.declared_configuration import (

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from lxml import etree
 
 from standfast.base.cib_values import is_true
+from standfast.base.durations import parse_duration_ms
 from standfast.base.quoting import quoted, shell_quote_and_join
 from standfast.base.report import Report, warning
 from standfast.crm_language.configuration import ConfigObject, Configuration, parent_resource
@@ -19,7 +20,6 @@ from standfast.crm_language.configuration_check import (
     disk_needing_fencing,
     merge_primitive_with_template,
     parameters_of,
-    parse_duration_ms,
 )
 
 CHECK_LEVEL_PARAMETER = "OCF_CHECK_LEVEL"

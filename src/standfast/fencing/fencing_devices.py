@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Iterable
 
 from standfast.base.cib_values import is_true
-from standfast.base.durations import parse_ms
+from standfast.base.durations import parse_duration_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, ParameterPairs
 
 HOST_LIST_ENTRIES_MAX = 4096
@@ -89,17 +89,6 @@ def _device_sort_key(candidate: tuple[FenceDevice, bool | None]) -> tuple[bool, 
     return device.agent == WATCHDOG_AGENT, -priority, known is None
 
 
-def parse_duration_ms(text: str | None, default_ms: int) -> int:
-    """Parse a duration such as `60`, `60s`, `1min` or `500ms` into milliseconds.
-
-    Return `default_ms` if `text` is missing or invalid.
-    """
-    value = parse_ms(text)
-    if value is None:
-        return default_ms
-    return value
-
-
 def parse_host_list(text: str) -> tuple[str, ...]:
     """Split pcmk_host_list, or the output of an agent's `list` action, at whitespace, commas and semicolons."""
     return tuple(re.findall(r"[^\s,;]+", text)[:HOST_LIST_ENTRIES_MAX])
@@ -141,7 +130,7 @@ def agent_action(parameters: ParameterPairs, action: str) -> str:
 
 def action_timeout_ms(parameters: ParameterPairs, action: str, default_ms: int) -> int:
     """Return the device's pcmk_ACTION_timeout, or the default if that is unset or zero."""
-    return parse_duration_ms(dict(parameters).get(f"pcmk_{action}_timeout"), default_ms) or default_ms
+    return parse_duration_ms(dict(parameters).get(f"pcmk_{action}_timeout")) or default_ms
 
 
 def action_attempts_max(parameters: ParameterPairs, action: str) -> int:

@@ -7,6 +7,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from standfast.host.process_status import living_processes
+
 _COROSYNC_LIBRARIES = (b"/libcpg.so", b"/libquorum.so", b"/libvotequorum.so", b"/libcmap.so", b"/libcfg.so", b"/libsam.so")
 _PACEMAKER_LIBRARY = b"/libcrmcommon.so"
 
@@ -44,14 +46,13 @@ def corosync_client_names() -> tuple[str, ...]:
 def _processes() -> Iterator[tuple[int, str]]:
     """Yield the pid and name of each live process. Processes in containers belong to other nodes, and are left out."""
     own_namespace = os.readlink("/proc/self/ns/pid")
-    for pid in filter(str.isdecimal, os.listdir("/proc")):
+    for process in living_processes():
         with contextlib.suppress(OSError):  # Skip a process that has exited in the meantime.
-            before, _, after = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(") ")
-            if not after.startswith("Z") and not _is_in_other_namespace(pid, own_namespace):
-                yield int(pid), before.partition("(")[2]
+            if not _is_in_other_namespace(process.pid, own_namespace):
+                yield process.pid, process.name
 
 
-def _is_in_other_namespace(pid: str, own_namespace: str) -> bool:
+def _is_in_other_namespace(pid: int, own_namespace: str) -> bool:
     try:
         return os.readlink(f"/proc/{pid}/ns/pid") != own_namespace
     except PermissionError:  # Without CAP_SYS_PTRACE, only the processes of this user can be inspected.

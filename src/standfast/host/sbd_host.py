@@ -15,6 +15,7 @@ from typing import NamedTuple
 from standfast.base.report import Refused
 from standfast.config.service_defaults import SBD_SETTINGS_FILES, SbdSettings, parse_sbd_settings
 from standfast.host.atomic_file import write_file
+from standfast.host.process_status import living_processes, read_process
 
 SETTINGS_FILE_BYTES_MAX = 1 << 20
 STANDFAST_WATCHER, CLUSTERLABS_WATCHER = "sf-watchdog", "sbd"
@@ -91,12 +92,10 @@ def is_watcher_running() -> bool:
 def running_watcher_name(pid_file: str) -> str:
     """Return the process name of the running SBD watcher, or "" if none is running."""
     try:
-        pid = int(Path(pid_file).read_text().split()[0])
-        # The second field is the process name in parentheses (proc_pid_stat(5)).
-        name, _, rest = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(")")
+        process = read_process(int(Path(pid_file).read_text().split()[0]))
     except (OSError, ValueError, IndexError):
         return ""
-    return name if name in (STANDFAST_WATCHER, CLUSTERLABS_WATCHER) and rest.split()[0] != "Z" else ""
+    return process.name if process.name in (STANDFAST_WATCHER, CLUSTERLABS_WATCHER) and not process.has_ended else ""
 
 
 def publish_disk_states(pid_file: Path, readable_until_us: dict[str, int]) -> None:
@@ -127,10 +126,10 @@ def readability_by_disk() -> dict[str, bool]:
 
 def _child_process_titles(pid: str) -> list[str]:
     titles = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError, IndexError):  # Ignore the error that occurs if the process has just exited.
-            if (process / "stat").read_text(errors="replace").rpartition(")")[2].split()[1] == pid:
-                titles.append((process / "cmdline").read_text(errors="replace"))
+    for process in living_processes():
+        if str(process.parent_pid) == pid:
+            with contextlib.suppress(OSError):  # The process has just exited.
+                titles.append(Path(f"/proc/{process.pid}/cmdline").read_text(errors="replace"))
     return titles
 
 

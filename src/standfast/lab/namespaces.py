@@ -15,9 +15,9 @@ import sys
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
 
 from standfast.host import system_calls
+from standfast.host.process_status import read_process
 
 START_S = 10.0
 END_S = 5.0
@@ -33,27 +33,11 @@ while True:
 """
 
 
-class _ProcessStatus(NamedTuple):
-    """The first fields of proc_pid_stat(5). The state is "T" for a stopped process, and "Z" for a zombie."""
-
-    name: str
-    state: str
-    parent_pid: int
-
-
-def _read_process_status(pid: int) -> _ProcessStatus:
-    """Return the status of a process. Raise OSError if it has ended."""
-    # The name is in parentheses and may contain any character.
-    name, _, rest = Path(f"/proc/{pid}/stat").read_text(errors="replace").partition("(")[2].rpartition(")")
-    state, parent_pid, *_ = rest.split()
-    return _ProcessStatus(name, state, int(parent_pid))
-
-
 def _count_ancestors_among(pid: int, pids: Collection[int]) -> int:
     """Return how many ancestors of a process are in `pids`, from its parent up to the first one that is not."""
     count = 0
     with contextlib.suppress(OSError):
-        while (pid := _read_process_status(pid).parent_pid) in pids:
+        while (pid := read_process(pid).parent_pid) in pids:
             count += 1
     return count
 
@@ -171,7 +155,7 @@ class Space:
         found = []
         for pid in self.processes():
             with contextlib.suppress(OSError):
-                status = _read_process_status(pid)
+                status = read_process(pid)
                 if status.name == comm[:15] and status.state != "Z":
                     found.append(pid)
         return found
@@ -216,8 +200,8 @@ class Space:
         """Wait until the host's init, or the nsenter that started it, has reaped a killed process."""
         with contextlib.suppress(OSError):
             while time.monotonic() < end_s:
-                parent_pid = _read_process_status(killed_pid).parent_pid
-                if _read_process_status(parent_pid).name == "nsenter":
+                parent_pid = read_process(killed_pid).parent_pid
+                if read_process(parent_pid).name == "nsenter":
                     os.kill(parent_pid, signal.SIGCONT)  # nsenter stops whenever its child does.
                 elif parent_pid != self.pid:
                     return

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from standfast.base.dataclass import dataclass
+from standfast.host.process_status import read_process
 from standfast.lab.cluster_stacks import Stack
 from standfast.lab.engine_clusters import NAMES
 from standfast.lab.lab_network import VIP, HolderWatch, Host, Lab, Probe, wait_until
@@ -423,10 +424,8 @@ def cpu_s(host: Host) -> float:
     ticks = 0
     for pid in host.processes():
         with contextlib.suppress(OSError):
-            # Fields 14 to 17 are the user and system time of the process and of its ended children (proc(5)).
-            # The fields are counted from the end of the process name, because the name can contain spaces.
-            words = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-            ticks += sum(map(int, words[11:15]))
+            process = read_process(pid)
+            ticks += process.ticks + process.children_ticks
     return ticks / os.sysconf("SC_CLK_TCK")
 
 

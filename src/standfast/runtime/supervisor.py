@@ -31,6 +31,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error, notice
 from standfast.host import system_calls
 from standfast.host.local_processes import STOPPING_NODE_PROCESS_NAME
+from standfast.host.process_status import read_process
 
 EXIT_NO_RESTART = 78
 """The exit code with which a child asks not to be restarted, for example because its configuration is invalid.
@@ -130,12 +131,11 @@ def stop_previous_daemon(name: str, pid_file: Path, signal_number: signal.Signal
     with contextlib.suppress(OSError, ValueError):  # Do nothing if there is no pid file, or if the process has already exited.
         process = system_calls.pidfd_open(pid := int(pid_file.read_text()))
         try:
-            # The second field is the process name in parentheses (proc_pid_stat(5)).
-            called, _, rest = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(")")
+            status = read_process(pid)
             # Check that the process really is the old daemon, because its pid may have been reused.
             # In a restarted container, the pid often belongs to this very process.
-            was_there = called == f"sf-{name}" and pid != os.getpid()
-            if was_there and rest.split()[1] != "1":
+            was_there = status.name == f"sf-{name}" and pid != os.getpid()
+            if was_there and status.parent_pid != 1:
                 return False
             for each in (signal_number, signal.SIGKILL) if was_there else ():
                 system_calls.pidfd_send_signal(process, each)

@@ -19,7 +19,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report
 from standfast.base.text_input import decode_text_file
 from standfast.crm_language.lexer import Statement, iter_statements_or_errors, split_into_statements
-from standfast.shell.shell_output import Output, unreadable_file_error
+from standfast.shell.shell_output import unreadable_file_error
 from standfast.shell.shell_session import LEVELS, Session
 
 
@@ -42,11 +42,9 @@ def file_name_for_messages(name: str) -> str:
     return "stdin" if name == "-" else name
 
 
-def read_commands(name: str, output: Output) -> str:
-    """Read and decode a command file, and report any guesses about its encoding. Raise Refused if it cannot be read."""
-    text, notes = decode_text_file(read_file(name), file_name_for_messages(name))
-    output.print_reports(notes)
-    return text
+def read_commands(name: str) -> str:
+    """Read and decode a command file. Raise Refused if it cannot be read."""
+    return decode_text_file(read_file(name), file_name_for_messages(name))
 
 
 def run_commands_in_text(session: Session, text: str, source: str) -> bool:

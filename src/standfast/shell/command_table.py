@@ -61,22 +61,14 @@ A word that matches an implemented command is not looked up here.
 """
 
 
-LEGACY_ABBREVIATIONS: dict[str, dict[str, str]] = {
-    "": {"h": "help", "o": "openstack", "op": "openstack", "re": "resource", "s": "status"},
-    "cluster": {"c": "cd", "h": "help", "he": "help", "i": "init", "in": "init", "u": "up"},
-    "configure": {"def": "define", "h": "help", "t": "tag", "u": "up", "v": "verify"},
-    "corosync": {"c": "cd", "l": "ls"},
-    "history": {"r": "resource", "re": "resource"} | {"transitions"[:length]: "transitions" for length in range(1, 10)},
+CRMSH_ABBREVIATIONS: dict[str, dict[str, str]] = {
+    "": {"o": "options", "op": "options"},
+    "cluster": {"i": "init", "in": "init", "u": "up"},
+    "corosync": {"c": "cd"},
     "node": {"a": "attribute", "stat": "status-attr", "statu": "status-attr"},
     "options": {"h": "help"},
 }
-"""For each shell level, the command or keyword that an ambiguous abbreviation stands for.
-
-crmsh or an earlier Standfast release accepted these abbreviations, so they must keep working.
-
-tests/unit/shell/short_forms.txt lists every abbreviation that a release accepted. If a new command makes one of those
-ambiguous, add that abbreviation here.
-"""
+"""For each shell level, the abbreviations that crmsh accepts, but that this shell's further commands would make ambiguous."""
 
 
 OUTPUT_FORMATS = ("json", "text", "xml")
@@ -213,8 +205,8 @@ class Level:
             raise _unsupported_error(wanted, elsewhere[wanted], place)
 
         found = [entry for entry in self.table.values() if wanted and any(name.startswith(wanted) for name in entry.names)]
-        if (released := LEGACY_ABBREVIATIONS.get(self.name, {}).get(wanted, "")) in self.table:
-            found = [self.table[released]]
+        if (in_crmsh := CRMSH_ABBREVIATIONS.get(self.name, {}).get(wanted, "")) in self.table:
+            found = [self.table[in_crmsh]]
         if len(found) == 1 and not found[0].is_destructive:
             return found[0], _abbreviation_notice(word, found[0])
         if found:

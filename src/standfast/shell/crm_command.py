@@ -226,7 +226,7 @@ def _run_command_file(session: Session, words: list[str], file_name: str, *, is_
         session.output.say(error("shell.usage", f"-f takes no command: {' '.join(left)}", "", "crm [-f FILE] [LEVEL]"))
         return 64
     run = run_commands_until_failure if is_strict else run_commands_in_text
-    return _exit_code(session, run(session, read_commands(file_name, session.output), file_name_for_messages(file_name)))
+    return _exit_code(session, run(session, read_commands(file_name), file_name_for_messages(file_name)))
 
 
 def _exit_code(session: Session, succeeded: bool) -> int:

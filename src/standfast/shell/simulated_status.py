@@ -109,7 +109,7 @@ def read(origin: str) -> etree._Element:
         raise unreadable_file_error(origin, fault) from fault
     parser = etree.XMLParser(remove_blank_text=True, resolve_entities=False, no_network=True, huge_tree=True)
     try:
-        root = etree.fromstring(decode_xml_file(data, origin)[0], parser)
+        root = etree.fromstring(decode_xml_file(data, origin), parser)
     except etree.XMLSyntaxError as fault:
         raise Refused(error("shell.xml", f"{origin} is not XML", str(fault.msg))) from fault
     if root.tag != "cib" or root.find("status") is None:

@@ -127,14 +127,14 @@ def _failover_rehearsal_command(paths: NodePaths) -> tuple[str, ...]:
 
 def _node_settings(
     startup: StartupConfig,
-    boot_id: str,
+    process_id: str,
     inherited_operations: tuple[InheritedOperation, ...],
     on_report: Callable[[Report], None],
 ) -> ManagerStartupSettings:
     return ManagerStartupSettings(
         id=startup.node.id,
         name=startup.name,
-        boot=boot_id,
+        boot=process_id,
         cluster_name=startup.config.totem.cluster_name,
         parallel_max=2 * (os.cpu_count() or 1),
         random_bytes=os.urandom,

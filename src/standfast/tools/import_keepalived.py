@@ -20,7 +20,7 @@ from pathlib import Path
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.input_limits import read_all_within_limit
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
-from standfast.base.text_input import decode_text_file
+from standfast.base.text_input import decode_leniently
 from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
 from standfast.crm_language.keepalived import syntax
 from standfast.crm_language.keepalived.migration import plan_migration
@@ -101,9 +101,11 @@ def _print_remainder(arguments: Sequence[str]) -> int:
     name, path = _split_argument(arguments[0])
     reports: list[Report] = []
     file = syntax.parse(_read_config_file(path), path, name or platform.node(), partial(_included_files, reports), reports)
+    text = conf_without_vrrp(file)
+    syntax.refuse_unreadable_values(text, reports)
     if errors := [report for report in reports if report.severity is Severity.ERROR]:
         raise Refused(*errors)
-    say(conf_without_vrrp(file))
+    say(text)
     return 0
 
 
@@ -144,7 +146,7 @@ def _read_config_file(path: str) -> str:
     """Return the text of a configuration file. Raise Refused if it is unreadable or too large."""
     try:
         with Path(path).open("rb") as file:
-            return decode_text_file(read_all_within_limit(file, KEEPALIVED_CONF_BYTES_MAX), path)[0]
+            return decode_leniently(read_all_within_limit(file, KEEPALIVED_CONF_BYTES_MAX))
     except OSError as fault:
         raise Refused(error("keepalived.file", f"{path} cannot be read", fault.strerror or str(fault))) from fault
 

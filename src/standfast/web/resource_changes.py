@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from standfast.base.durations import parse_duration_ms
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import SECRET_MASK, masked_value
-from standfast.crm_language.configuration_check import parse_duration_ms
 from standfast.crm_language.format_objects import format_name_value
 from standfast.crm_language.resource_settings import ResourceSettings, Setting
 from standfast.shell.editing.configuration_attributes import (

@@ -5,27 +5,34 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
+from standfast.base.report import Refused
 from standfast.base.text_input import decode_text_file, decode_xml_file
 
 TEXT = "# Büro\nprimitive vip IPaddr2 \\\n\tparams ip=10.0.0.1\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
-def test_unicode_file_is_decoded_without_a_warning(encoding: str) -> None:
-    assert decode_text_file(TEXT.encode(encoding), "f") == (TEXT, ())
+def test_unicode_file_is_decoded(encoding: str) -> None:
+    assert decode_text_file(TEXT.encode(encoding), "f") == TEXT
 
 
-@pytest.mark.parametrize("encoding", ["cp1252", "latin-1"])
-@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-def test_legacy_encoding_is_decoded_with_a_warning(encoding: str, end: str) -> None:
-    text, notes = decode_text_file(f"a{end}  Büro{end}".encode(encoding), "f.crm")
-    assert text == "a\n  Büro\n"
-    said = "f.crm:2:4: not UTF-8, so read as Windows-1252: this line as 'Büro' (save the file as UTF-8)"
-    assert [note.as_one_line() for note in notes] == [said]
+@pytest.mark.parametrize(
+    ("data", "said"),
+    [
+        (b"# B\xfcro\r\nnode a \\\r\n  description=B\xfcro", "f:3: this line is not valid UTF-8"),
+        (b"location a b rule 1: #uname eq B\xfcro", "f:1: this line is not valid UTF-8"),
+        (b'<!-- B\xfcro -->\r<a b="\n# B\xfcro"/>', "f:3: this line is not valid UTF-8"),
+        ("a\nb".encode("utf-16")[:-1], "f:2: the file is damaged, or not in UTF-16"),
+        (b'<?xml version="1.0" encoding="rot13"?><a/>', "f:1: the encoding rot13 is unknown"),
+    ],
+)
+def test_unreadable_value_is_refused_with_its_line_and_the_cure(data: bytes, said: str) -> None:
+    with pytest.raises(Refused, match=f"{said}.*save the file as UTF-8"):
+        decode_text_file(data, "f")
 
 
-def test_one_invalid_byte_does_not_corrupt_the_surrounding_utf8() -> None:
-    assert decode_text_file("Büro ".encode() + b"caf\xe9", "f").text == "Büro café"
+def test_latin_1_in_a_comment_spoils_nothing_else() -> None:
+    assert decode_text_file(b" # caf\xe9\n" + "Büro \ufffd".encode(), "f") == " # caf\ufffd\nBüro \ufffd"
 
 
 @pytest.mark.parametrize(
@@ -35,16 +42,16 @@ def test_one_invalid_byte_does_not_corrupt_the_surrounding_utf8() -> None:
         ("\x1b]0;title\x07node", "node"),
         ("ip=10.0.0.1\u200b\ufeff x", "ip=10.0.0.1 x"),
         ("👨\u200d🔬", "👨\u200d🔬"),
-        ("a\0\0\nb\0", "a\nb"),
+        ("node\0\0\nb\0", "node\nb"),
         ("a\0b", "a\0b"),
-        ("\0\0a\0\nb\n\0\n\0c", "\0\0a\nb\n\n\0c"),
+        ("node\0\nb\n\0\n\0c", "node\nb\n\n\0c"),
         ("a\r\nb\r\n\x1a", "a\nb\n"),
         ("a\u2028b", "a\nb"),
         ("", ""),
     ],
 )
 def test_invisible_characters_and_terminal_codes_are_removed(dirty: str, clean: str) -> None:
-    assert decode_text_file(dirty.encode(), "f") == (clean, ())
+    assert decode_text_file(dirty.encode(), "f") == clean
 
 
 @pytest.mark.parametrize(
@@ -54,8 +61,8 @@ def test_invisible_characters_and_terminal_codes_are_removed(dirty: str, clean: 
         '<?xml version="1.0" encoding="utf-16"?>\n<a b="Bür\u00a0o"/>'.encode("utf-16"),
         '<?xml version="1.0" encoding="utf-16"?>\n<a b="Bür\u00a0o"/>'.encode(),
         '\n <?xml version="1.0"?>\n<a\u00a0b="Bür\u00a0o"/>'.encode("utf-8-sig"),
-        '<a b="Bür\u00a0o"\u00a0/>\r\n'.encode("cp1252"),
+        b"<!-- caf\xe9\n -->" + '<a b="Bür\u00a0o"\u00a0/>\r\n'.encode(),
     ],
 )
-def test_xml_encoding_is_detected_from_declaration_bom_or_content(data: bytes) -> None:
-    assert etree.fromstring(decode_xml_file(data, "f.xml")[0]).get("b") == "Bür\u00a0o"
+def test_xml_encoding_follows_the_declaration_or_the_byte_order_mark(data: bytes) -> None:
+    assert etree.fromstring(decode_xml_file(data, "f.xml")).get("b") == "Bür\u00a0o"

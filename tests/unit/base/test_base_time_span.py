@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.base.durations import interval_ms, parse_ms
-from standfast.fencing.fencing_devices import parse_duration_ms
+from standfast.base.durations import interval_ms, parse_duration_ms, parse_ms
 
 READ = {
     "20": 20_000, "10S": 10_000, "10 s": 10_000, " 10": 10_000, "10sec": 10_000, "10seconds": 10_000, "1.5s": 1_000,
@@ -17,9 +16,9 @@ NONE = ("", "s", "1d", "1w", "1x", "-5s", "+5s", "soon")
 
 @pytest.mark.parametrize("text", READ)
 def test_duration_is_parsed_like_pacemaker_does(text: str) -> None:
-    assert (parse_ms(text), interval_ms(text), parse_duration_ms(text, 7)) == (READ[text],) * 3
+    assert (parse_ms(text), interval_ms(text), parse_duration_ms(text)) == (READ[text],) * 3
 
 
 @pytest.mark.parametrize("text", NONE)
 def test_invalid_duration_yields_none_or_the_default(text: str) -> None:
-    assert (parse_ms(text), interval_ms(text), parse_duration_ms(text, 7)) == (None, 0, 7)
+    assert (parse_ms(text), interval_ms(text), parse_duration_ms(text)) == (None, 0, None)

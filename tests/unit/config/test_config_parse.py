@@ -197,13 +197,12 @@ def test_oversized_files_long_lines_and_deep_nesting_are_rejected() -> None:
     assert len(refusal("nonsense\n" * 1000)) <= 50
 
 
-def test_non_utf8_bytes_cause_a_warning_in_a_value_but_not_in_a_comment() -> None:
+def test_latin_1_is_an_error_only_in_a_value_that_is_used() -> None:
     text = small("cluster_name: München\n").encode("cp1252")
-    config = parse_config(text, "c.conf")
-    assert config.totem.cluster_name == "München"
     line = text[: text.index(b"cluster_name")].count(b"\n") + 1
-    said = "not UTF-8, so read as Windows-1252: this line as 'cluster_name: München' (save the file as UTF-8)"
-    assert f"c.conf:{line}:16: {said}" in [note.as_one_line() for note in config.notices]
+    with pytest.raises(Refused, match=rf"c.conf:{line}:15: this line is not valid UTF-8 \(save the file as UTF-8"):
+        parse_config(text, "c.conf")
+    assert parse_config(small("place: München\n").encode("cp1252")).unknown == (("totem.place", "M\ufffdnchen"),)
     assert parse_config(small("# Büro\n").encode("cp1252")).notices == parse_config(small("# Buero\n")).notices
 
 

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
+from standfast.base.durations import parse_duration_ms
 from standfast.crm_language.configuration import Configuration
-from standfast.crm_language.configuration_check import check, parse_duration_ms
+from standfast.crm_language.configuration_check import check
 from standfast.crm_language.configuration_edit import LoadMethod, load
 from standfast.crm_language.statement_parser import parse_text
 from standfast.executor.agent_metadata import Action, AgentMetadata, Parameter

@@ -13,10 +13,10 @@ from standfast.fencing.fencing_effects import FencingJob
 
 
 @pytest.mark.parametrize(
-    ("text", "ms"), [("60", 60_000), ("5s", 5_000), ("1min", 60_000), ("500ms", 500), ("soon", 7), ("", 7), (None, 7), ("-1", 7)]
+    ("text", "ms"), [("60", 60_000), ("5s", 5_000), ("1min", 60_000), ("PT1M", 60_000), ("soon", 7), ("", 7), ("-1", 7)]
 )
-def test_fence_device_duration_parameter_is_parsed_or_falls_back_to_the_default(text: str | None, ms: int) -> None:
-    assert fencing_devices.parse_duration_ms(text, 7) == ms
+def test_fence_device_duration_parameter_is_parsed_or_falls_back_to_the_default(text: str, ms: int) -> None:
+    assert fencing_devices.action_timeout_ms((("pcmk_off_timeout", text),), "off", 7) == ms
 
 
 def test_host_list_and_host_map_accept_all_separators_and_escapes() -> None:
@@ -103,7 +103,7 @@ def test_parameters_cannot_inject_lines_into_fence_agent_input(parameters: dict[
 
 @given(st.text(max_size=60))
 def test_device_parameter_parsers_never_raise_on_arbitrary_text(text: str) -> None:
-    fencing_devices.parse_duration_ms(text, 1)
+    fencing_devices.action_timeout_ms((("pcmk_off_timeout", text),), "off", 1)
     fencing_devices.parse_host_list(text)
     fencing_devices.parse_host_map(text)
     fencing_delay.random_fencing_delay_ms((("pcmk_delay_base", text), ("pcmk_delay_max", text)), text, 3)

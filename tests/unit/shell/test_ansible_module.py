@@ -19,7 +19,6 @@ MODULE = Path(__file__).parents[3] / "packaging/ansible/roles/standfast/library/
 class Role(Cluster):
     """Stands in for AnsibleModule, and runs its commands in this shell."""
 
-    is_older_release = False
     check_mode = False
 
     def play(self, text: str, **parameters: Any) -> dict[str, Any]:
@@ -33,8 +32,6 @@ class Role(Cluster):
         return ended.value.args[0]
 
     def run_command(self, command: list[str], data: str = "", **_options: object) -> tuple[int, str, str]:
-        if self.is_older_release and "apply" in command:
-            return 1, "", "ERROR: No such command"
         options, words = parse_global_options(command[1:])
         self.session.options.wants_json = "output" in options
         self.path.write_text(data or "")
@@ -62,9 +59,7 @@ def role(tmp_path: Path) -> Role:
 
 
 @pytest.mark.parametrize("text", ["primitive db Dummy", "", "\n", "\ufeff# nothing yet\r\n"])
-@pytest.mark.parametrize("is_older_release", [False, True])
-def test_playbook_that_names_only_some_resources_changes_nothing(role: Role, text: str, is_older_release: bool) -> None:
-    role.is_older_release = is_older_release
+def test_playbook_that_names_only_some_resources_changes_nothing(role: Role, text: str) -> None:
     assert role.play(text)["changed"] is False
     assert role.resources() == {"vip", "disk", "db"}
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Refused
+from standfast.host import network_tables
 from standfast.shell.crmsh_options import parse_init_arguments
 from standfast.shell.hosts import cluster_members, create_cluster, own_networks
 from tests.unit.shell.shell_rig import Shell
@@ -26,7 +27,7 @@ fe800000000000000000000000000007 02 40 20 80     eth0
 def ipv4_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     by_interface = {"eth0": "192.0.2.7/24", "eth1": "198.51.100.7/24"}
     (tmp_path / "if_inet6").write_text(IPV6_ADDRESSES)
-    monkeypatch.setattr(own_networks, "IPV6_ADDRESSES_PATH", str(tmp_path / "if_inet6"))
+    monkeypatch.setattr(network_tables, "TABLES_FOLDER", str(tmp_path))
     monkeypatch.setattr(
         own_networks,
         "primary_ipv4_addresses",

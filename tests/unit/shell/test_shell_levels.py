@@ -41,6 +41,7 @@ def test_cd_and_up_navigate_between_levels() -> None:
 def test_abbreviated_commands_are_accepted_with_a_notice() -> None:
     shell = Shell()
     assert shell.run("resource", "stat")[2] == 'INFO: "stat" is accepted as "status"\n'
+    assert shell.run("op", "show", "all")[2] == 'INFO: "op" is accepted as "options"\n'
     assert shell.run("res", "status")[2] == 'INFO: "res" is accepted as "resource"\n'
     assert shell.run("rsc", "status")[2] == 'INFO: "rsc" is accepted as "resource"\n'
     assert 'INFO: "primitiv" is accepted as "primitive"' in shell.run("configure", "primitiv", "x", "Dummy")[2]

@@ -57,6 +57,15 @@ def test_loss_is_on_stderr_and_fails_the_command(tmp_path: Path, capsys: pytest.
     assert "systemctl" not in out
 
 
+def test_latin_1_is_refused_only_where_it_would_be_imported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (conf := tmp_path / "conf").write_text("global_defs { router_id Büro }\n" + instance("priority 100 ! groß"), "latin-1")
+    assert run(capsys, conf)[0] == 0
+    conf.write_text(instance('notify_master "/bin/echo Büro"'), "latin-1")
+    code, out, err = run(capsys, conf)
+    assert (code, out) == (1, "")
+    assert f"{conf}:6: this line is not valid UTF-8" in err
+
+
 def test_wrong_arguments_are_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     conf = tmp_path / "conf"
     conf.write_text(instance())

@@ -8,6 +8,7 @@ from __future__ import annotations
 from standfast.base.agent_names import NATIVE_AGENTS
 from standfast.base.cib_values import is_false
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_duration_ms
 from standfast.base.ids import NodeId
 from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused, error
@@ -24,7 +25,6 @@ from standfast.controller.manager_messages import (
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op
 from standfast.executor.lrm_rsc_op import TransitionKey
-from standfast.fencing import fencing_devices
 from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS
 from standfast.scheduler.plan_result import Action, ActionKind
 
@@ -144,9 +144,7 @@ def _timeout_ms(action: Action, meta: dict[str, str]) -> int:
     own = None
     if action.agent[0] == AgentClass.STONITH:
         own = dict(action.attributes).get("pcmk_monitor_timeout")
-    return fencing_devices.parse_duration_ms(
-        own, _int_or_default(meta.get("timeout"), action.timeout_ms or DEFAULT_OPERATION_TIMEOUT_MS)
-    )
+    return parse_duration_ms(own) or _int_or_default(meta.get("timeout"), action.timeout_ms or DEFAULT_OPERATION_TIMEOUT_MS)
 
 
 def action_node_id(action: Action) -> NodeId:

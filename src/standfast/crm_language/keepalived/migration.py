@@ -11,7 +11,7 @@ from standfast.crm_language.keepalived.remainder import SOURCE_BESIDE_REMAINDER,
 from standfast.crm_language.keepalived.script_review import ThisHost, follow_keepalived, review_scripts
 from standfast.crm_language.keepalived.services import find_services
 from standfast.crm_language.keepalived.settings import Host
-from standfast.crm_language.keepalived.syntax import COMMENTED_NOTIFY_CODE
+from standfast.crm_language.keepalived.syntax import COMMENTED_NOTIFY_CODE, refuse_unreadable_values
 from standfast.crm_language.keepalived.translation import Translation
 
 PLACEHOLDER_STATE_FILE = "/run/resource-agents/Dummy-{}.state"
@@ -41,6 +41,7 @@ def plan_migration(hosts: Sequence[Host], machine: ThisHost, mail_agent: str, re
 
     errors = [report for report in reports if report.severity is Severity.ERROR]
     statements = translation.text
+    refuse_unreadable_values(statements, reports)
     if errors:
         head = [
             "INCOMPLETE: leave keepalived running, and do not load this text. Mend these, and import again:",

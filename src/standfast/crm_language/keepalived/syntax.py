@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Iterator
 
 from standfast.agents.notify.parameters import SCRIPT_NAMES
 from standfast.base.dataclass import dataclass
-from standfast.base.report import Refused, Report, error, notice, warning
+from standfast.base.report import Refused, Report, Severity, error, notice, warning
+from standfast.base.text_input import UNREADABLE, UNREADABLE_TEXT_CODE, unreadable_text_error
 from standfast.crm_language.keepalived.commands import split_words
 from standfast.crm_language.keepalived.repetitions import REPETITION_PATTERN, variables_of_rounds
 
@@ -99,6 +100,13 @@ def parse(text: str, path: str, host: str, include: IncludeReader, reports: list
     return Statement(path, ("",), "", statements)
 
 
+def refuse_unreadable_values(output: str, reports: list[Report]) -> None:
+    """Raise Refused if a value that is not UTF-8 has reached `output`. Such a value is harmless on a line that is left out."""
+    lines = dict.fromkeys(report.where for report in reports if report.code == UNREADABLE_TEXT_CODE)
+    if lines and UNREADABLE in output:
+        raise Refused(*map(unreadable_text_error, lines))
+
+
 class _Preprocessor:
     """keepalived's preprocessor: expands includes and variables, and drops the lines meant for other hosts."""
 
@@ -133,6 +141,8 @@ class _Preprocessor:
                 self._reports.append(notice(COMMENTED_NOTIFY_CODE, what, where=where))
             self._names["_PWD"] = self._folder_on_host(path)
             line = _without_comment(line)  # noqa: PLW2901
+            if UNREADABLE in line:
+                self._reports.append(unreadable_text_error(where)._replace(severity=Severity.NOTICE))
             while "$" in line and "=" in line and line.endswith("\\"):  # a multi-line variable definition
                 line = line[:-1].rstrip() + "\n" + _without_comment(next(lines, (0, ""))[1])  # noqa: PLW2901
                 _refuse_overlong_line(len(line), where)

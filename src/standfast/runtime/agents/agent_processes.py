@@ -30,6 +30,7 @@ from standfast.executor.agent_metadata import XML_BYTES_MAX
 from standfast.executor.executor_effects import AGENT_OUTPUT_BYTES_MAX
 from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import system_calls
+from standfast.host.process_status import living_processes
 from standfast.host.sbd_host import read_settings
 from standfast.host.script_interpreter import with_default_shell
 from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing, parameters_with_secrets
@@ -313,19 +314,7 @@ def without_time_and_pid(line: bytes) -> bytes:
 
 def _session_pids(session: int) -> list[int]:
     """Return the pids of all live (non-zombie) processes whose session or process group is `session`."""
-    found = []
-    for name in os.listdir("/proc"):
-        if name.isdecimal():
-            try:
-                stat = Path("/proc", name, "stat").read_bytes()
-            except OSError:
-                continue  # The process exited after /proc was listed.
-            # The format is "pid (comm) state ppid pgrp session ..." (proc(5)).
-            # The process name (comm) can contain any character, so split at the last ")".
-            fields = stat.rpartition(b")")[2].split()
-            if fields[0] not in (b"Z", b"X") and session in (int(fields[2]), int(fields[3])):
-                found.append(int(name))
-    return found
+    return [process.pid for process in living_processes() if session in (process.group, process.session)]
 
 
 def is_session_alive(session: int) -> bool:

@@ -19,6 +19,7 @@ from pathlib import Path
 from standfast.base.agent_output import reason_with_server_output
 from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS, PGSQL_PARAMETER_DEFAULTS, REDIS_PARAMETER_DEFAULTS
 from standfast.base.secret_values import masked_text
+from standfast.host.process_status import living_processes
 from standfast.runtime.agents.helper_environment import PARAMETER_PREFIX, agent_parameters
 
 FAILED, NOT_RUNNING = 1, 7
@@ -124,10 +125,7 @@ def _waits_for_dead_redis(agent_pid: int, program: str) -> bool:
 
 
 def _process_names_and_parents() -> Iterator[tuple[str, int]]:
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):  # The process has ended meanwhile.
-            before, _, after = path.read_text(errors="replace").rpartition(")")  # "pid (comm) state ppid ..." in proc(5)
-            yield before.partition("(")[2], int(after.split()[1])
+    return ((process.name, process.parent_pid) for process in living_processes())
 
 
 def _redis_log_path(settings: str) -> str:

@@ -70,6 +70,7 @@ from standfast.engine.engine_effects import (
 )
 from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.engine.host_isolation import isolation_reason
+from standfast.host.process_status import read_threads
 from standfast.joining.join_messages import is_join_datagram
 from standfast.runtime.api_server import Caller, JsonLineServer, failure, success
 from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, ConfigReloader, MemberConfigFetcher
@@ -684,16 +685,13 @@ async def _listen_on_unix_socket(
 def is_process_busy(pid: int) -> bool:
     """Return True if a thread of the process runs or waits for a processor, or if its main thread waits for a disk.
 
-    A process that cannot be examined counts as busy. The states are those of proc_pid_stat(5).
+    A process that cannot be examined counts as busy.
     """
     try:
-        states = {
-            int(task.name): (task / "stat").read_bytes().rpartition(b")")[2].split()[0]
-            for task in Path(f"/proc/{pid}/task").iterdir()
-        }
+        states = {thread.pid: thread.state for thread in read_threads(pid)}
     except OSError:
         return True
-    return b"R" in states.values() or states.get(pid) == b"D"
+    return "R" in states.values() or states.get(pid) == "D"
 
 
 def processor_time_us(pid: int) -> int:

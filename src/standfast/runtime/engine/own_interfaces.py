@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from itertools import islice
 
 from standfast.engine.host_isolation import HostInterface
+from standfast.host.network_tables import global_ipv6_addresses, ipv4_routes
 
 _SIOCGIFFLAGS, _SIOCGIFADDR = 0x8913, 0x8915
 _UP, _LOOPBACK, _RUNNING, _NO_ARP = 0x1, 0x8, 0x40, 0x80
@@ -57,25 +58,12 @@ def _primary_ipv4(sock: socket.socket, name: str) -> str | None:
 
 
 def _interfaces_with_default_route() -> frozenset[str]:
-    """Return the names of the interfaces that have an IPv4 default route.
-
-    /proc/net/route is sorted by destination, so only its first lines are read. A router's table has a million more.
-    """
-    with contextlib.suppress(OSError), open("/proc/net/route", encoding="utf-8", errors="replace") as table:
-        rows = (line.split() for line in islice(table, 1, 1 + DEFAULT_ROUTES_MAX))
-        return frozenset(name for name, destination, *_ in rows if destination == "00000000")
-    return frozenset()
+    """Return the names of the interfaces that have an IPv4 default route."""
+    return frozenset(route.interface for route in islice(ipv4_routes(), DEFAULT_ROUTES_MAX) if not int(route.destination[0]))
 
 
 def _interfaces_with_global_ipv6() -> frozenset[str]:
-    """Return the names of the interfaces that have a global IPv6 address.
-
-    The columns of /proc/net/if_inet6 are address, index, prefix length, scope (0 is global), flags and name.
-    """
-    with contextlib.suppress(OSError), open("/proc/net/if_inet6", encoding="ascii") as table:
-        rows = [line.split() for line in table]
-        return frozenset(row[5] for row in rows if row[3] == "00")
-    return frozenset()
+    return frozenset(each.interface for each in global_ipv6_addresses())
 
 
 def _is_bridge_without_nic(name: str) -> bool:

@@ -9,11 +9,8 @@ import asyncio
 import contextlib
 import functools
 import socket
-import sys
 from collections.abc import Callable
-from ipaddress import IPv4Address
 from itertools import islice
-from pathlib import Path
 
 from standfast.agents.ip.address_place import is_unleased_host_address
 from standfast.agents.ip.ip_effects import (
@@ -26,6 +23,7 @@ from standfast.agents.ip.ip_effects import (
     SurveyReachability,
 )
 from standfast.agents.ip.subnets import subnet_of
+from standfast.host.network_tables import ipv4_routes
 from standfast.runtime.keeper import arp_ndp, packet_sockets, socket_filters
 from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV4, ETH_IPV6
 
@@ -52,13 +50,8 @@ def source_address_for(host_addresses: tuple[InterfaceAddress, ...], ip: str) ->
 
 
 def read_gateway_ips() -> frozenset[str]:
-    """Return the gateways of this host's IPv4 routes (proc_net(5))."""
-    try:
-        with Path("/proc/net/route").open(errors="replace") as table:
-            words = [int(line.split()[2], 16) for line in islice(table, 1, ROUTE_TABLE_LINES_MAX)]
-    except OSError:
-        return frozenset()
-    return frozenset(str(IPv4Address(word.to_bytes(4, sys.byteorder))) for word in words if word)
+    """Return the gateways of this host's IPv4 routes."""
+    return frozenset(str(route.gateway) for route in islice(ipv4_routes(), ROUTE_TABLE_LINES_MAX) if route.gateway)
 
 
 class NeighbourSurvey:

@@ -25,6 +25,7 @@ from standfast.engine import engine_protocols
 from standfast.engine.engine_contract import AttachManager, ClientRequest, CongestionChanged, DetachManager, LeaveCluster
 from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.host import system_calls
+from standfast.host.process_status import read_process
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
 from standfast.runtime.manager.engine_socket import ENGINE_SOCKET_NAME
 
@@ -112,9 +113,8 @@ def _open_engine_supervisor_pidfd(writer: asyncio.StreamWriter) -> int | None:
     Return None if the engine has another parent. For example, `standfast node` outlives both the engine and the manager.
     """
     with contextlib.suppress(OSError):  # The engine may have just exited.
-        # The parent's pid is the second field after the process name, which is in parentheses (proc_pid_stat(5)).
-        parent_pid = int(Path(f"/proc/{peer_pid(writer)}/stat").read_text().rpartition(")")[2].split()[1])
-        if Path(f"/proc/{parent_pid}/comm").read_bytes() == b"sf-engine-start\n":
+        parent_pid = read_process(peer_pid(writer)).parent_pid
+        if read_process(parent_pid).name == "sf-engine-start":
             return system_calls.pidfd_open(parent_pid)
     return None
 

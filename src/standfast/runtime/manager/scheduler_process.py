@@ -32,6 +32,7 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import error
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans, SchedulerRequest
 from standfast.host.process_priority import raise_process_priority
+from standfast.host.process_status import read_process
 from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
 from standfast.runtime.supervisor import die_with_parent, set_process_name
 from standfast.scheduler.incremental_planner import IncrementalPlanner, PrecomputedPlan
@@ -305,12 +306,11 @@ class SchedulerConnection:
 
 
 def _processor_ticks(pid: int) -> int:
-    """Return the user and system time of a process (proc_pid_stat(5)), or 0 if it is gone."""
+    """Return the user and system time of a process, or 0 if it is gone."""
     try:
-        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+        return read_process(pid).ticks
     except OSError:
         return 0
-    return int(fields[11]) + int(fields[12])
 
 
 def encode_frame(message: SchedulerRequest) -> bytes:

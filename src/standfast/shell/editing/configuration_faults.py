@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from standfast.base.report import Refused, Report, Severity
-from standfast.base.text_input import decode_text_file
+from standfast.base.text_input import decode_leniently
 from standfast.compat.sbd_times import watchdog_fencing_errors
 from standfast.crm_language.configuration import Configuration, remove_references_to_hidden_objects
 from standfast.crm_language.configuration_check import check, check_new_definition
@@ -132,7 +132,7 @@ def host_addresses(node_names: Iterable[str], nic: str = "") -> dict[str, str]:
 def _hosts_file_addresses(nodes: dict[str, str]) -> Iterator[tuple[str, str]]:
     try:
         with open(HOSTS, "rb") as file:
-            text = decode_text_file(file.read(HOSTS_FILE_BYTES_MAX), HOSTS).text
+            text = decode_leniently(file.read(HOSTS_FILE_BYTES_MAX))
     except OSError:
         return
     for line in text.splitlines():

@@ -38,11 +38,10 @@ def empty_file_error(file_name: str, verb: str) -> Refused:
     return Refused(error("crm.empty", what, "an export that failed leaves such a file", "crm configure erase deletes all"))
 
 
-def read_definitions_from_file(file_name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
+def read_definitions_from_file(file_name: str, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
     """Parse a file of crm text or XML into definitions. If `is_xml` is None, detect the format. Raise Refused on errors."""
     data, source = read_file(file_name), file_name_for_messages(file_name)
-    text, notes = decode_text_file(data, source)
-    output.print_reports(notes)
+    text = decode_text_file(data, source)
     if is_xml is None:
         is_xml = text.lstrip().startswith("<")
     return parse_xml_definitions(data, source) if is_xml else parse_text(text, source, providers)
@@ -56,7 +55,7 @@ def parse_xml_definitions(data: bytes, source: str) -> tuple[Definition, ...]:
 
     parser = etree.XMLParser(remove_blank_text=True, resolve_entities=False, no_network=True, huge_tree=True)
     try:
-        root = etree.fromstring(decode_xml_file(data, source)[0], parser)
+        root = etree.fromstring(decode_xml_file(data, source), parser)
     except etree.XMLSyntaxError as fault:
         where = f"{source}:{fault.lineno or 1}:{fault.offset or 1}"
         why = str(fault.msg) if data.strip() else "the file is empty"
@@ -80,9 +79,9 @@ def parse_xml_definitions(data: bytes, source: str) -> tuple[Definition, ...]:
     )
 
 
-def configuration_updated_from_file(root: etree._Element, file_name: str, output: Output) -> etree._Element:
+def configuration_updated_from_file(root: etree._Element, file_name: str) -> etree._Element:
     """Return the `<configuration>` element that results from applying `load update FILE` to the CIB `root`."""
-    definitions = read_definitions_from_file(file_name, output)
+    definitions = read_definitions_from_file(file_name)
     return editing.load(Configuration(root), definitions, editing.LoadMethod.UPDATE, (), frozenset())[0].configuration
 
 
@@ -110,7 +109,7 @@ def pipe_through_command(text: str, program: str) -> str:
     if done.returncode != 0:
         why = done.stderr.decode(errors="replace").strip() or f"it ended with {done.returncode}"
         raise Refused(error("shell.filter", f"{program} failed", why, "nothing was changed"))
-    return decode_text_file(done.stdout, "filter")[0]
+    return decode_text_file(done.stdout, "filter")
 
 
 def print_configuration(

@@ -35,8 +35,7 @@ DeclaredStatements = Sequence[Definition | ScriptLine]
 def read_declared_statements(file_name: str, output: Output) -> DeclaredStatements:
     """Parse a file of crm text with `script` lines, or of XML. Raise Refused on errors."""
     data, source = read_file(file_name), file_name_for_messages(file_name)
-    text, notes = decode_text_file(data, source)
-    output.print_reports(notes)
+    text = decode_text_file(data, source)
     if text.lstrip().startswith("<"):
         return parse_xml_definitions(data, source)
     if text.rstrip().endswith("\\"):

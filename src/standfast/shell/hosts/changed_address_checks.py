@@ -6,9 +6,7 @@ nothing that runs is lost.
 
 from __future__ import annotations
 
-import contextlib
 import ipaddress
-import struct
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -20,6 +18,7 @@ from standfast.base.routed_by import ROUTED_BY_PARAMETER
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.sbd_times import options_by_pacemaker2_name
 from standfast.crm_language.configuration import Configuration, referenced_resource_ids
+from standfast.host.network_tables import ipv4_routes, ipv6_routes
 from standfast.shell.hosts.failover_ip_checks import refuse_unusable_failover_ip, warning_if_in_use
 from standfast.shell.hosts.own_networks import Interface, own_networks
 from standfast.shell.levels.corosync import read_cluster_config
@@ -148,13 +147,5 @@ def _networks_of_this_node() -> HostNetworks | None:
 
 
 def _routes_without_gateway() -> Iterator[Network]:
-    """Yield the connected networks, which include those of an interface's further addresses (proc_net(5))."""
-    with contextlib.suppress(OSError), open("/proc/net/route", encoding="utf-8") as table:
-        for row in [line.split() for line in table][1:]:
-            destination, gateway, mask = (ipaddress.IPv4Address(struct.pack("=I", int(row[at], 16))) for at in (1, 2, 7))
-            if int(mask) and not int(gateway):
-                yield ipaddress.ip_network(f"{destination}/{mask}")
-    with contextlib.suppress(OSError), open("/proc/net/ipv6_route", encoding="utf-8") as table:
-        for row in map(str.split, table):
-            if int(row[1], 16) and not int(row[4], 16):
-                yield ipaddress.IPv6Network((int(row[0], 16), int(row[1], 16)))
+    """Return the connected networks, which include those of an interface's further addresses."""
+    return (route.destination for route in (*ipv4_routes(), *ipv6_routes()) if not route.is_default and not route.gateway)

@@ -12,11 +12,11 @@ import subprocess
 from collections.abc import Iterator
 
 from standfast.base.report import Refused, error
+from standfast.host.network_tables import global_ipv6_addresses, ipv4_routes, ipv6_routes
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 SIOCGIFADDR, SIOCGIFNETMASK = 0x8915, 0x891B  # netdevice(7)
 IFA_F_TEMPORARY = 0x01  # linux/if_addr.h
-IPV6_ADDRESSES_PATH = "/proc/net/if_inet6"
 IP_COMMAND_TIMEOUT_S = 5.0
 
 
@@ -104,12 +104,9 @@ def _local_ipv4_addresses() -> Iterator[ipaddress.IPv4Address]:
 
 
 def _global_ipv6_addresses(only_interface: str = "", without_flags: int = 0) -> Iterator[Interface]:
-    """Yield this host's global IPv6 addresses from /proc/net/if_inet6 (address, index, prefix length, scope, flags, name)."""
-    with contextlib.suppress(OSError), open(IPV6_ADDRESSES_PATH, encoding="utf-8", errors="replace") as table:
-        for line in table:
-            address, _, length, scope, flags, name = line.split()
-            if scope == "00" and only_interface in ("", name) and not int(flags, 16) & without_flags:
-                yield ipaddress.IPv6Interface((int(address, 16), int(length, 16)))
+    for interface, address, flags in global_ipv6_addresses():
+        if only_interface in ("", interface) and not flags & without_flags:
+            yield address
 
 
 def ipv6_link_address(interface: str) -> str:
@@ -171,24 +168,11 @@ def choose_cluster_address(vip: Interface | None, requested_address: str) -> Int
 
 
 def default_route_interface(ip_version: int) -> str:
-    """Return the interface of the default route with the lowest metric, or "" if there is none (proc_net(5))."""
-    with (
-        contextlib.suppress(OSError),
-        open(f"/proc/net/{'route' if ip_version == 4 else 'ipv6_route'}", encoding="utf-8") as table,
-    ):
-        rows = [line.split() for line in table]
-        if ip_version == 4:
-            routes = [(int(row[6]), row[0]) for row in rows[1:] if int(row[7], 16) == 0]
-        else:
-            routes = [(int(row[5], 16), row[9]) for row in rows if int(row[1], 16) == 0 and row[9] != "lo"]
-        return min(routes, default=(0, ""))[1]
-    return ""
+    """Return the interface of the default route with the lowest metric, or "" if there is none."""
+    routes = ipv4_routes() if ip_version == 4 else (route for route in ipv6_routes() if route.interface != "lo")
+    return min(((route.metric, route.interface) for route in routes if route.is_default), default=(0, ""))[1]
 
 
-def _gateways() -> Iterator[ipaddress.IPv4Address]:
-    """Yield the default gateways from /proc/net/route, which stores them in host byte order."""
-    with contextlib.suppress(OSError), open("/proc/net/route", encoding="ascii") as table:
-        for line in list(table)[1:]:
-            _, destination, gateway, *_ = line.split()
-            if int(destination, 16) == 0:
-                yield ipaddress.IPv4Address(struct.pack("=I", int(gateway, 16)))
+def _gateways() -> Iterator[ipaddress.IPv4Address | ipaddress.IPv6Address]:
+    """Return the default gateways for IPv4."""
+    return (route.gateway for route in ipv4_routes() if route.gateway and not int(route.destination[0]))

@@ -30,7 +30,6 @@ from standfast.crm_language.statement_parser import KEYWORDS, Definition, canoni
 from standfast.shell.agent_lookup import most_similar_agent_type, providers
 from standfast.shell.command_files import read_commands
 from standfast.shell.command_table import (
-    LEGACY_ABBREVIATIONS,
     Arity,
     Command,
     CommandCall,
@@ -119,9 +118,6 @@ class ConfigureLevel(Level):
         if canonical_keyword(word):
             return self.table["define"], None
 
-        released = LEGACY_ABBREVIATIONS[self.name].get(lowered, "")
-        if released in KEYWORDS:
-            return self.table["define"], Report("shell.short", Severity.INFO, f'"{word}" is accepted as "{released}"')
         try:
             entry, notice = super().find(word)
         except Refused:
@@ -130,7 +126,7 @@ class ConfigureLevel(Level):
                 raise
             notice = Report("shell.short", Severity.INFO, f'"{word}" is accepted as "{found[0]}"')
             return self.table["define"], notice
-        if notice is not None and not released and any(keyword.startswith(lowered) for keyword in KEYWORDS):
+        if notice is not None and any(keyword.startswith(lowered) for keyword in KEYWORDS):
             found = sorted({entry.name, *(keyword for keyword in KEYWORDS if keyword.startswith(lowered))})
             remedy = f"did you mean {' or '.join(found)}?"
             raise Refused(error("shell.ambiguous", "No such command", "it is ambiguous", remedy))
@@ -372,7 +368,7 @@ class ConfigureLevel(Level):
         words, is_agreed = split_flags([word for word in call.words if word != "xml"], "--yes")
         if len(words) != 2 or words[0] not in LOAD_METHODS:
             raise usage_error("load [xml] update|replace|push FILE|-")
-        definitions = read_definitions_from_file(words[1], self.output, is_xml=True if "xml" in call.words else None)
+        definitions = read_definitions_from_file(words[1], is_xml=True if "xml" in call.words else None)
         method = editing.LoadMethod(words[0])
         if not definitions and method is not editing.LoadMethod.UPDATE:
             raise empty_file_error(words[1], method.value)
@@ -416,10 +412,10 @@ class ConfigureLevel(Level):
             file.flush()
             while True:
                 run_editor(file.name)
-                text = read_commands(file.name, self.output)
-                if text == before:
-                    return True
                 try:
+                    text = read_commands(file.name)
+                    if text == before:
+                        return True
                     self._apply_edited_text(text, objects, is_xml=is_xml)
                 except Refused as refused:
                     self.output.print_reports(refused.reports, "configure.edit")

@@ -353,7 +353,7 @@ class TemplateLevel(Level):
 
         Warn about all other steps, which the user must do by hand. Raise Refused if the form is invalid.
         """
-        text = read_commands(_form_path(name), self.output)
+        text = read_commands(_form_path(name))
         if cluster_script.TEMPLATE_BODY_MARKER in text:
             return (ScriptStep("cib", cluster_script.expand_crmsh_template(text, name)),)
         found = [

@@ -163,7 +163,7 @@ class RootLevel(Level):
             case ["configure", name]:
                 from standfast.shell.editing.configuration_files import configuration_updated_from_file
 
-                configuration = configuration_updated_from_file(self.cluster.cib(), name, self.output)
+                configuration = configuration_updated_from_file(self.cluster.cib(), name)
                 words_said = f"Suppose the configuration of {name} is loaded (update):"
                 return why_and_what_if.predict_configuration_change(self.session, configuration, words_said, is_json=is_json)
         raise usage_error(

@@ -145,7 +145,7 @@ def _read_declaration() -> Declaration:
     from standfast.tools.container.variables import CRM_FILE_VARIABLE, value_of
 
     file = value_of(os.environ, CRM_FILE_VARIABLE) or (DEFAULT_CRM_FILE if os.path.exists(DEFAULT_CRM_FILE) else "")
-    text = decode_text_file(read_file(file), file).text if file else ""
+    text = decode_text_file(read_file(file), file) if file else ""
     if file and not text:
         raise empty_crm_file_error(file)
     return parse_declaration(os.environ, text, file, _read_secret)

@@ -49,7 +49,7 @@ _KNOWN = (
 
 def value_of(environment: Mapping[str, str], name: str) -> str:
     """Return a variable's value without surrounding spaces and quotes, or "" if it is not set."""
-    value = decode_text_file(environment.get(name, "").encode(errors="surrogateescape"), name).text.strip()
+    value = decode_text_file(environment.get(name, "").encode(errors="surrogateescape"), name).strip()
     quoted = _QUOTED_PATTERN.fullmatch(value)
     return quoted[quoted.lastindex or 0].strip() if quoted else value
 

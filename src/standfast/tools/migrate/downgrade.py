@@ -1,4 +1,4 @@
-"""`standfast downgrade` returns a node to an older release.
+"""`standfast downgrade` returns a node to the last release.
 
 A cluster refuses nodes that lack its protocol level, so this release and an older one cannot form one cluster, just as
 Standfast and Pacemaker cannot. A running cluster therefore takes the steps of a migration (move.py), in which its resources
@@ -15,9 +15,7 @@ from pathlib import Path
 
 from lxml.etree import _Element as Element
 
-from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS, is_scripted_mariadb
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_INSUFFICIENT_PRIVILEGES, EXIT_IO
-from standfast.base.primitive_settings import parameters_of
 from standfast.base.report import Refused, Severity, error, notice
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover_newest_record
 from standfast.cli.option_parser import ParsedOptions, option, parse_options
@@ -36,9 +34,6 @@ from standfast.engine.view_numbers import (
     encode_view_number_file,
 )
 from standfast.host.atomic_file import sync_folder, write_file
-from standfast.host.mariadb_client import QueryFailed
-from standfast.host.secret_files import parameters_for_manual_run
-from standfast.runtime.agents.mariadb_server import MariadbServer
 from standfast.runtime.journal_file import JOURNAL_FILE_NAME, read_file
 from standfast.shell.hosts.node_services import has_systemd, is_this_host_a_witness
 from standfast.shell.hosts.other_nodes import is_engine_running
@@ -50,7 +45,7 @@ HELP = """\
 usage: standfast downgrade [--timeout SECONDS] PACKAGE... | --install COMMAND
        standfast downgrade --check
 
-Returns a cluster to an older release. Run it as root on every node, in any order. The resources keep running, but there is no
+Returns a cluster to the last release. Run it as root on every node, in any order. The resources keep running, but there is no
 failover until the last node is done. Configuration, secrets and history are kept. A node that is stopped stays stopped.
 Each PACKAGE is a .deb or .rpm file of the older release.
 
@@ -70,7 +65,7 @@ _HOW_TO_FINISH = notice(
     "downgrade.unfinished",
     "the older release is installed, so this command no longer exists here",
     "",
-    "to continue, run: standfast migrate (0.5.0 and later); otherwise see docs/upgrading.md",
+    "to continue, run: standfast migrate",
 )
 
 
@@ -167,22 +162,7 @@ def _prepare_installation(options: ParsedOptions, packages: Sequence[str], confi
 
 def _install_older_release(install_command: str) -> None:
     reset_engine_state(Path(STATE_DIR, "engine"))
-    if UNFINISHED_MIGRATION_CIB_PATH.exists():
-        _hand_mariadb_back_to_its_agent(parse_cib(UNFINISHED_MIGRATION_CIB_PATH.read_bytes(), str(UNFINISHED_MIGRATION_CIB_PATH)))
     command.run_package_command(install_command, "remove the cause, then repeat this command")
-
-
-def _hand_mariadb_back_to_its_agent(cib: Element) -> None:
-    """Let the local MariaDB servers give up on a lost replica by themselves. No release before 0.9.0 would tell them to."""
-    for primitive in cib.iterfind("configuration/resources/*/primitive"):
-        name, parameters = primitive.get("id", ""), MYSQL_PARAMETER_DEFAULTS | parameters_of(primitive)
-        if not is_scripted_mariadb(primitive.get("type", ""), name, parameters) or not MariadbServer(parameters).is_running():
-            continue
-        try:
-            MariadbServer(parameters_for_manual_run(name, parameters, "monitor")).limit_wait_for_replica()
-        except QueryFailed as fault:
-            what, remedy = f"{name} would wait for a lost replica for good", "repair or stop its server, then repeat this command"
-            raise Refused(error("downgrade.mariadb", what, str(fault), remedy)) from None
 
 
 def reset_engine_state(folder: Path) -> None:

@@ -162,8 +162,8 @@ def ask(handler: Callable[[asyncio.StreamReader, asyncio.StreamWriter], object],
 def says(line: str) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], object]:
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):  # a TCP port check sends no request
-            await reader.readuntil(b"\r\n\r\n")
-            writer.write(line.encode())
+            is_modern = b" HTTP/1.1\r\n" in await reader.readuntil(b"\r\n\r\n")
+            writer.write(line.encode() if is_modern else b"HTTP/1.1 426 Upgrade Required\r\n\r\n")
 
     return handle
 
@@ -171,6 +171,9 @@ def says(line: str) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], ob
 def test_service_check_result_follows_the_http_status_or_tcp_connect() -> None:
     assert ask(says("HTTP/1.0 200 OK\r\n\r\n")) == CheckResult(5, is_good=True, status=200)
     assert ask(says("HTTP/1.1 503 Service Unavailable\r\n\r\n")) == CheckResult(5, False, "HTTP 503 Service Unavailable", 503)
+    assert ask(says("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 OK\r\n\r\n")).status == 200
+    assert ask(says("HTTP/1.1 200\na script's faulty header\n"), path="/grün und blau").is_good
+    assert ask(says("")) == CheckResult(5, False, "the answer is not HTTP")
     assert ask(says("SSH-2.0\r\n")) == CheckResult(5, False, "the answer is not HTTP")
     assert ask(says(""), path="") == CheckResult(5, is_good=True), "a port that accepts a connection"
 

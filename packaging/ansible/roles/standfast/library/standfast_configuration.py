@@ -33,10 +33,7 @@ def main():
     if not module.params["force"] and all(line.startswith("#") for line in lines if line):
         module.exit_json(changed=False, msg="standfast_configuration has no statement, so the cluster is left alone")
     usage = module.run_command(["crm", "configure", "help", "apply"])[1]
-    if "--source" in usage:
-        apply_text(module, knows_yes="--yes" in usage)
-    else:
-        load_into_older_release(module)
+    apply_text(module, knows_yes="--yes" in usage)
 
 
 def report_misspelt_variables(module):
@@ -62,17 +59,6 @@ def apply_text(module, *, knows_yes):
     diff = {side: "".join(f"{each[side]}\n" for each in result["objects"] if each[side]) for side in ("before", "after")}
     plan = {"prepared": "\n".join(result["plan"])}
     module.exit_json(changed=result["changed"], plan=result["plan"], diff=[diff, plan])
-
-
-def load_into_older_release(module):
-    """Only add and redefine objects. The role never upgrades a member, and releases up to 0.7.0 record no owners."""
-    module.warn("this host's Standfast is 0.7.0 or older: the role deletes nothing, ignores standfast_vip, and cannot --check")
-    if module.check_mode:
-        module.exit_json(changed=False, skipped=True)
-    before = run_crm(module, ["configure", "show"])
-    run_crm(module, ["--wait", "configure", "load", "update", "-"], module.params["text"])
-    after = run_crm(module, ["configure", "show"])
-    module.exit_json(changed=before != after, diff={"before": before, "after": after})
 
 
 def run_crm(module, words, text=None):
