@@ -10,6 +10,9 @@ from collections.abc import Mapping
 
 from standfast.base.quoting import quoted
 
+REPLICATION, BUILT_IN = "replication", "built-in"
+"""The meta attribute that marks the resources of the scripts `postgresql` and `mariadb`, whatever their parameters become."""
+
 DATA_STATUS_SUFFIX = "-data-status"
 LATEST = "LATEST"
 """The data status of the last primary."""
@@ -77,10 +80,12 @@ def promotable_pgsql_statuses(parameters: Mapping[str, str]) -> tuple[str, ...]:
 def is_scripted_mariadb(agent_type: str, resource_id: str, parameters: Mapping[str, str]) -> bool:
     """Return True for a server that `crm script run mariadb` has configured, in any release.
 
-    Other resources of the mysql agent may run MySQL, or lack the settings that replication by GTID needs.
+    Other resources of the mysql agent may run MySQL, or lack the settings that replication by GTID needs. `parameters` may
+    include the meta attributes as an agent gets them.
     """
-    marks = {"binary": "/usr/sbin/mariadbd", "max_slave_lag": "1", "reader_attribute": f"{resource_id}-follows"}
-    return agent_type == "mysql" and marks.items() <= parameters.items()
+    marks = {"binary": "/usr/sbin/mariadbd", "reader_attribute": f"{resource_id}-follows"}
+    is_marked = parameters.get(f"CRM_meta_{REPLICATION}") == BUILT_IN
+    return agent_type == "mysql" and (is_marked or marks.items() <= parameters.items())
 
 
 def rebuild_command(resource_id: str) -> str:

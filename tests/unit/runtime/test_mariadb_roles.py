@@ -317,6 +317,8 @@ PROMOTABLE = {"CRM_meta_promoted_max": "1"}
     ("agent_type", "parameters", "helper"),
     [
         ("mysql", SCRIPTED | PROMOTABLE, ("standfast.runtime.agents.mariadb_roles",)),
+        ("mysql", SCRIPTED | PROMOTABLE | {"max_slave_lag": "5"}, ("standfast.runtime.agents.mariadb_roles",)),
+        ("mysql", PROMOTABLE | {"CRM_meta_replication": "built-in"}, ("standfast.runtime.agents.mariadb_roles",)),
         ("mysql", PROMOTABLE, ("/bin/bash",)),
         ("mysql", SCRIPTED, ()),
         ("redis", PROMOTABLE, ("standfast.runtime.agents.redis_link",)),

@@ -2,8 +2,8 @@
 
 The agent makes the primary wait for a replica that streams, and records STREAMING|SYNC two seconds later. PostgreSQL reports
 that state for any replica that it waits for, however far behind. So the agent gets a pg_ctl whose `reload` returns only when the
-replica has flushed all earlier WAL. If the replica is too slow, the primary acknowledges alone again, as the cluster's record
-still says, and the next monitor repeats the attempt.
+replica has flushed all earlier WAL. If the replica is too slow, or the query fails, the primary acknowledges alone again, as the
+cluster's record still says. The next monitor repeats the attempt.
 
 This is a shell script, because it runs as the database user, who may be unable to read Standfast's modules.
 """
@@ -21,7 +21,6 @@ CATCH_UP_TIMEOUT_S = 3
 
 _SCRIPT_VARIABLE = "PG_CTL_SCRIPT"
 """Carries the script through the agent to the database user's shell. It is no setting, so it lacks the prefix of those."""
-_BEHIND = "the replica is behind"
 _AWAIT_REPLICA = f"""DO $$
 DECLARE goal pg_lsn;
 BEGIN
@@ -34,13 +33,13 @@ BEGIN
       RETURN;
     END IF;
   END LOOP;
-  RAISE '{_BEHIND}';
+  RAISE 'the replica is behind';
 END $$"""  # noqa: S608 - only constants are inserted
 _PG_CTL = """
 case "$*" in *" reload") ;; *) exec "$0" "$@" ;; esac
 "$0" "$@" || exit
 grep -q '"' {mode_file} || exit 0
-{await_replica} 2>&1 | grep '{behind}' || exit 0
+{await_replica} 2>&1 && exit 0
 echo "synchronous_standby_names = ''" > {mode_file}
 exec "$0" "$@"
 """
@@ -53,7 +52,6 @@ def environment_that_awaits_replica(given: Mapping[str, str]) -> dict[str, str]:
     script = _PG_CTL.format(
         mode_file=shlex.quote(f"{parameters['tmpdir']}/rep_mode.conf"),
         await_replica=f"{parameters['psql']} {shlex.join(local_psql_arguments(parameters, _AWAIT_REPLICA))}",
-        behind=_BEHIND,
     )
     return {_SCRIPT_VARIABLE: script, f"{PARAMETER_PREFIX}pgctl": f'sh -c "${_SCRIPT_VARIABLE}" {parameters["pgctl"]}'}
 

@@ -24,8 +24,8 @@ include:
     parameters:
       - name: id
         value: "{{id}}-ip"
-# Standfast controls the replication itself (runtime/agents/mariadb_roles.py). It recognises this script's servers by binary,
-# max_slave_lag and reader_attribute. A node with an earlier release leaves the replication to the agent, which needs them too.
+# With replication=built-in, Standfast controls the replication itself. A node with an earlier release recognises this script's
+# servers by binary, max_slave_lag and reader_attribute.
 # The timeout of a start allows for the recovery after a crash.
 # mariadbd, not mysqld_safe: that would start a dead server again unseen, and its replica would follow it only after a minute.
 actions:
@@ -36,6 +36,7 @@ actions:
         pid=/run/mysqld/mysqld.pid socket=/run/mysqld/mysqld.sock log=/var/log/mysql/error.log
         test_table=mysql.user max_slave_lag=1 reader_attribute={{id}}-follows
         replication_user={{user}} replication_passwd="{{password}}"
+        meta replication=built-in
         op start timeout=900s interval=0s
         op stop timeout=300s interval=0s
         op promote timeout=120s interval=0s
