@@ -10,9 +10,10 @@ from standfast.compat.status_text_resources import all_primitives, is_disabled, 
 from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, said_of
 from standfast.diagnosis.fault_reports import running_operations
 from standfast.diagnosis.findings import network, nodes, replicas, routes
+from standfast.diagnosis.findings.doubts import UNKNOWN, doubtful_services
 from standfast.diagnosis.findings.facts import Facts, format_time_of_day
 from standfast.diagnosis.findings.finding import Finding
-from standfast.diagnosis.findings.outages import NOWHERE, unavailable_services, unserved_addresses
+from standfast.diagnosis.findings.outages import NOWHERE, configured_services_in, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.witness import witness_status_lines
 
 if TYPE_CHECKING:
@@ -22,14 +23,34 @@ if TYPE_CHECKING:
 
 
 def cluster_status_headline(status: StatusReply, situation: ObservedClusterState, problem_findings: Sequence[Finding]) -> str:
-    """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
-    here, found = str(status["local_node"]), unavailable_services(situation)
+    """Return the first line of `crm status` and of the web page. It says that all services run only if that is known."""
     if is_only_changing(problem_findings):
         return f"Under way: {changes_under_way(problem_findings, situation)[0]}"
+    if outage := _describe_outage(status, situation, problem_findings):
+        return outage
+    services = configured_services_in(situation)
+    if changes := changes_under_way(problem_findings, situation):
+        runs = f"Under way: {changes[0]}"
+    elif off := resources_with_restricting_target_role(situation):
+        word = "held back" if any(leaf.nodes for leaf in all_primitives(off)) else "stopped"
+        runs = said_of([each.id for each in off], f"is {word} by an administrator")
+    elif blocked := [each.id for each in services if any(leaf.blocked for leaf in all_primitives([each]))]:
+        runs = said_of(blocked, "is partly blocked")
+    elif unwatched := [each.id for each in services if any(leaf.maintenance for leaf in all_primitives([each]))]:
+        runs = said_of(unwatched, "is in maintenance, without monitoring or failover")
+    else:
+        runs = "All services are running" if services else "No services are configured"
+    problems = sum(not each.under_way for each in problem_findings)
+    return f"{runs}; {problems} {'problem needs' if problems == 1 else 'problems need'} attention" if problems else runs
+
+
+def _describe_outage(status: StatusReply, situation: ObservedClusterState, findings: Sequence[Finding]) -> str:
+    """Say which services are down or may be, or return "" if all are known to be as the administrator wants them."""
+    here, found = str(status["local_node"]), unavailable_services(situation)
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""
         return said_of(down, NOWHERE) + place
-    services = [each for top in situation.resources for each in (top.children if top.kind == "group" else (top,))]
+    services = configured_services_in(situation)
     if suspended := [
         each.id for each in services if any(nodes_with_suspended_ip(leaf.id, situation) for leaf in all_primitives([each]))
     ]:
@@ -41,15 +62,17 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
     if lapses := unserved_addresses(status, situation):
         names = [*dict.fromkeys(lapse["resource"] for lapse in lapses)]
         return said_of(names, f"is not served on {lapses[0]['node']}: {lapses[0]['text']}")
-    if changes := changes_under_way(problem_findings, situation):
-        runs = f"Under way: {changes[0]}"
-    elif off := resources_with_restricting_target_role(situation):
-        word = "held back" if any(leaf.nodes for leaf in all_primitives(off)) else "stopped"
-        runs = said_of([each.id for each in off], f"is {word} by an administrator")
-    else:
-        runs = "All services are running" if services else "No services are configured"
-    problems = sum(not each.under_way for each in problem_findings)
-    return f"{runs}; {problems} {'problem needs' if problems == 1 else 'problems need'} attention" if problems else runs
+    if doubtful := doubtful_services(situation, silent_nodes(findings)):
+        first = doubtful[0]
+        alike = [each.resource for each in doubtful if (each.what, each.nodes) == (first.what, first.nodes)]
+        where = f": {said_of(first.nodes, 'is silent', 'nodes')}" if first.what == UNKNOWN else f" on {english_list(first.nodes)}"
+        return said_of(alike, first.what) + where
+    return next((each.state for each in findings if each.is_outage), "")
+
+
+def silent_nodes(findings: Sequence[Finding]) -> set[str]:
+    """Return the nodes that do not answer, although the cluster has not given them up yet."""
+    return {each.node for each in findings if each.code in nodes.SILENCE_CODES}
 
 
 def is_only_changing(findings: Sequence[Finding]) -> bool:

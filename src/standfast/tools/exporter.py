@@ -44,6 +44,7 @@ from standfast.compat.ha_cluster_metrics import (
 from standfast.compat.status_text_resources import all_primitives
 from standfast.compat.status_xml import render_xml
 from standfast.diagnosis.engine_facts import EngineFacts
+from standfast.diagnosis.findings.doubts import FAILED, doubtful_services
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.outages import NOT_PROMOTED, unavailable_services, unserved_addresses
 from standfast.diagnosis.findings.routes import misrouted_addresses
@@ -263,6 +264,9 @@ def unavailable_services_metric(status: StatusReply) -> MetricFamily:
     situation = cluster_state_from_json(status["situation"])
     found = unavailable_services(situation)
     samples = [Sample({"resource": lack.resource, "fault": lack.what}, 1.0) for lack in found]
+    # A failure that the cluster recovers from at once shows as "is not running" a moment later.
+    lasting = (each for each in doubtful_services(situation) if each.what != FAILED)
+    samples += [Sample({"resource": each.resource, "fault": each.what}, 1.0) for each in lasting]
     samples += [
         Sample({"resource": each["resource"], "fault": "is routed elsewhere"}, 1.0) for each in misrouted_addresses(status)
     ]
@@ -287,6 +291,7 @@ def services_under_way_metric(status: StatusReply) -> MetricFamily:
         each.id: {leaf.id.partition(":")[0] for leaf in all_primitives([top])} for top in tops for each in (top, *top.children)
     }
     parts = {lack.resource: ids[lack.resource] for lack in lacks}
+    parts |= {each.resource: ids[each.resource] for each in doubtful_services(facts.situation)}
     for lapse in lapses:
         parts.setdefault(lapse["resource"], {lapse["resource"]}).add(lapse["subject"])
     unled = {name for lack in lacks if lack.what == NOT_PROMOTED for name in ids[lack.resource]}

@@ -177,6 +177,22 @@ class Advisor:
         planned = "is starting" if self._awaits_choice_of_primary(part) else ""
         return OutageAnalysis(cause.followed_by(elsewhere), details, advice, planned, involves)
 
+    def advise_on_failed_service(self, resource_id: str) -> OutageAnalysis:
+        """Return the causes and the advice for a primitive that counts as active, but has failed or is blocked."""
+        if resource_id not in self._names:
+            return OutageAnalysis()
+        rsc, part = self._resource(resource_id), self._explain_unavailable_primitive(resource_id)
+        cause, involves = self._last_failure(rsc), self._ids_of_service(rsc)
+        if any(each.subject.partition(":")[0] == resource_id and not each.blocked for each in self._ask.plan.changes):
+            return OutageAnalysis(cause, "", self.advise_on_failure(resource_id), "is being recovered", involves)
+        # The plan does nothing about it. The first of the scheduler's reasons says why.
+        blocker = next((each for each in part.causes if each.remedy), None)
+        if blocker is None or (cause.clauses and blocker.code in FAILED_OPERATION_CAUSE_CODES):
+            return OutageAnalysis(cause, "", self.advise_on_failure(resource_id), involves=involves)
+        steps = [*self._remedy_for_cause(blocker)]
+        advice = self._simulate_remedy_steps(steps).advice if steps else Advice(blocker.remedy)
+        return OutageAnalysis(cause.followed_by(_headline_of([blocker])), "", advice, involves=involves)
+
     def advise_on_lapse(self, lapse: LapseJson, own_fault: OutageAnalysis) -> OutageAnalysis:
         """Add to `own_fault`, which is why the holder of an address does not serve, what keeps the address from moving away."""
         holder, subject, root = lapse["node"], lapse["subject"], self._question.root

@@ -14,6 +14,7 @@ from standfast.diagnosis.fault_reports import partition_causes
 from standfast.diagnosis.findings import (
     alerts,
     configuration,
+    doubts,
     forecasts,
     given_up_data,
     links,
@@ -32,6 +33,7 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     outages.service_outages,
     routes.route_outages,
     outages.lapses,
+    doubts.doubts,
     nodes.disk_faults,
     network.network_faults,
     network.isolated_host,
@@ -91,7 +93,7 @@ def _as_part_of_an_outage(finding: Finding, outages: Iterable[Finding]) -> Findi
 
 def find_outages(facts: Facts) -> list[Finding]:
     """Return which services are down and why. `crm status` reports the engine's faults separately."""
-    found = [*outages.service_outages(facts), *routes.route_outages(facts), *outages.lapses(facts)]
+    found = [*outages.service_outages(facts), *routes.route_outages(facts), *outages.lapses(facts), *doubts.doubts(facts)]
     for cause in partition_causes(facts.status, EngineFacts()):
         found = network.with_partition_cause_first(facts, cause, found)
     return found

@@ -26,6 +26,7 @@ from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.under_way import WAIT_ADVICE, advice_to_delete, why_not_fenced
 
 UNFENCED_CODE, REJOINING_CODE, OFFLINE_CODE = ABSENCE_CODES = ("node.unfenced", "node.rejoining", "node.offline")
+SILENT_HOST_CODE, SILENT_MANAGER_CODE = SILENCE_CODES = ("links.member-silent", "node.silent-manager")
 STANDBY_CODE = "node.standby"
 
 
@@ -81,12 +82,12 @@ def silent_members(facts: Facts) -> Iterator[Finding]:
     unheard = {str(peer.node) for peer in facts.engine.peers if peer.member and peer.links and not peer.is_heard}
     for name in (node.name for node in facts.situation.nodes if node.id in unheard and node.online):
         advice = Advice(f"wait for the timeout, after which the cluster goes on without {name}; check its power and cables")
-        yield Finding("links.member-silent", f"node {name} does not answer, but still counts as a member", advice, node=name)
+        yield Finding(SILENT_HOST_CODE, f"node {name} does not answer, but still counts as a member", advice, node=name)
     for name in members_to_ping(facts):
         if name in facts.engine.silent_managers:
             detail = "it hangs or is overloaded; its host is up, but nothing is monitored, started or stopped there"
             advice = Advice(f"wait 30 s, after which the cluster gives up on a hung manager, or run crm doctor on {name}")
-            yield Finding("node.silent-manager", f"the manager of {name} does not answer", advice, detail=detail, node=name)
+            yield Finding(SILENT_MANAGER_CODE, f"the manager of {name} does not answer", advice, detail=detail, node=name)
 
 
 def nodes_that_never_joined(facts: Facts) -> Iterator[Finding]:

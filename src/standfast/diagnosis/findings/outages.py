@@ -49,10 +49,15 @@ class UnavailableService(NamedTuple):
 NOWHERE, NOT_PROMOTED = "is not running", "has no promoted instance"
 
 
+def configured_services_in(situation: ObservedClusterState) -> list[ResourceStatus]:
+    """Return the top-level resources, with each group replaced by its members."""
+    return [each for top in situation.resources for each in (top.children if top.kind == "group" else (top,))]
+
+
 def unavailable_services(situation: ObservedClusterState) -> tuple[UnavailableService, ...]:
     """Return the services that should be running or promoted but are not.
 
-    `crm status`, the health check, the history, the web interface and the exporter all use this function, so they agree.
+    `crm status`, `crm doctor`, the web page and the exporter all use this function and doubts.py, so they agree.
     """
     return tuple(lack for top in situation.resources for lack in _unavailable_services_in(top))
 
@@ -104,10 +109,10 @@ def service_outages(facts: Facts) -> Iterator[Finding]:
         involved = (analyses.get(first[each].resource, analysis).involves for each in causes)
         planned = analysis.planned and said_of(subjects, analysis.planned)
         outage = Finding("service.down", said_of(subjects, what), Advice(), resource=names[0], impact=Impact.OUTAGE)
-        yield _with_analysis(facts, outage, analysis._replace(planned=planned, involves=frozenset().union(*involved)))
+        yield with_analysis(facts, outage, analysis._replace(planned=planned, involves=frozenset().union(*involved)))
 
 
-def _with_analysis(facts: Facts, outage: Finding, analysis: OutageAnalysis) -> Finding:
+def with_analysis(facts: Facts, outage: Finding, analysis: OutageAnalysis) -> Finding:
     """Complete an outage with its cause and its advice. If the plan would end it, say whether that plan is under way."""
     cause, advice = analysis.cause.text(), analysis.advice
     output = dict.fromkeys(line for failure in sorted(analysis.cause.failures) for line in failure.output)
@@ -151,7 +156,7 @@ def lapses(facts: Facts) -> Iterator[Finding]:
         # Like a service that is down, a stopped part is no fault of its node. Every move stops the parts before their address.
         at_fault = "" if found[0]["kind"] == "part-stopped" else node
         outage = Finding("service.unserved", state, Advice(), resource=names[0], node=at_fault, impact=Impact.OUTAGE)
-        yield _with_analysis(facts, outage, _analyse_lapse(facts, found[0]))
+        yield with_analysis(facts, outage, _analyse_lapse(facts, found[0]))
 
 
 def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
