@@ -28,7 +28,7 @@ from standfast.engine.embedded import cluster_reload
 from standfast.executor import agent_environment, agent_metadata
 from standfast.shell.editing import run_script
 from standfast.tools import fence_openstack, import_keepalived
-from standfast.web import page_routes
+from standfast.web import http_server
 
 LIMITS = {
     "CIB, or any other XML file, after decompression": format_size(CIB_BYTES_MAX),
@@ -68,9 +68,9 @@ LIMITS = {
     "number in a request's XML": f"{request_fields.CONSECUTIVE_DIGITS_MAX:,} digits",
     "attributes of one element in a request's XML": str(request_fields.ATTRIBUTES_PER_ELEMENT_MAX),
     "facts of a history entry": format_size(request_fields.HISTORY_ENTRY_BYTES_MAX),
-    "form on the web page, URL-encoded": format_size(page_routes.BODY_BYTES_MAX),
-    "URL and headers of a request to the web page": format_size(page_routes.HEAD_BYTES_MAX),
-    "fields in a form or URL of the web page": f"{page_routes.FORM_FIELDS_MAX}",
+    "form on the web page, URL-encoded": format_size(http_server.BODY_BYTES_MAX),
+    "URL and headers of a request to the web page": format_size(http_server.HEAD_BYTES_MAX),
+    "fields in a form or URL of the web page": f"{http_server.FORM_FIELDS_MAX}",
 }
 
 

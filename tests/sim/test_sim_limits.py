@@ -29,7 +29,7 @@ from standfast.executor import agent_metadata
 from standfast.shell.levels.corosync import parse_conf_without_dns
 from standfast.sim.cluster.simulated_host import SimulatedHost, SimulatedKeeper
 from standfast.sim.simulated_engine import EngineHost
-from standfast.web import page_routes
+from standfast.web import http_server
 from tests.sim.nodelist_rig import Listing, written
 from tests.support.cluster import SimulatedCluster
 from tests.support.fencing import Fencing
@@ -383,9 +383,9 @@ def test_engines_change_reload_and_compare_a_corosync_conf_at_a_limit(limit: str
 # ---- inputs of the web page, which each node serves alone ----
 
 WEB_INPUTS = {
-    "form on the web page, URL-encoded": ("/", "a=" + "b" * (page_routes.BODY_BYTES_MAX - 2)),
-    "URL and headers of a request to the web page": ("/" + "a" * (page_routes.HEAD_BYTES_MAX - 200), ""),
-    "fields in a form or URL of the web page": ("/", "&".join(f"a{n}=1" for n in range(page_routes.FORM_FIELDS_MAX))),
+    "form on the web page, URL-encoded": ("/", "a=" + "b" * (http_server.BODY_BYTES_MAX - 2)),
+    "URL and headers of a request to the web page": ("/" + "a" * (http_server.HEAD_BYTES_MAX - 200), ""),
+    "fields in a form or URL of the web page": ("/", "&".join(f"a{n}=1" for n in range(http_server.FORM_FIELDS_MAX))),
 }
 
 
@@ -393,11 +393,11 @@ WEB_INPUTS = {
 def test_web_server_answers_a_request_at_a_limit(limit: str) -> None:
     target, form = WEB_INPUTS[limit]
 
-    async def accept(_request: object) -> page_routes.Response:
-        return page_routes.Response(200)
+    async def accept(_request: object) -> http_server.Response:
+        return http_server.Response(200)
 
     async def exchange() -> bytes:
-        server = page_routes.HttpServer(accept)
+        server = http_server.HttpServer(accept)
         reader, writer = await asyncio.open_connection("127.0.0.1", await server.start("127.0.0.1", 0, None))
         headers = "Host: x\r\nConnection: close\r\nContent-Type: application/x-www-form-urlencoded"
         writer.write(f"POST {target} HTTP/1.1\r\n{headers}\r\nContent-Length: {len(form)}\r\n\r\n{form}".encode())

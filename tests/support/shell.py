@@ -34,7 +34,10 @@ class Shell:
         self.typed_there: list[str] = []
 
     def _connect(self, node: str) -> RunningCluster:
-        return RunningCluster(lambda _timeout_s: _Link(self._cluster, node))
+        return RunningCluster(lambda _timeout_s: self.link(node))
+
+    def link(self, node: str) -> _Link:
+        return _Link(self._cluster, node)
 
     def _session(self, node: str, said: io.StringIO, *, is_forced: bool) -> Session:
         output = Output(said, said, is_interactive=False, environment={})
@@ -133,7 +136,8 @@ class _Link:
         return self._cluster.answer(self._node, verb, arguments)
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
-        reply = self._cluster.ask(self._node, verb, **json.loads(json.dumps(arguments)))
+        sent = json.loads(json.dumps(arguments))
+        reply = self.reply_to(verb, **sent) if verb == "wait" else self._cluster.ask(self._node, verb, **sent)
         if not reply["ok"]:
             raise refusal(reply)
         return reply

@@ -36,7 +36,7 @@ from standfast.host.secret_files import write_secret
 from standfast.shell.crm_command import main as crm
 from standfast.tools import config_check, fence_openstack, import_keepalived
 from standfast.tools.pacemaker import cibadmin, crm_diff, crm_simulate, crm_verify
-from standfast.web.page_routes import HttpServer, Response
+from standfast.web.http_server import HttpServer, Response
 from tests.unit.doc_scripts import script
 
 LIMITS = script("docs/limits.py").LIMITS

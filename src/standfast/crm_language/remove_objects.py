@@ -1,7 +1,7 @@
 """Removes objects from a configuration, along with the objects that depend on them.
 
-The members of a deleted container become top-level resources. Deleting a cloned group also deletes its clone. Constraints and
-tags drop their references to deleted objects, and are deleted if they become empty.
+The members of a deleted container become top-level resources, and stay stopped if it was. Deleting a cloned group also deletes
+its clone. Constraints and tags drop their references to deleted objects, and are deleted if they become empty.
 
 A constraint with resource sets relates pairs of resources: x starts before y, or x runs where y runs.
 When resources are grouped or a group is dissolved, the constraint is rewritten to keep as many of those pairs as possible:
@@ -15,11 +15,13 @@ set, a later resource runs where an earlier one runs. Between two sets, the earl
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import combinations
 
 from lxml import etree
 
+from standfast.base.cib_values import is_false, is_true
+from standfast.base.nvpair_sets import possible_values
 from standfast.crm_language import grammar_tables
 from standfast.crm_language.configuration import (
     RESOURCE_REFERENCE_ATTRIBUTES,
@@ -100,6 +102,27 @@ def _transfer_constraints_to_members(draft: WorkingCopy, container: str, members
         draft.add_notice(f"{item.keyword}:{item.ident} now applies to {', '.join(members)} instead of {container}")
 
 
+def _transfer_state_to_members(draft: WorkingCopy, container: etree._Element, members: Sequence[etree._Element]) -> None:
+    """Keep the members of a deleted group or clone stopped, or out of the cluster's hands, if the container was."""
+    for name, value in possible_values(container.iterchildren("meta_attributes")).items():
+        if name not in _HOLDS_MEMBERS_BACK or not _HOLDS_MEMBERS_BACK[name](value):
+            continue
+        for member in members:
+            if (pair := member.find(f"meta_attributes/nvpair[@name='{name}']")) is None:
+                sets = member.xpath("meta_attributes[not(rule or @id-ref)]") or [etree.SubElement(member, "meta_attributes")]
+                pair = etree.SubElement(sets[0], "nvpair", name=name)
+            pair.set("value", value)
+            assign_unique_ids(member, draft.used)
+        draft.add_notice(f"{name}={value} now applies to the members of {container.get('id')}")
+
+
+_HOLDS_MEMBERS_BACK: Mapping[str, Callable[[str], bool]] = {
+    "target-role": lambda value: value.lower() == "stopped",
+    "is-managed": is_false,
+    "maintenance": is_true,
+}
+
+
 def _object_from_element(element: etree._Element) -> ConfigObject:
     return ConfigObject(grammar_tables.KEYWORD_OF_TAG[str(element.tag)], element.get("id") or "", element)
 
@@ -115,6 +138,7 @@ def _remove_object(draft: WorkingCopy, item: ConfigObject, *, quietly: bool) -> 
         for child in children:
             element.addprevious(child)
         if children and not quietly:
+            _transfer_state_to_members(draft, element, children)
             _transfer_constraints_to_members(draft, item.ident, [child.get("id") or "" for child in children])
     section = element.getparent()
     remove_from_parent(element)

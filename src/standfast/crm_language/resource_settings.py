@@ -1,4 +1,4 @@
-"""The settings of a primitive that the web page offers for editing: its agent's parameters, and the times of its operations.
+"""The settings of a resource that the web page offers for editing: its agent's parameters, and the times of its operations.
 
 The agent's metadata decides which settings exist. Their secrets are masked.
 """
@@ -6,7 +6,6 @@ The agent's metadata decides which settings exist. Their secrets are masked.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from hashlib import sha256
 from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.nvpair_sets import possible_values
@@ -20,6 +19,14 @@ if TYPE_CHECKING:
 
 _OFFERED_OPERATIONS = ("start", "stop", "monitor")
 """These operations are offered even if they are not configured, provided that the agent advertises them."""
+
+MEMBERS_KEY, META_KEY_PREFIX = "members", "meta:"
+_CLONE_SETTINGS = {
+    "clone-max": ("How many instances run in the cluster", "one for each node", ()),
+    "clone-node-max": ("How many instances run on one node", "1", ()),
+    "interleave": ("Whether an instance waits only for the other clones' instances on its own node", "false", ("true", "false")),
+}
+"""The description, the default and the choices of each meta attribute that a clone's form offers."""
 
 
 class Setting(NamedTuple):
@@ -44,17 +51,27 @@ class Setting(NamedTuple):
 
 
 class ResourceSettings(NamedTuple):
-    """The form's content for the primitive `resource`. `about` is its agent's description."""
+    """The form's content for `resource`. `about` is its agent's description."""
 
     resource: str
     agent: str
     about: str
     settings: tuple[Setting, ...]
 
-    @property
-    def digest(self) -> str:
-        """Identifies what the form has shown, so that a submitted form cannot undo somebody else's newer change."""
-        return sha256(repr([(each.key, each.shown) for each in self.settings]).encode()).hexdigest()[:16]
+
+def settings_of_container(container: Element) -> ResourceSettings:
+    """Return the settings of a group, which are its members, or those of a clone, which say how many instances it has."""
+    name = container.get("id", "")
+    if container.tag == "group":
+        members = " ".join(each.get("id", "") for each in container.iterchildren("primitive"))
+        about = "They start in this order, on one node, and stop in the reverse order. A removed member stays configured."
+        return ResourceSettings(name, "group", "", (Setting(MEMBERS_KEY, "members", members, about, is_required=True),))
+    values = possible_values(container.iterchildren("meta_attributes"))
+    settings = (
+        Setting(META_KEY_PREFIX + key, key, values.get(key, ""), about, f"default: {default}", choices)
+        for key, (about, default, choices) in _CLONE_SETTINGS.items()
+    )
+    return ResourceSettings(name, "clone", "", tuple(settings))
 
 
 def settings_of(primitive: Element, merged: Element, agent: str, metadata: AgentMetadata) -> ResourceSettings:

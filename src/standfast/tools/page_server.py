@@ -31,7 +31,8 @@ from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client import web_page
 from standfast.client.web_page import DEFAULT_WEB_PORT, is_loopback, parse_host_and_port
 from standfast.runtime.local_host import notify_systemd_ready
-from standfast.web.page_routes import HttpServer, PageRoutes
+from standfast.web.http_server import HttpServer
+from standfast.web.page_routes import PageRoutes
 from standfast.web.user_access import LoggedInUser, LoginStore, receive_daemon_sockets
 
 CONCURRENT_LOGINS_MAX = 16

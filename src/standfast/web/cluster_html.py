@@ -14,8 +14,9 @@ from standfast.base.report import Refused
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.findings.finding import Finding
 from standfast.history.failover_list import Failover
-from standfast.history.folded_events import incidents
-from standfast.history.history_text import CAUSE_LABELS, format_downtime
+from standfast.history.folded_events import fold_events, incidents
+from standfast.history.history_entries import Entry
+from standfast.history.history_text import CAUSE_LABELS, TimeFormatter, format_downtime, without_duplicates
 from standfast.web.cluster_view import (
     BAD,
     FAILOVERS_MAX,
@@ -39,6 +40,7 @@ from standfast.web.page_frame import (
     button_link,
     button_row,
     element,
+    event_lines,
     join_html,
     page_url,
     render_command,
@@ -53,6 +55,8 @@ from standfast.web.timeline_html import SHOWN_ADDRESSES_MAX, render_timeline
 SECTIONS_BY_COLUMN = ("services", "failovers"), ("nodes", "events")
 START_BUTTONS_MAX, UNCOLLAPSED_PROBLEMS_MAX = 3, 10
 """Limits of the overview page: how many stopped resources get a Start button, and how many problems are shown uncollapsed."""
+
+_FAILOVER_HEADINGS = ("Time", "Resource", "Cause", "Outage", "Moved")
 
 UNCOLLAPSED_SERVICES_MAX = 15
 """A service list longer than this gets a search field, and its healthy services are collapsed."""
@@ -94,7 +98,7 @@ def _render_cluster_state(view: ClusterView) -> Html:
     # During a cluster problem, only name the resources that an administrator stopped, without Start buttons.
     purpose = _render_stopped_resources_briefly(view.stopped) if view.tone == BAD else _render_stopped_resources(view.stopped)
     more = len(view.addresses) - SHOWN_ADDRESSES_MAX
-    holders = [_render_address_holder(each, view.now_us) for each in view.addresses[:SHOWN_ADDRESSES_MAX]]
+    holders = [_render_address_holder(each, view) for each in view.addresses[:SHOWN_ADDRESSES_MAX]]
     others = (
         side_note(f"{more} more {'address is' if more == 1 else 'addresses are'} listed under Services.") if more > 0 else None
     )
@@ -106,7 +110,6 @@ def _render_cluster_state(view: ClusterView) -> Html:
         element("div", _render_node_and_resource_counts(view), told),
         id="state",
         class_=view.tone,
-        data_title=browser_tab_title(view),
     )
 
 
@@ -114,24 +117,27 @@ def _render_node_and_resource_counts(view: ClusterView) -> Html:
     resources = [service for line in _service_list_entries(view.services) for service in line.resources]
     counts = (
         (sum(node.tone != BAD for node in view.nodes), len(view.nodes), "nodes online"),
-        (sum(bool(each.nodes) and not each.is_suspended for each in resources), len(resources), "resources running"),
+        (sum(each.is_serving for each in resources), len(resources), "resources running"),
     )
     items = (element("li", element("strong", f"{part} of {whole}"), " ", what) for part, whole, what in counts if whole)
     return element("ul", *items, class_="counts")
 
 
-def _render_address_holder(ip: FailoverIpView, now_us: int) -> Html:
-    """Render which node holds a failover IP, and for how long."""
+def _render_address_holder(ip: FailoverIpView, view: ClusterView) -> Html:
+    """Render which node holds a failover IP, and for how long. A node that is alone cannot know that nobody does."""
+    name, now_us = element("a", ip.address, href=page_url("resource", ip.id)), view.now_us
+    if ip.is_unknown or (view.apart and not ip.holders and ip.tone != OFF):
+        known = f"It was last seen on {english_list(ip.holders)}." if ip.holders else f"{view.here} does not serve it."
+        return element("p", name, " is ", element("strong", "unknown", class_=BAD), element("small", known), class_="holder")
     where = element("strong", english_list(ip.holders) or "down", class_=BAD if ip.tone == BAD else None)
     age = element("span", f"for {_format_age((now_us - ip.since_us) // US_PER_S)}", class_="age") if ip.since_us else None
-    name = element("a", ip.address, href=page_url("resource", ip.id))
     verb = " is on " if ip.holders else " has been " if age else " is "
     route = element("small", ip.route) if ip.route else None
     return element("p", name, verb, where, " ", age, route, class_="holder")
 
 
 def _format_age(seconds: int) -> str:
-    """Format an age in days, hours or minutes. No seconds are shown, as ages are updated once a minute (live_view.py)."""
+    """Format an age in days, hours or minutes. No seconds are shown, as ages are updated once a minute (cluster_follower.py)."""
     days, hours, minutes = seconds // 86_400, seconds // 3600, seconds // 60
     if days >= 2:
         return f"{days} days"
@@ -172,12 +178,10 @@ def _render_stopped_resources_briefly(stopped_resources: Sequence[Stopped]) -> H
     return side_note("Stopped by an administrator: ", names, more)
 
 
-def render_manager_down_banner(refused: Refused) -> Html:
-    """Render the banner that replaces the state section while the manager does not answer."""
-    report = refused.reports[0]
-    head = element("h1", render_state_badge("The state is unknown: this page is stale", BAD))
-    summary = element("div", head, element("p", report.as_one_line()))
-    return element("section", summary, id="state", class_=BAD, data_title=f"{STATUS_SYMBOLS[BAD]} The state is unknown")
+def render_unknown_state(refused: Refused) -> Html:
+    """Render what replaces a view while the manager gives no status."""
+    head = element("h1", render_state_badge("The state is unknown", BAD))
+    return element("section", element("div", head, element("p", refused.reports[0].as_one_line())), id="state", class_=BAD)
 
 
 def _render_problems(view: ClusterView) -> Html:
@@ -242,9 +246,38 @@ def _render_failovers(view: ClusterView) -> Html:
     if not view.failovers:
         return section("failovers", "Recent failovers", side_note("No failover has been recorded."))
     by_entry = {id(failover.entry): (when, failover) for when, failover in view.failovers}
-    groups = incidents([failover.entry for _, failover in reversed(view.failovers)])
+    groups = _rows_of_failovers([failover.entry for _, failover in reversed(view.failovers)])
     rows = [_failover_row([by_entry[id(entry)] for entry in entries]) for entries in groups[: -FAILOVERS_MAX - 1 : -1]]
-    return section("failovers", "Recent failovers", table(("Time", "Resource", "Cause", "Outage", "Moved"), rows))
+    more = _history_link(f"All {len(view.failovers)} failovers") if len(groups) > FAILOVERS_MAX else None
+    return section("failovers", "Recent failovers", table(_FAILOVER_HEADINGS, rows), more)
+
+
+def _history_link(label: str) -> Html:
+    return button_row(button_link(label, "/history"))
+
+
+def history_page(view: ClusterView, clock: TimeFormatter) -> Html:
+    """Render every failover and every event that the view has, newest first."""
+    older = "The page reads only the newest events. For earlier ones, run: crm history"
+    rows = [_failover_row([each]) for each in view.failovers]
+    events = event_lines(reversed(fold_events(without_duplicates(view.entries))), clock)
+    parts = [
+        element("section", element("h1", "History"), side_note(older) if view.omits_older_events else None, id="about"),
+        section("failovers", "Failovers", table(_FAILOVER_HEADINGS, rows) if rows else side_note("None has been recorded.")),
+        section("events", "Events", render_event_list(events)),
+    ]
+    return join_html(parts)
+
+
+def _rows_of_failovers(entries: Sequence[Entry]) -> list[list[Entry]]:
+    """Group the entries of failovers into incidents, oldest first. A resource's repeats stay apart if others lie between them."""
+    place = {id(entry): number for number, entry in enumerate(entries)}
+    rows: list[list[Entry]] = []
+    for group in incidents(entries):
+        is_series = len({entry.facts.get("resource") for entry in group}) == 1
+        is_interrupted = is_series and place[id(group[-1])] - place[id(group[0])] >= len(group)
+        rows += [[entry] for entry in group] if is_interrupted else [group]
+    return sorted(rows, key=lambda row: row[-1].at_us)
 
 
 def _failover_row(failovers: Sequence[tuple[str, Failover]]) -> tuple[Content, ...]:
@@ -265,7 +298,7 @@ def _failover_row(failovers: Sequence[tuple[str, Failover]]) -> tuple[Content, .
         element("a", when, href=page_url("failover", last.id)),
         resources,
         CAUSE_LABELS.get(longest.cause, longest.cause),
-        format_downtime(longest) if longest.unserved_ms else "none",
+        "up to " * (len(failovers) > 1) + format_downtime(longest) if longest.unserved_ms else "none",
         f"{longest.source} → {', '.join(dict.fromkeys(each.target for _, each in failovers))}",
     )
 
@@ -273,7 +306,7 @@ def _failover_row(failovers: Sequence[tuple[str, Failover]]) -> tuple[Content, .
 def _render_events(view: ClusterView) -> Html:
     if not view.events:
         return element("section", id="events", hidden=True)
-    return section("events", "Recent events", render_event_list(view.events))
+    return section("events", "Recent events", render_event_list(view.events), _history_link("All events"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ explanations of placement in diagnosis/explain/.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -25,11 +25,12 @@ from standfast.compat.status_text_resources import (
     resource_state_flags,
 )
 from standfast.crm_language.move_constraints import move_and_ban_constraints
-from standfast.diagnosis.cluster_summary import cluster_status_headline, is_local_node_isolated, is_only_changing
+from standfast.diagnosis.cluster_summary import cluster_status_headline, is_local_node_isolated, is_only_changing, silent_nodes
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.fault_reports import seconds_until_rejoin_by_node_id
 from standfast.diagnosis.findings.checks import find_problems
+from standfast.diagnosis.findings.doubts import UNKNOWN, doubtful_services
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.outages import NOWHERE, unavailable_services, unserved_addresses
@@ -117,6 +118,7 @@ class FailoverIpView:
     since_us: int
     spans: tuple[IpHoldingPeriod, ...]
     route: str = ""
+    is_unknown: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +155,8 @@ class ClusterView:
     is_at_risk: bool = False
     """True if a service is predicted to suffer should a host fail. The field `proof` describes the prediction for the user."""
     witnesses: tuple[NodeView, ...] = ()
+    entries: tuple[Entry, ...] = ()
+    """The event history from which the view was built, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +195,8 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
     status = sources.status
     facts = Facts(status, sources.engine, sources.current_cib, skips_failback=is_failing_over)
     situation, found = facts.situation, find_problems(facts)
-    services = _build_service_views(situation, sources.cib)
+    silent = silent_nodes(found)
+    services = _build_service_views(situation, sources.cib, silent)
     problems = [each for each in found if not each.under_way]
     troubles = tuple(ProblemView(each, clock(each.failed_at_s * US_PER_S) if each.failed_at_s else "") for each in problems)
     lapses = {lapse["resource"]: lapse["text"] for lapse in unserved_addresses(status, situation)}
@@ -210,12 +215,12 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
             for each in _address_views(services, situation, sources.cib, record, now_us)
         ),
         headline=cluster_status_headline(status, situation, found),
-        tone=BAD if lapses or misrouted_addresses(status) else _overall_status_severity(services, has_troubles=bool(found)),
+        tone=_overall_status_severity(services, found),
         apart=_isolation_notice(status, situation, facts.engine) if is_local_node_isolated(status, situation) else "",
         stopped=_stopped_resources(services, entries, clock),
         troubles=troubles,
         services=services,
-        nodes=tuple(_node_view(node, status, sources.engine) for node in sorted_nodes(situation)),
+        nodes=tuple(_node_view(node, status, sources.engine, silent) for node in sorted_nodes(situation)),
         failovers=tuple((clock(item.entry.at_us), item) for item in reversed(failovers(record))),
         recorded_from_us=entries[0].at_us if entries else now_us,
         omits_older_events=len(entries) >= HISTORY_ENTRIES_MAX,
@@ -226,6 +231,7 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
         proof=failure_prediction_line(status),
         is_at_risk=any(kind == "host" for kind, *_ in (status.get("proof") or {}).get("harms", ())),
         witnesses=tuple(_witness_view(peer) for peer in (sources.engine or {}).get("peers", ()) if peer.get("is_witness")),
+        entries=entries,
     )
     return _without_alarm(view) if is_only_changing(found) else view
 
@@ -273,7 +279,7 @@ def _address_views(
             since_us = starts.get((service.id, holders[0]), 0) * US_PER_S
             spans += [IpHoldingPeriod(holders[0], since_us, now_us)] if since_us else []
         tone = service.tone if len(holders) < 2 else BAD
-        yield FailoverIpView(service.id, addresses[service.id], holders, tone, since_us, tuple(spans))
+        yield FailoverIpView(service.id, addresses[service.id], holders, tone, since_us, tuple(spans), "", service.is_unknown)
 
 
 def _with_route(view: FailoverIpView, status: StatusReply) -> FailoverIpView:
@@ -305,10 +311,13 @@ def _periods_on_each_node(entries: Sequence[Entry], now_us: int) -> list[IpHoldi
     return spans
 
 
-def _overall_status_severity(services: Sequence[ServiceView], *, has_troubles: bool) -> str:
-    if any(service.should_run or service.is_suspended or service.wrong_role for service in services):
+def _overall_status_severity(services: Sequence[ServiceView], findings: Sequence[Finding]) -> str:
+    """Return BAD whenever `crm doctor` says CRITICAL, and also while it is unknown whether a service runs."""
+    if any(each.is_outage for each in findings) or any(service.is_unknown for service in services):
         return BAD
-    return NOTE if has_troubles else OFF if any(service.is_held_back for service in services) else GOOD
+    if findings or any(service.in_maintenance for service in services):
+        return NOTE
+    return OFF if any(service.is_held_back for service in services) else GOOD
 
 
 def _stopped_resources(services: Sequence[ServiceView], entries: Sequence[Entry], clock: TimeFormatter) -> tuple[Stopped, ...]:
@@ -344,10 +353,12 @@ def _reachable_node_ids(engine: EngineFacts) -> set[str]:
     return heard | seconds_until_rejoin_by_node_id(engine).keys()
 
 
-def _node_view(node: NodeStatus, status: StatusReply, engine: Mapping[str, Any] | None) -> NodeView:
+def _node_view(node: NodeStatus, status: StatusReply, engine: Mapping[str, Any] | None, silent: Collection[str]) -> NodeView:
     peer = next((peer for peer in (engine or {}).get("peers", ()) if str(peer["node"]) == node.id), None)
     state = node_state(node)
     tone = BAD if node.unclean or not node.online else NOTE if state != "online" or node.health != "green" else GOOD
+    if node.name in silent:
+        state, tone = "does not answer", BAD
     if node.health != "green":
         state += f", health {node.health}"
     return NodeView(
@@ -384,7 +395,9 @@ class ServiceView:
     - `is_held_back`: the service's own target-role keeps it stopped or unpromoted.
     - `is_disabled`: the target-role of the service or of its group keeps it stopped or unpromoted.
     - `is_suspended`: the cluster records the service as started on an isolated node, but it is not up there.
-    - `wrong_role`: the service runs, but no instance or too many instances are promoted.
+    - `is_unknown`: the service was last seen on a node that does not answer.
+    - `is_serving`: the service is active, and neither failed, blocked, suspended nor unknown.
+    - `parts`: the ids of the resources inside a group, clone or bundle.
     """
 
     id: str
@@ -399,27 +412,34 @@ class ServiceView:
     is_suspended: bool = False
     is_disabled: bool = False
     is_held_back: bool = False
-    wrong_role: str = ""
+    is_unknown: bool = False
+    is_serving: bool = False
+    parts: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceListExtras:
-    """What the service list shows besides each resource's state. All three mappings are keyed by resource id.
+    """What the service list shows besides each resource's state. All mappings are keyed by resource id.
 
-    `addresses` holds the failover IPs, `held` describes manual moves and bans, and `lacks` says why a service is unavailable.
+    `addresses` holds the failover IPs, `held` describes manual moves and bans, `lacks` says why a service is unavailable,
+    and `doubts` says why an active one may be.
     """
 
     addresses: Mapping[str, str]
     held: Mapping[str, str]
     lacks: Mapping[str, str]
+    doubts: Mapping[str, str]
 
 
-def _build_service_views(situation: ObservedClusterState, root: etree._Element) -> tuple[ServiceView, ...]:
+def _build_service_views(
+    situation: ObservedClusterState, root: etree._Element, silent: Collection[str]
+) -> tuple[ServiceView, ...]:
     """Return all resources in configuration order, each group followed by its members."""
     configured = ServiceListExtras(
         failover_ips_by_resource(root),
         _describe_manual_moves_and_bans(root),
         {lack.resource: lack.what for lack in unavailable_services(situation)},
+        {each.resource: each.what for each in doubtful_services(situation, silent)},
     )
     return tuple(service for top in situation.resources for service in _service_view_with_members(top, situation, configured))
 
@@ -436,6 +456,8 @@ def _service_view_with_members(
     )
     nodes = _active_nodes_of(resource)
     state = f"{'Started' if is_fully_active(resource) else 'Partly started' if nodes else 'Stopped'}{_format_node_list(nodes)}"
+    if any(member.is_unknown for member in members):
+        state = _describe_unknown_state(nodes)
     is_off = is_disabled(resource)
     yield ServiceView(
         resource.id,
@@ -447,6 +469,7 @@ def _service_view_with_members(
         in_maintenance=resource.maintenance,
         is_disabled=is_off,
         is_held_back=is_off,
+        parts=_ids_inside(resource),
     )
     yield from members
 
@@ -470,17 +493,18 @@ def _build_service_view(
     is_suspended = any(nodes_with_suspended_ip(leaf.id, situation) for leaf in found)
     is_off = any(map(is_disabled, (resource, *found)))
     marks = _state_flags(resource)
-    lack = extras.lacks.get(resource.id, "")
-    state = (
-        f"Not served{_format_node_list(nodes)}: suspended"
-        if is_suspended
-        else _describe_resource_state(resource, marks, is_off=is_off)
-    )
+    if nodes and resource.children and (left := _nodes_left_after_failure(resource, situation)):
+        marks.append(f"failed{_format_node_list(left)}")
+    lack, doubt = extras.lacks.get(resource.id, ""), extras.doubts.get(resource.id, "")
+    if is_suspended:
+        state = f"Not served{_format_node_list(nodes)}: suspended"
+    else:
+        state = _describe_unknown_state(nodes) if doubt == UNKNOWN else _describe_resource_state(resource, marks, is_off=is_off)
     return ServiceView(
         resource.id,
         extras.addresses.get(resource.id) or (resource.kind if resource.kind in _CONTAINER_KINDS else resource.agent),
         state,
-        BAD if is_suspended or lack else _resource_severity(resource, has_marks=bool(marks), is_off=is_off),
+        BAD if is_suspended or lack or doubt else _resource_severity(resource, has_marks=bool(marks), is_off=is_off),
         nodes,
         0 if group is None else 1,
         extras.held.get(resource.id, ""),
@@ -489,8 +513,27 @@ def _build_service_view(
         is_suspended=is_suspended,
         is_disabled=is_off,
         is_held_back=is_off and not (group is not None and is_disabled(group)),
-        wrong_role="" if lack == NOWHERE else lack,
+        is_unknown=doubt == UNKNOWN,
+        is_serving=bool(nodes) and not (is_suspended or lack or doubt),
+        parts=_ids_inside(resource),
     )
+
+
+def _describe_unknown_state(nodes: Sequence[str]) -> str:
+    return f"Unknown: last seen{_format_node_list(nodes)}"
+
+
+def _ids_inside(resource: ResourceStatus) -> tuple[str, ...]:
+    inside = (name for child in resource.children for name in (child.id.partition(":")[0], *_ids_inside(child)))
+    return tuple(dict.fromkeys(inside))
+
+
+def _nodes_left_after_failure(clone: ResourceStatus, situation: ObservedClusterState) -> list[str]:
+    """Return the nodes on which a member of the clone has failed, and does not run now."""
+    running = {(leaf.id.partition(":")[0], node) for leaf in all_primitives([clone]) for node in leaf.nodes}
+    failed = {(each.resource.partition(":")[0], each.node) for each in situation.failures}
+    members = _ids_inside(clone)
+    return sorted({node for name, node in failed - running if name in members})
 
 
 def _state_flags(resource: ResourceStatus) -> list[str]:

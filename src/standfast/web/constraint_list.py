@@ -62,7 +62,7 @@ def constraints_section(constraints: Sequence[ConstraintView]) -> Html:
 
 def constraints_page(constraints: Sequence[ConstraintView]) -> Html:
     buttons = button_row(button_link("Add one …", "/configure"))
-    return element("section", element("h1", "Constraints"), _render_list(constraints), buttons)
+    return element("section", element("h1", "Constraints"), _render_list(constraints), buttons, id="constraints")
 
 
 def _render_list(constraints: Sequence[ConstraintView]) -> Html:

@@ -1,39 +1,35 @@
-"""Renders the detail pages: resource, node, failover, previews, log-in, errors and the configuration form."""
+"""Renders the detail pages: resource, node, failover, log-in and errors."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import format_duration
-from standfast.base.quoting import quoted
-from standfast.base.report import Refused
+from standfast.base.report import Refused, Report, Severity, error
 from standfast.base.secret_values import masked_text
 from standfast.history.failover_list import Failover
 from standfast.history.folded_events import fold_events
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import PHASE_DESCRIPTIONS, TimeFormatter, describe_entry, format_failover_phrase
-from standfast.web.cluster_html import actions_offered_for_service, node_link, resource_link
-from standfast.web.cluster_view import BAD, GOOD, NOTE, ClusterView
+from standfast.web.cluster_html import actions_offered_for_service, resource_link
+from standfast.web.cluster_view import BAD, NOTE, ClusterView, ServiceView
 from standfast.web.constraint_list import ConstraintView, constraints_section
 from standfast.web.page_frame import (
     Action,
     Content,
     EventLine,
     Html,
-    PageVisitor,
     action_of_command,
     action_preview_link,
     button_link,
     button_row,
     element,
     event_lines,
-    form,
     join_html,
     page_url,
     render_command,
-    render_confirm_form,
     render_event_list,
     render_state_badge,
     section,
@@ -44,7 +40,6 @@ from standfast.web.page_frame import (
 if TYPE_CHECKING:
     from standfast.diagnosis.explain.explanation import Explanation, NodeEvaluation, RemedyWithPrediction
     from standfast.diagnosis.explain.what_if import ClusterForecast
-    from standfast.web.crm_commands import UndoableCommit
     from standfast.web.resource_logs import NodeLog
     from standfast.web.resource_parameters import ParameterView
 
@@ -55,78 +50,85 @@ NODE_WHAT_IF_EVENTS = {"down": "it crashes", "leaves": "it shuts down cleanly"}
 Standby and the like need no such button, because each action on the page has its own preview.
 """
 
-MAINTENANCE_WARNING_BY_ACTION = {
-    "maintain-all": "There is no failover during maintenance. Services and addresses keep running where they are, but nothing "
-    "monitors them. If a node or a service fails, it stays down until you type: crm maintenance off",
-    "maintain-node": "The services and addresses on {node} keep running, but nothing monitors them. They can still fail over "
-    "if {node} itself is lost. If only a service fails, it stays down until you type: crm node ready {node}",
-    "maintain": "There is no failover of {resource} during maintenance. It keeps running where it is, but nothing monitors it. "
-    "If it or its node fails, it stays down until you type: crm maintenance off {resource}",
-}
-"""Maps each action that turns on maintenance mode to the warning on its preview page.
-
-The preview's list of predicted starts and stops would not show that maintenance mode disables failover.
-"""
-
-EXAMPLE_DEFINITIONS = (
-    "primitive vip2 IPaddr2 ip=192.0.2.10 op monitor interval=10s",
-    "group shop vip2 apache",
-    "location shop-first shop 100: NODE",
-    "colocation web-with-db inf: web db",
-    "order db-then-web db web",
-)
-
 
 @dataclass(frozen=True, slots=True)
 class ResourceDetails:
     """The extra data for a resource's detail page: placement reasons, parameters, constraints, recent events and log lines.
 
-    `events` are newest first.
+    `events` are newest first. `logs` is None if the page keeps the lines that it has.
     """
 
     reasons: Sequence[Explanation]
     parameters: Mapping[str, Sequence[ParameterView]]
     events: Sequence[EventLine]
-    logs: Sequence[NodeLog]
+    logs: Sequence[NodeLog] | None
     constraints: Sequence[ConstraintView] = ()
 
 
 def resource_page(view: ClusterView, name: str, details: ResourceDetails, forecast: ClusterForecast | None) -> Html:
     """Render a resource's page: state, placement reasons, actions, parameters, constraints, events and log lines."""
-    found = [service for service in view.services if service.id == name]
-    now = [element("p", render_state_badge(service.state, service.tone), f" · {service.what}") for service in found]
-    now += [side_note(service.held) for service in found if service.held]
-
-    nodes = {node for service in found for node in service.nodes}
-    moves = [Action("move", name, node.name) for node in view.nodes if node.name not in nodes and node.state == "online"]
-
-    own = [action for service in found for action in actions_offered_for_service(service)]
-    own += [Action("delete", name) for service in found if service.is_held_back and not service.nodes]
-
-    has_failed = any(each.finding.resource.partition(":")[0] == name and each.finding.failed_at_s for each in view.troubles)
-    others = [Action("cleanup", name)] if has_failed else []
-    others.append(Action("release" if any(service.in_maintenance for service in found) else "maintain", name))
+    service = next((each for each in view.services if each.id == name), None)
+    now: list[Content] = []
+    if service is not None:
+        now += [element("p", render_state_badge(service.state, service.tone), f" · {service.what}")]
+        now += [side_note(service.held) if service.held else None]
+    elif clone := next((each for each in view.services if name in each.parts), None):
+        now += [element("p", render_state_badge(clone.state, clone.tone), " · part of ", resource_link(clone.id))]
     asked = button_link("What if it fails?", f"{page_url('resource', name, event='fails')}#if")
+    is_editable_container = service is not None and service.what in ("group", "clone")
     parts = [
-        element("section", element("h1", name), *now),
+        element("section", element("h1", name), *now, _time_of_reading(view), id="now"),
         section("why", "Why", *map(_render_explanation, details.reasons)),
-        section("actions", "Actions", button_row(*map(action_preview_link, (*own, *moves, *others)))),
+        section("actions", "Actions", button_row(*map(action_preview_link, _actions_for_resource(view, name, service)))),
         section("if", "What would happen", asked, render_forecast(forecast) if forecast is not None else None),
-        _render_parameters(name, details.parameters),
+        _render_parameters(name, details.parameters, is_container=is_editable_container),
         constraints_section(details.constraints),
-        section("past", "Recent events", render_event_list(details.events)) if details.events else None,
-        section("log", "Last log lines", *map(_render_node_log, details.logs)) if details.logs else None,
+        section("past", "Recent events", render_event_list(details.events)) if details.events else _hidden_section("past"),
+        _render_logs(view, details.logs),
     ]
     return join_html(parts)
 
 
-def _render_parameters(resource: str, by_primitive: Mapping[str, Sequence[ParameterView]]) -> Html:
+def _actions_for_resource(view: ClusterView, name: str, service: ServiceView | None) -> Iterator[Action]:
+    """Yield the actions of a resource's page. `service` is None for a part of a clone, which the clone starts and places."""
+    if service is not None:
+        yield from actions_offered_for_service(service)
+        if service.is_held_back and not service.nodes:
+            yield Action("delete", name)
+        free = (node.name for node in view.nodes if node.name not in service.nodes and node.state == "online")
+        yield from (Action("move", name, node) for node in free)
+    own = {name, *(service.parts if service is not None else ())}
+    if any(each.finding.resource.partition(":")[0] in own and each.finding.failed_at_s for each in view.troubles):
+        yield Action("cleanup", name)
+    yield Action("release" if service is not None and service.in_maintenance else "maintain", name)
+
+
+def _time_of_reading(view: ClusterView) -> Html:
+    apart = element("p", view.apart, class_="notice") if view.apart else None
+    return join_html([apart, side_note(f"As seen by {view.here} at {view.as_of}")])
+
+
+def _hidden_section(html_id: str) -> Html:
+    return element("section", id=html_id, hidden=True)
+
+
+def _render_logs(view: ClusterView, logs: Sequence[NodeLog] | None) -> Html:
+    if logs is None:
+        return element("section", id="log", hidden=True, data_keep=True)
+    if not logs:
+        return _hidden_section("log")
+    read = side_note(f"Read at {view.as_of}. Reload the page for newer lines.")
+    return section("log", "Last log lines", read, *map(_render_node_log, logs))
+
+
+def _render_parameters(resource: str, by_primitive: Mapping[str, Sequence[ParameterView]], *, is_container: bool) -> Html:
     parts: list[Content] = []
     for primitive, parameters in by_primitive.items():
         if parameters:
             parts.append(element("h3", primitive) if primitive != resource else None)
             parts.append(table(("Name", "Value"), ((each.name, _render_parameter_value(each)) for each in parameters)))
-    changes = button_row(*(button_link(f"Change {primitive} …", page_url("edit", primitive)) for primitive in by_primitive))
+    editable = [resource, *by_primitive] if is_container else by_primitive
+    changes = button_row(*(button_link(f"Change {name} …", page_url("edit", name)) for name in editable))
     return section(
         "parameters", "Parameters", *(parts or [side_note("No parameters are set, or you may not read them.")]), changes
     )
@@ -181,7 +183,8 @@ def node_page(view: ClusterView, name: str, forecast: ClusterForecast | None) ->
     """Render a node's page: its state, resources, actions and forecasts."""
     found = [node for node in view.nodes if node.name == name]
     runs = [service for service in view.services if name in service.nodes and service.what != "group"]
-    names = join_html(part for service in runs for part in (resource_link(service.id), " \u00a0"))
+    names = join_html(part for each in runs for part in (resource_link(each.id), " (unknown)" * each.is_unknown, " \u00a0"))
+    states = [element("p", render_state_badge(node.state, node.tone)) for node in found]
     is_online = all(node.state == "online" for node in found)
     is_standby = any("standby" in node.state for node in found)
     is_maintained = any("maintenance" in node.state for node in found)
@@ -191,7 +194,7 @@ def node_page(view: ClusterView, name: str, forecast: ClusterForecast | None) ->
         button_link(f"What if {words}?", f"{page_url('node', name, event=key)}#if") for key, words in NODE_WHAT_IF_EVENTS.items()
     ]
     parts = [
-        element("section", element("h1", name), *(element("p", render_state_badge(node.state, node.tone)) for node in found)),
+        element("section", element("h1", name), *states, _time_of_reading(view), id="now"),
         section("runs", "Running on this node", element("p", names if runs else "Nothing.")),
         section("actions", "Actions", button_row(*map(action_preview_link, actions))),
         section("if", "What would happen", button_row(*asked), render_forecast(forecast) if forecast is not None else None),
@@ -218,7 +221,7 @@ def failover_page(failover: Failover, entries: Sequence[Entry], clock: TimeForma
     outage = format_failover_phrase(failover)
     head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {outage}")
     parts = [
-        element("section", head, element("p", f"{clock(failover.entry.at_us)} · {describe_entry(failover.entry)}")),
+        element("section", head, element("p", f"{clock(failover.entry.at_us)} · {describe_entry(failover.entry)}"), id="about"),
         section(
             "phases",
             "Where the time went",
@@ -248,43 +251,10 @@ def _render_failover_phase_bar(phases: Sequence[tuple[str, float]]) -> Html:
     return element("svg", *parts, class_="bar", role="img", aria_label="The phases, to scale; the table has the figures")
 
 
-def action_preview_page(action: Action, visitor: PageVisitor, plan: ClusterForecast, definition: str = "") -> Html:
-    """Render the page that shows what an administrative action is predicted to do, with a button to confirm the action.
-
-    `definition` is that of the constraint which the action removes.
-    """
-    ends = {"move": ("cleared", "clear"), "stop": ("started", "start")}.get(action.name)
-    stays = f"This stays until it is {ends[0]}: crm resource {quoted(ends[1])} {quoted(action.resource)}" if ends else ""
-    stays = MAINTENANCE_WARNING_BY_ACTION.get(action.name, stays).format(resource=action.resource, node=action.node)
-    return element(
-        "section",
-        element("h1", action.label),
-        element("pre", definition) if definition else None,
-        element("p", "Equivalent command: ", render_command(action.command)),
-        element("h2", "What will happen"),
-        render_forecast(plan) if plan.steps or plan.nodes or action.name not in MAINTENANCE_WARNING_BY_ACTION else None,
-        element("p", render_state_badge(stays, NOTE)) if stays else None,
-        button_row(render_confirm_form(action, visitor), element("a", "Cancel", href="/", class_="button quiet")),
-    )
-
-
-def action_result_page(action: Action, command_output: str, *, is_good: bool) -> Html:
-    target = resource_link(action.resource) if action.resource else node_link(action.node) if action.node else None
-    if action.name == "remove":
-        target = element("a", "All constraints", href="/constraints")
-    return element(
-        "section",
-        element("h1", render_state_badge("Done" if is_good else "That did not work", "good" if is_good else BAD)),
-        element("p", render_command(action.command)),
-        element("pre", command_output) if command_output else None,
-        element("p", button_link("Back to the cluster", "/"), " ", target),
-    )
-
-
-def log_in_page(note: str = "") -> Html:
+def log_in_page(note: str = "", typed: str = "") -> Html:
     """Render the log-in form, which asks for the one-time ticket that `crm web open` prints.
 
-    If the URL contains the ticket, page.js fills it in.
+    If the URL contains the ticket, page.js fills it in. `typed` is the text of a form that came without a log-in.
     """
     field = element(
         "input", id="ticket", name="ticket", autocomplete="off", autocapitalize="none", spellcheck="false", autofocus=True
@@ -305,103 +275,39 @@ def log_in_page(note: str = "") -> Html:
             action="/login",
             id="login",
         ),
+        _render_typed_text(typed),
     )
+
+
+def outdated_form_page(typed: str) -> Html:
+    """Render the answer to a form that was loaded before the user logged in again."""
+    report = error("web.token", "nothing was changed", "this form is from an earlier log-in", "load it again")
+    return element("section", render_reports([report]), _render_typed_text(typed), button_link("Back to the cluster", "/"))
+
+
+def _render_typed_text(typed: str) -> Html | None:
+    if not typed:
+        return None
+    label = element("label", "Your definitions were not used. Copy them before you go on:", for_="typed")
+    return join_html([label, element("textarea", typed, id="typed", rows="6", readonly=True)])
 
 
 def error_page(refused: Refused) -> Html:
-    return element("section", render_error_reports(refused), element("p", button_link("Back to the cluster", "/")))
+    return element("section", render_reports(refused.reports), element("p", button_link("Back to the cluster", "/")))
 
 
-def render_error_reports(refused: Refused) -> Html:
-    parts: list[Content] = []
-    for report in refused.reports:
-        parts.append(element("p", render_state_badge(report.what, BAD)))
-        parts.append(element("p", report.why) if report.why else None)
-        parts.append(side_note("What to do: ", report.remedy) if report.remedy else None)
-    return join_html(parts)
+def render_reports(reports: Sequence[Report]) -> Html:
+    """Render each report as a block of its own, errors first."""
+    return join_html(map(_render_report, sorted(reports, key=lambda each: -list(Severity).index(each.severity))))
 
 
-def configure_form_page(
-    visitor: PageVisitor, text: str = "", refused: Refused | None = None, last: UndoableCommit | None = None
-) -> Html:
-    """Render the web form in which a user enters resource and constraint definitions in crm syntax.
-
-    The form shows `text` again for correction if it was rejected. If `last` is given, a button offers to undo that commit.
-    """
-    examples = [element("li", render_command(line)) for line in EXAMPLE_DEFINITIONS]
+def _render_report(report: Report) -> Html:
+    text = masked_text(f"{report.where}: {report.what}" if report.where else report.what)
+    tone = {Severity.CRITICAL: BAD, Severity.ERROR: BAD, Severity.WARNING: NOTE}.get(report.severity)
     return element(
-        "section",
-        *(
-            (element("h2", "Last commit"), _masked_definitions(last.text), _undo_button(visitor, last))
-            if last is not None
-            else ()
-        ),
-        element("h1", "Add a resource or constraint"),
-        render_error_reports(refused) if refused is not None else None,
-        element(
-            "p", "Use the syntax of ", render_command("crm configure"), ", one definition per line. You get a preview first."
-        ),
-        form(
-            visitor,
-            "/configure",
-            element("label", "Definitions", for_="text"),
-            element("textarea", text, id="text", name="text", rows="6", spellcheck="false", autocapitalize="none"),
-            element("div", id="words", class_="ways", aria_label="What can follow"),
-            button_row(element("button", "Preview …")),
-        ),
-        element("details", element("summary", "Examples"), element("ul", *examples), open=not text),
+        "div",
+        element("p", render_state_badge(text, tone) if tone else text),
+        element("p", report.why) if report.why else None,
+        side_note("What to do: ", report.remedy) if report.remedy else None,
+        class_="report",
     )
-
-
-def definitions_preview_page(visitor: PageVisitor, text: str, plan: ClusterForecast, command_output: str) -> Html:
-    """Render the forecast for the configuration that the user entered, with the Commit and Edit buttons."""
-    commit = element("button", "Commit", name="step", value="commit")
-    edit = element("button", "Edit", name="step", value="edit", class_="quiet")
-    return element(
-        "section",
-        element("h1", "Add this?"),
-        _masked_definitions(text),
-        element("pre", command_output, class_="notice") if command_output else None,
-        element("h2", "What will happen"),
-        render_forecast(plan),
-        form(visitor, "/configure", element("input", type="hidden", name="text", value=text), commit, edit, class_="ways"),
-    )
-
-
-def commit_failed_page(text: str, command_output: str) -> Html:
-    return element(
-        "section",
-        element("h1", render_state_badge("That did not work", BAD)),
-        _masked_definitions(text),
-        element("pre", command_output),
-    )
-
-
-def commit_done_page(visitor: PageVisitor, committed: UndoableCommit, command_output: str) -> Html:
-    """Render the confirmation of a commit, with an Undo button."""
-    return element(
-        "section",
-        element("h1", render_state_badge("Done", GOOD)),
-        _masked_definitions(committed.text),
-        element("pre", command_output) if command_output else None,
-        button_row(button_link("Back to the cluster", "/"), _undo_button(visitor, committed)),
-    )
-
-
-def undo_done_page(committed: UndoableCommit) -> Html:
-    return element(
-        "section",
-        element("h1", render_state_badge("Undone", GOOD)),
-        _masked_definitions(committed.text),
-        element("p", "The configuration is as it was before. Resources that the commit started are being stopped."),
-        element("p", button_link("Back to the cluster", "/")),
-    )
-
-
-def _masked_definitions(text: str) -> Html:
-    """Render definitions in crm syntax with their secrets masked. Only form fields may hold the real text."""
-    return element("pre", masked_text(text))
-
-
-def _undo_button(visitor: PageVisitor, committed: UndoableCommit) -> Html:
-    return form(visitor, "/undo", element("button", "Undo", name="version", value=committed.after.version, class_="quiet"))

@@ -1,4 +1,4 @@
-"""Keeps a logged-in user's web page up to date: reads the cluster state from the daemons, and sends changes to the browser."""
+"""Reads the cluster's state from the daemons, over the connections of a user who is logged in to the web page."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ import asyncio
 import contextlib
 import json
 import socket
-import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from itertools import count
 from typing import Any, cast
 
@@ -26,11 +25,8 @@ from standfast.diagnosis.fault_reports import absent_node_ids_by_address, faults
 from standfast.history.history_entries import Entry, entry_from_json
 from standfast.history.repeats import without_covered
 from standfast.shell.why_and_what_if import time_formatter
-from standfast.web.cluster_html import render_manager_down_banner, sections
 from standfast.web.cluster_view import HISTORY_ENTRIES_MAX, ClusterView, StaleCibStatusError, ViewApiReplies, build_cluster_view
-from standfast.web.page_frame import Html
 from standfast.web.resource_parameters import ParameterView, parameters_by_primitive
-from standfast.web.timeline_html import render_timeline
 
 CALL_TIMEOUT_S = 30.0
 PENDING_CALLS_MAX = 32
@@ -42,32 +38,6 @@ An entry that arrives later than this appears only after the user logs in again.
 """
 PROBATION_COUNTDOWN_STEP_MS = 5000
 """Countdowns on the web page are displayed in steps of this many milliseconds."""
-
-GATHER_S, GATHER_S_MAX = 0.03, 2.0
-"""The shortest and longest delay between a cluster event and the refresh of the web page, in seconds.
-
-The delay lets one refresh cover a whole burst of events.
-"""
-SETTLE_S, LINKS_S, POLL_S = 1.0, 5.0, 2.0
-"""The web page's refresh intervals, in seconds.
-
-- SETTLE_S: a cluster event appears in the event history with a delay, so the page is refreshed again after this time.
-- LINKS_S: the interval for polling the state of the network links.
-- POLL_S: the interval for polling the cluster state, for users who may not subscribe to events.
-"""
-FULL_REFRESH_INTERVAL_S = 60.0
-"""Redraw the web page at least this often, because the displayed ages and the timeline change even without cluster events."""
-EVENT_STREAM_KEEPALIVE_S = 15.0
-"""How often the web server sends a keep-alive to the browser.
-
-page.js warns the user if the event stream stays silent for longer.
-"""
-EVENT_STREAMS_PER_USER_MAX = 8
-_EVENTS_WITHOUT_REFRESH = ("hello", "report", "action")
-"""The kinds of manager event that do not trigger a refresh of the web page.
-
-"action" is among them because every finished action also changes the CIB, and that change triggers the refresh.
-"""
 
 
 class UserConnection:
@@ -92,11 +62,12 @@ class UserConnection:
     async def call(self, verb: str, **arguments: Any) -> ApiMessage:
         """Send a request and return its reply. Raise Refused with the daemon's errors, or on a timeout."""
         number, answered = self._send_request(verb, arguments)
+        within_s = CALL_TIMEOUT_S + arguments.get("timeout_s", 0)  # A request to wait says itself how long it may take.
         try:
-            async with asyncio.timeout(CALL_TIMEOUT_S):
+            async with asyncio.timeout(within_s):
                 return await answered
         except TimeoutError:
-            what = f"no answer to {verb} within {CALL_TIMEOUT_S:g} s"
+            what = f"no answer to {verb} within {within_s:g} s"
             why = "the daemon is busy or hung; whether the request took effect is unknown"
             raise Refused(error("web.timeout", what, why, "check before you repeat it"), exit_code=EXIT_TIMEOUT) from None
         finally:
@@ -221,9 +192,9 @@ class ClusterReader:
         cib, is_stale = await self._cached_or_fetched_cib(str(status["version"]))
         record = entries if self._may_read_record else None
         try:
-            view = self._build_view(ViewApiReplies(status, cib, engine, record, is_stale), is_failing_over)
+            view = await self._build_view(ViewApiReplies(status, cib, engine, record, is_stale), is_failing_over)
         except StaleCibStatusError:
-            view = self._build_view(ViewApiReplies(status, await self._fetch_cib(), engine, record), is_failing_over)
+            view = await self._build_view(ViewApiReplies(status, await self._fetch_cib(), engine, record), is_failing_over)
         self.cluster = view.cluster
         return view
 
@@ -231,9 +202,10 @@ class ClusterReader:
         """Return the parameters of each of the resource's primitives, with secrets masked, from the most recently fetched CIB."""
         return parameters_by_primitive(self._cib[1], resource) if self._cib is not None else {}
 
-    def _build_view(self, sources: ViewApiReplies, is_failing_over: bool) -> ClusterView:
+    async def _build_view(self, sources: ViewApiReplies, is_failing_over: bool) -> ClusterView:
         try:
-            return build_cluster_view(sources, self.format_timestamp, is_failing_over=is_failing_over)
+            # A large cluster takes seconds, and browsers take a server that does not answer for that long as gone.
+            return await asyncio.to_thread(build_cluster_view, sources, self.format_timestamp, is_failing_over=is_failing_over)
         except Malformed as bad:
             what = "the manager's answer cannot be parsed"
             remedy = "standfast-web may be from another release: systemctl restart standfast-web"
@@ -313,130 +285,3 @@ def engine_state_fingerprint(engine: ApiMessage | None) -> tuple[object, ...]:
     known = EngineFacts.from_json(engine)
     links = [(peer.node, peer.probation_ms // PROBATION_COUNTDOWN_STEP_MS, *peer.links) for peer in known.peers]
     return (*links, *(fault.code for fault in faults_of_absent_nodes(known).values()), *(known.traffic or ()))
-
-
-def refresh_delay_s(last_refresh_s: float, previous_refresh_s: float) -> float:
-    """Return how long to wait before the web page's next refresh: twice the shorter duration of the last two refreshes.
-
-    Every refresh queries the manager, which must also plan failovers. The wait leaves the manager free for two thirds of the
-    time, even in a large cluster.
-
-    A single slow refresh does not lengthen the wait. It usually means that the host is busy with a failover, and the user is
-    waiting to see the result.
-    """
-    return min(GATHER_S_MAX, max(GATHER_S, 2 * min(last_refresh_s, previous_refresh_s)))
-
-
-class OverviewUpdateStreamer:
-    """Streams updates of the overview page to one user's browsers. It queries nothing while no browser listens.
-
-    Between cluster events, it polls the state of the network links, and refreshes everything once a minute. A user restricted
-    by ACLs gets no events, so for such a user the cluster state is polled every POLL_S.
-    """
-
-    def __init__(self, reader: ClusterReader) -> None:
-        self._reader = reader
-        self._changed = asyncio.Event()
-        self._listeners: list[asyncio.Event] = []
-        self._refreshing: asyncio.Task[None] | None = None
-        self._has_events: bool | None = None
-        self._is_failing_over = False
-        """True from a change of the membership until SETTLE_S has passed without an event."""
-        self._last_refresh_s = 0.0
-        self._previous_refresh_s = 0.0
-        self._view: ClusterView | None = None
-        self._sections: Mapping[str, Html] = {}
-
-    async def server_sent_events(self, range_name: str = "") -> AsyncIterator[bytes]:
-        """Yield the updates of the overview page for one browser, as server-sent events (HTML standard, section 9.2).
-
-        Each event is a JSON object that maps the id of each changed page section to its new HTML. `range_name` is the time
-        range that this browser has selected for the timeline.
-        """
-        if len(self._listeners) >= EVENT_STREAMS_PER_USER_MAX:
-            return
-        news = asyncio.Event()
-        self._listeners.append(news)
-        if self._refreshing is None or self._refreshing.done():
-            self._refreshing = asyncio.get_running_loop().create_task(self._refresh_while_browsers_listen())
-            self._refreshing.add_done_callback(lambda _task: self.wake_event_streams())
-
-        sent: dict[str, Html] = {}
-        try:
-            while not self._refreshing.done():
-                changed = {
-                    ident: html
-                    for ident, html in self._sections_for_timeline_range(range_name).items()
-                    if sent.get(ident) != html
-                }
-                sent |= changed
-                yield f"data: {json.dumps(changed)}\n\n".encode()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(EVENT_STREAM_KEEPALIVE_S):
-                        await news.wait()
-                news.clear()
-            if self._reader.manager.ended.is_set():
-                yield b"event: ended\ndata:\n\n"
-        finally:
-            self._listeners.remove(news)
-
-    def _sections_for_timeline_range(self, range_name: str) -> Mapping[str, Html]:
-        if not range_name or self._view is None:
-            return self._sections
-        return {**self._sections, "timeline": render_timeline(self._view, range_name)}
-
-    def wake_event_streams(self) -> None:
-        """Wake all listeners, so that they send the changed sections to their browsers."""
-        for news in self._listeners:
-            news.set()
-
-    async def _refresh_while_browsers_listen(self) -> None:
-        if self._has_events is None:
-            try:
-                await self._reader.manager.subscribe("events", self._on_event)
-                self._has_events = True
-            except Refused:
-                self._has_events = False
-        is_settled, begun_s = False, 0.0
-        self._changed.set()
-        while self._listeners and not self._reader.manager.ended.is_set():
-            pause_s = POLL_S if not self._has_events else LINKS_S if is_settled else SETTLE_S
-            has_changed = await self._wait_for_event(pause_s)
-            if is_settled and not has_changed and await self._is_view_current(time.monotonic() - begun_s):
-                continue
-            is_settled = not has_changed
-            self._is_failing_over &= has_changed
-            begun_s = time.monotonic()
-            try:
-                self._view = await self._reader.view(is_failing_over=self._is_failing_over)
-                self._sections = sections(self._view)
-                self._previous_refresh_s = self._last_refresh_s
-                self._last_refresh_s = time.monotonic() - begun_s
-            except Refused as refused:
-                self._sections = {**self._sections, "state": render_manager_down_banner(refused)}
-                is_settled = False
-            is_settled = is_settled and self._reader.is_complete
-            self.wake_event_streams()
-
-    async def _is_view_current(self, age_s: float) -> bool:
-        """Return True if nothing has changed that the page shows and that no event reports."""
-        is_outage_growing = self._view is not None and bool(self._view.down_since_us)
-        if not self._has_events or is_outage_growing or age_s >= FULL_REFRESH_INTERVAL_S:
-            return False
-        return engine_state_fingerprint(await self._reader.engine_status()) == self._reader.links
-
-    async def _wait_for_event(self, pause_s: float) -> bool:
-        try:
-            async with asyncio.timeout(pause_s):
-                await self._changed.wait()
-        except TimeoutError:
-            return False
-        await asyncio.sleep(refresh_delay_s(self._last_refresh_s, self._previous_refresh_s))
-        self._changed.clear()
-        return True
-
-    def _on_event(self, event: dict[str, Any]) -> None:
-        if event.get("kind") == "view":
-            self._is_failing_over = True
-        if event.get("kind") not in _EVENTS_WITHOUT_REFRESH:
-            self._changed.set()

@@ -1,17 +1,10 @@
 "use strict";
-// Puts new sections into the page as the server sends them. Without this script the page loads itself again every ten seconds.
+// Keeps the page current, and says so if it is not. Without this script a view loads itself again every ten seconds.
 
-const SILENCE_MS = 40000; // the server says something every 15 s
+const ASK_MS = 1000; // How often a tab asks for news.
+const ANSWER_MS = 3000; // With ASK_MS, a silent host is named within 4 s.
 const note = document.getElementById("connection");
 const main = document.querySelector("main");
-
-function lost(text) {
-  if (note.hidden || note.textContent !== text) {
-    note.textContent = text;
-    note.hidden = false;
-    document.title = "? " + document.title.replace(/^\? /, "");
-  }
-}
 
 // What somebody has folded or unfolded stays so when its section is replaced.
 const folds = new Map();
@@ -43,43 +36,95 @@ function search() {
   document.getElementById("found").value = word ? `${found} found` : "";
 }
 
-function put(id, html) {
-  const old = document.getElementById(id);
-  const fresh = new DOMParser().parseFromString(html, "text/html").body.firstElementChild;
-  if (!old || !fresh || old.isEqualNode(fresh)) return;
-  const link = old.contains(document.activeElement) ? document.activeElement.getAttribute("href") : null;
+// Replaces one section, and keeps the user's folds and focus.
+function put(fresh) {
+  const old = document.getElementById(fresh.id);
   for (const fold of fresh.querySelectorAll("details")) if (folds.has(fold.id)) fold.open = folds.get(fold.id);
+  if (fresh.hasAttribute("data-keep") || old.isEqualNode(fresh)) return;
+  const link = old.contains(document.activeElement) ? document.activeElement.getAttribute("href") : null;
   old.replaceWith(fresh);
-  if (id === "services") search();
   if (link) [...fresh.querySelectorAll("a")].find((a) => a.getAttribute("href") === link)?.focus();
-  if (fresh.dataset.title) document.title = fresh.dataset.title;
 }
 
-function listen() {
-  const since = () => new Date().toLocaleTimeString();
-  const gone = (at) => lost(`No connection to this node since ${at}: this page is stale. Try the page of another node.`);
-  const source = new EventSource(`/events${location.search}`); // The query holds the range of the timeline.
-  let timer;
-  const heard = () => {
-    clearTimeout(timer);
-    const at = since();
-    timer = setTimeout(() => gone(at), SILENCE_MS);
+function update(fresh) {
+  const parts = (within) => [...within.querySelectorAll("section[id], #services")];
+  const ids = (within) => parts(within).map((part) => part.id).join();
+  const content = fresh.querySelector("main");
+  if (ids(main) && ids(main) === ids(content)) parts(content).forEach(put);
+  else main.replaceChildren(...content.children);
+  document.title = fresh.title;
+  search();
+}
+
+// Says why the page may be wrong. The headline goes too, because it is all that many people read.
+function warn(text) {
+  note.hidden = !text;
+  if (note.textContent !== text) note.textContent = text;
+  document.title = (text ? "? " : "") + document.title.replace(/^\? /, "");
+  const headline = document.querySelector("#state h1");
+  if (text && headline) {
+    headline.textContent = "The state is unknown";
+    document.title = "? The state is unknown";
+  }
+}
+
+async function follow() {
+  const {node} = main.dataset;
+  const isView = "version" in main.dataset;
+  let seen = main.dataset.version ?? "";
+  let shown = seen;
+  let heardAt = ""; // The node's own time, as everywhere on the page.
+  let currentMs = Date.now(); // When the page was last known to be current.
+  let trouble = "";
+  let isLoading = false;
+
+  const tell = () => {
+    const isLate = isView && Date.now() - currentMs > ASK_MS + ANSWER_MS;
+    warn(trouble || (isLate ? "This page is stale. It is being brought up to date." : ""));
+    if (!note.hidden) shown = "";
   };
-  source.onmessage = (event) => {
-    note.hidden = true;
-    heard();
-    for (const [id, html] of Object.entries(JSON.parse(event.data))) put(id, html);
+  // A hidden tab shows only its title, and only that of the overview says anything.
+  const load = async () => {
+    if (!isView || isLoading || trouble || shown === seen || (document.hidden && location.pathname !== "/")) return;
+    isLoading = true;
+    const wanted = seen;
+    const address = new URL(location);
+    address.searchParams.set("update", "");
+    const html = await fetch(address).then((answer) => answer.status === 403 ? "" : answer.text()).catch(() => "");
+    isLoading = false;
+    if (!html || trouble) return;
+    update(new DOMParser().parseFromString(html, "text/html"));
+    [shown, currentMs] = [wanted, Date.now()];
+    tell();
+    load();
   };
-  source.onerror = () => {
-    if (note.hidden) gone(since());
-    if (source.readyState === EventSource.CLOSED) setTimeout(() => location.reload(), 5000); // refused: the log-in is over
-  };
-  source.addEventListener("ended", () => {
-    source.close();
-    clearTimeout(timer);
-    lost("The cluster's manager on this node has stopped or restarted: this page is stale. Log in again with crm web open.");
+  addEventListener("visibilitychange", () => {
+    tell();
+    load();
   });
-  heard();
+
+  for (;;) {
+    const askedMs = Date.now();
+    const signal = AbortSignal.timeout(ANSWER_MS);
+    const news = await fetch(`/news?seen=${seen}`, {signal}).then((answer) => answer.json()).catch(() => null);
+    if (news?.is_logged_out && isView) return location.reload();
+    const since = heardAt && ` since ${heardAt}`;
+    const isNew = news?.version !== undefined && news.version !== seen;
+    if (!news) {
+      trouble = `No connection to ${node}${since}: this page is stale. Try the page of another node.`;
+    } else if (news.ended) {
+      trouble = `${news.ended} This page is stale. Log in again with crm web open.`;
+    } else if (news.is_manager_silent) {
+      trouble = `The cluster's manager on ${node} has not answered${since}: this page is stale. Try the page of another node.`;
+    } else {
+      [trouble, heardAt] = ["", news.at];
+      if (shown === seen) currentMs = Date.now();
+    }
+    seen = news?.version ?? seen;
+    tell();
+    load();
+    if (!isNew) await new Promise((resolve) => setTimeout(resolve, askedMs + ASK_MS - Date.now()));
+  }
 }
 
 // Below what somebody types: the words that can follow, as TAB gives them in crm.
@@ -117,16 +162,17 @@ function offer(field, list) {
 }
 if (document.getElementById("words")) offer(document.getElementById("text"), document.getElementById("words"));
 
-// A ticket stands behind #, so that it is in no log and no Referer.
-const isTicket = () => /^#([a-z2-7]{4}-){3}[a-z2-7]{4}$/.test(location.hash);
+// A ticket stands behind #, so that it is in no log and no Referer. The server says what is wrong with a damaged one.
+const isTicket = () => location.pathname === "/" && /^#[a-z2-7]{1,4}(-|$)/.test(location.hash);
 const login = document.getElementById("login");
 if (login && isTicket()) {
   login.elements.ticket.value = location.hash.slice(1);
   history.replaceState(null, "", "/");
   login.requestSubmit();
-} else if (main.hasAttribute("data-live")) {
-  listen();
-  document.getElementById("find")?.addEventListener("input", search);
+} else if (main.dataset.node) {
+  if (isTicket()) history.replaceState(null, "", "/");
+  follow();
+  addEventListener("input", (event) => event.target.id === "find" && search());
 }
 // A link that is opened where the page is open already changes nothing but the part behind #.
 addEventListener("hashchange", () => isTicket() && location.reload());

@@ -49,14 +49,16 @@ _VOID_ELEMENTS = frozenset({"br", "input", "link", "meta"})
 
 @dataclass(frozen=True, slots=True)
 class PageVisitor:
-    """The current user ("" before log-in), the CSRF token for their forms, and the cluster's name."""
+    """The current user ("" before log-in), the CSRF token for their forms, the cluster's name, and this node's."""
 
     user: str = ""
     token: str = ""
     cluster: str = ""
+    node: str = ""
 
 
-def page(title: str, visitor: PageVisitor, *content: Content, is_live: bool = False) -> Html:
+def page(title: str, visitor: PageVisitor, *content: Content, version: str = "") -> Html:
+    """Render a whole page. One that has the `version` of its view follows the cluster."""
     head = element(
         "head",
         element("meta", charset="utf-8"),
@@ -65,7 +67,7 @@ def page(title: str, visitor: PageVisitor, *content: Content, is_live: bool = Fa
         element("title", title),
         element("link", rel="stylesheet", href="/page.css"),
         element("script", src="/page.js", defer=True),
-        element("noscript", element("meta", http_equiv="refresh", content="10")) if is_live else None,
+        element("noscript", element("meta", http_equiv="refresh", content="10")) if version else None,
     )
     away = form(visitor, "/logout", element("button", "Log out", class_="quiet"))
     who = element("div", element("span", visitor.user), away, class_="who") if visitor.user else None
@@ -75,7 +77,7 @@ def page(title: str, visitor: PageVisitor, *content: Content, is_live: bool = Fa
         element("a", "Skip to content", href="#content", class_="skip"),
         element("header", name, who),
         element("p", id="connection", class_="connection", role="status", hidden=True),
-        element("main", *content, id="content", data_live=is_live),
+        element("main", *content, id="content", data_version=version, data_node=visitor.node),
     )
     return join_html([Html("<!DOCTYPE html>\n"), element("html", head, body, lang="en")])
 
@@ -126,12 +128,6 @@ def action_preview_link(action: Action, label: str = "", described: str = "") ->
     """
     fields = {name: value for name, value in action.fields.items() if value}
     return element("a", label or f"{action.label} …", href=page_url("preview", **fields), class_="button", aria_label=described)
-
-
-def render_confirm_form(action: Action, visitor: PageVisitor) -> Html:
-    """Render the form whose button executes an action."""
-    hidden = [element("input", type="hidden", name=name, value=value) for name, value in action.fields.items() if value]
-    return form(visitor, "/do", *hidden, element("button", action.label))
 
 
 def form(visitor: PageVisitor, path: str, *content: Content, class_: str = "") -> Html:

@@ -7,9 +7,11 @@ whole CIB (controller/requests/change_preview.py).
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from standfast.diagnosis.explain.what_if import ClusterForecast, ResourceForecast
+from standfast.shell.command_context import CommandContext
 
 _PREDICATE_BY_VERB = {
     "Start": "starts on {node}",
@@ -30,6 +32,13 @@ def forecast_from_preview(reply: Mapping[str, Any], deleted: tuple[str, ...]) ->
     """Put the manager's reply to `cib.preview` into words. `deleted` names the resources that the command deletes."""
     notes = ["This also affects resources that access rules hide from you."] if reply["hidden"] else []
     return ClusterForecast((), tuple(notes), tuple(map(_step, reply["changes"])), (), 0, complete=True, deleted=deleted)
+
+
+def noting_hidden_parts(session: CommandContext, forecast: ClusterForecast) -> ClusterForecast:
+    """Return a forecast that was made from the user's own view, with a note if that view is incomplete."""
+    if not session.cluster.is_cib_partial:
+        return forecast
+    return replace(forecast, supposed=(*forecast.supposed, "(This leaves out whatever access rules hide from you.)"))
 
 
 def _step(change: Mapping[str, Any]) -> ResourceForecast:

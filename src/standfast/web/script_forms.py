@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from standfast.base.report import Refused
 from standfast.crm_language.cluster_script import Script, ScriptParameter
 from standfast.crm_language.script_addresses import ADDRESS_SCRIPT, FailoverAddress
-from standfast.web.detail_html import render_error_reports
+from standfast.web.detail_html import render_reports
 from standfast.web.page_frame import Html, PageVisitor, button_link, button_row, element, form, page_url
 
 FIRST_SCRIPT = "service"
@@ -52,7 +52,7 @@ def script_form_page(
         "section",
         element("h1", _capitalized(script.shortdesc)),
         *(element("p", paragraph) for paragraph in script.longdesc.split("\n\n")),
-        element("div", render_error_reports(refused), role="alert") if refused is not None else None,
+        element("div", render_reports(refused.reports), role="alert") if refused is not None else None,
         form(visitor, page_url("configure", script.name), *fields, buttons, class_="script"),
     )
 

@@ -22,10 +22,12 @@ from standfast.base.ids import Entropy
 from standfast.base.report import Refused, error
 from standfast.client.local_files import RUN_DIR
 from standfast.client.web_page import DAEMONS_TO_CONNECT_TO_AT_LOGIN, LOGIN_SOCKET_MESSAGE_BYTES_MAX
-from standfast.web.crm_commands import UndoableCommit
-from standfast.web.live_view import BlockingUserConnection, ClusterReader, OverviewUpdateStreamer, UserConnection
+from standfast.web.cluster_follower import ClusterFollower
+from standfast.web.live_view import BlockingUserConnection, ClusterReader, UserConnection
+from standfast.web.proposals import Proposals
 
-QUEUED_COMMANDS_MAX = 4
+QUEUED_COMMANDS_MAX = 8
+"""This exceeds the six connections of a browser, so that no number of tabs reaches it."""
 T = TypeVar("T")
 P = ParamSpec("P")
 
@@ -70,16 +72,16 @@ def _is_connected_to_daemon(name: str, connection: socket.socket) -> bool:
 class LoggedInUser:
     """The state of a user who is logged in to the web interface.
 
-    It holds the user's connections to the daemons, the live cluster status for the user's page, and the last configuration
-    change that the user can undo.
+    It holds the user's connections to the daemons, the live cluster status for the user's page, and the changes that
+    the user has previewed or made.
     """
 
     def __init__(self, user: str, manager: UserConnection, engine: UserConnection | None) -> None:
         self.user = user
         self.reader = ClusterReader(manager, engine)
-        self.live = OverviewUpdateStreamer(self.reader)
-        self.committed: UndoableCommit | None = None
-        """The last configuration change that the user committed in the web interface, or None if there is none to undo."""
+        self.node = ""
+        self.follower = ClusterFollower(self.reader)
+        self.proposals = Proposals()
         self._connections = [each for each in (manager, engine) if each is not None]
         self._commands = asyncio.Lock()
         self._waiting = 0
@@ -93,7 +95,7 @@ class LoggedInUser:
         connections = {name: await UserConnection.from_socket(opened) for name, opened in sockets.items()}
         access = cls(user, connections["manager"], connections.get("engine"))
         try:
-            await access.reader.manager.call("node.local")
+            access.node = str((await access.reader.manager.call("node.local"))["name"])
         except Refused:
             access.close()
             raise
@@ -127,7 +129,6 @@ class LoggedInUser:
     def close(self) -> None:
         for connection in self._connections:
             connection.close()
-        self.live.wake_event_streams()
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +172,7 @@ class LoginStore(Generic[Access]):
     def redeem_ticket(self, now_s: float, ticket: str) -> str | None:
         """Exchange a ticket for the cookie of a new session. Return None if the ticket is wrong, used or expired."""
         self.drop_expired(now_s)
-        found = self._tickets.pop(_digest("".join(filter(str.isalnum, ticket.lower()))), None)
+        found = self._tickets.pop(_digest(_characters_of(ticket)), None)
         if found is None:
             return None
         cookie = self._entropy(32).hex()
@@ -205,6 +206,15 @@ class LoginStore(Generic[Access]):
     def check(self) -> None:
         held = [id(access) for _, access in self._tickets.values()] + [id(session.access) for session in self._sessions.values()]
         assert len(held) == len(set(held))
+
+
+def is_whole_ticket(ticket: str) -> bool:
+    """Return True if the text is as long as a ticket. Base32 has five bits in each character."""
+    return 5 * len(_characters_of(ticket)) >= 8 * LOGIN_TICKET_BYTES
+
+
+def _characters_of(ticket: str) -> str:
+    return "".join(filter(str.isalnum, ticket.lower()))
 
 
 def _digest(secret: str) -> bytes:

@@ -108,9 +108,46 @@ def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, brows
     dark.screenshot(PICTURES / "dark.png")
     assert browser.problems == []
     player.type("kill", "1")
-    dark.wait("No connection to this node since")
+    dark.wait(f"No connection to {NAMES['1']} since")
     player.type("heal")
     player.type("on", "1", "crm cluster wait-for-startup; crm --wait resource clear ha-vip")
+
+
+@pytest.mark.long
+@pytest.mark.timed
+def test_twenty_tabs_follow_the_cluster_and_name_a_silent_host(player: Player, browser: chromium.Chromium) -> None:
+    PICTURES.mkdir(parents=True, exist_ok=True)
+    player.wait_until_page_is_served()
+    holder, other = player.holder_and_standby()
+    link = player.page_link(other)
+    paths = ["", "resource/ha-vip", f"node/{NAMES[other]}", "history"] * 5
+    tabs = [browser.tab(height=640, own_cookies=False) for _ in paths]
+    for tab, path in zip(tabs, paths, strict=True):
+        tab.open(link if tab is tabs[0] else link.partition("#")[0] + path)
+        tab.wait("Log out")
+    overview, resource, node, history = tabs[:4]
+
+    assert player.type("on", holder, f"crm -w resource move ha-vip {NAMES[other]} && crm resource clear ha-vip")[0] == 0
+    for tab, text in ((overview, f"is on {NAMES[other]}"), (resource, f"Started on {NAMES[other]}"), (node, "ha-vip")):
+        tab.call("Page.bringToFront")
+        tab.wait(text)
+    history.call("Page.bringToFront")
+    history.wait(f"{NAMES[holder]} → {NAMES[other]}")
+
+    overview.call("Page.bringToFront")
+    player.type("freeze", other)
+    assert overview.wait(f"No connection to {NAMES[other]} since") < 5
+    assert "All services are running" not in overview.text()
+    overview.screenshot(PICTURES / "silent.png")
+    player.type("heal")
+    overview.wait("All services are running", within_s=60)
+    assert "stale" not in overview.text()
+
+    resource.call("Page.bringToFront")
+    resource.go_to("Log out")
+    overview.call("Page.bringToFront")
+    overview.wait("You have logged out")
+    player.type("on", "1", "crm cluster wait-for-startup; crm wait 60")
 
 
 @pytest.mark.long
@@ -179,6 +216,8 @@ def test_ready_made_script_is_filled_in_previewed_committed_and_undone(player: P
     tab.go_to("Commit")
     tab.wait("Done")
     assert 'check="test -d /run"' in player.type("on", "2", "crm configure show")[1]
+    tab.go_to("Undo …")
+    tab.wait("What will happen")
     tab.go_to("Undo")
     tab.wait("Undone")
     assert player.type("on", "1", "crm configure show") == before
@@ -217,12 +256,14 @@ def test_resource_is_changed_in_its_form(player: Player, browser: chromium.Chrom
     tab.run("document.querySelector('details').open = true")
     fill_in(tab, **{"param:iflabel": "shop"})
     tab.press("Enter")
-    tab.wait("What will happen", "params iflabel=shop", "ha-vip is restarted")
+    tab.wait("What will happen", "iflabel=shop", "ha-vip is restarted")
     tab.screenshot(PICTURES / "change-preview.png")
     assert player.type("on", "1", "crm configure show") == before
     tab.go_to("Commit")
     tab.wait("Done")
     assert "iflabel=shop" in player.type("on", "2", "crm configure show")[1]
+    tab.go_to("Undo …")
+    tab.wait("What will happen")
     tab.go_to("Undo")
     tab.wait("Undone")
     assert player.type("on", "1", "crm configure show") == before
@@ -282,7 +323,6 @@ def test_web_page_enforces_the_logged_in_users_acls(player: Player) -> None:
     resource_html = ask("/resource/ha-vip", cookie)[2]
     assert "<code>172.16.0.100</code>" in resource_html
     assert not re.findall("cidr_netmask|Last log lines", resource_html)
-    token = html.partition('name="token" value="')[2].partition('"')[0]
-    status, _, html = ask("/do", cookie, token=token, action="standby", node="test-node-1")
+    status, _, html = ask("/preview?action=standby&node=test-node-1", cookie)
     assert (status, "Permission denied" in html) == (409, True), html
     assert "standby" not in player.type("on", "1", "crm_mon -1")[1]

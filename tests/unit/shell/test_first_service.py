@@ -15,7 +15,8 @@ from standfast.executor.agent_metadata import AgentMetadata
 from standfast.shell.editing import service_steps
 from standfast.shell.running_cluster import RunningCluster
 from standfast.tools.pacemaker import crm_simulate
-from standfast.web import crm_commands
+from standfast.web import changes, crm_commands
+from standfast.web.change_preview import commit_change, preview_change
 from tests.unit.shell import shell_rig
 from tests.unit.shell.configured_shell import configured, ids
 from tests.unit.shell.shell_rig import Shell
@@ -172,9 +173,11 @@ def test_undoing_a_web_form_keeps_the_adopted_address(runs: str) -> None:
     before, link = shown(shell), shell.manager.connect(1)
     text, _ = crm_commands.script_definitions(link, crm_commands.built_in_scripts()["service"], {"unit": "shop", "runs": runs})
     assert shown(shell) == before
-    committed, _ = crm_commands.configure(link, text)
+    add = changes.definitions_change(text)
+    done = commit_change(link, add, preview_change(link, add).plan)
     assert "shop" in ids(shell)
-    crm_commands.undo_commit(link, committed)
+    undo = changes.undo_change(done.before, done.after)
+    commit_change(link, undo, preview_change(link, undo).plan)
     assert shown(shell) == before
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
+import lxml.html
 from lxml import etree
 
 from standfast.base.api_message import ApiMessage
@@ -28,7 +29,7 @@ from standfast.controller.requests.change_preview import ChangePreview
 from standfast.runtime.api_server import Caller, JsonLineServer, failure, success
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.simulate import simulate_graph_execution
-from standfast.web.crm_commands import InMemoryCib
+from standfast.web.change_preview import InMemoryCib
 
 T = TypeVar("T")
 NODES = ("node-1", "node-2")
@@ -67,6 +68,7 @@ class StoredCluster:
         self.manager: JsonLineServer | None = None
         self.engine: JsonLineServer | None = None
         self.silent: set[int] = set()
+        self.is_hung = False
         self.settle()
 
     async def start(self, run_dir: Path) -> None:
@@ -84,6 +86,8 @@ class StoredCluster:
     def asked(self, caller: Caller, request: ApiMessage) -> None:
         assert self.manager is not None
         self.requests.append(request)
+        if self.is_hung:
+            return
         try:
             answer = self.answer(caller, request)
         except Refused as refused:
@@ -240,18 +244,39 @@ class PageRig:
         connection.close()
         return answer.status, dict(answer.getheaders()), text
 
+    def submit(self, html: str, **values: str) -> tuple[int, str]:
+        """Submit the last form of a page as a browser does, with some of its fields changed. A preview's form commits."""
+        form = lxml.html.fromstring(html).forms[-1]
+        status, _, answer = self.ask("POST", form.action, **dict(form.form_values()) | values)
+        return status, answer
+
+    def act(self, **action: str) -> tuple[int, str]:
+        """Preview an action, and confirm it unless it is refused."""
+        status, _, html = self.ask("GET", f"/preview?{urlencode(action)}")
+        return self.submit(html) if status == 200 else (status, html)
+
+    def undo(self, done_html: str) -> tuple[int, str]:
+        """Follow the Undo link of a commit's result, and confirm its preview unless it is refused."""
+        (link,) = lxml.html.fromstring(done_html).xpath("//a[starts-with(@href, '/undo/')]/@href")
+        status, _, html = self.ask("GET", link)
+        return self.submit(html) if status == 200 else (status, html)
+
+    def news(self, seen: str = "") -> dict[str, Any]:
+        return json.loads(self.ask("GET", f"/news?seen={seen}")[2])
+
 
 def entry(kind: str, at_us: int, node: str = "node-2", **facts: Any) -> ApiMessage:
     """Return a history entry as the manager reports it."""
     return {"node": node, "number": at_us, "at_us": at_us, "kind": kind, "facts": facts}
 
 
-def events(page: PageRig) -> Iterator[dict[str, str]]:
-    """Open a second connection with the same login, and yield the updates from the page's event stream."""
-    connection = http.client.HTTPConnection("localhost", page.port, timeout=20)
-    connection.request("GET", "/events", headers={"Cookie": page.cookie})
-    answer = connection.getresponse()
-    assert answer.status == 200
-    for line in answer:
-        if line.startswith(b"data: "):
-            yield json.loads(line[6:])
+def events(page: PageRig, path: str = "/?") -> Iterator[dict[str, str]]:
+    """Follow a view as page.js does, and yield the sections that each update changes, by id."""
+    seen, shown = "", {}
+    while True:
+        if (version := page.news(seen)["version"]) != seen:
+            seen, document = version, lxml.html.fromstring(page.ask("GET", f"{path}&update")[2])
+            parts = document.xpath("//section[@id] | //*[@id='services']")
+            fresh = {each.get("id"): lxml.html.tostring(each, encoding="unicode") for each in parts}
+            yield {name: html for name, html in fresh.items() if shown.get(name) != html}
+            shown = fresh

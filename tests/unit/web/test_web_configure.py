@@ -6,7 +6,6 @@ import json
 import re
 import socket
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlencode
 
 import pytest
@@ -17,9 +16,7 @@ from standfast.crm_language.statement_parser import parse_text
 from standfast.shell.agent_lookup import providers
 from standfast.shell.editing.configuration_faults import host_addresses
 from standfast.shell.editing.run_script import BUILTIN_SCRIPTS_DIR
-from standfast.web import crm_commands
-from standfast.web.crm_commands import InMemoryCib
-from tests.unit.web.page_rig import CIB, PageRig
+from tests.unit.web.page_rig import PageRig
 
 TYPED = "primitive vip2 IPaddr2 ip=172.16.0.101\nlocation vip2-first vip2 100: node-2"
 
@@ -29,19 +26,9 @@ def words(html: str) -> str:
 
 
 def send(page: PageRig, text: str, step: str = "") -> tuple[int, str]:
-    token = re.search(r'name="token" value="([^"]*)"', page.ask("GET", "/configure")[2])
-    assert token
-    status, _, html = page.ask("POST", "/configure", token=token[1], text=text, step=step)
-    return status, html
-
-
-def undo(page: PageRig, html: str) -> tuple[int, str]:
-    """Submit the Undo form in `html`, and return the HTTP status and the response body."""
-    token, version = (re.search(rf'name="{name}" value="([^"]*)"', html) for name in ("token", "version"))
-    assert token
-    assert version
-    status, _, answer = page.ask("POST", "/undo", token=token[1], version=version[1])
-    return status, answer
+    """Preview the definitions. With a `step`, press that button of the preview."""
+    status, html = page.submit(page.ask("GET", "/configure")[2], text=text)
+    return page.submit(html, step=step) if step and status == 200 else (status, html)
 
 
 def changes(page: PageRig) -> int:
@@ -57,54 +44,41 @@ def test_typed_definitions_can_be_previewed_committed_and_undone(page: PageRig) 
     assert (status, changes(page)) == (200, 1), words(html)
     assert "vip2 172.16.0.101 ● Started on node-2" in words(page.ask("GET", "/")[2])
     assert "Undo" in words(page.ask("GET", "/configure")[2])
-    assert undo(page, html)[0] == 200
+    assert page.undo(html)[0] == 200
     assert "vip2" not in page.ask("GET", "/")[2]
-    assert "Undo" not in words(page.ask("GET", "/configure")[2])
-    status, html = undo(page, html)
-    assert (status, "not the latest commit" in words(html)) == (409, True)
+    assert page.undo(html)[0] == 409
 
 
-def test_undo_reverts_only_the_last_commit(page: PageRig) -> None:
-    first, second = (send(page, f"location l{score} ha-vip {score}: node-1", "commit")[1] for score in (1, 2))
-    assert undo(page, first)[0] == 409
-    assert undo(page, second)[0] == 200
+def test_undo_keeps_the_changes_that_came_later(page: PageRig) -> None:
+    first, _ = (send(page, f"location l{score} ha-vip {score}: node-1", "commit")[1] for score in (1, 2))
+    assert page.undo(first)[0] == 200
+    assert page.cluster.draft.root().xpath("//rsc_location/@id") == ["l2"]
 
 
-@pytest.mark.slow
-def test_undo_removes_added_objects_but_refuses_conflicting_changes(page: PageRig) -> None:
-    """Undo removes an added resource even if it was stopped since. It refuses to revert an existing object that changed again."""
-    token = re.search(r'name="token" value="([^"]*)"', page.ask("GET", "/")[2])
-    assert token
-    _, html = send(page, TYPED, "commit")
-    assert page.ask("POST", "/do", token=token[1], action="stop", resource="vip2")[0] == 200
-    assert undo(page, html)[0] == 200
-    assert "vip2" not in page.ask("GET", "/")[2]
-    _, html = send(page, "property stonith-timeout=70s", "commit")
-    assert page.ask("POST", "/do", token=token[1], action="maintain-all")[0] == 200
-    status, answer = undo(page, html)
-    assert (status, "changed by someone else in the meantime: cib-bootstrap-options" in words(answer)) == (409, True), words(
-        answer
-    )
+def test_outdated_preview_commits_nothing_and_shows_the_new_plan(page: PageRig) -> None:
+    preview = page.ask("GET", "/preview?action=standby&node=node-1")[2]
+    assert page.act(action="standby", node="node-2")[0] == 200
+    for _click in range(2):
+        status, html = page.submit(preview)
+        assert (status, changes(page)) == (409, 1)
+    assert "this is the new plan" in words(html)
+    assert "ha-vip stops on node-1" in words(html)
+    assert (page.submit(html)[0], changes(page)) == (200, 2)
 
 
-class Busy(InMemoryCib):
-    """An in-memory CIB in which another user adds a constraint just before the first commit."""
-
-    def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
-        if verb == "cib.apply" and b"theirs" not in self._read_xml_bytes():
-            constraint = '<rsc_location id="theirs" rsc="ha-vip" node="node-1" score="1"/>'
-            super().call(verb, operations=[{"kind": "create", "scope": "constraints", "xml": constraint}])
-        return super().call(verb, **arguments)
+def test_definitions_that_another_tab_has_committed_come_back_in_the_form(page: PageRig) -> None:
+    first, second = (send(page, TYPED)[1] for _ in range(2))
+    assert page.submit(first)[0] == 200
+    status, html = page.submit(second)
+    assert (status, f">{TYPED}</textarea>" in html) == (409, True)
 
 
-def test_undo_keeps_changes_that_others_committed_concurrently() -> None:
-    link = Busy(CIB.encode())
-    committed, said = crm_commands.configure(link, TYPED)
-    assert committed, said
-    assert b"theirs" in link._read_xml_bytes()
-    crm_commands.undo_commit(link, committed)
-    assert b"vip2" not in link._read_xml_bytes()
-    assert b"theirs" in link._read_xml_bytes()
+def test_each_fault_of_the_definitions_is_a_message_of_its_own_and_errors_come_first(page: PageRig) -> None:
+    _, html = send(page, "primitive v4 Dummy\nprimitive v5 Dumy\nprimitive v6 IPaddr2")
+    marks = re.findall(r'class="report"><p><span class="state (\w+)"', html)
+    assert (marks[:2], set(marks[2:])) == (["bad", "bad"], {"note"}), words(html)
+    assert "--force" not in html
+    assert "Line 2: " in send(page, "primitive v4 Dummy\nprimitive")[1]
 
 
 @pytest.mark.parametrize(
@@ -202,12 +176,9 @@ def test_preview_of_a_new_database_explains_why_the_plan_has_no_primary(page: Pa
 def test_typed_password_is_committed_but_no_page_displays_it(page: PageRig) -> None:
     text = "primitive vip2 IPaddr2 ip=172.16.0.101 meta password=MARK"
     _, preview = send(page, text)
-    assert f'name="text" value="{text}"' in preview, "the Commit button sends the real password"
     _, done = send(page, text, "commit")
     assert "MARK" in json.dumps([request for request in page.cluster.requests if request["verb"] == "cib.apply"])
-    status, failed = send(page, f"{text}\ngroup both vip2 missing", "commit")
-    assert status == 409
-    for html in (preview, done, failed, page.ask("GET", "/configure")[2], undo(page, done)[1]):
+    for html in (preview, done, page.undo(done)[1]):
         assert "password=******" in words(html)
         assert "MARK" not in words(html)
 

@@ -19,11 +19,10 @@ def text_of(html: str) -> str:
     return " ".join(" ".join(lxml.html.fromstring(html).itertext()).split())
 
 
-def submit(page: PageRig, html: str, **values: str) -> tuple[int, str]:
-    """Submit the last form of a page as a browser does, with some of its fields changed."""
-    form = lxml.html.fromstring(html).forms[-1]
-    status, _, answer = page.ask("POST", form.action, **dict(form.form_values()) | values)
-    return status, answer
+def commit(page: PageRig, form: str, **values: str) -> tuple[int, str]:
+    """Submit a form, and confirm its preview unless it is refused."""
+    status, html = page.submit(form, **values)
+    return page.submit(html) if status == 200 else (status, html)
 
 
 def stored(page: PageRig, resource: str) -> dict[str, str]:
@@ -46,24 +45,22 @@ def form(page: PageRig) -> str:
 def test_resource_is_changed_after_a_preview_and_keeps_the_password_that_the_page_never_showed(page: PageRig, form: str) -> None:
     before = configuration(page)
     assert "check (required)" in text_of(form)
-    status, preview = submit(page, form, **{"param:rise": "3", "param:fall": "", "op:up-monitor:timeout": "30s"})
+    status, preview = page.submit(form, **{"param:rise": "3", "param:fall": "", "op:up-monitor:timeout": "30s"})
     assert (status, configuration(page)) == (200, before), text_of(preview)
-    assert "params fall is removed (was 2) params rise=3 (was not set) op monitor timeout=30s" in text_of(preview)
+    assert all(change in text_of(preview) for change in ("fall=2", "rise=3", "timeout=30s"))
     assert "up is restarted on" in text_of(preview)
-    assert 'value="30s"' in submit(page, preview, step="edit")[1]
+    assert 'value="30s"' in page.submit(preview, step="edit")[1]
 
-    status, done = submit(page, preview, step="commit")
+    status, done = page.submit(preview, step="commit")
     assert status == 200, text_of(done)
     assert stored(page, "up") == {"check": "http://shop:MARK@127.0.0.1/", "rise": "3"}
     assert page.cluster.draft.root().find(".//op[@id='up-monitor']").get("timeout") == "30s"
     assert "MARK" not in form + preview + done
 
-    version = lxml.html.fromstring(done).find(".//button[@name='version']").get("value")
-    assert submit(page, done, version=version)[0] == 200
+    assert page.undo(done)[0] == 200
     assert stored(page, "up") == {"check": "http://shop:MARK@127.0.0.1/", "fall": "2"}
 
 
-@pytest.mark.parametrize("step", ["", "commit"])
 @pytest.mark.parametrize(
     ("field", "value", "said"),
     [
@@ -75,11 +72,11 @@ def test_resource_is_changed_after_a_preview_and_keeps_the_password_that_the_pag
         ("param:fall", "2", "nothing was changed"),
     ],
 )
-def test_unusable_value_changes_nothing_and_stays_in_the_form(rig: PageRig, field: str, value: str, said: str, step: str) -> None:
+def test_unusable_value_changes_nothing_and_stays_in_the_form(rig: PageRig, field: str, value: str, said: str) -> None:
     rig.log_in()
     rig.call(rig.cluster.change, "//resources", CHECK)
     before = configuration(rig)
-    status, html = submit(rig, rig.ask("GET", "/edit/up")[2], step=step, **{field: value})
+    status, html = rig.submit(rig.ask("GET", "/edit/up")[2], **{field: value})
     assert (status, configuration(rig)) == (409, before)
     assert said in text_of(html)
     assert lxml.html.fromstring(html).forms[-1].fields[field] == value
@@ -87,9 +84,23 @@ def test_unusable_value_changes_nothing_and_stays_in_the_form(rig: PageRig, fiel
 
 def test_outdated_form_does_not_undo_the_change_of_somebody_else(page: PageRig, form: str) -> None:
     page.call(page.cluster.change, "//*[@id='up-params']", '<nvpair id="up-rise" name="rise" value="5"/>')
-    status, html = submit(page, form, step="commit", **{"param:fall": "3"})
-    assert (status, "somebody has changed up" in text_of(html)) == (409, True)
-    assert (stored(page, "up")["rise"], stored(page, "up")["fall"]) == ("5", "2")
+    status, html = commit(page, form, **{"param:rise": "4", "param:fall": "3"})
+    assert (status, "somebody has changed rise of up" in text_of(html)) == (409, True)
+    assert [lxml.html.fromstring(html).forms[-1].fields[f"param:{name}"] for name in ("rise", "fall")] == ["4", "3"]
+    assert commit(page, form, **{"param:fall": "3"})[0] == 200
+    assert (stored(page, "up")["rise"], stored(page, "up")["fall"]) == ("5", "3")
+
+
+def test_members_of_a_group_and_the_size_of_a_clone_are_changed_in_their_forms(page: PageRig) -> None:
+    clone = '<clone id="all"><primitive id="each" class="ocf" provider="heartbeat" type="Dummy"/></clone>'
+    page.call(page.cluster.change, "//resources", clone)
+    assert 'href="/edit/shop"' in page.ask("GET", "/resource/shop")[2]
+    assert commit(page, page.ask("GET", "/edit/shop")[2], members="web nothing")[0] == 409
+    assert commit(page, page.ask("GET", "/edit/shop")[2], members="web db")[0] == 200
+    assert page.cluster.draft.root().xpath("//group/primitive/@id") == ["web", "db"]
+    assert "each stops on" in text_of(page.submit(page.ask("GET", "/edit/all")[2], **{"meta:clone-max": "1"})[1])
+    member = text_of(page.ask("GET", "/resource/each")[2])
+    assert ("Started on node-1, node-2 · part of all" in member, "Move each" in member) == (True, False)
 
 
 def test_form_adds_an_operation_and_leaves_a_secret_alone(rig: PageRig) -> None:
@@ -97,9 +108,9 @@ def test_form_adds_an_operation_and_leaves_a_secret_alone(rig: PageRig) -> None:
     rig.call(rig.cluster.add_secret)
     html = rig.ask("GET", "/edit/db")[2]
     assert "Change it with cibsecret" in html
-    assert submit(rig, html, step="commit", **{"param:fake": "other", "param:state": "/run/my state"})[0] == 200
+    assert commit(rig, html, **{"param:fake": "other", "param:state": "/run/my state"})[0] == 200
     assert stored(rig, "db") == {"fake": "lrm://", "state": "/run/my state"}
-    assert submit(rig, rig.ask("GET", "/edit/ha-vip")[2], step="commit", **{"new:monitor:interval": "7s"})[0] == 200
+    assert commit(rig, rig.ask("GET", "/edit/ha-vip")[2], **{"new:monitor:interval": "7s"})[0] == 200
     (op,) = rig.cluster.draft.root().iterfind(".//primitive[@id='ha-vip']/operations/op")
     assert (op.get("name"), op.get("interval")) == ("monitor", "7s")
 
@@ -117,7 +128,7 @@ def test_constraint_is_listed_with_the_resources_that_it_affects_and_removed_aft
     preview = page.ask("GET", "/preview?action=remove&resource=not-node-1")[2]
     assert definition in text_of(preview)
     assert "web starts on node-1" in text_of(preview)
-    assert submit(page, preview)[0] == 200
+    assert page.submit(preview)[0] == 200
     assert [each.get("id") for each in page.cluster.draft.root().find("configuration/constraints")] == ["not-node-2"]
 
 

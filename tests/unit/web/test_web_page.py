@@ -30,9 +30,9 @@ from standfast.client.web_page import make_certificate
 from standfast.diagnosis.explain import remedies
 from standfast.history.history_entries import Entry
 from standfast.web import live_view
+from standfast.web.cluster_follower import SETTLE_S, SILENCE_S
 from standfast.web.cluster_html import sections
 from standfast.web.cluster_view import ViewApiReplies, build_cluster_view
-from standfast.web.live_view import SETTLE_S
 from tests.unit.web.page_rig import PageRig, StoredCluster, entry, events
 
 USER = pwd.getpwuid(os.geteuid()).pw_name
@@ -43,11 +43,11 @@ PRINT_MODULES_LOADED_BY_A_REFRESH = """
 import json, sys
 from lxml import etree
 from standfast.tools import page_server
-from standfast.web import live_view
+from standfast.web import cluster_html, live_view
 page_server.import_diagnosis_modules()
 status, cib, engine = json.load(sys.stdin)
 before = set(sys.modules)
-live_view.sections(live_view.build_cluster_view(live_view.ViewApiReplies(status, etree.fromstring(cib), engine, ()), str))
+cluster_html.sections(live_view.build_cluster_view(live_view.ViewApiReplies(status, etree.fromstring(cib), engine, ()), str))
 print(*sorted(set(sys.modules) - before))
 """
 
@@ -246,10 +246,11 @@ def test_ip_move_is_previewed_then_applied_and_pushed_to_connected_browsers(page
     next(news for news in stream if news)
     status, _, html = page.ask("GET", "/preview?action=move&resource=ha-vip&node=node-2")
     assert status == 200
-    assert "crm resource move ha-vip node-2 What will happen ha-vip moves from node-1 to node-2" in words(html)
+    assert "crm resource move ha-vip node-2 + location cli-prefer-ha-vip" in words(html)
+    assert "What will happen ha-vip moves from node-1 to node-2" in words(html)
     assert not [request for request in page.cluster.requests if request["verb"] == "cib.apply"]
-    form = html[html.index('action="/do"') :]
-    status, _, html = page.ask("POST", "/do", **{name: field(form, name) for name in ("token", "action", "resource", "node")})
+    assert page.submit(html) == page.submit(html), "a double click commits once"
+    status, html = page.submit(html)
     assert status == 200
     assert "Move constraint created for ha-vip to node-2" in words(html)
     (change,) = [request for request in page.cluster.requests if request["verb"] == "cib.apply"]
@@ -287,11 +288,11 @@ def test_preview_of_an_action_that_crm_would_refuse_returns_409(page: PageRig, q
 
 
 def test_pages_reveal_nothing_without_a_login(rig: PageRig) -> None:
-    for path in ("/", "/resource/ha-vip", "/preview?action=standby&node=node-1", "/events"):
+    for path in ("/", "/resource/ha-vip", "/preview?action=standby&node=node-1", "/news"):
         text = rig.ask("GET", path)[2]
         assert "node-1" not in text
         assert "172.16" not in text
-    assert rig.ask("POST", "/do", action="standby", node="node-1")[0] == 403
+    assert rig.ask("POST", "/commit", plan="1")[0] == 403
 
 
 @pytest.mark.slow
@@ -301,22 +302,31 @@ def test_login_ticket_works_only_once(rig: PageRig) -> None:
     assert rig.ask("POST", "/login", ticket=ticket)[0] == 403
 
 
+@pytest.mark.slow
+def test_incomplete_link_is_named_and_a_pasted_link_logs_in(rig: PageRig) -> None:
+    answer = web_page.log_in()
+    assert "This link is incomplete" in rig.ask("POST", "/login", ticket=answer["ticket"][:-1])[2]
+    assert rig.ask("POST", "/login", ticket=f"{answer['address']}#{answer['ticket']}.")[0] == 303
+
+
 def test_form_without_a_csrf_token_or_from_another_origin_is_rejected(page: PageRig) -> None:
     token = field(page.ask("GET", "/")[2], "token")
-    order = {"action": "standby", "node": "node-1"}
-    assert page.ask("POST", "/do", **order)[0] == 403
-    assert page.ask("POST", "/do", token="0" * 32, **order)[0] == 403
-    assert page.ask("POST", "/do", origin="http://elsewhere.example", token=token, **order)[0] == 403
-    assert page.ask("POST", "/do", origin="null", token=token, **order)[0] == 403
+    order = {"plan": field(page.ask("GET", "/preview?action=standby&node=node-1")[2], "plan")}
+    assert page.ask("POST", "/commit", **order)[0] == 403
+    assert page.ask("POST", "/commit", token="0" * 32, **order)[0] == 403
+    assert page.ask("POST", "/commit", origin="http://elsewhere.example", token=token, **order)[0] == 403
+    assert page.ask("POST", "/commit", origin="null", token=token, **order)[0] == 403
     assert not [request for request in page.cluster.requests if request["verb"] == "cib.apply"]
-    assert page.ask("POST", "/do", origin=f"http://localhost:{page.port}", token=token, **order)[0] == 200
+    assert page.ask("POST", "/commit", origin=f"http://localhost:{page.port}", token=token, **order)[0] == 200
 
 
 def test_logout_ends_the_session(page: PageRig) -> None:
     token = field(page.ask("GET", "/")[2], "token")
     assert web_page.query_web_service_status()["users"] == [USER]
     assert page.ask("POST", "/logout", token=token)[0] == 303
-    assert "Ticket" in page.ask("GET", "/")[2]
+    assert page.news()["is_logged_out"]
+    assert "You have logged out" in page.ask("GET", "/")[2]
+    assert ">primitive x Dummy</textarea>" in page.ask("POST", "/configure", token=token, text="primitive x Dummy")[2]
     assert web_page.query_web_service_status()["users"] == []
 
 
@@ -329,18 +339,23 @@ def test_web_page_enforces_the_acls_of_the_logged_in_user(page: PageRig) -> None
     assert "hidden" in first["failovers"]
     page.call(page.cluster.lose, "node-1")
     assert next(news for news in stream if "node-1 is offline" in news.get("troubles", ""))  # the server polls instead
-    token = field(page.ask("GET", "/")[2], "token")
-    status, _, html = page.ask("POST", "/do", token=token, action="standby", node="node-2")
+    status, html = page.act(action="standby", node="node-2")
     assert (status, "Permission denied" in words(html)) == (409, True)
 
 
-def test_manager_exit_ends_the_event_stream_and_the_session(page: PageRig) -> None:
-    stream = http.client.HTTPConnection("localhost", page.port, timeout=20)
-    stream.request("GET", "/events", headers={"Cookie": page.cookie})
-    answer = stream.getresponse()
+def test_manager_exit_ends_the_session(page: PageRig) -> None:
     page.do(page.cluster.stop())
-    assert b"event: ended" in answer.read()
+    assert "has stopped or restarted" in page.news()["ended"]
     assert "has stopped or restarted" in page.ask("GET", "/")[2]
+
+
+@pytest.mark.slow
+def test_news_say_that_the_manager_is_silent_while_it_hangs(rig: PageRig) -> None:
+    rig.log_in()
+    rig.cluster.is_hung = True
+    assert not rig.news()["is_manager_silent"]
+    time.sleep(SILENCE_S)
+    assert rig.news()["is_manager_silent"]
 
 
 @pytest.mark.slow
@@ -349,13 +364,13 @@ def test_page_is_marked_stale_while_the_status_is_unavailable(page: PageRig) -> 
     next(news for news in stream if news)
     page.cluster.denied = {"status"}
     page.call(page.cluster.tell, "cib")
-    assert "The state is unknown: this page is stale" in next(news["state"] for news in stream if "state" in news)
+    assert "The state is unknown" in next(news["state"] for news in stream if "state" in news)
     page.cluster.denied = set()
     assert "All services are running" in next(news["state"] for news in stream if "state" in news)  # the server retries by itself
 
 
 def test_every_response_has_security_headers(rig: PageRig) -> None:
-    for method, path in (("GET", "/"), ("GET", "/page.js"), ("GET", "/nothing"), ("POST", "/do"), ("DELETE", "/")):
+    for method, path in (("GET", "/"), ("GET", "/page.js"), ("GET", "/nothing"), ("POST", "/commit"), ("DELETE", "/")):
         headers = rig.ask(method, path)[1]
         assert "default-src 'none'" in headers["Content-Security-Policy"]
         assert "frame-ancestors 'none'" in headers["Content-Security-Policy"]

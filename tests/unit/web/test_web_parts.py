@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from standfast.base.report import Refused
 from standfast.client.web_page import is_loopback, make_certificate, parse_host_and_port
-from standfast.web.live_view import refresh_delay_s
+from standfast.web.cluster_follower import refresh_delay_s
 from standfast.web.page_frame import ACTIONS, Action, action_from_form, action_of_command, element
 from standfast.web.user_access import SESSION_S, SESSIONS_MAX, TICKET_S, TICKETS_MAX, LoginStore
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import http.client
-import json
 import re
 import time
 
 import pytest
 
 from standfast.web.cluster_view import HISTORY_ENTRIES_MAX
-from tests.unit.web.page_rig import PageRig, entry
+from tests.unit.web.page_rig import PageRig, entry, events
 
 DAY_US = 86_400_000_000
 
@@ -61,8 +59,8 @@ def test_resource_page_resolves_templates_and_id_refs_and_masks_their_secrets(pa
 
 def test_resource_page_shows_logs_of_the_active_node_and_the_web_server_node(page: PageRig) -> None:
     page.cluster.logs["node-2"] = ["db said <b>", "db stopped"]
-    assert section_text(page, "/resource/db", "log") == (
-        "Last log lines node-2 db said &lt;b&gt; db stopped node-1 No recent line names this resource."
+    assert section_text(page, "/resource/db", "log").endswith(
+        "Reload the page for newer lines. node-2 db said &lt;b&gt; db stopped node-1 No recent line names this resource."
     )
 
 
@@ -102,11 +100,7 @@ def test_timeline_counts_the_failovers_within_the_selected_time_range(page: Page
 def test_each_browser_gets_live_timeline_updates_for_the_time_range_it_selected(page: PageRig) -> None:
     record_failovers(page, 3)
     for query, heading in (("?range=7d", "Last 7 days"), ("", "Last 24 hours")):
-        connection = http.client.HTTPConnection("localhost", page.port, timeout=20)
-        connection.request("GET", f"/events{query}", headers={"Cookie": page.cookie})
-        updates = (json.loads(line[6:]) for line in connection.getresponse() if line.startswith(b"data: "))
-        assert heading in next(filter(None, updates))["timeline"]
-        connection.close()
+        assert heading in next(events(page, f"/{query or '?'}"))["timeline"]
 
 
 def test_timeline_notes_that_old_events_are_omitted_if_the_range_has_too_many(page: PageRig) -> None:
@@ -115,3 +109,27 @@ def test_timeline_notes_that_old_events_are_omitted_if_the_range_has_too_many(pa
     page.cluster.entries += [entry("begun", first_us + number, release="1") for number in range(HISTORY_ENTRIES_MAX)]
     assert "only the newest events" in section_text(page, "/?range=7d", "timeline")
     assert "only the newest events" not in section_text(page, "/?range=24h", "timeline")
+
+
+def test_history_page_has_the_failovers_that_the_overview_leaves_out(page: PageRig) -> None:
+    record_failovers(page, *range(14, 0, -1))
+    assert "All 14 failovers" in section_text(page, "/", "failovers")
+    assert section_text(page, "/history", "failovers").count("node-2 → node-1") == 14
+
+
+def test_failovers_back_and_forth_keep_their_order(page: PageRig) -> None:
+    now_us, nodes = int(time.time() * 1e6), ("node-1", "node-2")
+    for number in range(6):
+        facts = {"resource": "db", "from": nodes[number % 2], "cause": "failed", "unserved_ms": 100.0}
+        page.cluster.entries.append(entry("taken", now_us - (60 - 8 * number) * 1_000_000, nodes[1 - number % 2], **facts))
+    assert re.findall(r"→ (node-\d)", section_text(page, "/", "failovers")) == [*nodes] * 3
+
+
+@pytest.mark.parametrize(
+    ("path", "shown"), [("/resource/ha-vip?", "Started on node-2"), ("/node/node-1?", "OFFLINE"), ("/node/node-2?", "ha-vip")]
+)
+def test_pages_of_resources_and_nodes_follow_the_cluster(page: PageRig, path: str, shown: str) -> None:
+    updates = events(page, path)
+    assert shown not in "".join(next(updates).values())
+    page.call(page.cluster.lose, "node-1")
+    assert any(shown in "".join(each.values()) for each in updates)

@@ -6,11 +6,10 @@ import re
 import time
 from itertools import islice
 from typing import Any
-from urllib.parse import parse_qsl
 
 import pytest
 
-from standfast.web import live_view
+from standfast.web import cluster_follower
 from tests.unit.web.page_rig import PageRig, entry, events
 
 STOPPED = '<meta_attributes id="{0}-m"><nvpair id="{0}-r" name="target-role" value="Stopped"/></meta_attributes>'
@@ -69,9 +68,7 @@ def test_resource_can_be_stopped_and_started_from_the_service_list(page: PageRig
     assert f"crm resource {action} ha-vip" in words(html)
     assert forecast in words(html)
     assert ("This stays until it is started: crm resource start ha-vip" in words(html)) == (action == "stop")
-    token = re.search(r'name="token" value="([^"]*)"', html)
-    assert token
-    assert page.ask("POST", "/do", token=token[1], action=action, resource="ha-vip")[0] == 200
+    assert page.submit(html)[0] == 200
     assert ("Stopped by an administrator" in services(page)) == (action == "stop")
 
 
@@ -190,7 +187,7 @@ def test_timeline_shows_the_outage_of_a_service_and_does_not_count_its_restart_a
 
 @pytest.mark.slow
 def test_outage_on_the_timeline_grows_without_cluster_events(page: PageRig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live_view, "LINKS_S", 0.1)
+    monkeypatch.setattr(cluster_follower, "LINKS_S", 0.1)
     now_us = int(time.time()) * 1_000_000
     page.cluster.entries.append(entry("taken", now_us - 9_000_000, "node-1", resource="web"))
     page.cluster.entries.append(entry("released", now_us - 1_000_000, "node-1", resource="web"))
@@ -204,7 +201,7 @@ def test_outage_on_the_timeline_grows_without_cluster_events(page: PageRig, monk
 
 def test_maintenance_mode_preview_warns_that_there_will_be_no_failover(page: PageRig) -> None:
     text = words(page.ask("GET", "/preview?action=maintain-all")[2])
-    assert "What will happen ▲ There is no failover" in text
+    assert "▲ There is no failover" in text
 
 
 def test_overview_shows_how_long_a_node_has_held_an_ip_even_without_history_access(page: PageRig) -> None:
@@ -228,8 +225,7 @@ def test_web_page_shows_how_long_a_failover_ip_has_been_down(page: PageRig) -> N
 @pytest.mark.parametrize("query", ["action=maintain-all", "action=maintain-node&node=node-1", "action=maintain&resource=ha-vip"])
 def test_maintenance_preview_correctly_predicts_whether_failover_remains_possible(page: PageRig, query: str) -> None:
     html = page.ask("GET", f"/preview?{query}")[2]
-    is_node = "node=" in query
-    assert ("They can still fail over" if is_node else "There is no failover") in html
-    token = html.partition('name="token" value="')[2].partition('"')[0]
-    assert page.ask("POST", "/do", token=token, **dict(parse_qsl(query)))[0] == 200
-    assert ("ha-vip moves" in page.ask("GET", "/node/node-1?event=down")[2]) is is_node
+    assert "There is no failover" in html
+    assert page.submit(html)[0] == 200
+    assert "ha-vip moves" not in page.ask("GET", "/node/node-1?event=down")[2]
+    assert "All services are running" not in page.ask("GET", "/")[2]

@@ -29,7 +29,7 @@ from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.scheduler import injected_events
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, op_key, walk_resources
-from standfast.scheduler.cluster_options import ROLE_TEXT, Role, is_true
+from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG, ROLE_TEXT, Role, is_true
 from standfast.scheduler.plan import compute_plan
 from standfast.scheduler.plan_result import Action, ActionKind, Change, Plan
 from standfast.scheduler.simulate import simulate_graph_execution
@@ -38,6 +38,8 @@ SIMULATED_TRANSITIONS_MAX = 6
 NODE_EVENTS = ("down", "leaves", "standby", "online", "maintenance", "ready")
 FAILABLE_OPERATIONS = ("monitor", "start", "stop", "promote", "demote")
 _WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
+_EMPTY_REASONS = ("", "node availability")
+"""The scheduler gives the second for any stop without a new place, even for one that an administrator has asked for."""
 _PHRASE_BY_CHANGE_VERB = {
     "Restart": "is restarted",
     "Recover": "is recovered",
@@ -91,11 +93,18 @@ class ClusterForecast:
     complete: bool
     deleted: tuple[str, ...] = ()
 
+    @property
+    def effects(self) -> frozenset[tuple[str, str]]:
+        """Return what happens to each node and resource, without the reasons. Two forecasts with equal effects are one plan."""
+        steps = ((step.resource, step.predicate) for step in self.steps)
+        return frozenset((*steps, *((name, "is deleted") for name in self.deleted), *(("", each) for each in self.nodes)))
+
     def lines(self, no_effect: str = "Nothing would change.") -> list[str]:
         """Return the forecast as lines of text. `no_effect` is the line for an event that affects no node or resource."""
         lines = [*self.supposed, *self.nodes, *(step.sentence for step in self.steps)]
         lines += [f"  {line}" for line in self.lost]
-        lines += [f"{name} is deleted from the configuration" for name in self.deleted]
+        stepped = {step.resource for step in self.steps}
+        lines += [f"{name} is deleted from the configuration" for name in self.deleted if name not in stepped]
         if not (self.nodes or self.steps or self.deleted):
             lines.append(no_effect)
         elif self.untouched:
@@ -153,6 +162,10 @@ def simulate_node_event(
 def _simulate_node_loss(cib_copy: etree._Element, cluster: Cluster, node_name: str, event: str) -> HypotheticalEvent:
     if event == "down" and cluster.fencing_enabled:
         injected_events.inject_node_failure(cib_copy, node_name)
+    elif any(node.name == node_name and node.maintenance for node in cluster.nodes):
+        # Nothing is stopped in maintenance, so the cluster keeps the node's resources on record.
+        gone = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down", IN_MAINTENANCE_FLAG: "1"}
+        injected_events.node_state(cib_copy, node_name).attrib.update(gone)
     else:
         injected_events.inject_node_shutdown(cib_copy, node_name)
     words = _words_for_loss(node_name, event)
@@ -270,8 +283,17 @@ def forecast_with_final_cib(scheduler_input: SchedulerInput, event: Hypothetical
         if c.fencing_action and c.subject not in unfenced
     ]
     fenced += [f"{name} cannot be fenced, so what runs there starts nowhere else: {why}" for name, why in unfenced.items()]
-    stranded = {name for name, roles in after.items() if not unfenced.keys().isdisjoint(roles)}
+    left = [node.name for node in becomes.nodes if node.maintenance and not node.online and _was_online(was, node.name)]
+    fenced += [f"{name} is in maintenance, so what runs there starts nowhere else" for name in left]
+    stranded = {name for name, roles in after.items() if not {*unfenced, *left}.isdisjoint(roles)}
     deleted = deleted_primitives(scheduler_input.root, event.root)
+    # The scheduler's own reason for stopping a deleted resource is that no node may run it, which would mislead.
+    steps = [
+        replace(step, sentence=f"{step.resource} is deleted, and no longer runs on {english_list(step.before)}")
+        if step.before and not step.after and step.resource.partition(":")[0] in deleted
+        else step
+        for step in steps
+    ]
     forecast = ClusterForecast(
         event.words,
         tuple(dict.fromkeys(fenced)),
@@ -284,6 +306,10 @@ def forecast_with_final_cib(scheduler_input: SchedulerInput, event: Hypothetical
         deleted,
     )
     return forecast, end
+
+
+def _was_online(cluster: Cluster, node_name: str) -> bool:
+    return any(node.name == node_name and node.online for node in cluster.nodes)
 
 
 def _failing_fencings(scheduler_input: SchedulerInput, plan: Plan) -> dict[Action, str]:
@@ -339,12 +365,25 @@ def simulate_until_settled(
         graph = replace(plan.graph, actions=tuple(each for each in plan.graph.actions if each.id not in failing))
         outcome = simulate_graph_execution(root, graph, scheduler_input.now_s)
         before, root = root, outcome.cib
+        _clear_failures(scheduler_input.root, root, graph.actions)
         if len(plans) > 1 and _roles_by_resource_and_node(scheduler_input.unpack(before)) == _roles_by_resource_and_node(
             scheduler_input.unpack(root)
         ):
             # The cluster has settled, because the remaining actions, such as blocked ones, would change nothing.
             return plans, root, True
     return plans, root, not compute_plan(scheduler_input.unpack(root)).graph.actions
+
+
+def _clear_failures(real: etree._Element, simulated: etree._Element, actions: Iterable[Action]) -> None:
+    """Delete the failures that `actions` clear, as the cluster does. The simulation keeps them, like crm_simulate.
+
+    A supposed failure stays. It lacks the digest of the resource's parameters, so the scheduler takes those as changed.
+    """
+    path = "status/node_state[@uname=$node]//lrm_resource[@id=$resource]/*[contains(@id, '_last_failure_')]/@call-id"
+    for action in (each for each in actions if each.operation == "clear_failcount"):
+        calls = [root.xpath(path, node=action.node, resource=action.resource) for root in (real, simulated)]
+        if calls[0] and calls[0] == calls[1]:
+            suggested_changes.clean_up_resource(action.resource, action.node, running=[action.node])(simulated)
 
 
 def _id_without_clone_instance_number(rsc: Resource) -> str:
@@ -395,7 +434,7 @@ def _resource_forecast(
     if not parts:
         return None
 
-    because = f" ({change.reason})" if change is not None and change.reason else ""
+    because = f" ({change.reason})" if change is not None and change.reason not in _EMPTY_REASONS else ""
     predicate = english_list(parts)
     sentence = f"{resource_id} {predicate}{because}"
     plural = english_list([plural_predicate(part) for part in parts])

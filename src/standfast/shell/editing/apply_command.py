@@ -5,37 +5,33 @@ Every kind of declaration comes through `show_plan` and `carry_out`, and so has 
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
-from copy import deepcopy
 from dataclasses import replace
 
 from standfast.base.cib_values import is_false
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.cli.option_parser import option, parse_options
 from standfast.client.local_files import selected_cib_file
-from standfast.crm_language.agent_records import rename_reader_attribute
 from standfast.crm_language.commands_in_force import CommandInForce, commands_in_force
 from standfast.crm_language.configuration import ConfigObject, Configuration
 from standfast.crm_language.declaration_plan import Consent, DeclaredObjects, Plan, abridged_list, needed_consent, plan_change
 from standfast.crm_language.declared_configuration import ObjectChange
 from standfast.crm_language.removed_resources import removed_resources
-from standfast.crm_language.renamed_resources import rename_in
-from standfast.crm_language.unfinished_apply import begin_stop, undo_stop, unfinished_apply
-from standfast.crm_language.untie_resources import stoppable_before_deletion
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.crm_language.unfinished_apply import undo_stop
+from standfast.diagnosis.explain.what_if import ClusterForecast
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.command_table import usage_error
 from standfast.shell.editing import commit_checks
+from standfast.shell.editing.change_forecast import forecast_of_edit, refuse_if_plan_changed
 from standfast.shell.editing.configuration_faults import problems_after_change
 from standfast.shell.editing.configuration_files import APPLY_USAGE, empty_file_error
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.editing.declared_text import read_declared_statements, with_initial_address, with_statements
+from standfast.shell.editing.ordered_deletion import resources_to_stop, stopped_in_order
 from standfast.shell.editing.running_rename import agents_paused, finish_rename, prepare_commit
 from standfast.shell.simulate_command import new_errors_that_disable_resources
-from standfast.shell.why_and_what_if import current_scheduler_input
 
 EXIT_WOULD_CHANGE = 2
 """The exit code of `apply --check` if the cluster differs from the text, as in `terraform plan -detailed-exitcode`."""
@@ -102,7 +98,11 @@ def is_confirmed(session: CommandContext, plan: Plan, *, is_agreed: bool, flag: 
     verb = "delete" if plan.deleted_resources.isdisjoint(_running_resources(session)) else "stop and delete"
     change = f"{verb} {abridged_list(plan.deletions)}"
     refusal = f"nothing was changed: this would {change}, and there is no terminal to confirm that"
-    return session.output.require_confirmation(f"Do you want to {change}", "apply", f"if you mean that, add {flag}", refusal)
+    shown = _forecast(session, plan)
+    if not session.output.require_confirmation(f"Do you want to {change}", "apply", f"if you mean that, add {flag}", refusal):
+        return False
+    refuse_if_plan_changed(session, shown, _forecast(session, plan))
+    return True
 
 
 def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_forced: bool = False) -> Plan:
@@ -119,7 +119,7 @@ def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_forced: 
 
     is_forced = is_forced or session.options.is_forced
     _refuse_errors(session, declared, plan, is_forced=is_forced)
-    _print_changes(session, plan.changes, _forecast(session, plan), in_force)
+    _print_changes(session, plan.changes, _forecast_lines(session, plan), in_force)
     if not is_forced and plan.deleted_resources:
         refuse_deletion_of_all(plan, _running_resources(session))
     return plan
@@ -137,8 +137,8 @@ def carry_out(
 ) -> bool:
     """Commit the plan that `show_plan` has made of the declaration. `amend` may add to it, in the same commit."""
     present, removed = plan.present, _deleted_objects(plan)
-    stopping = _resources_to_stop(session, plan)
-    with _stopped_in_order(session, stopping), agents_paused(session, plan) as former_ids:
+    stopping = resources_to_stop(session, plan.present, plan.deleted_resources)
+    with stopped_in_order(session, stopping), agents_paused(session, plan) as former_ids:
         if stopping or former_ids:
             plan = replan(session, declared, plan)
         amend(plan.wanted)
@@ -161,13 +161,19 @@ def _running_resources(session: CommandContext) -> frozenset[str]:
     return frozenset() if selected_cib_file() else session.cluster.running_resource_ids()
 
 
+def problems_of_change(session: CommandContext, before: Configuration, after: Configuration) -> list[Report]:
+    """Return the errors and warnings that `apply` and the web page report before they change the configuration."""
+    changed = EditState(before, after).changed_ids
+    return [
+        *problems_after_change(before, after, changed, is_declared=True),
+        *new_errors_that_disable_resources(session, before, after, changed),
+        *_fencing_problems(session, before, after),
+    ]
+
+
 def _refuse_errors(session: CommandContext, declared: DeclaredObjects, plan: Plan, *, is_forced: bool) -> None:
     """Print the problems of the new configuration. Raise Refused if there is an error, unless the user forces the change."""
-    changed = EditState(plan.present, plan.wanted).changed_ids
-    reports = list(problems_after_change(plan.present, plan.wanted, changed, is_declared=True))
-    reports += new_errors_that_disable_resources(session, plan.present, plan.wanted, changed)
-    reports += _problems_of_script_lines(session, declared, plan)
-    reports += _fencing_problems(session, plan)
+    reports = [*problems_of_change(session, plan.present, plan.wanted), *_problems_of_script_lines(session, declared, plan)]
     if not is_forced:
         reports += _errors_for_deleting_unmanaged(session, plan)
     session.output.print_reports(reports, "configure")
@@ -189,17 +195,17 @@ def _problems_of_script_lines(session: CommandContext, declared: DeclaredObjects
             yield from (each._replace(where=line.where) for each in problems)
 
 
-def _fencing_problems(session: CommandContext, plan: Plan) -> Iterator[Report]:
+def _fencing_problems(session: CommandContext, before: Configuration, after: Configuration) -> Iterator[Report]:
     from standfast.base.primitive_settings import fencing_devices
     from standfast.compat.sbd_times import options_by_pacemaker2_name
     from standfast.diagnosis.cluster_summary import lacks_fence_device
 
     now_s = int(session.now_s())
-    if lacks_fence_device(plan.wanted.root, now_s) and not lacks_fence_device(plan.present.root, now_s):
+    if lacks_fence_device(after.root, now_s) and not lacks_fence_device(before.root, now_s):
         what, why = "the cluster would start and move nothing", "the text has no fence device, and does not turn fencing off"
         yield error("shell.no-fence-device", what, why, "add a device, or: property stonith-enabled=false")
-    had_device, has_device = (bool(list(fencing_devices(each.configuration))) for each in (plan.present, plan.wanted))
-    if has_device and not had_device and is_false(options_by_pacemaker2_name(plan.wanted.root).get("stonith-enabled", "")):
+    had_device, has_device = (bool(list(fencing_devices(each.configuration))) for each in (before, after))
+    if has_device and not had_device and is_false(options_by_pacemaker2_name(after.root).get("stonith-enabled", "")):
         yield warning("crm.fencing-off", "the fence device is not used", "fencing is off", "add: property stonith-enabled=true")
 
 
@@ -211,32 +217,16 @@ def _errors_for_deleting_unmanaged(session: CommandContext, plan: Plan) -> list[
     return [error("crm.running", f"{name} is not deleted", why, remedy) for name in sorted(names)]
 
 
-def _forecast(session: CommandContext, plan: Plan) -> list[str]:
-    """Return sentences that say what would start, stop or move if the plan were carried out."""
-    from standfast.diagnosis.explain.what_if import simulate_configuration_change
-    from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
+def _forecast(session: CommandContext, plan: Plan) -> ClusterForecast:
+    return forecast_of_edit(session, plan.present, plan.wanted, plan.renames)
 
-    now, wanted = current_scheduler_input(session), plan.wanted
-    if plan.renames:
-        now, wanted = replace(now, root=deepcopy(now.root)), wanted.copy()
-        rename_in(now.root, plan.renames)
-        for old, new in plan.renames.items():
-            if (renamed := wanted.find_resource(new)) is not None:
-                rename_reader_attribute(renamed, new, old)  # The history has the digest of the old value.
+
+def _forecast_lines(session: CommandContext, plan: Plan) -> list[str]:
+    """Return sentences that say what would start, stop or move if the plan were carried out."""
     primitives = set(plan.present.configuration.xpath("resources//primitive/@id"))
     renames = [f"{old} is renamed to {new}" for old, new in plan.renames.items() if old in primitives]
-    forecast = forecast_with_known_obstacles(now, simulate_configuration_change(now, wanted.configuration, ""))
-    if not forecast.steps and not forecast.nodes:
-        return [*renames, "Nothing starts, stops or moves."]
-    # The scheduler's own reason for stopping a deleted resource is that no node may run it, which would mislead.
-    remaining = frozenset(wanted.resource_names())
-    steps = (
-        replace(step, sentence=f"{step.resource} is deleted, and no longer runs on {english_list(list(step.before))}")
-        if step.before and step.resource.partition(":")[0] not in remaining
-        else step
-        for step in forecast.steps
-    )
-    return renames + replace(forecast, supposed=(), steps=tuple(steps), deleted=()).lines()  # The diff has the deletions.
+    forecast = replace(_forecast(session, plan), deleted=())  # The diff has the deletions.
+    return renames + forecast.lines(no_effect="Nothing starts, stops or moves.")
 
 
 def _print_changes(
@@ -255,56 +245,6 @@ def _print_changes(
         session.output.write("The cluster already matches the text.")
     for each in in_force:
         session.output.info(f"by hand, and still in force: {each.effect} (to undo it: {each.undo})")
-
-
-def _resources_to_stop(session: CommandContext, plan: Plan) -> list[str]:
-    """Return the primitives to stop before the plan is committed, or [] if none of those that it deletes is running."""
-    if not plan.deleted_resources:
-        return []
-    running = session.cluster.running_managed_resources() - session.cluster.running_unmanaged_resources()
-    settled, earlier = plan.present.copy(), unfinished_apply(plan.present)
-    undo_stop(settled)
-    stoppable = stoppable_before_deletion(settled, plan.deleted_resources.__contains__)
-    if running.isdisjoint(stoppable):
-        return []
-    # The new stop replaces that of an interrupted command, whose resources must not start again in between.
-    affected = running.union(earlier.resources if earlier else ())
-    return [name for name in stoppable if name in affected]
-
-
-@contextlib.contextmanager
-def _stopped_in_order(session: CommandContext, stopping: Sequence[str]) -> Iterator[None]:
-    """Stop the resources that the `with` block deletes. Start them again if it fails, or if the user presses Ctrl-C.
-
-    The cluster would stop deleted resources by itself, but all at once, because their groups and constraints are gone too.
-    A file system could then be unmounted under its database. Raise Refused if a resource does not stop.
-    """
-    if not stopping:
-        yield
-        return
-    node = session.cluster.status()["local_node"]
-
-    def stop(configuration: Configuration) -> None:
-        undo_stop(configuration)
-        begin_stop(configuration, stopping, node)
-
-    try:
-        session.change(stop)
-        session.cluster.wait()
-        left = sorted(session.cluster.running_resource_ids().intersection(stopping))
-        if not left:
-            yield
-    except (KeyboardInterrupt, Refused):
-        with contextlib.suppress(Refused):  # If the cluster cannot be reached, the next apply undoes the stop.
-            if unfinished_apply(session.cluster.configuration()) is not None:
-                without_waiting = CommandContext(session.output, session.cluster, replace(session.options, waits=False))
-                without_waiting.change(undo_stop)
-                session.output.info(f"nothing was deleted, and the cluster starts again: {abridged_list(stopping)}")
-        raise
-    if left:
-        why = "resources are stopped before they are deleted, and the rest of the text is not applied yet"
-        remedy = "crm doctor; then apply this text to finish, or the earlier one to go back"
-        raise Refused(error("crm.running", f"{abridged_list(left)} did not stop", why, remedy))
 
 
 def replan(session: CommandContext, declared: DeclaredObjects, agreed: Plan) -> Plan:

@@ -256,10 +256,16 @@ def modgroup_definition(configuration: Configuration, words: Sequence[str]) -> D
         members.remove(words[2])
     else:
         members.insert(members.index(reference) + (words[3] == "after") if reference else len(members), words[2])
+    return group_definition(configuration, words[0], members)
 
+
+def group_definition(configuration: Configuration, group: str, members: Sequence[str]) -> Definition:
+    """Return the definition of an existing group with other members. Raise Refused if they are not a list of names."""
+    found = configuration.find(group)
+    assert found is not None
     text = configuration_text.show(configuration, [found], providers=providers)
     first, _, rest = text.partition(" \\\n")
     old = first.split()[2:]
-    head = " ".join(["group", words[0], *members, *old[len([name for name in old if "=" not in name]) :]])
+    head = " ".join(["group", group, *map(quoted, members), *old[len([name for name in old if "=" not in name]) :]])
     (definition,) = parse_text(head + (f" \\\n{rest}" if rest else ""), "modgroup", providers)
     return definition
