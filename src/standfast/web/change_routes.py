@@ -59,7 +59,7 @@ async def handle_script_form(request: PageRequest, access: LoggedInUser, visitor
         text, remarks = await access.command(crm_commands.script_definitions, script, values)
     except Refused as refused:
         return Response(409, page("Add", visitor, await form(refused)))
-    return await _preview(access, visitor, Proposal(f"Add {name}", changes.definitions_change(text, remarks), form=form))
+    return await _preview(access, visitor, Proposal(f"Add {name}", changes.script_change(name, text, remarks), form=form))
 
 
 async def handle_resource_form(request: PageRequest, access: LoggedInUser, visitor: PageVisitor, name: str) -> Response:

@@ -6,16 +6,19 @@ Each is a function of a shell session, which change_preview.py runs on a copy of
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from standfast.base.report import Refused, Report, error
 from standfast.crm_language import configuration_changes
 from standfast.crm_language.configuration import Configuration, referenced_resource_ids
 from standfast.crm_language.lexer import split_into_statements
-from standfast.crm_language.statement_parser import canonical_keyword
+from standfast.crm_language.statement_parser import canonical_keyword, parse_text
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import cached_metadata, providers
 from standfast.shell.editing.apply_command import problems_of_change
 from standfast.shell.editing.configure_session import EditState
+from standfast.shell.editing.run_script import add_definitions_to_pending_edit
+from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.shell_session import Session
 from standfast.web.change_preview import RecordedOutput, ShellChange
 from standfast.web.crm_commands import settings_in
@@ -31,12 +34,19 @@ def command_change(action: Action) -> ShellChange:
     return ShellChange(lambda session: session.run_command_line(action.words), subject)
 
 
-def definitions_change(text: str, remarks: Sequence[Report] = ()) -> ShellChange:
-    """Return the change that adds the `crm configure` definitions in `text`. `remarks` come from the script that made it."""
+def definitions_change(text: str) -> ShellChange:
+    """Return the change that adds the `crm configure` definitions in `text`."""
+    return ShellChange(partial(_define, text))
+
+
+def script_change(name: str, text: str, remarks: Sequence[Report]) -> ShellChange:
+    """Return the change that adds the definitions of a script, as `crm script run` does. `remarks` are what it has said."""
 
     def run(session: Session) -> bool:
         session.output.print_reports(remarks)
-        return _define(text, session)
+        level = ConfigureLevel(session)
+        add_definitions_to_pending_edit(level, parse_text(text, name, providers), is_forced=False, remedy="choose another id")
+        return _check_and_commit(session, level.edit)
 
     return ShellChange(run)
 

@@ -128,7 +128,8 @@ def _render_address_holder(ip: FailoverIpView, view: ClusterView) -> Html:
     name, now_us = element("a", ip.address, href=page_url("resource", ip.id)), view.now_us
     if ip.is_unknown or (view.apart and not ip.holders and ip.tone != OFF):
         known = f"It was last seen on {english_list(ip.holders)}." if ip.holders else f"{view.here} does not serve it."
-        return element("p", name, " is ", element("strong", "unknown", class_=BAD), element("small", known), class_="holder")
+        unknown = element("strong", "unknown", class_=BAD)
+        return element("p", "The holder of ", name, " is ", unknown, element("small", known), class_="holder")
     where = element("strong", english_list(ip.holders) or "down", class_=BAD if ip.tone == BAD else None)
     age = element("span", f"for {_format_age((now_us - ip.since_us) // US_PER_S)}", class_="age") if ip.since_us else None
     verb = " is on " if ip.holders else " has been " if age else " is "

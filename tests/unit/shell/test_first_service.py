@@ -173,7 +173,7 @@ def test_undoing_a_web_form_keeps_the_adopted_address(runs: str) -> None:
     before, link = shown(shell), shell.manager.connect(1)
     text, _ = crm_commands.script_definitions(link, crm_commands.built_in_scripts()["service"], {"unit": "shop", "runs": runs})
     assert shown(shell) == before
-    add = changes.definitions_change(text)
+    add = changes.script_change("service", text, ())
     done = commit_change(link, add, preview_change(link, add).plan)
     assert "shop" in ids(shell)
     undo = changes.undo_change(done.before, done.after)
@@ -183,5 +183,7 @@ def test_undoing_a_web_form_keeps_the_adopted_address(runs: str) -> None:
 
 def test_web_form_never_redefines_a_resource() -> None:
     script = crm_commands.built_in_scripts()["virtual-ip"]
+    link = configured().manager.connect(1)
+    text, _ = crm_commands.script_definitions(link, script, {"id": "ha-vip", "ip": "192.0.2.9"})
     with pytest.raises(Refused, match="ha-vip already exists"):
-        crm_commands.script_definitions(configured().manager.connect(1), script, {"id": "ha-vip", "ip": "192.0.2.9"})
+        preview_change(link, changes.script_change("virtual-ip", text, ()))
