@@ -42,7 +42,7 @@ class NamedCopies(NamedTuple):
 
     - `is_failover_manual` is True if neither a third vote nor fencing could stop the primary behind a split.
     - `silent` lists the missing nodes that may be the primary now. No node of this partition is promoted while there are any.
-    - `is_outvoted` is True if the missing nodes may have quorum. The clone then stops, whatever no-quorum-policy says.
+    - `needs_quorum` is True if the clone stops without quorum although no-quorum-policy lets resources run.
     """
 
     current: tuple[str, ...]
@@ -50,7 +50,7 @@ class NamedCopies(NamedTuple):
     given_up: tuple[str, ...] = ()
     is_failover_manual: bool = False
     silent: tuple[str, ...] = ()
-    is_outvoted: bool = False
+    needs_quorum: bool = False
 
     @property
     def awaited(self) -> tuple[str, ...]:
@@ -79,7 +79,7 @@ class DataCopies:
                 "given-up": " ".join(copies.given_up),
                 "failover": "manual" if copies.is_failover_manual else "",
                 "silent": " ".join(copies.silent),
-                "outvoted": "true" if copies.is_outvoted else "",
+                "needs-quorum": "true" if copies.needs_quorum else "",
             }
             rows.append(f"<copies{format_xml_attributes({'id': resource} | {k: v for k, v in values.items() if v})}/>")
         doubt = format_xml_attributes({"doubt": self.doubt} if self.doubt else {})
@@ -98,7 +98,7 @@ def read_data_copies(root: Element) -> DataCopies:
             given_up=tuple(row.get("given-up", "").split()),
             is_failover_manual=row.get("failover") == "manual",
             silent=tuple(row.get("silent", "").split()),
-            is_outvoted=row.get("outvoted") == "true",
+            needs_quorum=row.get("needs-quorum") == "true",
         )
         for row in element.iterchildren("copies")
     }

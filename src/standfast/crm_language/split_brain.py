@@ -7,10 +7,13 @@ from lxml.etree import _Element as Element
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.report import Report, warning
 from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOURCES, option_value
-from standfast.scheduler.old_data import resources_with_primary
+from standfast.scheduler.old_data import guarded_resources, resources_with_primary
 
 SPLIT_BRAIN_CODE = "cluster.split-brain"
 OBEY_VOTE_COMMAND = "crm configure property no-quorum-policy=stop"
+_WAYS_TO_FAILOVER = (
+    "add a third vote: crm cluster invite --witness, a third node, or qnetd (docs/third-vote.md); or fencing (docs/fencing.md)"
+)
 
 
 def split_brain_warning(root: Element, *, is_two_node: bool, has_third_vote: bool = False) -> Report | None:
@@ -28,9 +31,22 @@ def split_brain_warning(root: Element, *, is_two_node: bool, has_third_vote: boo
     why = f"fencing is off, and {'no-quorum-policy is ignore' if ignores_quorum else 'there is no third vote'}"
     if has_third_vote:
         return warning(SPLIT_BRAIN_CODE, what, why, OBEY_VOTE_COMMAND)
+    if manual := manual_failover_warning(root):
+        return manual._replace(why=f"{manual.why}; in a split, both nodes run all other services")
     vote = "a third vote with no-quorum-policy=stop" if ignores_quorum else "a third vote"
     fencing = "crm cluster init sbd -s DISK, with a disk that both reach (docs/sbd.md)"
     return warning(SPLIT_BRAIN_CODE, what, why, f"add {vote}: crm cluster invite --witness; or {fencing}")
+
+
+def manual_failover_warning(root: Element) -> Report | None:
+    """Return a warning if some replica would wait for a silent primary. Call this only for a pair without a third vote."""
+    databases = (each for each in guarded_resources(root, LocalTime(0)) if each.has_primary)
+    names = [each.id for each in databases if not (each.is_fenced_first or each.accepts_split_brain)]
+    if not names:
+        return None
+    what = f"failover of {', '.join(names)} is by hand: if the primary's host falls silent, the replica waits for you"
+    why = "fencing is off, and there is no third vote, so nothing can tell whether that host still takes writes"
+    return warning(SPLIT_BRAIN_CODE, what, why, _WAYS_TO_FAILOVER)
 
 
 def two_primaries_warning(root: Element) -> Report | None:

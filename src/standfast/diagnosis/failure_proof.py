@@ -32,6 +32,7 @@ from standfast.diagnosis.evidence import TakeoverEvidence, doubt_text, no_readin
 from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, names_or_count, plural_predicate, said_of
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.explanation import OFFLINE_PHRASE, Advice, ExplanationClause, join_clauses
+from standfast.diagnosis.explain.old_data_advice import services_with_manual_failover
 from standfast.diagnosis.explain.remedies import Advisor
 from standfast.diagnosis.explain.what_if import (
     has_watchdog_fencing,
@@ -370,7 +371,8 @@ def _host_findings(
         node, impact = loss.subject, Impact.WOULD_FAIL if loss.effect else Impact.DOUBT
         if loss.failing_device and loss.failing_device in explained:
             continue
-        if any(name not in explained and not evidence.accepts_host_loss(name) for name in loss.resources):
+        expected = explained | services_with_manual_failover(evidence.cluster, node)  # The verdict names that wait.
+        if any(name not in expected and not evidence.accepts_host_loss(name) for name in loss.resources):
             remedy = f"remove the cause; if a service is meant to depend on one host, {accept}"
             if loss.lacks_device:
                 remedy = "check the node names in pcmk_host_list or pcmk_host_map, and the devices' bans (docs/fencing.md)"
@@ -554,9 +556,8 @@ class _FaultSimulator:
     def _simulate_isolated_partition(self, partition: Partition) -> _PartitionOutcome:
         root = deepcopy(self._question.root)
         lost = [name for name in _online_members(self.cluster) if name not in partition.nodes]
-        inject = injected_events.inject_node_failure if self.cluster.fencing_enabled else injected_events.inject_node_shutdown
         for name in lost:
-            inject(root, name)
+            injected_events.inject_node_loss(root, name, is_fencing_enabled=self.cluster.fencing_enabled)
         for check, successor in self._checks.elections(lost):
             for pair in injected_events.node_state(root, successor).iterfind("transient_attributes//nvpair"):
                 if pair.get("name") == check.attribute:

@@ -171,6 +171,15 @@ def inject_node_failure(cib: etree._Element, name: str) -> list[SimulatedEventNo
     return [_node_change_note(f"Failing node {name}", "Failing", name)]
 
 
+def inject_node_loss(cib: etree._Element, name: str, *, is_fencing_enabled: bool) -> None:
+    """Mark a node as lost without a shutdown. Without fencing, its resources count as stopped at once."""
+    if is_fencing_enabled:
+        inject_node_failure(cib, name)
+    else:
+        mark_node_offline(cib, name)
+        node_state(cib, name).set("expected", "member")
+
+
 def _node_change_note(text: str, action: str, name: str) -> SimulatedEventNote:
     return SimulatedEventNote(text, "modify_node", (("action", action), ("node", name)))
 

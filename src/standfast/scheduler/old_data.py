@@ -188,7 +188,7 @@ def is_outvoted(cluster: Cluster, rsc: Resource) -> bool:
     if cluster.quorate or not rsc.outermost_parent().promotable:
         return False
     copies = cluster.data_copies.by_resource.get(record_id(rsc))
-    return copies is not None and copies.is_outvoted
+    return copies is not None and copies.needs_quorum
 
 
 def _ban(cluster: Cluster, rsc: Resource, nodes: Iterable[Node], reason: str) -> None:

@@ -38,7 +38,7 @@ crm configure property stonith-enabled=true"""
 
 
 def names_of(set_up: SetUp) -> tuple[str, ...]:
-    return NAMES[:2] if set_up == SetUp.FENCING else NAMES
+    return NAMES if set_up.has_third_host else NAMES[:2]
 
 
 def on_each(machines: Iterable[Machine], work: Callable[[Machine], object]) -> None:
@@ -73,6 +73,8 @@ class Cluster:
         addresses = {host.name: host.address for host in self.servers}
         for step in self.guide.set_up(addresses, has_other_nodes=self.nodes != self.servers):
             on_each([host for host in self.servers if host.name in step.hosts], methodcaller("must", step.commands))
+        if self.set_up in (SetUp.PAIR_IGNORE, SetUp.WITNESS_IGNORE):
+            self.nodes[0].must("crm configure property no-quorum-policy=ignore")
         self.start_clients([ADDRESS])
 
     def start_clients(self, addresses: list[str]) -> None:
@@ -136,7 +138,7 @@ class Cluster:
         first, second, *third = self.site.machines
         _join(second, first.must("crm cluster init --yes"))
         match self.set_up:
-            case SetUp.WITNESS:
+            case SetUp.WITNESS | SetUp.WITNESS_IGNORE:
                 _join(third[0], first.must("crm cluster invite --witness"))
             case SetUp.THREE_NODES:
                 _join(third[0], first.must("crm cluster invite"))

@@ -37,6 +37,15 @@ class SetUp(enum.StrEnum):
     QNETD = "qnetd"
     THREE_NODES = "three-nodes"
     FENCING = "fencing"
+    PAIR = "pair"
+    """Nothing decides, so the replica waits for a silent primary."""
+    PAIR_IGNORE = "pair-ignore"
+    WITNESS_IGNORE = "witness-ignore"
+    """Like the set-ups without the suffix, but the owner has then set no-quorum-policy=ignore, as the tutorial does."""
+
+    @property
+    def has_third_host(self) -> bool:
+        return self not in (SetUp.FENCING, SetUp.PAIR, SetUp.PAIR_IGNORE)
 
 
 class Fact(enum.StrEnum):
@@ -173,7 +182,7 @@ def set_ups_of(database: str) -> tuple[SetUp, ...]:
 
 
 def _roles_of(set_up: SetUp) -> tuple[Role, ...]:
-    return (Role.PRIMARY, Role.REPLICA) if set_up == SetUp.FENCING else tuple(Role)
+    return tuple(Role) if set_up.has_third_host else (Role.PRIMARY, Role.REPLICA)
 
 
 def parse(text: str) -> History:

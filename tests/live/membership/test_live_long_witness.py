@@ -18,6 +18,7 @@ from tests.live.rigs import earlier_release
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.timeout(400)]
 
 BACK_S = 60.0
+POLICY = "crm_attribute --query --quiet --name no-quorum-policy"
 APP_STATE = "stat -c %y /run/resource-agents/Dummy-app.state 2>/dev/null"
 """Prints when `app` was started on this host, and nothing if it does not run there."""
 
@@ -84,6 +85,25 @@ def test_with_a_witness_a_holder_that_is_cut_off_gives_the_address_up(lab: Lab) 
     wait_until("only the peer has the address", lambda: two.holds(VIP) and not one.holds(VIP), BACK_S)
     assert "WITHOUT quorum" in one.type("crm status", check=False)
     assert third.type("crm doctor", check=False).startswith("WARNING: node-1 does not get the vote of this witness")
+
+
+def test_new_witness_ends_the_policy_ignore_once_and_its_removal_leaves_a_pair_that_serves_alone(lab: Lab) -> None:
+    one, two, third = lab.hosts.values()
+    one.type("crm configure property no-quorum-policy=ignore; crm_attribute --delete --name lone-boot")
+    invitation = one.type("crm cluster invite --witness 2>&1")
+    assert "no-quorum-policy becomes stop once the witness has joined" in invitation
+    assert two.type(POLICY).strip() == "ignore"
+    third.type("crm cluster join", stdin=invitation.split()[-1])
+    wait_until("the policy obeys the witness", lambda: two.type(POLICY).strip() == "stop", BACK_S)
+    one.type("crm -w configure property no-quorum-policy=freeze")
+    assert two.type(POLICY).strip() == "freeze"
+
+    assert "lone-boot is now serve" in one.type("crm cluster remove third --yes 2>&1")
+    for host in (one, two):
+        lab.cut_power(host.name)
+    lab.restore_power(two.name)
+    two.type("crm cluster start")
+    wait_until("the host that has booted alone has the address", lambda: two.holds(VIP), BACK_S)
 
 
 def test_stop_of_a_node_warns_while_the_witness_is_offline(lab: Lab) -> None:

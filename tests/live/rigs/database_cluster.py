@@ -57,6 +57,8 @@ class DatabaseCluster:
         """Run the database's crm script as in docs/databases.md. Other stacks load the generated configuration."""
         if isinstance(self.stack, Standfast):
             self.host().type(f"crm script run {self.database.script}")
+            # These hosts have no third vote, and their tests are about the agents' failover.
+            self.host().type("crm -F configure rsc_defaults split-brain=lose-writes")
             return
         ours = f"export PATH='{path_of_commands()}' CIB_file=/run/made.xml; cibadmin --empty > $CIB_file"
         self.host().type(f"{ours}; crm -F script run {self.database.script}; crm configure show > /run/made.crm")

@@ -60,6 +60,27 @@ def boot_replica_that_has_missed_data(lab: Lab, primary: Host, replica: Host) ->
     holds_for("nothing serves", 3, lambda: not primary_of(replica) and not replica.holds(VIP))
 
 
+def test_replica_waits_for_a_silent_primary_once_the_witness_was_removed(lab: Lab) -> None:
+    primary, replica = set_up(lab)
+    wait_until("both are current", lambda: current_nodes(primary) == "node-1 node-2", BACK_S)
+    said = primary.type("crm -w cluster remove third --yes 2>&1")
+    print(said)
+    assert "failover of db is by hand" in said
+    forecast = f"waits for {primary.name}, which is silent"
+    wait_until("the status foresees the wait", lambda: forecast in " ".join(primary.type("crm status").split()), BACK_S)
+    assert primary.type("crm doctor").startswith("OK")
+
+    lab.cut_power(primary.name)
+    wait_until("other services fail over", lambda: replica.name in replica.type("crm resource status app", check=False), BACK_S)
+    for command in ("crm status", "crm doctor"):
+        said = " ".join(replica.type(command, check=False).split())
+        assert f"to lose for good whatever was written without {replica.name}: crm node accept-old-data {replica.name}" in said
+    assert "it may have the newest data of db" in replica.type(f"crm cluster remove {primary.name} --yes 2>&1", check=False)
+    assert not primary_of(replica)
+    print(replica.type(f"crm -w node accept-old-data {replica.name} --yes"))
+    wait_until("the replica serves", lambda: primary_of(replica) == replica.name and replica.holds(VIP), BACK_S)
+
+
 def test_replica_that_was_off_waits_until_its_old_data_is_accepted(lab: Lab) -> None:
     primary, replica = set_up(lab)
     boot_replica_that_has_missed_data(lab, primary, replica)

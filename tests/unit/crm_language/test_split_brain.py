@@ -11,8 +11,9 @@ PRIMITIVE = '<primitive id="db" class="ocf" provider="heartbeat" type="pgsql"/>'
 ADDRESS = '<primitive id="ip" class="ocf" provider="heartbeat" type="IPaddr2"/>'
 
 
-def clone(primaries: int = 1) -> str:
+def clone(primaries: int = 1, **settings: str) -> str:
     meta = f'<nvpair id="p" name="promotable" value="true"/><nvpair id="n" name="promoted-max" value="{primaries}"/>'
+    meta += "".join(f'<nvpair id="{name}" name="{name.replace("_", "-")}" value="{value}"/>' for name, value in settings.items())
     return f'<clone id="db-clone"><meta_attributes id="m">{meta}</meta_attributes>{PRIMITIVE}</clone>'
 
 
@@ -31,6 +32,12 @@ def test_two_nodes_that_ignore_quorum_get_a_split_brain_warning_even_without_the
 ) -> None:
     risk = split_brain_warning(cib(nodes, policy), is_two_node=False)
     assert (risk is not None and "no-quorum-policy=stop" in risk.remedy) == is_told
+
+
+@pytest.mark.parametrize(("choice", "is_manual"), [("prevent", True), ("lose-writes", False)])
+def test_plain_pair_with_a_database_is_told_that_failover_is_by_hand(choice: str, *, is_manual: bool) -> None:
+    risk = split_brain_warning(cib(2, "stop", clone(old_data="wait", split_brain=choice)), is_two_node=True)
+    assert (risk.what.startswith("failover of db is by hand"), "crm cluster invite --witness" in risk.remedy) == (is_manual, True)
 
 
 def test_pair_that_ignores_its_third_vote_is_not_told_to_add_one() -> None:

@@ -416,7 +416,8 @@ class DataRecorder:
     def _named(self, knowledge: Knowledge, partition: Partition | None) -> DataCopies:
         """Return what the CIB must say. `partition` is None if this one may write no record."""
         names = dict(cib_queries.configured_nodes(self._replica.cib.root)) if self._resources.listed else {}
-        is_outvoted = self._managers.is_outvoted and self._managers.settings.keeps_resources_without_quorum
+        can_be_outvoted = self._managers.has_arbiter or self._managers.is_outvoted
+        needs_quorum = can_be_outvoted and self._managers.settings.keeps_resources_without_quorum
 
         def named(nodes: Iterable[NodeId]) -> tuple[str, ...]:
             return tuple(names[node] for node in nodes if node in names)
@@ -431,9 +432,9 @@ class DataRecorder:
                 named(entry.given_up),
                 is_failover_manual=partition is not None and current_copies.is_failover_manual(resource, partition),
                 silent=() if partition is None else named(self._silent_nodes(resource, known, partition)),
-                is_outvoted=is_outvoted and resource.has_primary,
+                needs_quorum=needs_quorum and resource.has_primary,
             )
-            if known or row.silent or row.is_outvoted:
+            if known or row.silent or row.needs_quorum:
                 rows[resource.id] = row
         return DataCopies(rows, knowledge.doubt)
 
@@ -444,7 +445,7 @@ class DataRecorder:
 
         def inputs_of_plan(copies: DataCopies) -> dict[str, tuple[object, ...]]:
             rows = {
-                name: (members.difference(each.current), each.primary, each.silent, each.is_outvoted)
+                name: (members.difference(each.current), each.primary, each.silent, each.needs_quorum)
                 for name, each in copies.by_resource.items()
             }
             return {name: row for name, row in rows.items() if any(row)}

@@ -43,7 +43,7 @@ from standfast.scheduler.cluster_options import Role, is_true
 from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE, MultipleActivePolicy, Order, QuorumPolicy
 from standfast.scheduler.lone_boot import is_plain_clone, is_serving_alone
 from standfast.scheduler.no_quorum_policy import NO_QUORUM_REASON, QUORUM_FREEZE_REASON
-from standfast.scheduler.old_data import OLD_DATA
+from standfast.scheduler.old_data import OLD_DATA, is_outvoted
 from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Change, Plan
 from standfast.scheduler.service_health import placed_with
@@ -208,6 +208,9 @@ BOOTED_ALONE_CAUSE_CODE = "why.booted-alone"
 
 def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     """Return a cause if the lack of quorum affects this resource."""
+    if is_outvoted(context.cluster, rsc):
+        what = "this partition has no quorum, and a database needs it under every no-quorum-policy"
+        return [Cause("why.no-quorum", what, remedy="bring nodes back: crm corosync status shows votes")]
     if context.cluster.quorate or context.cluster.policy == QuorumPolicy.IGNORE:
         return []
     start = _planned_start(rsc)

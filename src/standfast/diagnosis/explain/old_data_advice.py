@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from standfast.base.cib_values import INFINITY
 from standfast.base.database_records import DATA_STATUS_SUFFIX, LATEST
 from standfast.base.exit_reasons import is_refusal_of_former_primary
 from standfast.base.quoting import quoted
@@ -14,6 +15,7 @@ from standfast.scheduler.actions.current_locations import assigned_node
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, primitives
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.old_data import OLD_DATA, record_id
+from standfast.scheduler.service_health import placed_with
 from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
 OLD_DATA_CAUSE_CODE = "why.old-data"
@@ -109,6 +111,14 @@ def resources_waiting_on(cluster: Cluster, node: Node) -> list[WaitingResource]:
             elif has_data_status and node.name not in newest:
                 found.append(WaitingResource(record_id(top), newest, has_data_status, is_locked))
     return found
+
+
+def services_with_manual_failover(cluster: Cluster, node_name: str) -> set[str]:
+    """Return the ids of the databases that would wait for an operator if the node fell silent, and of what is tied to them."""
+    rows = cluster.data_copies.by_resource
+    manual = {name for name, row in rows.items() if row.is_failover_manual and row.primary == node_name}
+    clones = (top for top in cluster.resources if top.promotable and record_id(top) in manual)
+    return {rsc.xml_id for rsc in placed_with(clones, INFINITY)}
 
 
 def _lacks_primary(clone: Resource) -> bool:

@@ -166,6 +166,8 @@ def _simulate_node_loss(cib_copy: etree._Element, cluster: Cluster, node_name: s
         # Nothing is stopped in maintenance, so the cluster keeps the node's resources on record.
         gone = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down", IN_MAINTENANCE_FLAG: "1"}
         injected_events.node_state(cib_copy, node_name).attrib.update(gone)
+    elif event == "down":
+        injected_events.inject_node_loss(cib_copy, node_name, is_fencing_enabled=False)
     else:
         injected_events.inject_node_shutdown(cib_copy, node_name)
     words = _words_for_loss(node_name, event)

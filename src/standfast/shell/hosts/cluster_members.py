@@ -35,7 +35,7 @@ from standfast.client.daemon_connection import Connection, engine_sees_another_m
 from standfast.client.local_files import CONFIG_FILE, STATE_DIR, is_disk_full
 from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH, DEFAULT_FIRST_LINK_PORT
 from standfast.config.corosync_conf_edit import why_no_witness_can_join
-from standfast.crm_language.split_brain import split_brain_warning
+from standfast.crm_language.split_brain import OBEY_VOTE_COMMAND, split_brain_warning
 from standfast.host import secret_files
 from standfast.host.atomic_file import write_file
 from standfast.host.sbd_host import is_watcher_running
@@ -557,7 +557,7 @@ def issue_join_token(
 
 
 def _check_cluster_for_witness(session: CommandContext, count: int) -> None:
-    """Raise Refused if the cluster cannot take a witness now. Warn if its vote would have no effect."""
+    """Raise Refused if the cluster cannot take a witness now. Say so if it will change no-quorum-policy."""
     if count != 1:
         raise Refused(error("join.limits", "a cluster has one witness", "", "leave --count out"))
     if obstacle := why_no_witness_can_join(read_cluster_config()):
@@ -569,9 +569,13 @@ def _check_cluster_for_witness(session: CommandContext, count: int) -> None:
             raise Refused(
                 error("join.node-offline", f"{name} is offline", "every node must learn of a witness", "start it first")
             )
-    if (policy := dict(status["situation"]["options"]).get("no-quorum-policy")) in ("ignore", "freeze"):
-        what = f"with no-quorum-policy={policy}, a node that loses the vote keeps its services"
-        session.output.warn(what, "once the witness has joined: crm configure property no-quorum-policy=stop")
+    if (policy := dict(status["situation"]["options"]).get("no-quorum-policy")) not in ("ignore", "freeze"):
+        return
+    why = f"with {policy}, a node that loses the vote keeps its services"
+    if len(read_cluster_config().nodelist) == 2:
+        session.output.info(f"no-quorum-policy becomes stop once the witness has joined, because {why}")
+    else:
+        session.output.warn(f"no-quorum-policy overrules the witness: {why}", OBEY_VOTE_COMMAND)
 
 
 def _format_duration(seconds: int) -> str:

@@ -21,11 +21,14 @@ from typing import Any, NamedTuple
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error, warning
 from standfast.base.status_reply import ResourceJson
+from standfast.cib.data_copies import read_data_copies
+from standfast.cib.element_lookup import option_value_in_section
 from standfast.client.daemon_connection import Connection, engine_status
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import ClusterConfig, NodeConfig
 from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_node, with_node_section, without_node
 from standfast.config.unloaded_nodelist import LoadedConf, UnloadedNode, with_loaded_nodelist
+from standfast.crm_language.split_brain import manual_failover_warning
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.hosts import cluster_members
@@ -165,6 +168,11 @@ def _plan_removal(session: CommandContext, name: str) -> _Removal:
         why = f"{', '.join(unmanaged)} would keep running there, unmanaged or in maintenance, and could then start a second time"
         remedy = f"end that first; this says how: crm resource why {quoted(unmanaged[0])}"
         raise Refused(error("cluster.not-removable", f"{name} cannot be removed now", why, remedy))
+    rows = read_data_copies(session.cluster.cib()).by_resource
+    if waiting := [resource for resource, row in rows.items() if name in row.silent]:
+        why = f"it may have the newest data of {', '.join(waiting)}, and its removal would promote the replica"
+        remedy = f"start {name}; or first give that data up, as crm resource why {quoted(waiting[0])} says"
+        raise Refused(error("cluster.not-removable", f"{name} cannot be removed now", why, remedy))
     return removal
 
 
@@ -193,6 +201,8 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
         _expel_node(session, removal)
     replace_corosync_conf_on_members(session, removal.conf_after)
     _add_unloaded_nodes(session, removal)
+    if is_witness and parse_conf_without_dns(removal.conf_after).quorum.two_node:
+        _allow_lone_boot(session)
     if is_witness or not is_in_cib:
         _report_removal(session, removal.name)
         return True
@@ -315,6 +325,20 @@ def _delete_node_from_cib(session: CommandContext, name: str) -> None:
 def _report_removal(session: CommandContext, name: str) -> None:
     session.output.write(f"{name} is no longer a node of this cluster.")
     session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin creates a new one")
+    is_pair = parse_conf_without_dns(read_corosync_conf()).quorum.two_node
+    if is_pair and (manual := manual_failover_warning(session.cluster.configuration().root)):
+        session.output.say(manual)
+
+
+def _allow_lone_boot(session: CommandContext) -> None:
+    """Let a host that boots alone serve the addresses. The witness may have ended the no-quorum-policy that allowed that."""
+    root = session.cluster.configuration().root
+    policy, choice = (option_value_in_section(root, "crm_config", name) for name in ("no-quorum-policy", "lone-boot"))
+    if policy != "ignore" and choice is None:
+        pair = '<nvpair id="cib-bootstrap-options-lone-boot" name="lone-boot" value="serve"/>'
+        options = f'<cluster_property_set id="cib-bootstrap-options">{pair}</cluster_property_set>'
+        session.cluster.apply([{"kind": "modify", "scope": "crm_config", "xml": options, "allow_create": True}])
+        session.output.info("lone-boot is now serve, so a host that boots alone takes the failover IPs, and services wait")
 
 
 def _is_member(node: NodeConfig) -> bool:
