@@ -38,7 +38,7 @@ SET_UP_SCRIPTS = {
         apt-get install --download-only corosync-qdevice
         systemctl disable apache2 corosync-qnetd pcsd""",
     "databases": """
-        apt-get install resource-agents psmisc bc corosync-qnetd postgresql mariadb-server galera-4 rsync redis-server
+        apt-get install resource-agents psmisc bc corosync-qnetd postgresql mariadb-server mariadb-backup galera-4 rsync redis-server
         apt-get install rabbitmq-server patroni python3-etcd etcd-server
         systemctl disable corosync-qnetd postgresql mariadb redis-server rabbitmq-server epmd epmd.socket patroni etcd
         rm -f /etc/systemd/system/timers.target.wants/*""",
