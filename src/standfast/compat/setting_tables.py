@@ -58,7 +58,7 @@ FENCING_PARAMETERS = (
     Setting("pcmk_delay_max", "fenced", "time", "0s", "Wait up to this long, by chance, before fencing"),
     Setting("pcmk_delay_base", "fenced", "string", "0s", "Wait this long before fencing; for some nodes: node1:0s;node2:10s"),
     Setting("pcmk_action_limit", "fenced", "integer", "1", "How many actions the device may do at a time; -1 means no limit"),
-    Setting("pcmk_off_verify", "fenced", "boolean", "false", "Let off fail if the status then says on", level="advanced"),
+    Setting("pcmk_off_verify", "fenced", "boolean", "true", "Let off fail if the status then says on", level="advanced"),
     *(Setting(f"pcmk_{name}_action", "fenced", "string", name, f"What to call instead of {name}", level="advanced")
       for name in _FENCE_AGENT_ACTIONS),
     *(Setting(f"pcmk_{name}_timeout", "fenced", "time", "60s", f"How long {name} may take, instead of stonith-timeout",

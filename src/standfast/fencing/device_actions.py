@@ -6,8 +6,8 @@ or status), wait for the delay, and run the action. The job succeeds only if the
 If the agent's `list` fails, the last list that this node got from the device applies. Without one, `status` is asked instead,
 unless pcmk_host_check forbids that. These questions have their own timeouts, and take no time from the action.
 
-After an `off`, the status is checked if the agent supports that. The agent's exit code is its contract, so a device that still
-reports the target as on only causes a warning. With pcmk_off_verify=true, that report fails the job.
+After an `off`, the status is checked if the agent supports that. A fencing counts only if nothing contradicts it, so the job
+fails if the last answer is "on". A status that never answers contradicts nothing. pcmk_off_verify overrides both.
 
 If an agent has no reboot action, like most storage fencing agents, the target is turned off and stays off, as in Pacemaker.
 The target may still be running, and regains access when it rejoins (unfencing).
@@ -600,8 +600,8 @@ class FencingJobRunner:
         elif event.rc == POWER_ON_EXIT_CODE and active_job.proofs < STATUS_CHECKS_AFTER_OFF_MAX:
             active_job.stage = FencingJobStage.PAUSE
             active_job.wake_us = self._now_us + RETRY_PAUSE_US
-        elif event.rc == POWER_ON_EXIT_CODE:
-            self._finish_unconfirmed_off(active_job, "its status says that it is on")
+        elif event.rc == POWER_ON_EXIT_CODE or active_job.proofs > 1:  # The status is asked again only after an "on".
+            self._finish_unconfirmed_off(active_job, "its status says that it is on", is_contradicted=True)
         else:
             what = f"cannot verify that {active_job.job.target} is off; trusting the agent"
             self._out.append(
@@ -609,16 +609,17 @@ class FencingJobRunner:
             )
             self._finish_job(active_job, ok=True)
 
-    def _finish_unconfirmed_off(self, active_job: _ActiveJob, objection: str) -> None:
+    def _finish_unconfirmed_off(self, active_job: _ActiveJob, objection: str, *, is_contradicted: bool) -> None:
         """End a job whose agent has reported a successful `off`, although its status has not confirmed that."""
         job = active_job.job
         reason = f"{job.agent} said that {job.target} is off, but {objection}"
-        if fencing_devices.requires_off_status(job.parameters):
+        if fencing_devices.requires_off_status(job.parameters, is_contradicted=is_contradicted):
             self._finish_job(active_job, ok=False, reason=reason)
             return
         what = f"{job.target} may still be on; trusting the agent"
-        remedy = f"check that {job.target} is off. To let such a fencing fail, set pcmk_off_verify=true on {job.device}"
-        self._out.append(LogReport(warning("fencing.unproved", what, reason, remedy, where=job.device)))
+        self._out.append(
+            LogReport(warning("fencing.unproved", what, reason, f"check that {job.target} is off", where=job.device))
+        )
         self._finish_job(active_job, ok=True)
 
     # ---- time ----------------------------------------------------------------------------------------------------
@@ -645,14 +646,14 @@ class FencingJobRunner:
     def _fail_job_with_timeout(self, active_job: _ActiveJob) -> None:
         stage = active_job.stage
         self._terminate_agent(active_job)
-        if active_job.proofs and not fencing_devices.requires_off_status(active_job.job.parameters):
-            self._finish_unconfirmed_off(active_job, "its status has not confirmed that in time")
+        if active_job.proofs:
+            has_said_on = active_job.proofs > 1 or stage is FencingJobStage.PAUSE
+            self._finish_unconfirmed_off(active_job, "its status has not confirmed that in time", is_contradicted=has_said_on)
             return
         within = (self._now_us - active_job.stage_began_us) // 1000
         questions = {
             FencingJobStage.ABILITIES: "its meta-data",
             FencingJobStage.CHECK: "its host list" if active_job.checks[:1] == ("list",) else "its status",
-            FencingJobStage.PROOF: "its status",
         }
         doing = questions.get(stage, active_job.action)
         reason = (

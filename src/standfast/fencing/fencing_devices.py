@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-from standfast.base.cib_values import is_true
+from standfast.base.cib_values import is_false, is_true
 from standfast.base.durations import parse_duration_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, ParameterPairs
 
@@ -141,9 +141,13 @@ def action_attempts_max(parameters: ParameterPairs, action: str) -> int:
     return DEFAULT_ACTION_ATTEMPTS
 
 
-def requires_off_status(parameters: ParameterPairs) -> bool:
-    """Return True if an `off` fails when the device's status contradicts it (pcmk_off_verify, which Pacemaker lacks)."""
-    return is_true(dict(parameters).get("pcmk_off_verify", ""))
+def requires_off_status(parameters: ParameterPairs, *, is_contradicted: bool) -> bool:
+    """Return True if an `off` that the device's status has not confirmed fails. By default, it does if the status says "on".
+
+    pcmk_off_verify, which Pacemaker lacks, decides for a status that contradicts and for one that hangs alike.
+    """
+    stated = dict(parameters).get("pcmk_off_verify", "")
+    return not is_false(stated) if is_contradicted else is_true(stated)
 
 
 def concurrent_action_limit(parameters: ParameterPairs) -> int:

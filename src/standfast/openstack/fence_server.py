@@ -18,7 +18,7 @@ left them disabled. They are enabled again if Nova rejected every power action, 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import field
 from typing import TypeVar
 
@@ -80,8 +80,8 @@ class ServerFenceRequest:
     """A fence action and the Nova server (a UUID or a name) that it targets.
 
     `network` says whether fencing also disables the server's Neutron ports. "first" disables them before the stop. "enough" does
-    the same, and also reports success if Nova accepts the stop but does not complete it within `step_ms`. "off" leaves the
-    ports alone.
+    the same, and also reports success if Nova accepts the stop but does not complete it within `step_ms`, and no port is
+    still active. "off" leaves the ports alone.
     """
 
     action: str
@@ -174,16 +174,26 @@ def _power_off_or_reboot(server_action: ServerFenceRequest) -> FencingSteps[Fenc
         yield from _start_server(fencing)
 
     if not is_down and fencing.is_cut_off and fencing.was_accepted and server_action.network == "enough":
+        is_down = _are_all_down((yield from _read_server_ports(fencing.server.id)))
         fencing.remarks.append(
             f"{fencing.server.name} is cut off from the network, which counts as success (network_fence=enough); "
             "the action `on` starts it and enables its ports again"
+            if is_down
+            else f"Neutron does not show the disabled ports of {fencing.server.name} as DOWN, so it may still use them"
         )
-        is_down = True
     return FenceResult(0 if is_down else 1, remarks=tuple(fencing.remarks))
 
 
+def _are_all_down(ports: Sequence[Port]) -> bool:
+    """Return True if the ports are disabled, and their status does not contradict that.
+
+    A port stays ACTIVE if its hypervisor has lost the link to the cloud's controllers. The guest then runs on, and is reachable.
+    """
+    return bool(ports) and all(not port.is_up and port.status in ("DOWN", "") for port in ports)
+
+
 def _disable_ports(fencing: _FenceActionState) -> FencingSteps[None]:
-    """Disable the server's ports, and verify that they are down."""
+    """Disable the server's ports, and verify that Neutron has stored that."""
     fencing.ports = yield from _read_server_ports(fencing.server.id)
     fencing.was_cut_off = any(not port.is_up and _DISABLED_PORT_MARK_PATTERN.search(port.description) for port in fencing.ports)
     todo = [port for port in fencing.ports if port.is_up]
@@ -201,7 +211,7 @@ def _disable_ports(fencing: _FenceActionState) -> FencingSteps[None]:
         fencing.ports = yield from _read_server_ports(fencing.server.id)
     fencing.is_cut_off = bool(fencing.ports) and not any(port.is_up for port in fencing.ports)
     if fencing.is_cut_off:
-        fencing.remarks.append(f"{len(fencing.ports)} ports of {fencing.server.name} are down")
+        fencing.remarks.append(f"{len(fencing.ports)} ports of {fencing.server.name} are disabled")
 
 
 def _make_server_stoppable(fencing: _FenceActionState) -> FencingSteps[None]:
@@ -314,11 +324,7 @@ def _query_power_status(server_action: ServerFenceRequest) -> FencingSteps[Fence
         return FenceResult(2)
     if server_action.network == "enough":
         ports = yield from _read_server_ports(server.id)
-        if (
-            ports
-            and not any(port.is_up for port in ports)
-            and any(_DISABLED_PORT_MARK_PATTERN.search(port.description) for port in ports)
-        ):
+        if _are_all_down(ports) and any(_DISABLED_PORT_MARK_PATTERN.search(port.description) for port in ports):
             return FenceResult(2)
     if server.status == ON:
         return FenceResult(0)

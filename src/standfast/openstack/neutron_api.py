@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
+from dataclasses import field
 from enum import Enum, auto
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
@@ -216,7 +217,10 @@ class FixedIp:
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """The relevant fields of a Neutron port. `revision` and `has_port_security` are None if the cloud does not report them."""
+    """The relevant fields of a Neutron port. `revision` and `has_port_security` are None if the cloud does not report them.
+
+    `is_up` is only what was asked for. `status` becomes DOWN once the port's hypervisor has carried that out.
+    """
 
     id: str
     name: str = ""
@@ -233,6 +237,7 @@ class Port:
     has_port_security: bool | None = None
     is_up: bool = True
     security_groups: tuple[str, ...] = ()
+    status: str = field(default="", compare=False)
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -360,6 +365,7 @@ def parse_port(json_object: OpenStackObject) -> Port:
         security if isinstance(security, bool) else None,
         json_object.get("admin_state_up") is not False,
         tuple(item for item in parse_list_field(json_object, "security_groups") if isinstance(item, str)),
+        parse_string_field(json_object, "status"),
     )
 
 

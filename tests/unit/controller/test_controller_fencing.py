@@ -109,8 +109,8 @@ def test_hanging_fence_agent_times_out_and_fencing_fails() -> None:
 
 
 @pytest.mark.slow
-def test_power_off_with_pcmk_off_verify_fails_if_the_device_still_reports_the_node_as_on() -> None:
-    rig = fenced(2, device(pcmk_host_list="n1 n2", pcmk_off_verify="true"), stonith_action="off", stonith_max_attempts="1")
+def test_power_off_fails_if_the_device_still_reports_the_node_as_on() -> None:
+    rig = fenced(2, device(pcmk_host_list="n1 n2"), stonith_action="off", stonith_max_attempts="1")
     rig.part(Fencing).replies |= {"off": (0, b""), "status": (0, b"")}
     rig.part(Fencing).kills = False
     cut(rig)

@@ -78,17 +78,6 @@ def test_delay_of_the_request_goes_to_the_next_level_only_if_the_first_has_not_w
 
 
 @pytest.mark.slow
-def test_service_moves_with_a_warning_if_the_status_contradicts_a_successful_off() -> None:
-    rig = fenced(stonith_action="off")
-    rig.part(Fencing).replies["status"] = (0, b"")
-    rig.install(2)
-    rig.run(6)
-    assert "n2 Dummy start" in rig.ran
-    assert actions_run(rig, "off") == ["off"]
-    assert any("pcmk_off_verify=true" in line for line in rig.host("n2").told)
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("levels", [(), ("a", "b", "plain")], ids=str)
 @pytest.mark.parametrize("second_exit_code", [0, 1])
 def test_unfencing_runs_every_automatic_agent_and_no_other(levels: tuple[str, ...], second_exit_code: int) -> None:

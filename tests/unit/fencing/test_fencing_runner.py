@@ -160,13 +160,16 @@ def test_failing_agent_is_retried_and_its_error_is_reported() -> None:
     assert bench.ran == [FencingJobResult("j1", ok=False, reason="no")]
 
 
-@pytest.mark.parametrize(("status", "checks"), [((0, b""), 5), (None, 1)], ids=["on", "hangs"])
-@pytest.mark.parametrize(("verify", "is_fenced"), [("false", True), ("true", False)])
-def test_off_that_the_status_does_not_confirm_fails_only_with_pcmk_off_verify(
+@pytest.mark.parametrize(
+    ("status", "checks", "verify", "is_fenced"),
+    [((0, b""), 5, "", False), ((0, b""), 5, "false", True), (None, 1, "", True), (None, 1, "true", False)],
+    ids=["on", "on but trusted", "hangs", "hangs but required"],
+)
+def test_off_fails_if_the_status_contradicts_it(
     status: tuple[int, bytes] | None, checks: int, verify: str, is_fenced: bool
 ) -> None:
     bench = Bench("off", "status", status=status)
-    bench.feed(RunFencingJob(job(pcmk_off_verify=verify)))
+    bench.feed(RunFencingJob(job(**{"pcmk_off_verify": verify} if verify else {})))
     bench.run()
     assert bench.asked.count("status") == checks
     assert [ran.ok for ran in bench.ran] == [is_fenced]

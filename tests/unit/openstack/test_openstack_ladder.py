@@ -193,6 +193,15 @@ def test_power_off_succeeds_even_if_nova_takes_a_minute_to_stop_the_server() -> 
     assert nova.now_ms > 60_000
 
 
+def test_disabled_port_that_stays_active_does_not_count_as_fenced() -> None:
+    nova = Nova()
+    nova.neutron.ports[nova.port]["status"] = "ACTIVE"
+    assert run(nova, ServerFenceRequest("off", NODE, network="enough")).rc == 1
+    assert run(nova, ServerFenceRequest("status", NODE, network="enough")).rc == 0
+    nova.neutron.ports[nova.port]["status"] = "DOWN"
+    assert run(nova, ServerFenceRequest("status", NODE, network="enough")).rc == 2
+
+
 def test_network_enough_option_makes_disabling_the_ports_suffice_for_fencing() -> None:
     nova = Nova()
     result = run(nova, ServerFenceRequest("off", NODE, network="enough"))

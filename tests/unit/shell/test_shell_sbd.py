@@ -468,3 +468,12 @@ def test_switching_to_diskless_sbd_deletes_the_disk_fence_device(guarded: World,
     assert good, err
     assert guarded.root.find(".//primitive") is None
     assert (guarded.option("stonith-watchdog-timeout"), guarded.option("stonith-enabled")) == ("-1", "true")
+
+
+@pytest.mark.parametrize("driver", ["", "softdog"])
+def test_host_without_a_watchdog_gets_softdog_only_if_the_user_names_it(tmp_path: Path, driver: str) -> None:
+    script = sbd_setup.watcher_start_script(driver).replace("/etc/", f"{tmp_path}/")
+    stand_ins = f'modprobe() {{ echo "loading $1"; return 1; }}; sleep() {{ :; }}; SBD_WATCHDOG_DEV={tmp_path}/none; '
+    done = subprocess.run(["sh", "-c", stand_ins + script], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, "loading softdog\n" if driver else "")
+    assert ("-w softdog" in done.stderr) == (not driver)

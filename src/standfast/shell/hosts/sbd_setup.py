@@ -81,10 +81,8 @@ DEFAULT_DISK_TIMEOUTS = {"watchdog": 4, "allocate": 2, "loop": 1, "msgwait": 8}
 """The timeouts for a new SBD disk, in seconds. They are below the defaults of `sbd create`, so that failover takes about 15 s."""
 WATCHDOG_ACTIVATION_TIMEOUT_S = 15.0
 """How long to wait for every host to report that its watchdog is active."""
-SOFTDOG_DEVICES = ("/dev/watchdog", "/dev/watchdog0")
-"""The watchdog devices that the softdog kernel module creates on a host without a hardware watchdog."""
-
-SOFTWARE_WATCHDOG = "softdog"
+_NO_WATCHDOG_ADVICE = "add a real or virtual one, or accept that a host whose kernel hangs is not reset: -w softdog"
+"""SBD counts a host as fenced once its watchdog must have fired. Only the user may choose one that needs a working kernel."""
 _FIND_SETTINGS_SCRIPT = "file=/etc/default/sbd; [ -e $file ] || file=/etc/sysconfig/sbd"
 _EXPORT_SETTINGS_SCRIPT = f"{_FIND_SETTINGS_SCRIPT}; set -a; [ ! -e $file ] || . $file; set +a"
 _WATCHER_RUNNING_SHELL_TEST = (
@@ -93,10 +91,12 @@ _WATCHER_RUNNING_SHELL_TEST = (
 )
 _START_WATCHER_SCRIPT_TEMPLATE = """%s
 watchdog=${SBD_WATCHDOG_DEV:-/dev/watchdog}
+driver=%s
 if [ ! -e "$watchdog" ]; then
-  modprobe %s 2>/dev/null && echo %s >/etc/modules-load.d/watchdog.conf
+  [ -n "$driver" ] || { echo "there is no watchdog $watchdog; %s" >&2; exit 1; }
+  modprobe "$driver" 2>/dev/null && echo "$driver" >/etc/modules-load.d/watchdog.conf
   for _ in 1 2 3 4 5; do [ -e "$watchdog" ] && break; sleep 0.2; done
-  [ -e "$watchdog" ] || { echo "there is no watchdog $watchdog, and the module %s gives none" >&2; exit 1; }
+  [ -e "$watchdog" ] || { echo "there is no watchdog $watchdog, and the module $driver gives none" >&2; exit 1; }
 fi
 if [ -d /run/systemd/system ]; then
   systemctl --quiet enable sbd.service || exit 1
@@ -124,7 +124,9 @@ echo $file; [ ! -e $file ] || cat $file
 """A shell script that prints the path of the host's SBD settings file, followed by its contents if it exists."""
 SBD_STATUS_SCRIPT = f"""{_EXPORT_SETTINGS_SCRIPT}
 watchdog=${{SBD_WATCHDOG_DEV:-/dev/watchdog}}
+name=${{watchdog##*/}}; [ "$name" != watchdog ] || name=watchdog0
 [ -e "$watchdog" ] || watchdog="$watchdog, which is not there"
+! grep -qs 'Software Watchdog' "/sys/class/watchdog/$name/identity" || watchdog="$watchdog (softdog: a hung kernel is not reset)"
 echo "$watchdog"
 {{ {_WATCHER_RUNNING_SHELL_TEST}; }} && ps -o lstart= -p "$((pid))"
 exit 0
@@ -198,7 +200,7 @@ def _start_watchers(session: CommandContext, disks: Sequence[str], watchdog: str
     if lost:
         _report_unreachable_hosts(session, lost, disks)
     values = {"SBD_DEVICE": ";".join(disks), **({"SBD_WATCHDOG_DEV": watchdog} if watchdog.startswith("/") else {})}
-    driver = watchdog if watchdog and not watchdog.startswith("/") else SOFTWARE_WATCHDOG
+    driver = "" if watchdog.startswith("/") else watchdog
     require_watchdog_on_all_hosts(hosts, watchdog)
     now = read_settings()
     is_other = now.devices != tuple(disks) or (watchdog.startswith("/") and now.watchdog_device != watchdog)
@@ -318,7 +320,7 @@ def require_valid_sbd_disks(disks: Sequence[str]) -> None:
 
 def require_watchdog_on_all_hosts(hosts: ClusterHostNames, watchdog: str) -> None:
     """Raise Refused if any host lacks the watchdog device. Neither SBD nor the cluster manager could start on such a host."""
-    if watchdog.startswith("/") and watchdog not in SOFTDOG_DEVICES:
+    if watchdog.startswith("/"):
         found = run_on_hosts(hosts, f"[ -e {shlex.quote(watchdog)} ] || {{ echo 'it is not there' >&2; exit 1; }}")
         raise_if_any_host_failed(found, f"{watchdog} cannot be the watchdog of all hosts")
 
@@ -447,17 +449,16 @@ def all_hosts(cluster: RunningCluster) -> ClusterHostNames:
     return ClusterHostNames(*selected_nodes_and_local_name(cluster, ()))
 
 
-def watcher_start_script(driver: str = SOFTWARE_WATCHDOG) -> str:
+def watcher_start_script(driver: str = "") -> str:
     """Return a shell script that starts the SBD daemon unless it is running.
 
-    `driver` is the kernel module to load if the watchdog device is missing. On a systemd host whose cluster is stopped, the
-    script only enables the unit.
+    `driver` is the kernel module to load if the watchdog device is missing. Without one, the script then fails. On a systemd
+    host whose cluster is stopped, the script only enables the unit.
     """
     return _START_WATCHER_SCRIPT_TEMPLATE % (
         _EXPORT_SETTINGS_SCRIPT,
-        driver,
-        driver,
-        driver,
+        shlex.quote(driver),
+        _NO_WATCHDOG_ADVICE,
         _WATCHER_RUNNING_SHELL_TEST,
         _WATCHER_RUNNING_SHELL_TEST,
     )
@@ -519,7 +520,7 @@ def stop_watchers_temporarily(session: CommandContext) -> Iterator[ClusterHostNa
         signal.signal(signal.SIGHUP, on_hangup)
 
 
-def apply_change_and_restart_watchers(session: CommandContext, change: SbdSetupChange, driver: str = SOFTWARE_WATCHDOG) -> None:
+def apply_change_and_restart_watchers(session: CommandContext, change: SbdSetupChange, driver: str = "") -> None:
     """Stop all SBD watchers, apply a change, and start them again.
 
     If any step fails, roll the change back and raise Refused. The error says whether all watchers are running again.
