@@ -57,7 +57,15 @@ class AgentDirectories:
 
     ocf_root: str = "/usr/lib/ocf"
     init_dir: str = "/etc/init.d"
-    unit_dirs: tuple[str, ...] = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
+    unit_dirs: tuple[str, ...] = (
+        "/etc/systemd/system",
+        "/run/systemd/system",
+        "/run/systemd/generator",
+        "/usr/local/lib/systemd/system",
+        "/usr/lib/systemd/system",
+        "/lib/systemd/system",
+        "/run/systemd/generator.late",
+    )
     fence_dirs: tuple[str, ...] = ("/usr/sbin", "/usr/local/sbin")
 
 
@@ -263,15 +271,28 @@ def _init_script_metadata(agent: Agent, path: str) -> bytes:
 
 
 def _systemd_unit_metadata(agent: Agent, directories: AgentDirectories) -> bytes:
+    """Return the meta-data of a unit. The usual folders answer without a child process, and also where no systemd runs."""
     name = agent_names.full_unit_name(agent.type)
-    template = re.sub(r"@[^.]*\.", "@.", name)
-    try:
-        path = _find_agent_file(agent, directories.unit_dirs, name)
-    except Refused:
-        path = _find_agent_file(agent, directories.unit_dirs, template)
+    for file in (name, re.sub(r"@[^.]*\.", "@.", name)):
+        with contextlib.suppress(Refused):
+            path = _find_agent_file(agent, directories.unit_dirs, file)
+            break
+    else:
+        path = _unit_file_by_systemd(agent, name)
     described = _UNIT_DESCRIPTION.search(_read_head_of_agent_file(agent, path))
     text = described[1].strip() if described else f"systemd unit {name}"
     return _generate_metadata(agent, f"systemd unit file for {agent.type}", text, ("start", "stop", "status"), "100s")
+
+
+def _unit_file_by_systemd(agent: Agent, name: str) -> str:
+    """Return the file from which systemd loads the unit. Raise Refused if it knows no such unit, or does not answer."""
+    command = ("systemctl", "show", "--value", "--property=FragmentPath", "--", name)
+    with contextlib.suppress(OSError, subprocess.SubprocessError):
+        if path := subprocess.check_output(
+            command, text=True, stderr=subprocess.DEVNULL, timeout=AGENT_METADATA_TIMEOUT_S
+        ).strip():
+            return path
+    raise _not_installed_error(agent)
 
 
 def _generate_metadata(

@@ -46,12 +46,7 @@ COMMAND_TIMEOUT_S = 20.0
 REPORTED_FILES_MAX = 48
 """How many of a resource's files are reported, the suspicious ones first. Every node stores the reports of all nodes."""
 CUSTOM_TEST_FOLDER = "/etc/standfast/readiness.d"
-SYSTEMD_UNIT_FOLDERS = (
-    *LOCAL_AGENT_DIRECTORIES.unit_dirs,
-    "/usr/local/lib/systemd/system",
-    "/run/systemd/generator",
-    "/run/systemd/generator.late",
-)
+SYSTEMD_UNIT_FOLDERS = LOCAL_AGENT_DIRECTORIES.unit_dirs
 _USER_PARAMETERS = ("user", "pgdba", "tomcat_user", "named_user", "daemon_user")
 _DEFAULT_USER_BY_AGENT = {"mysql": "mysql", "mariadb": "mysql", "galera": "mysql", "pgsql": "postgres", "redis": "redis"}
 
