@@ -100,7 +100,8 @@ class FirstService:
         said = self.first.must("crm script run service unit=shop", exit_code=1)
         self.first.must("! crm configure show | grep shop")
         self.second.write("/etc/systemd/system/shop.service", SHOP_UNIT.encode())
-        self.first.must("crm script run service unit=shop && systemctl is-active shop")
+        self.first.must("crm script run service unit=shop", exit_code=1)  # A plain pair cannot keep it to one host.
+        self.first.must("crm script run service unit=shop split-brain=run-twice && systemctl is-active shop")
         self.second.must("! systemctl is-active shop")
         self._wait_for_page_from(self.first, SHOP_PORT)
         return "" if f"there is no unit shop on {self.second.name}" in said else said

@@ -259,8 +259,9 @@ class ClusterWithServices:
 
     def _add_as_advised(self, unit: str, runs: str) -> str:
         """Run the script, and do what it says until it accepts. Return the unit that it has accepted."""
+        risks = "split-brain=run-twice old-data=start"  # Each host of this plain pair answers with its own name.
         for _ in range(ADVICE_ROUNDS_MAX):
-            said = self.first.must(f"crm script run service unit={unit} runs={runs} || true")
+            said = self.first.must(f"crm script run service unit={unit} runs={runs} {risks} || true")
             if instead := re.search(r"use unit=([\w@.-]+)", said):
                 unit = instead[1]
             for command in re.findall(r"(?:run there|also): (systemctl [^;)]+)", said):

@@ -166,7 +166,9 @@ PRIMITIVE_META: Mapping[str, Option] = {
     "old-data": _choice("wait: a node that has missed data does not serve; the default with lone-boot=serve", "", "wait start"),
     "replication-key": _choice("a database's replication uses TLS, with keys from the secret of this name", "", "lrm://"),
     "split-brain": _choice(
-        "lose-writes: a pair without a third vote or fencing replaces a silent primary", "prevent", "prevent lose-writes"
+        "the risk that you accept in a split. With lose-writes, a pair without a third vote or fencing replaces a silent primary",
+        "prevent",
+        "prevent lose-writes run-twice corrupt-data",
     ),
     "demote-on-dark-link": _boolean("a primary moves with its failover IP if its node no longer reaches the clients", "true"),
     "host-interface": _boolean("a failover IP never sets its interface up, and avoids a node where it is absent", "false"),

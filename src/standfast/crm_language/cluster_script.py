@@ -98,6 +98,11 @@ class Script:
     warnings: tuple[Report, ...] = ()
     """The warnings to print whenever this script runs, including those of the scripts that it includes."""
 
+    @property
+    def names(self) -> frozenset[str]:
+        """Return the names of this script and of all that it includes."""
+        return frozenset((self.name,)).union(*(part.script.names for part in self.parts))
+
 
 def read_script(name: str, data: Any, load_script: ScriptLoader, get_metadata: AgentMetadataLookup) -> Script:
     """Build a Script from its YAML data. Raise Refused if the data is invalid.

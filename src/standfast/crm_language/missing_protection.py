@@ -23,6 +23,7 @@ from standfast.crm_language.configuration_check import (
 )
 
 CHECK_LEVEL_PARAMETER = "OCF_CHECK_LEVEL"
+NO_NOTIFY_CODE, UNCHECKED_REPLICA_CODE = "crm.no-notify", "crm.unchecked-replica"
 
 _PGSQL_REPLICATION_MODES = ("async", "sync")
 """The values of the pgsql agent's rep_mode that enable replication."""
@@ -45,11 +46,19 @@ def missing_data_protection_warnings(configuration: Configuration) -> Iterator[R
         parent = parent_resource(item.element)
         if disk_needing_fencing(agent, given) and (parent is None or parent.tag == "group"):
             yield from _check_disk_monitor(configuration, item, element)
-        elif agent in ("mysql", "pgsql") and parent is not None and _is_promotable(parent):
-            if agent == "mysql" or given.get("rep_mode") in _PGSQL_REPLICATION_MODES:
-                yield from _warn_if_clone_lacks_notify(parent)
-            if agent == "mysql":
-                yield from _check_replica_lag_settings(configuration, item, element, given)
+        yield from unprotected_replica_warnings(configuration, item)
+
+
+def unprotected_replica_warnings(configuration: Configuration, item: ConfigObject) -> Iterator[Report]:
+    """Yield a warning for each setting without which this primitive's clone may promote a replica that lacks rows."""
+    element, parent = merge_primitive_with_template(configuration, item.element), parent_resource(item.element)
+    if element is None or element.get("provider") != "heartbeat" or parent is None or not _is_promotable(parent):
+        return
+    given, agent = parameters_of(element), element.get("type")
+    if agent == "mysql" or (agent == "pgsql" and given.get("rep_mode") in _PGSQL_REPLICATION_MODES):
+        yield from _warn_if_clone_lacks_notify(parent)
+    if agent == "mysql":
+        yield from _check_replica_lag_settings(configuration, item, element, given)
 
 
 def _check_mariadb_start_timeout(configuration: Configuration, item: ConfigObject, element: etree._Element) -> Iterator[Report]:
@@ -89,7 +98,7 @@ def _warn_if_clone_lacks_notify(clone: etree._Element) -> Iterator[Report]:
     if not any(_has_meta_attribute(holder, "notify") for holder in (clone, *clone.iterchildren("primitive", "group"))):
         what = f"{clone.get('id')}: the servers do not learn which of them is the new primary"
         why = "a replica may follow none, or have rows that the primary lacks"
-        yield warning("crm.no-notify", what, why, f"crm resource meta {quoted(clone.get('id'))} set notify true")
+        yield warning(NO_NOTIFY_CODE, what, why, f"crm resource meta {quoted(clone.get('id'))} set notify true")
 
 
 def _check_replica_lag_settings(
@@ -107,7 +116,7 @@ def _check_replica_lag_settings(
     if commands:
         what = f"{item.ident}: a replica that is behind, or gets no data, is considered eligible to take over"
         why = f"what it lacks would be lost{'; the last command restarts the servers' if restarts else ''}"
-        yield warning("crm.unchecked-replica", what, why, "; ".join(commands))
+        yield warning(UNCHECKED_REPLICA_CODE, what, why, "; ".join(commands))
 
 
 def _ocf_check_levels(element: etree._Element) -> set[str]:

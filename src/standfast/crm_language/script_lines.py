@@ -5,14 +5,18 @@
 
 A line that names no address uses the only one above it. If there is none, it uses the only one in the rest of the text, and
 failing that the only one that the cluster keeps. A `primitive` statement may amend what a line makes (amended_primitives.py).
+A line that is repeated with another address ties that address to the same service.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import replace
 from typing import NamedTuple
+
+from lxml import etree
 
 from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.report import Refused, Report, Severity, error
@@ -43,12 +47,16 @@ class ScriptLine(NamedTuple):
 
 
 class ExpandedLine(NamedTuple):
-    """What a `script` line defines, the arguments of its `check_unit` steps, and its warnings."""
+    """What a `script` line defines, the arguments of its `check_unit` steps, and its warnings.
+
+    `scripts` are the names of its script, and of those that it includes.
+    """
 
     where: str
     definitions: tuple[Definition, ...]
     unit_checks: tuple[str, ...]
     warnings: tuple[Report, ...]
+    scripts: frozenset[str]
 
 
 class ExpandedText(NamedTuple):
@@ -149,12 +157,38 @@ def _joined_definitions(statements: Sequence[Definition | ExpandedLine]) -> tupl
             amendments.setdefault(each.ident, each)
 
     definitions: list[Definition] = []
+    place_by_id: dict[str, int] = {}
     for each in statements:
-        if isinstance(each, ExpandedLine):
-            definitions += (amended(one, amendments[one.ident]) if one.ident in amendments else one for one in each.definitions)
-        elif amendments.get(each.ident) is not each:
-            definitions.append(each)
+        if isinstance(each, Definition):
+            definitions += () if amendments.get(each.ident) is each else (each,)
+            continue
+        for made_one in each.definitions:
+            one = amended(made_one, amendments[made_one.ident]) if made_one.ident in amendments else made_one
+            place = place_by_id.setdefault(one.ident, len(definitions))
+            if place < len(definitions) and (both := _as_one(definitions[place], one)):
+                definitions[place] = both
+            else:
+                definitions.append(one)
     return tuple(definitions)
+
+
+def _as_one(earlier: Definition, later: Definition) -> Definition | None:
+    """Return the one object that two lines have made under the same id, or None if they contradict each other.
+
+    The groups of a repeated line differ only in their address. The later address starts after the earlier ones.
+    """
+    if etree.tostring(earlier.element) == etree.tostring(later.element):
+        return earlier
+    if not earlier.keyword == later.keyword == "group":
+        return None
+    known, wanted = ([member.get("id", "") for member in each.element.iter("member")] for each in (earlier, later))
+    new = [name for name in wanted if name not in known]
+    if len(new) != 1 or len(wanted) < 2:
+        return None
+    group = deepcopy(earlier.element)
+    following = wanted[wanted.index(new[0]) + 1 :]
+    group.insert(known.index(following[0]) if following else len(known), etree.Element("member", id=new[0]))
+    return replace(earlier, element=group)
 
 
 def _definitions_of(statement: Definition | ScriptLine | ExpandedLine) -> tuple[Definition, ...]:
@@ -174,4 +208,5 @@ def _expand_line(line: ScriptLine, script: Script, book: AddressBook, providers:
         tuple(replace(each, where=line.where) for each in parse_text(text, script.name, providers)),
         tuple(step.text for step in plan.steps if step.kind == "check_unit"),
         tuple(report._replace(where=line.where) for report in plan.reports if report.severity is Severity.WARNING),
+        script.names,
     )

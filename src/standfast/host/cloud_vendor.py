@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from ipaddress import IPv4Address, IPv6Address, ip_network
 from pathlib import Path
 from typing import NamedTuple
@@ -43,8 +42,12 @@ _VENDOR_BY_DMI_VALUE = {  # Most are those by which cloud-init recognises its da
 
 def cloud_vendor(folder: Path = DMI_FOLDER) -> CloudVendor | None:
     """Return the provider of this host, or None if it is not one of the known ones."""
-    for (name, value), vendor in _VENDOR_BY_DMI_VALUE.items():
-        with contextlib.suppress(OSError):
-            if (folder / name).read_text(errors="replace").strip() == value:
-                return vendor
-    return None
+    return next((vendor for (name, value), vendor in _VENDOR_BY_DMI_VALUE.items() if dmi_value(name, folder) == value), None)
+
+
+def dmi_value(name: str, folder: Path = DMI_FOLDER) -> str:
+    """Return a value of the firmware's description of this machine, or "" if there is none."""
+    try:
+        return (folder / name).read_text(errors="replace").strip()
+    except OSError:
+        return ""

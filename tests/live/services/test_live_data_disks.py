@@ -54,7 +54,7 @@ def can_write(host: Host) -> bool:
 def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remounted(patient_cluster: Rig, disk: str) -> None:
     """The `abort` option simulates an I/O error: ext4 stays mounted and refuses every write."""
     hosts = list(patient_cluster.lab.hosts.values())
-    hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
+    hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4 split-brain=corrupt-data")
     wait_until("it is mounted", lambda: any(map(can_write, hosts)), 60, 0.3)
     hosts[0].type("crm_resource --wait --timeout 30")  # Otherwise the first monitor could cause a remount at once.
     holder = next(filter(can_write, hosts))
@@ -71,7 +71,7 @@ def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remou
 def test_full_data_disk_does_not_restart_the_file_system_resource(patient_cluster: Rig, disk: str) -> None:
     """A restart would interrupt readers that still work. A move would not help, because the disk is full on every host."""
     hosts = list(patient_cluster.lab.hosts.values())
-    hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
+    hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4 split-brain=corrupt-data")
     wait_until(
         "it is checked", lambda: any(h.type(f"ls {DATA}/.Filesystem_status/*", check=False).startswith("/") for h in hosts), 60
     )
@@ -92,7 +92,7 @@ def test_completely_full_file_system_stays_mounted_and_is_reported_as_full(patie
     hosts = list(patient_cluster.lab.hosts.values())
     filled = f"mkdir -p {DATA}; mount {disk} {DATA}; dd if=/dev/zero of={DATA}/log bs=1k; umount {DATA}"
     hosts[0].type(filled, check=False)
-    hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
+    hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4 split-brain=corrupt-data")
     wait_until("it is told of", lambda: f"{DATA} is full" in hosts[0].type("crm status"), 60, 0.5)
     holder = next(host for host in hosts if host.type(f"test -s {DATA}/log && echo mounted", check=False) == "mounted\n")
     # The next monitor, after 20 s, must not move the resource. It would fail on the other host too.

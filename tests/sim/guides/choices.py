@@ -117,14 +117,17 @@ class Case(NamedTuple):
 
 @cache
 def scripts() -> tuple[str, ...]:
-    """Return the name and the words of each script that sets up a service, once for each value of each of its options."""
+    """Return the name and the words of each script that sets up a service, once for each value of each of its options.
+
+    An option with one value only accepts a risk. The cases leave it out, as do the clusters of earlier releases.
+    """
     found = []
     for name in sorted(file.stem for file in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")):
         if name in _SCRIPTS_WITHOUT_SERVICE:
             continue
         needed = _NEEDED_WORDS.get(name, "")
         parameters = dict(parameters_of(ScriptFiles().load(name)))
-        listed = [[f"{key}={value}" for value in each.values] for key, each in parameters.items() if each.values]
+        listed = [[f"{key}={value}" for value in each.values] for key, each in parameters.items() if len(each.values) > 1]
         optional = [("", words) for key, words in _OPTIONAL_WORDS.items() if key in parameters and words.split()[0] not in needed]
         found += [" ".join(filter(None, (name, needed, *words))) for words in product(*listed, *optional)]
     return tuple(found)

@@ -160,6 +160,7 @@ class TypedCluster:
             "standfast.client.readiness_requests.ReadinessRequester._ask": lambda *_: [],
             "standfast.shell.editing.service_steps.unit_state_by_node": lambda *_: {},
             "standfast.shell.hosts.changed_address_checks._networks_of_this_node": lambda: None,
+            "standfast.shell.editing.data_gate.data_risks": lambda *_: (),  # An upgrade keeps what would now be refused.
             "standfast.shell.editing.configuration_faults.check": lambda *_, **__: (),
             "standfast.shell.wait_for_cluster.ActionProgressPrinter.start": lambda _printer: None,
             "standfast.shell.health_checks.run_health_checks": _cluster_findings,

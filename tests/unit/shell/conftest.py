@@ -30,6 +30,12 @@ def _circumstance(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.fixture
+def without_data_gate(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a plain pair take any script, for the tests of what the scripts make. test_data_gate.py tests the refusals."""
+    monkeypatch.setattr("standfast.shell.editing.data_gate.data_risks", lambda *_: ())
+
+
+@pytest.fixture
 def systemctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Put a fake systemctl that always succeeds on PATH. Return the file in which it logs each call as one line."""
     folder = tmp_path / "programs"

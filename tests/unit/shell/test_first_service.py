@@ -21,6 +21,8 @@ from tests.unit.shell import shell_rig
 from tests.unit.shell.configured_shell import configured, ids
 from tests.unit.shell.shell_rig import Shell
 
+pytestmark = pytest.mark.usefixtures("without_data_gate")
+
 ONE, TWO = "test-node-1", "test-node-2"
 
 

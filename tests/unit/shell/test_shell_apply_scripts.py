@@ -22,6 +22,8 @@ from standfast.shell.hosts.create_cluster import FAILOVER_IP_CRM_TEMPLATE, INITI
 from tests.unit.shell import shell_rig
 from tests.unit.shell.applying_shell import UNCHANGED, Cluster
 
+pytestmark = pytest.mark.usefixtures("without_data_gate")
+
 ROOT = Path(__file__).parents[3]
 ADDRESS = "script virtual-ip id=ha-vip ip=172.16.0.100/24\n"
 DISK = "device=/dev/sdb directory=/srv fstype=xfs"

@@ -94,7 +94,7 @@ def test_verify_gives_no_data_protection_warning_for_a_safe_configuration(name: 
 @pytest.mark.parametrize("kind", ["filesystem", "mariadb", "postgresql"])
 def test_verify_gives_no_data_protection_warning_for_resources_created_by_built_in_scripts(kind: str) -> None:
     given = {
-        "filesystem": ["device=/dev/sdb1", "directory=/srv/data", "fstype=xfs"],
+        "filesystem": ["device=/dev/sdb1", "directory=/srv/data", "fstype=xfs", "split-brain=corrupt-data"],
         "mariadb": ["password=x", "virtual-ip:ip=192.0.2.9"],
         "postgresql": ["nodes=test-node-1 test-node-2", "virtual-ip:ip=192.0.2.9"],
     }

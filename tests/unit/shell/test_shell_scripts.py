@@ -21,6 +21,8 @@ from standfast.shell.simulate_command import schema_and_scheduler_problems
 from standfast.tools.pacemaker import crm_simulate
 from tests.unit.shell.configured_shell import configured, ids
 
+pytestmark = pytest.mark.usefixtures("without_data_gate")
+
 VALUES = {
     "id": "svc",
     "ip": "192.0.2.9",

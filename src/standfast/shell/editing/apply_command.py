@@ -28,6 +28,7 @@ from standfast.shell.editing.change_forecast import forecast_of_edit, refuse_if_
 from standfast.shell.editing.configuration_faults import problems_after_change
 from standfast.shell.editing.configuration_files import APPLY_USAGE, empty_file_error
 from standfast.shell.editing.configure_session import EditState
+from standfast.shell.editing.data_gate import refuse_data_risks
 from standfast.shell.editing.declared_text import read_declared_statements, with_initial_address, with_statements
 from standfast.shell.editing.ordered_deletion import resources_to_stop, stopped_in_order
 from standfast.shell.editing.running_rename import agents_paused, finish_rename, prepare_commit
@@ -119,6 +120,9 @@ def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_forced: 
 
     is_forced = is_forced or session.options.is_forced
     _refuse_errors(session, declared, plan, is_forced=is_forced)
+    refuse_data_risks(
+        present, plan.wanted, {each.ident: line.scripts for line in declared.script_lines for each in line.definitions}
+    )
     _print_changes(session, plan.changes, _forecast_lines(session, plan), in_force)
     if not is_forced and plan.deleted_resources:
         refuse_deletion_of_all(plan, _running_resources(session))

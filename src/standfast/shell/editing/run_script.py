@@ -17,6 +17,7 @@ from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language.cluster_script import Script
 from standfast.crm_language.configuration import Configuration, referenced_resource_ids, remove_from_parent
 from standfast.crm_language.configuration_changes import changed_ids
+from standfast.crm_language.data_risks import GUARDED_SCRIPTS
 from standfast.crm_language.grammar_tables import PROPERTY_SET_KEYWORDS
 from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.script_actions import ScriptStep
@@ -26,6 +27,7 @@ from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.command_files import run_commands_in_text
 from standfast.shell.editing import service_steps
+from standfast.shell.editing.data_gate import refuse_data_risks
 from standfast.shell.editing.script_files import BUILTIN_SCRIPTS_DIR, SCRIPT_BYTES_MAX, ScriptFiles
 from standfast.shell.hosts.changed_address_checks import refuse_unusable_new_addresses
 from standfast.shell.levels.configure import ConfigureLevel
@@ -51,7 +53,10 @@ def step_title(step: ScriptStep) -> str:
 
 
 def steps_for_cluster(session: CommandContext, script: Script, parameter_values: Mapping[str, str]) -> tuple[ScriptStep, ...]:
-    """Return a script's steps, and tell the user if they use an address that the cluster already has."""
+    """Return a script's steps, and tell the user if they use an address that the cluster already has.
+
+    Raise Refused if the steps would put data at risk.
+    """
     try:
         configuration = session.cluster.configuration()
     except Refused as refused:
@@ -59,8 +64,22 @@ def steps_for_cluster(session: CommandContext, script: Script, parameter_values:
             raise
         configuration = None
     plan = plan_script(script, parameter_values, configuration)
+    if configuration is not None and script.names & GUARDED_SCRIPTS:
+        _refuse_risky_steps(session, script, plan.steps, configuration)
     session.output.print_reports(plan.reports)
     return plan.steps
+
+
+def _refuse_risky_steps(session: CommandContext, script: Script, steps: Sequence[ScriptStep], before: Configuration) -> None:
+    definitions = parse_text("\n".join(step.text for step in steps if step.kind == "cib"), script.name, providers)
+    after = _loaded_leaving_constraints_on_addresses(before, definitions)[0]
+    try:
+        refuse_data_risks(before, after, {each.ident: script.names for each in definitions})
+    except Refused:
+        # Nobody should add a witness first, and only then learn that the unit's name is wrong.
+        for step in (each for each in steps if each.kind == "check_unit" and each.text.strip() and not selected_cib_file()):
+            service_steps.check_unit(session, *step.text.split())
+        raise
 
 
 def check(session: CommandContext, steps: Sequence[ScriptStep], name: str) -> bool:

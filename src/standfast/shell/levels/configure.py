@@ -601,9 +601,12 @@ class ConfigureLevel(Level):
         self.session.edit = None
 
     def _commit(self, *, is_forced: bool, was_planned: bool = False) -> bool:
+        from standfast.shell.editing.data_gate import refuse_data_risks
+
         edit = self.edit
         output = self.output
         missing = edit.apply_deferred_definitions()
+        refuse_data_risks(edit.base, edit.now)
         reports = (*missing, *self.problems_in_pending_edit())
         output.print_reports(reports, "configure")
         has_errors = any(report.severity is Severity.ERROR for report in reports)

@@ -38,6 +38,7 @@ actions:
         op start timeout=900s interval=0s
         op stop timeout=300s interval=0s
         op monitor interval=20s timeout=100s
+        {{#filesystem:split-brain}}meta split-brain={{filesystem:split-brain}}{{/filesystem:split-brain}}
       group g-{{id}}
         {{filesystem:id}}
         {{virtual-ip:id}}

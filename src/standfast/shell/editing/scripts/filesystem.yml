@@ -7,6 +7,11 @@ longdesc: >
   mounted. For a read-only or network file system, the monitor only checks that it is mounted.
 # After a crash a mount replays the journal, and before an orderly end all that is in memory is written: a stop that takes too long has
 # the host fenced.
+parameters:
+  - name: split-brain
+    type: enum
+    values: [corrupt-data]
+    shortdesc: corrupt-data, to go without fencing although a split then destroys the file system
 include:
   - agent: ocf:heartbeat:Filesystem
     name: filesystem
@@ -31,3 +36,4 @@ include:
       op stop timeout=180s interval=0s
       op monitor interval=20s timeout=40s {{#own-disk}}OCF_CHECK_LEVEL=20{{/own-disk}}
       {{#own-disk}}meta migration-threshold=2{{/own-disk}}
+      {{#split-brain}}{{^own-disk}}meta {{/own-disk}}split-brain={{split-brain}}{{/split-brain}}

@@ -5,8 +5,8 @@ longdesc: |
   A server without data of its own, such as nginx or HAProxy, can run on every node. The address then follows a healthy one: choose
   runs=everywhere, and let the server listen on all addresses.
 
-  A service that must run only once moves with the address: choose runs=once. Its files do not move, and only fencing guarantees that
-  it never runs twice.
+  A service that must run only once moves with the address: choose runs=once. Its files do not move. In a pair, it needs a third vote
+  or fencing. For a database, use crm database init.
 parameters:
   - name: unit
     type: unit
@@ -32,6 +32,14 @@ parameters:
     type: duration
     value: 100s
     shortdesc: how long a start, a stop or a monitor may take
+  - name: split-brain
+    type: enum
+    values: [run-twice]
+    shortdesc: run-twice, if two copies during a split do no harm
+  - name: old-data
+    type: enum
+    values: [start]
+    shortdesc: start, if any host's data will do for this database, as for a cache
 include:
   - script: virtual-ip
     parameters:
@@ -48,7 +56,7 @@ actions:
         op start timeout={{timeout}} interval=0s
         op stop timeout={{timeout}} interval=0s
         op monitor interval={{interval}} timeout={{timeout}}
-        meta migration-threshold=3 failure-timeout=10min
+        meta migration-threshold=3 failure-timeout=10min{{#split-brain}} split-brain={{split-brain}}{{/split-brain}}{{#old-data}} old-data={{old-data}}{{/old-data}}
   - cib: |
       group g-{{id}} {{virtual-ip:id}} {{id}}
       {{#nodes}}location {{id}}-on-its-nodes {{id}} rule -inf: {{nodes:others}}{{/nodes}}

@@ -1,0 +1,58 @@
+"""Refuses a change that puts data at risk. Commits, declarations and scripts all pass here, also those of the web page.
+
+exposed_logins.py and crm_language/data_risks.py have the rules. This module tells them what only this host knows.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Collection, Mapping
+from types import MappingProxyType
+
+from standfast.base.report import Refused, error
+from standfast.crm_language.configuration import Configuration
+from standfast.crm_language.data_risks import Surroundings, data_risks
+from standfast.host.fitting_fencing import fitting_fencing
+from standfast.shell.editing.exposed_logins import exposed_logins
+from standfast.shell.levels.corosync import has_third_vote, read_cluster_config
+
+PRINT_DEFAULTS_TIMEOUT_S = 10.0
+SENTINEL_FILES = ("/etc/redis/sentinel.conf", "/etc/redis-sentinel.conf", "/etc/valkey/sentinel.conf")
+_CLUSTER_OPTION_PATTERN = re.compile(r"--(loose[-_])?(wsrep[-_]cluster[-_]address|group[-_]replication[-_]group[-_]name)=\S")
+
+
+def refuse_data_risks(
+    before: Configuration, after: Configuration, scripts_by_id: Mapping[str, Collection[str]] = MappingProxyType({})
+) -> None:
+    """Raise Refused if `after` adds a resource whose data the cluster could not protect, or exposes a login.
+
+    `scripts_by_id` names, for each object that a script has made, that script and those that it includes.
+    """
+    surroundings = Surroundings(_has_arbiter, fitting_fencing, _replicates_itself)
+    if risks := [*data_risks(before, after, scripts_by_id, surroundings), *exposed_logins(before, after)]:
+        raise Refused(*risks, error("crm.not-committed", "nothing was changed"))
+
+
+def _has_arbiter() -> bool:
+    with contextlib.suppress(OSError, Refused):
+        if read_cluster_config().own.engine == "etcd":
+            return True
+    return has_third_vote()
+
+
+def _replicates_itself(kind: str) -> bool:
+    """Return True if this host's server belongs to a Galera cluster or a replication group, or is watched by Sentinel."""
+    if kind == "redis":
+        return any(map(os.path.exists, SENTINEL_FILES))
+    servers = (shutil.which(name, path="/usr/sbin:/usr/libexec:/usr/local/sbin:/usr/bin") for name in ("mariadbd", "mysqld"))
+    if kind != "mariadb" or (server := next(filter(None, servers), None)) is None:
+        return False
+    try:
+        options = subprocess.check_output([server, "--print-defaults"], text=True, timeout=PRINT_DEFAULTS_TIMEOUT_S)
+    except (OSError, ValueError, subprocess.SubprocessError):
+        return False
+    return _CLUSTER_OPTION_PATTERN.search(options) is not None
