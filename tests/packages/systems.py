@@ -41,7 +41,7 @@ SET_UP_SCRIPTS = {
         apt-get install resource-agents psmisc bc corosync-qnetd postgresql mariadb-server mariadb-backup galera-4 rsync redis-server
         apt-get install rabbitmq-server patroni python3-etcd etcd-server
         systemctl disable corosync-qnetd postgresql mariadb redis-server rabbitmq-server epmd epmd.socket patroni etcd
-        rm -f /etc/systemd/system/timers.target.wants/*""",
+        rm -f /etc/systemd/system/timers.target.wants/*""",  # noqa: E501
     "dnf": """
         apt-get install dnf rpm corosync pacemaker crmsh nginx openssh-server python3-venv ca-certificates
         systemctl disable corosync pacemaker nginx""",
