@@ -276,7 +276,9 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: AgentMet
     metadata = agents(kind, provider, agent_type)
     name = ":".join(part for part in (kind, provider, agent_type) if part)
     if metadata is None:
-        yield _missing_agent_report(item, kind, name)
+        # With `nodes=`, a script asks those nodes about its unit, and this host need not be among them.
+        if kind != "systemd" or context.configuration.find(f"{item.ident}-on-its-nodes") is None:
+            yield _missing_agent_report(item, kind, name)
         return
 
     if kind == "stonith" and effective_fence_agent(agent_type) == SBD_AGENT and not context.is_watched():

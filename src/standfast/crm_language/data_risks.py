@@ -56,12 +56,12 @@ _MISSING_SETTINGS_BY_CODE = {
 class Surroundings(NamedTuple):
     """What the configuration does not tell. The functions are called only if a new resource depends on their answer.
 
-    - `has_third_vote` returns True if the votes, or etcd, leave only one side of a split with quorum.
+    - `voter_count` returns how many parties decide about quorum, whether or not they have joined yet.
     - `fitting_fencing` returns the advice for fencing hosts like this one.
     - `replicates_itself` takes a key of `_DATABASE_UNITS`, and returns True if Galera or Sentinel is set up for that server.
     """
 
-    has_third_vote: Callable[[], bool]
+    voter_count: Callable[[], int]
     fitting_fencing: Callable[[], str]
     replicates_itself: Callable[[str], bool]
 
@@ -122,9 +122,9 @@ def _second_copy(
     configuration: Configuration, primitive: Element, scripts: Collection[str], surroundings: Surroundings
 ) -> Iterator[Report]:
     """Yield an error if both sides of a split would run the unit. A cluster of one node has no sides."""
-    members = len(configuration.configuration.xpath("nodes/node[not(@type='remote')]"))
+    voters = max(len(configuration.configuration.xpath("nodes/node[not(@type='remote')]")), surroundings.voter_count())
     is_accepted = _split_brain_of(primitive) in ("run-twice", "corrupt-data")
-    if is_accepted or _WEB_SERVER_UNIT.fullmatch(_unit_name(primitive)) or _is_cloned(primitive) or members == 1:
+    if is_accepted or _WEB_SERVER_UNIT.fullmatch(_unit_name(primitive)) or _is_cloned(primitive) or voters == 1:
         return
     if "database" in scripts and any(map(_mounts_shared_disk, _moving_with(configuration, primitive))):
         return  # The disk needs fencing, so the advice of a third vote would mislead.
@@ -134,7 +134,7 @@ def _second_copy(
         else "if two copies do no harm: split-brain=run-twice"
     )
     policy = option_value(configuration.root, "no-quorum-policy")
-    if members < 3 and not surroundings.has_third_vote():
+    if voters < 3:
         cause = "with neither a third vote nor fencing"
         remedy = f"add a third vote: crm cluster invite --witness; or fencing: {surroundings.fitting_fencing()}"
     elif policy in QUORUM_POLICIES_THAT_KEEP_RESOURCES:

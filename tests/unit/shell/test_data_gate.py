@@ -7,7 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from lxml import etree
 
+from standfast.base.report import Refused
+from standfast.crm_language.configuration import Configuration
 from standfast.diagnosis.readiness_report import UnitState
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.host.fitting_fencing import fitting_fencing
@@ -42,7 +45,7 @@ def _host(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
     monkeypatch.setattr(service_steps, "unit_state_by_node", states)
     monkeypatch.setattr(service_steps, "EARLY_CRASH_WAIT_S", 0)
-    monkeypatch.setattr(data_gate, "_has_arbiter", lambda: False)
+    monkeypatch.setattr(data_gate, "_voter_count", lambda: 2)
     monkeypatch.setattr(data_gate, "_replicates_itself", lambda _kind: False)
     agent_lookup.cached_metadata.cache_clear()
     yield
@@ -112,7 +115,7 @@ def test_plain_pair_accepts_a_harmless_script_or_the_word_of_its_owner(tmp_path:
 def test_third_vote_protects_a_service_unless_it_is_ignored_but_never_a_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(data_gate, "_has_arbiter", lambda: True)
+    monkeypatch.setattr(data_gate, "_voter_count", lambda: 3)
     assert not refusal_of_script(tmp_path, "service unit=shop")
     assert "no-quorum-policy=stop" in refusal_of_script(
         tmp_path, "service unit=shop", f"{BASE}property no-quorum-policy=ignore\n"
@@ -135,6 +138,26 @@ def test_galera_may_run_everywhere(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 def test_unknown_unit_is_reported_before_the_missing_third_vote(tmp_path: Path) -> None:
     assert "there is no unit ngnix" in pair(tmp_path).run("script", "run", "service", "unit=ngnix")[2]
+
+
+def test_unit_that_only_the_listed_nodes_have_is_accepted_on_another_host(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delitem(shell_rig.INSTALLED, ("systemd", "", "shop"))
+    assert not refusal_of_script(tmp_path, "service unit=shop nodes=test-node-2")
+
+
+def test_node_that_is_listed_but_has_not_joined_makes_a_pair(monkeypatch: pytest.MonkeyPatch) -> None:
+    def configuration(resources: str) -> Configuration:
+        option = '<cluster_property_set><nvpair name="stonith-enabled" value="false"/></cluster_property_set>'
+        sections = f'<crm_config>{option}</crm_config><nodes><node id="1" uname="a"/></nodes><resources>{resources}</resources>'
+        return Configuration(etree.fromstring(f"<cib><configuration>{sections}</configuration></cib>"))
+
+    change = configuration(""), configuration('<primitive id="shop" class="systemd" type="shop"/>'), {"shop": ("service",)}
+    with pytest.raises(Refused, match="cannot be kept to one host"):
+        data_gate.refuse_data_risks(*change)
+    monkeypatch.setattr(data_gate, "_voter_count", lambda: 1)
+    data_gate.refuse_data_risks(*change)
 
 
 def test_hand_written_service_passes_and_then_counts_as_existing(tmp_path: Path) -> None:

@@ -5,7 +5,6 @@ exposed_logins.py and crm_language/data_risks.py have the rules. This module tel
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import shutil
@@ -18,7 +17,7 @@ from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.data_risks import Surroundings, data_risks
 from standfast.host.fitting_fencing import fitting_fencing
 from standfast.shell.editing.exposed_logins import exposed_logins
-from standfast.shell.levels.corosync import has_third_vote, read_cluster_config
+from standfast.shell.levels.corosync import read_cluster_config
 
 PRINT_DEFAULTS_TIMEOUT_S = 10.0
 SENTINEL_FILES = ("/etc/redis/sentinel.conf", "/etc/redis-sentinel.conf", "/etc/valkey/sentinel.conf")
@@ -32,16 +31,18 @@ def refuse_data_risks(
 
     `scripts_by_id` names, for each object that a script has made, that script and those that it includes.
     """
-    surroundings = Surroundings(_has_arbiter, fitting_fencing, _replicates_itself)
+    surroundings = Surroundings(_voter_count, fitting_fencing, _replicates_itself)
     if risks := [*data_risks(before, after, scripts_by_id, surroundings), *exposed_logins(before, after)]:
         raise Refused(*risks, error("crm.not-committed", "nothing was changed"))
 
 
-def _has_arbiter() -> bool:
-    with contextlib.suppress(OSError, Refused):
-        if read_cluster_config().own.engine == "etcd":
-            return True
-    return has_third_vote()
+def _voter_count() -> int:
+    """Return the number of nodes in this host's corosync.conf, plus one for a quorum device or etcd, or 0 without it."""
+    try:
+        config = read_cluster_config()
+    except (OSError, Refused):
+        return 0
+    return len(config.nodelist) + (config.quorum.device is not None or config.own.engine == "etcd")
 
 
 def _replicates_itself(kind: str) -> bool:
