@@ -96,6 +96,12 @@ class LeaseTerms(NamedTuple):
         return min(wanted_us, self.lifetime_s(parameters) * US_PER_S - reserve_us)
 
 
+def with_remaining_preference(put: PutAddress, now_us: int, preferred_until_us: int) -> PutAddress:
+    """Return `put` with what is left of `preferred_lft`, because the kernel begins that lifetime anew with each renewal."""
+    left_s = max(0, -((now_us - preferred_until_us) // US_PER_S))
+    return put if put.preferred_s is None or put.preferred_s <= left_s else replace(put, preferred_s=left_s)
+
+
 @dataclass(slots=True)
 class Lease:
     """The lifetime of a failover IP in the kernel. It began at `renewed_us`. Each renewal sends the effect `put` again.
@@ -113,14 +119,16 @@ class Lease:
     overhang_us: int | None = None
     cut_s: int = 0
     is_in_round: bool = False
+    preferred_until_us: int = NEVER_US
 
     def renew(self, now_us: int, member_until_us: int) -> PutAddress:
         """Begin a new lifetime, and return the effect that sets it."""
         self.renewed_us, self.cut_s, self.is_in_round = now_us, self._needed_cut_s(now_us, member_until_us), False
+        put = with_remaining_preference(self.put, now_us, self.preferred_until_us)
         if not self.cut_s:
-            return self.put
-        valid_s = (self.put.valid_s or 0) - self.cut_s
-        return replace(self.put, valid_s=valid_s, preferred_s=min(self.put.preferred_s or 0, valid_s))
+            return put
+        valid_s = (put.valid_s or 0) - self.cut_s
+        return replace(put, valid_s=valid_s, preferred_s=min(put.preferred_s or 0, valid_s))
 
     def would_renewal_shorten(self, now_us: int, member_until_us: int) -> bool:
         return now_us - self._needed_cut_s(now_us, member_until_us) * US_PER_S < self.start_us

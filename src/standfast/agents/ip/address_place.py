@@ -34,6 +34,8 @@ from standfast.base.exit_reasons import (
 from standfast.base.report import Refused, error
 
 NAMES_IN_ERROR_MESSAGE_MAX = 8
+IPV6_PREFIX_ROUTE_METRIC = 256
+"""The metric of the route that the kernel adds with an IPv6 address (IP6_RT_PRIO_ADDRCONF)."""
 LOOPBACK_ROUTE = ("lo", 8)
 """The interface and prefix length for 127.0.0.0/8, which has no route in the main table."""
 
@@ -280,6 +282,10 @@ def effect_to_add_address(
     preferred_s = valid_s
     if parameters.is_v6 and parameters.preferred_s is not None:
         preferred_s = parameters.preferred_s if valid_s is None else min(parameters.preferred_s, valid_s)
+    would_harm_route = parameters.is_v6 and (
+        _has_route_with_own_metric(placement, network)
+        or (lifetime_s > 0 and _would_renewal_shorten_shared_route(placement, network))
+    )
     return PutAddress(
         interface=placement.interface,
         ip=placement.ip,
@@ -288,7 +294,7 @@ def effect_to_add_address(
         preferred_s=preferred_s,
         broadcast=placement.broadcast,
         label=placement.label,
-        noprefixroute=parameters.noprefixroute or (lifetime_s > 0 and _would_renewal_shorten_shared_route(placement, network)),
+        noprefixroute=parameters.noprefixroute or would_harm_route,
         # Skip the kernel's duplicate address detection, which takes a second: this node has already probed for duplicates.
         nodad=parameters.is_v6,
         before_us=before_us,
@@ -323,6 +329,17 @@ def _addresses_on_down_interfaces(ip: str, network: NetworkState) -> Iterator[In
             yield address
 
 
+def _has_route_with_own_metric(placement: AddressPlacement, network: NetworkState) -> bool:
+    """Return True if the interface's route to this IPv6 subnet has a metric that the host has chosen.
+
+    The failover IP would add a second route with the kernel's metric, which could draw the host's traffic to this interface.
+    """
+    return any(
+        (prefix, route.interface) == (placement.prefix, placement.interface) and route.metric != IPV6_PREFIX_ROUTE_METRIC
+        for prefix, route in network.routes_to(placement.ip)
+    )
+
+
 def _would_renewal_shorten_shared_route(placement: AddressPlacement, network: NetworkState) -> bool:
     """Return True if renewing this IPv6 failover IP would make a route expire that other addresses on the interface need.
 
@@ -331,8 +348,6 @@ def _would_renewal_shorten_shared_route(placement: AddressPlacement, network: Ne
 
     The check is repeated when the network changes, because a SLAAC address may appear later than the failover IP.
     """
-    if ":" not in placement.ip:
-        return False
     others = network.unleased_by_subnet.get(subnet_of(placement.ip, placement.prefix), ())
     return any(other.interface == placement.interface and other.ip != placement.ip for other in others)
 

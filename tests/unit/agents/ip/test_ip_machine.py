@@ -16,7 +16,9 @@ from standfast.agents.ip.ip_effects import (
     NetworkState,
     ReadNetworkState,
     RestartAddressAnnouncements,
+    Route,
     RunIpOperation,
+    UnmanagedResourcesChanged,
 )
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_reasons import ReasonCode
@@ -214,6 +216,34 @@ def test_ipv6_address_renewal_leaves_the_prefix_route_alone_if_another_address_n
     rig.tell_network()
     rig.run(3 * S)
     assert not rig.puts[-1].noprefixroute
+
+
+def test_preferred_lifetime_runs_out_although_the_address_is_renewed() -> None:
+    rig = FailoverIpRig()
+    rig.run(10 * MS)
+    rig.operate("start", (("ip", "fd01::100"), ("cidr_netmask", "64"), ("nic", "eth0"), ("preferred_lft", "8")))
+    rig.run(20 * S)
+    preferred_s = [put.preferred_s for put in rig.puts]
+    assert preferred_s == sorted(preferred_s, reverse=True)
+    assert (preferred_s[0], preferred_s[-1]) == (rig.puts[0].valid_s, 0)
+    rig.give(UnmanagedResourcesChanged(("vip",)))
+    rig.run(S)
+    assert (rig.puts[-1].valid_s, rig.puts[-1].preferred_s) == (None, 0)
+
+
+@pytest.mark.parametrize(("metric", "adds_route"), [(256, True), (400, False)])
+@pytest.mark.parametrize("lease", [(), (("lease", "0"),)])
+def test_ipv6_address_adds_no_route_beside_one_with_the_metric_of_the_host(metric: int, adds_route: bool, lease: tuple) -> None:
+    rig = FailoverIpRig()
+    rig.routes = (*rig.routes, Route("fd01::/64", "eth0", metric))
+    rig.tell_network()
+    rig.run(10 * MS)
+    rig.operate("start", (("ip", "fd01::100"), *lease))
+    rig.run(3 * S)
+    rig.give(UnmanagedResourcesChanged(("vip",)))
+    rig.run(S)
+    assert rig.puts[-1].valid_s is None
+    assert {put.noprefixroute for put in rig.puts} == {not adds_route}
 
 
 def test_address_operation_is_answered_only_after_the_network_state_has_been_read() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 
 from standfast.agents.ip.address_inputs import RawParameters
-from standfast.agents.ip.address_lease import Lease
+from standfast.agents.ip.address_lease import NEVER_US, Lease
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.announcement_schedule import AnnouncementSchedule
 from standfast.agents.ip.conflict_detection import AddressConflictHistory, ProbeRound
@@ -40,6 +40,8 @@ class Assignment:
     """If the address was added ahead of the cluster's start operation, the deadline for that operation."""
     restores_us: tuple[int, ...] = ()
     """When the address was recently added again, because another program had deleted it."""
+    preferred_until_us: int = NEVER_US
+    """When `preferred_lft` runs out. It counts from the moment at which this node first adds the address."""
 
 
 @dataclass(slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from standfast.agents.ip import address_place as places
 from standfast.agents.ip.address_inputs import RawParameters
-from standfast.agents.ip.address_lease import Lease
+from standfast.agents.ip.address_lease import NEVER_US, Lease
 from standfast.agents.ip.address_place import AddressPlacement, effect_to_remove_address
 from standfast.agents.ip.admission import lease_overhang_us
 from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
@@ -95,7 +95,11 @@ def put_with_lease(step: Step, assignment: Assignment, before_us: int) -> Lease:
     misplaced = places.same_address_placed_elsewhere(assignment.place, step.network) if parameters.is_v6 else ()
     step.emit(*(effect_to_remove_address(copy) for copy in misplaced if copy.interface == put.interface))
     overhang_us = lease_overhang_us(step.context, step.resource, assignment.place, parameters)
-    lease = Lease(put, step.now_us, terms.period_us(parameters), overhang_us)
+    if parameters.is_v6 and parameters.preferred_s is not None and assignment.preferred_until_us == NEVER_US:
+        # An address that an earlier keeper or maintenance has left may have used up its time.
+        is_deprecated = any("deprecated" in each.flags for each in places.interface_addresses_with_ip(put.ip, step.network))
+        assignment.preferred_until_us = step.now_us + (0 if is_deprecated else parameters.preferred_s * US_PER_S)
+    lease = Lease(put, step.now_us, terms.period_us(parameters), overhang_us, preferred_until_us=assignment.preferred_until_us)
     step.emit(lease.renew(step.now_us, step.context.member_until_us))
     return lease
 

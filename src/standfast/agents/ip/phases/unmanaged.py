@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from standfast.agents.ip import address_place as places
 from standfast.agents.ip.address_inputs import UnwatchDeletedAddress
+from standfast.agents.ip.address_lease import with_remaining_preference
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_INTERVAL_US
 from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, LeaveAddressesUp, NetworkChanged, PersistHeldAddress
 from standfast.agents.ip.phases import adopting, announcing, conflicts, transitions
@@ -22,6 +23,7 @@ def make_permanent(step: Step, phase: Held) -> Held | Unmanaged:
         return phase  # The cluster does not know that this address is up, and would never stop it.
     before_us = phase.lease.valid_until_us(step.context.member_until_us)
     put = places.effect_to_add_address(assignment.place, assignment.parameters, step.network, 0, before_us)
+    put = with_remaining_preference(put, step.now_us, assignment.preferred_until_us)
     # A restarted keeper would adopt an address that is on file, and give it a limited lifetime again.
     step.emit(put, PersistHeldAddress(step.resource, None))
     assignment.orphan_us = None
