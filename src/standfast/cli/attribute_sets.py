@@ -8,7 +8,14 @@ from __future__ import annotations
 
 import os
 
-from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_MULTIPLE_MATCHES, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
+from standfast.base.exit_codes import (
+    EXIT_DISCONNECTED,
+    EXIT_MULTIPLE_MATCHES,
+    EXIT_NO_SUCH_OBJECT,
+    EXIT_USAGE,
+    lazy_import_refused_exception,
+    refusal,
+)
 from standfast.cli.manager_client import ManagerClient, make_delete_operation, make_modify_operation
 from standfast.cli.tool_runner import AGENT_NODE_NAME_ENV_VAR, AGENT_RESOURCE_ID_ENV_VAR
 from standfast.compat.xml_text import (
@@ -97,10 +104,22 @@ def attribute_location(manager: ManagerClient, section: str, node: str, is_utili
         exit_code = EXIT_NO_SUCH_OBJECT if section == "tickets" else EXIT_USAGE
         raise refusal("attribute.section", what, "", remedy, exit_code=exit_code)
     name = node_meant_by(node)
-    name, node_id = manager.resolve_node(name) if name else manager.local_node()
+    is_unlisted = False
+    try:
+        name, node_id = manager.resolve_node(name) if name else manager.local_node()
+    except lazy_import_refused_exception():
+        if not (name and manager.defines_remote_node(name)):
+            raise
+        node_id, is_unlisted = name, True
     if section == "nodes":
-        return permanent_attribute_location(node_id, is_utilization=is_utilization)
-    return transient_attribute_location(name, node_id, "utilization" if is_utilization else "instance_attributes")
+        location = permanent_attribute_location(node_id, is_utilization=is_utilization)
+        remote = {"uname": name, "type": "remote"}
+    else:
+        location = transient_attribute_location(name, node_id, "utilization" if is_utilization else "instance_attributes")
+        remote = {"remote_node": "true"}
+    if is_unlisted:
+        location.levels[0][1].update(remote)
+    return location
 
 
 def find(manager: ManagerClient, location: AttributeSetLocation, attribute_filter: AttributeFilter) -> list[FoundAttribute]:

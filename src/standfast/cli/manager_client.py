@@ -13,7 +13,7 @@ from standfast.cli.tool_runner import AGENT_RESOURCE_ID_ENV_VAR, print_error_rep
 from standfast.client.daemon_connection import Connection, remarks
 from standfast.client.daemon_connection import refusal as daemons_refusal
 from standfast.client.local_files import CIB_USER_VARIABLE, request_fields_for_cib_user, selected_cib_file
-from standfast.compat.xml_text import elements, format_tag
+from standfast.compat.xml_text import elements, format_tag, xpath_literal
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -101,6 +101,13 @@ class ManagerClient:
         """Return the name and id of the local node."""
         reply = self.call("node.local")
         return str(reply["name"]), str(reply["node"])
+
+    def defines_remote_node(self, name: str) -> bool:
+        """Return True if a resource defines a remote or guest node of this name. It is listed only once it has connected."""
+        primitives, literal = "/cib/configuration/resources//primitive", xpath_literal(name)
+        connection = f"{primitives}[@id={literal}][@provider='pacemaker'][@type='remote']"
+        guest = f"{primitives}/meta_attributes/nvpair[@name='remote-node'][@value={literal}]"
+        return bool(self.query_xml_by_xpath(f"{connection} | {guest}"))
 
     def node_id(self, name: str) -> str:
         """Return the id of the named node. Raise Refused (exit code 105) if there is no such node."""

@@ -476,7 +476,7 @@ def repair_remote_node_list(root: Element) -> tuple[Operation, ...]:
         is_here = found.get("in_ccm") == "true"
         if is_here and name not in known:
             out.append(_add_remote_node(name))
-        elif name in known and not cib_queries.is_remote_node_configured(root, name):
+        elif not cib_queries.is_remote_node_configured(root, name):
             histories = root.iterfind("status/node_state/lrm/lrm_resources/lrm_resource")
             if not (is_here and any(history.get("id") == name for history in histories)):
                 out += delete_node_and_its_state(name)

@@ -184,6 +184,28 @@ def test_remote_node_keeps_its_service_and_attributes_if_the_host_of_its_connect
 
 
 @pytest.mark.thorough
+def test_remote_node_that_has_never_connected_takes_attributes_and_begins_in_standby() -> None:
+    cluster = crm_cluster(FAR.replace("op monitor", "meta target-role=Stopped op monitor"), WEB, parts=[RemoteHost()])
+    for line in ("attrd_updater -N far -n site -U 1", "crm_attribute -N far -l reboot -n rack -v 1", "crm_standby -N far -v on"):
+        cluster.shell.tool(line)
+    cluster.shell.force("node attribute far set room 7")
+    assert [transient_attribute(cluster.root, "far", name) for name in ("site", "rack")] == ["1", "1"]
+    cluster.shell.force("resource start far")
+    cluster.run(10)
+    assert cluster.where()["web"] in cluster.members
+    cluster.shell.force("node online far")
+    cluster.run(10)
+    assert cluster.where()["web"] == "far"
+
+
+def test_attributes_of_a_remote_node_that_has_never_connected_go_with_its_resource() -> None:
+    cluster = crm_cluster("primitive far ocf:pacemaker:remote meta target-role=Stopped", parts=[RemoteHost()])
+    cluster.shell.tool("attrd_updater -N far -n site -U 1")
+    cluster.shell.force("configure delete far")
+    cluster.run(5)
+    assert cluster.root.xpath("//node_state[@id='far']") == []
+
+
 def test_attribute_of_an_unknown_node_does_not_keep_a_remote_node_of_that_name_from_having_attributes() -> None:
     cluster = crm_cluster(parts=[RemoteHost()])
     cluster.ask("n1", "attribute.update", node="far", name="colour", value="blue")
