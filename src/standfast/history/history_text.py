@@ -235,9 +235,16 @@ def _describe_command(node: str, facts: EntryFacts) -> str:
     return f"{facts['user']} typed on {node}: {facts['verb']}{target}"
 
 
+_CAUSE_BY_HAS_REBOOTED = {
+    True: "its host was reset or lost power",
+    False: "a restart or a crash",
+    None: "a restart, a crash or the loss of its host",
+}
+
+
 def _describe_manager_start(node: str, facts: EntryFacts) -> str:
     if facts.get("again"):
-        return f"the manager of {node} is back after a restart, a crash or the loss of its host"
+        return f"the manager of {node} is back after {_CAUSE_BY_HAS_REBOOTED[facts.get('has_rebooted')]}"
     return f"the manager of {node} was started (release {facts['release']})"
 
 
@@ -320,6 +327,7 @@ class _DuplicateFilter:
     """Filters duplicates out of the history. `deduplicate` must be called with the entries in chronological order."""
 
     def __init__(self, entries: Sequence[Entry]) -> None:
+        self._boot_ids: dict[str, str | None] = {}
         self._names = {entry.facts.get("id"): entry.node for entry in entries if entry.kind == "begun"}
         self._moved = {(e.facts.get("from"), e.facts.get("resource")): e.at_us for e in entries if e.kind == "taken"}
         self._failed: dict[tuple[str, Any], list[int]] = {}
@@ -362,7 +370,10 @@ class _DuplicateFilter:
         is_again = entry.kind == self._last_manager_event.get(entry.node) == "begun"
         self._last_manager_event[entry.node] = entry.kind
         self._apart.discard(entry.node)
-        return replace(entry, facts={**entry.facts, "again": True}) if is_again else entry
+        before, now = self._boot_ids.get(entry.node), entry.facts.get("boot_id")
+        self._boot_ids[entry.node] = now
+        known = {"has_rebooted": before != now} if before and now else {}
+        return replace(entry, facts={**entry.facts, "again": True, **known}) if is_again else entry
 
     def _is_duplicate(self, entry: Entry) -> bool:
         place = _node_and_resource(entry)

@@ -55,7 +55,7 @@ class View(NamedTuple):
 class NodePresence:
     """The facts about one node.
 
-    A boot is the start of a manager. The history cannot tell whether its host has started too, or has kept its services.
+    A boot is the start of a manager, whether or not its host has started too.
     """
 
     entries: Times = field(default_factory=Times)

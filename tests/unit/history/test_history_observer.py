@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from standfast.base import exit_reasons
 from standfast.base.cluster_events import FencingChanged, OperationFinished, OperationStarted, TransitionChanged, ViewChanged
 from standfast.base.durations import format_duration
@@ -357,6 +359,14 @@ def test_failover_can_be_looked_up_with_its_timeline_and_downtime() -> None:
     (item,) = downtime_of_addresses(entries, 0, 1360 * MS + 49_000 * MS)
     assert (item.address, item.unplanned_s, item.planned_s, item.causes) == (VIP, 0.49, 0.0, (("node-lost", 1, 0.49),))
     assert round(item.availability_percent, 2) == 99.0
+
+
+@pytest.mark.parametrize(
+    ("boot_id", "cause"), [("first", "a restart or a crash"), ("second", "its host was reset or lost power")]
+)
+def test_history_tells_a_reboot_from_a_restart_of_the_manager(boot_id: str, cause: str) -> None:
+    entries = [Entry("b", number, number, "begun", {"boot_id": each}) for number, each in enumerate(("first", boot_id), 1)]
+    assert describe_entry([*without_duplicates(entries)][-1]) == f"the manager of b is back after {cause}"
 
 
 def test_history_listing_merges_duplicate_views_and_points_out_a_manager_crash() -> None:

@@ -79,7 +79,9 @@ AdminEvent = ChangeRequested | ChangeApplied | CommandAccepted | DrillReported |
 
 
 class ManagerStarted(Struct, frozen=True):
-    """The first event of every observer."""
+    """The first event of every observer. `boot_id` is the kernel's random id for this boot of the host, or "" if unknown."""
+
+    boot_id: str = ""
 
 
 class ManagerEnding(Struct, frozen=True):

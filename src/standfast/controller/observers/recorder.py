@@ -191,8 +191,9 @@ class Recorder:
 
     def _drafts_for(self, now_us: int, event: fx.ObserverEvent) -> Iterable[PendingHistoryEntry]:
         match event:
-            case fx.ManagerStarted():
-                return (PendingHistoryEntry("begun", {"release": __version__, "id": str(self._controller.identity.id)}),)
+            case fx.ManagerStarted(boot_id):
+                begun = {"release": __version__, "id": str(self._controller.identity.id), "boot_id": boot_id}
+                return (PendingHistoryEntry("begun", begun),)
             case ExitManager(_, report):
                 return (PendingHistoryEntry("ended", {"reason": report.as_one_line(), "code": report.code}),)
             case LogReport(report) if report.code == "ip.resumed":

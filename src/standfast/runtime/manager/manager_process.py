@@ -44,6 +44,7 @@ from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
 from standfast.host.atomic_file import write_file
 from standfast.host.host_interfaces import capture_engine_traffic
+from standfast.host.process_status import kernel_boot_id
 from standfast.host.sbd_host import read_watcher_state
 from standfast.host.secret_ledger import SecretLedger
 from standfast.processes.manager import ManagerEventRouter
@@ -178,7 +179,7 @@ class ManagerProcessRunner:
         self._cloud = CloudWorkerConnection(self._loop, self._handle_manager_event, self._log)
         self._remote = RemoteConnections(self._loop, self._handle_manager_event)
         self._perform_manager_effects(self._node.start(read_clocks()))
-        self._observers.feed(ManagerStarted(), *self._node.observations)
+        self._observers.feed(ManagerStarted(kernel_boot_id()), *self._node.observations)
 
         tasks = [
             asyncio.create_task(
