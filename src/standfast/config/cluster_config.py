@@ -172,6 +172,11 @@ class _CorosyncConfParser:
         return Section("", tuple(self.stack[0].items), 0, 0, last_line)
 
 
+def decode_corosync_conf(data: bytes) -> str:
+    """Return the text of a corosync.conf. Like Corosync, take Latin-1's no-break space for a space."""
+    return decode_leniently(re.sub(rb"(?<![\x80-\xff])\xa0+", b" ", data))
+
+
 def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Report]]:
     """Parse a corosync.conf, and return its section tree with the errors and warnings found.
 
@@ -184,8 +189,7 @@ def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Repo
         reader.add_error((1, 1), "too-large", "the file is too large to be a corosync.conf", why, "is this the right file?")
         return Section("", ()), reader.reports
 
-    raw = re.sub(rb"(?<![\x80-\xff])\xa0+", b" ", raw)  # Corosync's parser takes Latin-1's no-break space for a space.
-    lines = replace_unicode_spaces(decode_leniently(raw)).split("\n")
+    lines = replace_unicode_spaces(decode_corosync_conf(raw)).split("\n")
     for number, text in enumerate(lines, 1):
         if reader.error_count >= PARSE_ERRORS_MAX:
             break  # Stop at the error limit: further errors would not be shown.

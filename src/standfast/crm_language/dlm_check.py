@@ -7,9 +7,11 @@ from collections.abc import Callable, Collection, Iterator
 from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import DLM_AGENT, PACEMAKER_DLM_AGENT
+from standfast.base.cib_values import is_true
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, Severity, error, warning
+from standfast.cib.element_lookup import nvpair_value
 from standfast.scheduler.cluster_options import option_value
 
 DLM_DAEMON_AGENTS = ("controld", "dlm")
@@ -42,6 +44,20 @@ def dlm_faults(root: Element, is_on_corosync: Callable[[], bool]) -> Iterator[Re
         for primitive in primitives:
             severity = Severity.ERROR if _agent_type(primitive) in DLM_DAEMON_AGENTS else Severity.WARNING
             yield obstacle._replace(severity=severity, what=f"{primitive.get('id')}: {obstacle.what}")
+
+
+def dlm_stop_warning(cib: Element, nodes: Collection[str]) -> Report | None:
+    """Return a warning if maintenance would keep DLM's daemon running on one of `nodes` while Corosync stops there."""
+    is_everywhere = option_value(cib, "maintenance-mode") == "true"
+    kept = [
+        node.get("uname", "")
+        for node in cib.iterfind("configuration/nodes/node")
+        if node.get("uname") in nodes and (is_everywhere or is_true(nvpair_value(node, "maintenance") or ""))
+    ]
+    if not kept or not dlm_primitives(cib):
+        return None
+    why = "maintenance keeps dlm_controld running, and it must not lose Corosync"
+    return warning("cluster.dlm", f"DLM would have {', '.join(kept)} fenced", why, "end the maintenance first")
 
 
 def dlm_migration_faults(cib: Element, corosync_users: Collection[str], *, is_on_corosync: bool) -> Iterator[Report]:

@@ -45,9 +45,12 @@ def read_timeouts_of_disks(paths: Sequence[str]) -> tuple[SbdDiskTimeouts, ...]:
 def read_header(path: str) -> tuple[dict[str, int], str]:
     """Return the disk's timeouts (watchdog, allocate, loop, msgwait) and its UUID. Raise Refused if it has no SBD header."""
     out = _run_sbd(("-d", path, "dump"), DISK_READ_TIMEOUT_S)
-    return {name: int(seconds) for name, seconds in _TIMEOUT_LINE_PATTERN.findall(out)}, next(
-        iter(_UUID_LINE_PATTERN.findall(out)), ""
-    )
+    return {name: int(seconds) for name, seconds in _TIMEOUT_LINE_PATTERN.findall(out)}, uuid_in_dump(out)
+
+
+def uuid_in_dump(dump: str) -> str:
+    """Return the disk's UUID from the output of `sbd dump`, or "" if it shows none."""
+    return next(iter(_UUID_LINE_PATTERN.findall(dump)), "")
 
 
 def nodes_with_sbd_slot(path: str) -> set[str]:

@@ -21,6 +21,7 @@ def test_second_host_waits_until_the_first_has_joined() -> None:
     with Lab(["node-1", "node-2", "node-3"]) as lab, ThreadPoolExecutor() as pool:
         first, *others = lab.hosts.values()
         first.type("crm cluster init -y")
+        first.type(r"printf '# B\374ro\n' >> /etc/corosync/corosync.conf")  # A comment in Latin-1 stops no join.
         token = json.loads(first.type("crm -o json cluster invite --count 2"))["token"]
 
         answers = list(pool.map(lambda host: host.type("crm cluster join -y", stdin=token), others))

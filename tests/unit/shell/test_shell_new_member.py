@@ -87,7 +87,7 @@ def test_cluster_init_refuses_without_confirmation_or_with_an_unusable_vip(
         create_cluster.create(session, InitialFailoverIp(), (), "c", is_agreed=False)
     with pytest.raises(Refused, match=r"no address in the network of 198\.51\.100\.1: it has 192\.0\.2\.7"):
         create_cluster.create(session, InitialFailoverIp("198.51.100.1/24"), (), "c", is_agreed=True)
-    monkeypatch.setattr(create_cluster, "own_networks", own_networks.own_networks)
+    monkeypatch.setattr(create_cluster, "all_own_networks", own_networks.own_networks)
     with pytest.raises(Refused, match=r"192\.0\.2\.7 is this host's own address"):
         create_cluster.create(session, InitialFailoverIp("192.0.2.7/24"), (), "c", is_agreed=True)
     with pytest.raises(Refused, match="is not an address"):

@@ -36,7 +36,7 @@ class World:
         self.disks: dict[str, dict[str, int]] = {}
         self.done: list[str] = []
         self.unreachable = ""
-        self.unstoppable = self.lacking = self.broken = ""
+        self.unstoppable = self.lacking = self.broken = self.stranger = ""
         self.starts_again = True
         self.is_interrupted = False
         self.shell = Shell()
@@ -65,6 +65,8 @@ class World:
         if script == sbd_setup.READ_SETTINGS_SCRIPT:
             files = [(node, self.other_file if node == "test-node-2" else self.file) for node in nodes]
             return [NodeResult(node, 0, f"{file}\n{file.read_text()}".encode(), "") for node, file in files]
+        if script.endswith(" dump"):
+            return [NodeResult(node, 0, f"UUID : {'other' if node == self.stranger else 'ours'}".encode(), "") for node in nodes]
         if script.startswith("printf"):
             self.done.append(f"write on {' '.join(nodes)}")
             return [NodeResult(node, subprocess.call(["sh", "-c", script]), b"", "") for node in nodes]
@@ -115,6 +117,14 @@ def test_init_sbd_formats_blank_disks_and_configures_fencing(world: World) -> No
     assert [pair.get("value") for pair in device.iterfind("instance_attributes/nvpair")] == ["test-node-1:2s"]
     assert world.option("stonith-enabled") == "true"
     assert world.option("stonith-timeout") is None
+
+
+def test_init_sbd_refuses_a_path_that_is_another_disk_on_another_host(world: World) -> None:
+    world.stranger = "test-node-2"
+    good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
+    assert not good
+    assert "/dev/a is not the same disk on all hosts: test-node-1 sees ours, test-node-2 sees other" in err
+    assert (world.done, world.option("stonith-enabled")) == ([f"create {A}", "reach"], None)
 
 
 def test_init_sbd_keeps_an_existing_sbd_disk_and_fence_device(guarded: World) -> None:

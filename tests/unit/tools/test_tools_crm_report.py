@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import bz2
+import gzip
+import os
 import re
 import tarfile
 import time
@@ -11,14 +13,17 @@ from types import SimpleNamespace
 
 import pytest
 
+from standfast.host import sbd_host
 from standfast.shell.crmsh_options import translate_report_arguments
 from standfast.shell.hosts import other_nodes
 from standfast.shell.hosts.other_nodes import NodeResult
+from standfast.shell.levels import corosync as level_corosync
 from standfast.tools.pacemaker import crm_report
 from standfast.tools.pacemaker.crm_report import _extract_archive_safely
 from standfast.tools.pacemaker.report_masking import ReportSecretMasker
 
 PATTERN = re.compile("pin", re.IGNORECASE)
+MINIMAL_CONF = "totem {\nversion: 2\n}\nnodelist {\nnode {\nnodeid: 1\nring0_addr: 192.0.2.1\n}\n}\n"
 
 
 @pytest.fixture(autouse=True)
@@ -205,3 +210,73 @@ def test_report_keeps_the_inputs_of_the_scheduler_and_the_errors_of_a_command(
     (node,) = (path for path in (tmp_path / "night").iterdir() if path.is_dir())
     assert ((node / "quorum.txt").read_text(), (node / "pengine" / saved.name).exists()) == ("no engine\n", True)
     assert capfd.readouterr().err == ""
+
+
+@pytest.fixture
+def corosync_conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Collect no output of commands, and return the path of a corosync.conf that does not exist yet."""
+    monkeypatch.setattr(crm_report, "COMMANDS_BY_FILE", {})
+    monkeypatch.setattr(level_corosync, "CONFIG_FILE", str(tmp_path / "corosync.conf"))
+    return tmp_path / "corosync.conf"
+
+
+@pytest.mark.usefixtures("corosync_conf")
+def test_report_of_a_remote_node_has_its_log_from_the_journal(tmp_path: Path) -> None:
+    assert crm_report.main(["-S", "-d", str(tmp_path / "far")]) == 0
+    assert "kernel: I/O error" in next(tmp_path.glob("far/*/ha-log.txt")).read_text()
+
+
+def test_report_reads_rotated_logs_of_its_period_whatever_bytes_they_hold(
+    corosync_conf: Path, system_log: Path, tmp_path: Path
+) -> None:
+    log = tmp_path / "corosync.log"
+    corosync_conf.write_text(f"{MINIMAL_CONF}logging {{\nto_logfile: yes\nlogfile: {log}\n}}\n")
+    for suffix, age_s in (("", 10), (".1", 100), (".2.gz", 1000), (".3.gz", 9000)):
+        written_s = time.time() - age_s
+        line = time.strftime(f"%b %d %H:%M:%S age {age_s} ", time.localtime(written_s)).encode() + b"\xff\n"
+        for path in (Path(f"{log}{suffix}"), Path(f"{system_log}{suffix}")):
+            path.write_bytes(gzip.compress(line) if suffix.endswith(".gz") else line)
+            os.utime(path, (written_s, written_s))
+    Path(f"{log}.4.gz").write_bytes(gzip.compress(b"cut short")[:-9])
+    assert crm_report.main(["-S", "-f", "1h", "-d", str(tmp_path / "night")]) == 0
+    for name in ("ha-log.txt", "syslog"):
+        assert re.findall(r"age (\d+)", next(tmp_path.glob(f"night/*/{name}")).read_text()) == ["1000", "100", "10"]
+
+
+@pytest.mark.usefixtures("corosync_conf")
+def test_report_shows_the_settings_and_the_disks_of_sbd(
+    system_log: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (settings := system_log.with_name("default-sbd")).write_text('SBD_DEVICE="/dev/a;/dev/b"\n')
+    monkeypatch.setattr(sbd_host, "SBD_SETTINGS_FILES", (str(settings),))
+    monkeypatch.setattr(crm_report, "_command_output", lambda command: f"{' '.join(command)}\n")
+    assert crm_report.main(["-S", "-d", str(tmp_path / "night")]) == 0
+    disks = [f"sbd -d /dev/{disk} {verb}" for disk in "ab" for verb in ("dump", "list")]
+    assert next(tmp_path.glob("night/*/sbd.txt")).read_text().splitlines() == [f"cat {settings}", *disks]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="giving a file away needs root")
+@pytest.mark.usefixtures("corosync_conf")
+@pytest.mark.parametrize("options", [[], ["-d"]])
+def test_report_under_sudo_belongs_to_the_user_who_has_asked(
+    options: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SUDO_UID", "4711")
+    monkeypatch.setenv("SUDO_GID", "4712")
+    assert crm_report.main(["-S", *options, str(tmp_path / "night")]) == 0
+    (report,) = tmp_path.iterdir()
+    assert {(path.stat().st_uid, path.stat().st_gid) for path in (report, *report.rglob("*"))} == {(4711, 4712)}
+    assert report.stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.usefixtures("quick")
+def test_report_is_saved_and_names_a_node_that_cannot_be_reached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(other_nodes, "run_command_on_nodes", lambda *_: [NodeResult("lost", 255, b"", "no route to host")])
+    assert crm_report.main(["-n", "lost", "-d", str(tmp_path / "night")]) == 1
+    assert (tmp_path / "night/analysis.txt").read_text().startswith("missing: lost\n")
+
+
+def test_secret_with_the_characters_of_a_pattern_is_masked_in_a_log() -> None:
+    secrets = ReportSecretMasker(PATTERN, ())
+    secrets.remember_secrets('<nvpair id="a" name="password" value="a(b[*+?c"/>')
+    assert secrets.mask("log-in with a(b[*+?c failed") == "log-in with ****** failed"

@@ -21,6 +21,7 @@ from standfast.base.report import LogReport, Refused, Report, error, notice
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR
 from standfast.config.authkey_check import KEY_BYTES_DEFAULT
+from standfast.config.cluster_config import decode_corosync_conf
 from standfast.config.corosync_conf_edit import with_node_added, with_replaced_node
 from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
 from standfast.host.atomic_file import install_file, write_file
@@ -182,7 +183,7 @@ class JoinServerIo:
             why = f"{admission.node} has been removed from the cluster since"
             raise Refused(error("join.removed", "the token has been used by this host", why, NEW_TOKEN_REMEDY))
         self._check_failover_addresses(admission)
-        text = self._source.path.read_text(encoding="utf-8")
+        text = decode_corosync_conf(self._source.path.read_bytes())
         edit = with_replaced_node if request.is_replacing else with_node_added
         after = edit(
             text,
@@ -234,7 +235,7 @@ class JoinServerIo:
                 remedy = "finish that first: crm cluster rotate-key"
                 raise Refused(error("join.key-changes", "the cluster's key is being changed", "", remedy))
             key = self._keys.load_key_ring().send.secret_bytes()
-        return AdmissionFinished(admission.number, JoinPackage(node, self._source.path.read_text(encoding="utf-8"), key))
+        return AdmissionFinished(admission.number, JoinPackage(node, decode_corosync_conf(self._source.path.read_bytes()), key))
 
 
 def archive_files_of_removed_node(files: Iterable[Path]) -> Report:

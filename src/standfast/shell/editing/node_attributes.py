@@ -105,7 +105,7 @@ class FailCounts(NodeAttributes):
     def change(self, node: str, resource: str, value: str, operation: str = "", interval: str = "") -> None:
         """Set the resource's fail count on the node. With an operation and its interval, create the count if there is none.
 
-        Raise Refused for an invalid value, and unless the arguments select exactly one count. A value of 0 may select several.
+        Raise Refused for an invalid value, and unless the arguments select exactly one count. A value of 0 may select any number.
         """
         if not _is_valid_fail_count(value):
             raise Refused(error("shell.usage", f"{value!r} is not a number"))
@@ -122,6 +122,8 @@ class FailCounts(NodeAttributes):
             raise Refused(error("shell.fail-count", what, why, remedy))
         if not found and interval_ms is not None:
             self.put([node], f"fail-count-{resource}#{operation}_{interval_ms}", value)
+            return
+        if not found and value == "0":  # Scripts reset counts without asking whether there are any.
             return
         if not found or (len(found) > 1 and value != "0"):
             why = "it has none" if not found else f"it has {_operations_of(found)}"

@@ -20,7 +20,7 @@ from standfast.compat.sbd_times import options_by_pacemaker2_name
 from standfast.crm_language.configuration import Configuration, referenced_resource_ids
 from standfast.host.network_tables import ipv4_routes, ipv6_routes
 from standfast.shell.hosts.failover_ip_checks import refuse_unusable_failover_ip, warning_if_in_use
-from standfast.shell.hosts.own_networks import Interface, own_networks
+from standfast.shell.hosts.own_networks import Interface, all_own_networks, own_networks
 from standfast.shell.levels.corosync import read_cluster_config
 
 PROBED_ADDRESSES_MAX = 4
@@ -139,7 +139,7 @@ def _networks_of_this_node() -> HostNetworks | None:
         listed = {address for node in read_cluster_config().nodelist for _, address in node.addresses}
     except (OSError, Refused):
         return None
-    addresses = own_networks()
+    addresses = tuple(dict.fromkeys((*own_networks(), *(each for each in all_own_networks() if str(each.ip) in listed))))
     has_host_names = any(each.startswith("0.") for each in listed)  # They are not resolved, and get such placeholders.
     if not has_host_names and listed.isdisjoint(str(each.ip) for each in addresses):
         return None

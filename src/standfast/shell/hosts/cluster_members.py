@@ -49,7 +49,7 @@ from standfast.shell.hosts import node_services
 from standfast.shell.hosts.cluster_ports import close_cluster_ports, open_cluster_ports, open_probe_ports
 from standfast.shell.hosts.node_services import NODE_SYSTEMD_UNITS, control_systemd_unit, run_systemctl
 from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes
-from standfast.shell.hosts.own_networks import addresses_of_interface, own_addresses, own_networks
+from standfast.shell.hosts.own_networks import addresses_of_interface, one_address_per_network, own_addresses
 from standfast.shell.hosts.pacemaker_files import restore_remote_key
 from standfast.shell.hosts.ssh_logins import without_user
 from standfast.shell.levels.corosync import is_two_node, read_cluster_config, require_host_in_a_cluster
@@ -347,7 +347,7 @@ def _refuse_interfaces_without_a_link(interfaces: Sequence[str], member_addresse
 
 def request_admission(output: Output, token: JoinToken, *, is_agreed: bool, is_replacing: bool = False) -> JoinPackage | None:
     """Ask the cluster to add this host, and return its files. Return None if the user declines after a warning."""
-    networks = tuple(map(str, own_networks()))
+    networks = tuple(map(str, one_address_per_network()))
     sources = tuple((member, own) for member, _ in token.addresses if (own := source_address_for(member)))
     request = JoinRequest(
         _read_or_create_host_id(), host_name(), networks, is_replacing, 0, own_addresses(), NEWEST_PROTOCOL_LEVEL

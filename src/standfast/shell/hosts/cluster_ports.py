@@ -14,7 +14,7 @@ from standfast.config.nodelist import is_host_name
 from standfast.host import firewalld
 from standfast.host.firewalld import ZonePort
 from standfast.host.host_interfaces import is_local_address
-from standfast.shell.hosts.own_networks import own_networks
+from standfast.shell.hosts.own_networks import all_own_networks
 from standfast.shell.levels.corosync import read_cluster_config
 from standfast.shell.shell_output import Output
 
@@ -38,7 +38,7 @@ def open_cluster_ports(output: Output) -> None:
         own = next(filter(is_local_address, addresses), "")
         peers = [address for address in addresses if address != own]
         # The hosts that join later are not listed yet. They are most likely in this host's network.
-        own_network = [str(each) for each in own_networks() if str(each.ip) == own]
+        own_network = [str(each) for each in all_own_networks() if str(each.ip) == own]
         zones = firewalld.zones_for_traffic(own, [*peers, *own_network] or ["0.0.0.0/0"])
         _open_ports(output, (ZonePort(zone, link.port) for zone in zones))
 

@@ -33,12 +33,12 @@ from standfast.shell.hosts.cluster_ports import open_probe_ports
 from standfast.shell.hosts.failover_ip_checks import doubts_about_failover_ip, refuse_unusable_failover_ip
 from standfast.shell.hosts.own_networks import (
     Interface,
+    all_own_networks,
     choose_cluster_address,
     default_route_interface,
     interface_ipv4_address,
     ipv6_link_address,
     own_addresses,
-    own_networks,
     second_link_address,
 )
 from standfast.shell.hosts.ssh_logins import without_user
@@ -147,12 +147,12 @@ def create(
     if is_unfinished:
         cluster_members.start_daemons_and_wait(session)
         session.output.write(f"The cluster {cluster} is already running: adding what is missing.")
-        _commit_initial_configuration(session, wanted and _with_prefix_length(wanted, first, own_networks()), first, token)
+        _commit_initial_configuration(session, wanted and _with_prefix_length(wanted, first, all_own_networks()), first, token)
         return True
 
     own = _local_link_addresses(None if first.routed_by else wanted, links)
     if wanted is not None:
-        networks = (*own, *own_networks())
+        networks = (*own, *all_own_networks())
         wanted = _with_prefix_length(wanted, first, networks)
         refuse_unusable_failover_ip(wanted, _addresses_of_hosts(nodes), networks)
         if not first.routed_by:  # A hypervisor answers ARP for addresses that no host has.
@@ -213,7 +213,7 @@ def _addresses_of_hosts(others: Sequence[str]) -> dict[str, str]:
     """Return the name of the owner for each address of this host and of the hosts `others`, as far as they resolve."""
     names = [without_user(host) for host in others]
     found = {resolve_host_name(name, version) or "": name for name in names for version in ("ipv4", "ipv6")}
-    return found | dict.fromkeys((*own_addresses(), *(str(each.ip) for each in own_networks())), "this host")
+    return found | dict.fromkeys((*own_addresses(), *(str(each.ip) for each in all_own_networks())), "this host")
 
 
 @contextlib.contextmanager
@@ -306,7 +306,7 @@ def failover_ip_crm_text(vip: Interface, first: InitialFailoverIp, nic: str) -> 
 def _interface_to_name(vip: Interface, first: InitialFailoverIp) -> str:
     """Return the interface for an address from outside this host's networks, or "" if the routes can choose one."""
     is_routed = first.routed_by is not None or vip.network.num_addresses == 1
-    if not is_routed or any(vip.ip in each.network for each in own_networks()):
+    if not is_routed or any(vip.ip in each.network for each in all_own_networks()):
         return ""
     return default_route_interface(vip.version) or "lo"
 

@@ -256,17 +256,19 @@ def _log_path() -> Path:
 def read_cluster_log_since(since_s: int, now_s: int) -> list[str]:
     """Return the lines of the cluster's log file that were written since the Unix time `since_s`.
 
-    Only the end of the file is read. Raise Refused if there is no readable log file.
+    Rotated files count too, up to a limit. Raise Refused if there is no readable log file.
     """
-    target = read_cluster_config().logging.target
+    from standfast.shell.hosts.rotated_logs import read_log_with_archives
+
+    try:
+        target = read_cluster_config().logging.target
+    except OSError as fault:  # A remote node has no corosync.conf.
+        raise Refused(error("shell.no-log", "no log file is known", str(fault), "journalctl -u 'standfast*'")) from None
     if not target.to_logfile or not target.logfile:
         remedy = "journalctl -u standfast -u standfast-engine; or set logging.to_logfile and logfile"
         raise Refused(error("shell.no-log", "corosync.conf names no log file", "", remedy))
     try:
-        with open(target.logfile, "rb") as file:
-            size = file.seek(0, 2)
-            file.seek(max(0, size - LOG_TAIL_READ_BYTES_MAX))
-            lines = file.read(LOG_TAIL_READ_BYTES_MAX).decode(errors="replace").splitlines()
+        lines = read_log_with_archives(Path(target.logfile), since_s, LOG_TAIL_READ_BYTES_MAX)
     except OSError as fault:
         why = fault.strerror or str(fault)
         raise Refused(error("shell.no-log", f"{target.logfile} cannot be read", why, "as root")) from fault

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import array
 import contextlib
 import fcntl
 import ipaddress
@@ -15,7 +16,9 @@ from standfast.base.report import Refused, error
 from standfast.host.network_tables import global_ipv6_addresses, ipv4_routes, ipv6_routes
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
-SIOCGIFADDR, SIOCGIFNETMASK = 0x8915, 0x891B  # netdevice(7)
+SIOCGIFCONF, SIOCGIFADDR, SIOCGIFNETMASK = 0x8912, 0x8915, 0x891B  # netdevice(7)
+_IFREQ_BYTES = struct.calcsize("16sLLHBBB0L")  # A name and the largest member of the union, struct ifmap.
+IPV4_ADDRESSES_MAX = 8192
 IFA_F_TEMPORARY = 0x01  # linux/if_addr.h
 IP_COMMAND_TIMEOUT_S = 5.0
 
@@ -24,6 +27,21 @@ def own_networks() -> tuple[Interface, ...]:
     """Return each interface's first IPv4 address and all global IPv6 addresses, except loopback and link-local ones."""
     found = (*primary_ipv4_addresses(), *_global_ipv6_addresses())
     return tuple(each for each in found if not each.is_loopback and not each.is_link_local)
+
+
+def all_own_networks() -> tuple[Interface, ...]:
+    """Return `own_networks`, and then the further IPv4 addresses of the interfaces. Those include any failover IPs."""
+    further = (each for _, each in _ipv4_addresses() if not each.is_loopback and not each.is_link_local)
+    return tuple(dict.fromkeys((*own_networks(), *further)))
+
+
+def one_address_per_network() -> tuple[Interface, ...]:
+    """Return `own_networks`, and the first IPv4 address in each further network. A /32 is taken for a failover IP."""
+    found = list(own_networks())
+    for further in all_own_networks():
+        if further.network.num_addresses > 1 and all(further.ip not in each.network for each in found):
+            found.append(further)
+    return tuple(found)
 
 
 def own_addresses() -> tuple[str, ...]:
@@ -39,7 +57,8 @@ def interface_ipv4_address(interface: str) -> str:
     """
     with contextlib.suppress(ValueError):
         return str(ipaddress.ip_address(interface))
-    found = next(primary_ipv4_addresses(interface), None)
+    aliases = (each for label, each in _ipv4_addresses() if label == interface)
+    found = next(primary_ipv4_addresses(interface), None) or next(aliases, None)
     if found is None:
         known = ", ".join(_interfaces())
         raise Refused(error("cluster.address", f"no interface {interface!r} with an IPv4 address", "", f"there is {known}"))
@@ -47,9 +66,10 @@ def interface_ipv4_address(interface: str) -> str:
 
 
 def addresses_of_interface(interface: str) -> tuple[Interface, ...]:
-    """Return the addresses of `own_networks` that are on an interface, which may also be named by such an address."""
-    found = (*primary_ipv4_addresses(interface), *_global_ipv6_addresses(interface))
-    return tuple(each for each in own_networks() if each in found or str(each.ip) == interface)
+    """Return the addresses of `all_own_networks` that are on an interface, which may also be named by such an address."""
+    further = (each for label, each in _ipv4_addresses() if interface in (label, label.partition(":")[0]))
+    found = (*primary_ipv4_addresses(interface), *further, *_global_ipv6_addresses(interface))
+    return tuple(each for each in all_own_networks() if each in found or str(each.ip) == interface)
 
 
 def _interfaces() -> list[str]:
@@ -69,6 +89,18 @@ def primary_ipv4_addresses(only_interface: str = "") -> Iterator[Interface]:
             with contextlib.suppress(OSError):  # skip interfaces without an IPv4 address
                 address, mask = (fcntl.ioctl(endpoint, code, request)[20:24] for code in (SIOCGIFADDR, SIOCGIFNETMASK))
                 yield ipaddress.ip_interface(f"{socket.inet_ntoa(address)}/{socket.inet_ntoa(mask)}")
+
+
+def _ipv4_addresses() -> Iterator[tuple[str, Interface]]:
+    """Yield each IPv4 address of this host with its label, which is the name of its interface or an alias such as eth0:1."""
+    table = array.array("B", bytes(IPV4_ADDRESSES_MAX * _IFREQ_BYTES))
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as endpoint:
+        size, _ = struct.unpack("iP", fcntl.ioctl(endpoint, SIOCGIFCONF, struct.pack("iP", len(table), table.buffer_info()[0])))
+        for (entry,) in struct.iter_unpack(f"{_IFREQ_BYTES}s", table[:size]):
+            with contextlib.suppress(OSError):  # The address has just been removed.
+                mask = fcntl.ioctl(endpoint, SIOCGIFNETMASK, entry)[20:24]  # Linux looks the entry up by label and address.
+                label = entry[:16].partition(b"\0")[0].decode(errors="replace")
+                yield label, ipaddress.ip_interface(f"{socket.inet_ntoa(entry[20:24])}/{socket.inet_ntoa(mask)}")
 
 
 def primary_ipv4_addresses_beside(nic: str) -> Iterator[Interface]:
@@ -141,15 +173,15 @@ def choose_cluster_address(vip: Interface | None, requested_address: str) -> Int
     In order of preference: `requested_address`, the address in the failover IP's network, the host's only address, or the
     address on the default route.
     """
-    mine = own_networks()
-    shown = ", ".join(str(each.ip) for each in mine) or "none"
+    mine, everything = own_networks(), all_own_networks()
+    shown = ", ".join(str(each.ip) for each in everything) or "none"
     if requested_address:
-        found = [each for each in mine if str(each.ip) == requested_address]
+        found = [each for each in everything if str(each.ip) == requested_address]
         if not found:
             raise Refused(error("cluster.address", f"this host does not have the address {requested_address}", f"it has {shown}"))
         return found[0]
     if vip is not None:
-        found = [each for each in mine if vip.ip in each.network]
+        found = [each for each in everything if vip.ip in each.network]
         if not found:
             what = f"this host has no address in the network of {vip.ip}"
             remedy = "--vip must be a free address in one of the host's networks; on a rented server, add --routed-by DRIVER"

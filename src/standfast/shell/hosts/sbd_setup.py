@@ -367,6 +367,8 @@ def change_sbd_disks(session: CommandContext, hosts: ClusterHostNames, values: M
     would then consider a host fenced although it still runs. Without disk parameters, a fence device uses the disks
     in the settings file.
     """
+    for disk in filter(None, values["SBD_DEVICE"].split(";")):
+        _require_same_disk_on_all_hosts(hosts, disk)
     update_settings_files(hosts, lambda _: values, undo)
     present = session.cluster.configuration()
     named = {
@@ -388,6 +390,18 @@ def change_sbd_disks(session: CommandContext, hosts: ClusterHostNames, values: M
 
     undo.callback(session.change, go_back)
     session.change(follow)
+
+
+def _require_same_disk_on_all_hosts(hosts: ClusterHostNames, disk: str) -> None:
+    """Raise Refused if `disk` is another SBD disk on some host, which would then never read the message that fences it.
+
+    A disk that a host cannot read is left to its watcher, which reports that.
+    """
+    dumps = run_on_hosts(hosts, f"timeout {sbd_command.DISK_READ_TIMEOUT_S:.0f} sbd -d {shlex.quote(disk)} dump")
+    uuids = {done.node: uuid for done in dumps if (uuid := sbd_command.uuid_in_dump(done.out.decode(errors="replace")))}
+    if len(set(uuids.values())) > 1:
+        why = ", ".join(f"{node} sees {uuid}" for node, uuid in uuids.items())
+        raise Refused(error("sbd.disks", f"{disk} is not the same disk on all hosts", why, "name it as in /dev/disk/by-id"))
 
 
 def update_settings_files(

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from standfast.base.durations import parse_ms
-from standfast.base.report import Refused, error
+from standfast.base.report import Refused, Report, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR
 from standfast.host.node_lock import is_node_running, refuse_if_remote_daemon_runs
@@ -167,10 +167,23 @@ class ClusterLevel(Level):
         from standfast.shell.hosts.sbd_setup import sbd_self_fencing_warning
 
         risk = sbd_self_fencing_warning(names) or stop_warning(EngineFacts.from_json(engine_status()))
+        risk = risk or self._dlm_stop_warning(names)
         if risk is None:
             return True
         self.output.say(risk)
         return self.is_forced or self.output.require_confirmation("Stop anyway", "cluster", "to stop anyway, write crm --force")
+
+    def _dlm_stop_warning(self, names: Sequence[str]) -> Report | None:
+        from standfast.host.local_processes import pids_by_process_name
+
+        if not pids_by_process_name("dlm_controld"):
+            return None
+        from standfast.crm_language.dlm_check import dlm_stop_warning
+
+        try:
+            return dlm_stop_warning(self.cluster.cib(), names or [str(self.cluster.status()["local_node"])])
+        except Refused:  # The manager has stopped already.
+            return None
 
     def _run_on_nodes(self, verb: str, call: CommandCall) -> bool:
         from standfast.shell.hosts.all_nodes import ALL, NOW, run_cluster_command_on_nodes

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import io
 import os
 import shlex
 import subprocess
@@ -16,7 +15,14 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CONFIG_FILE
-from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, LINKS_MAX, ClusterConfig, Section, parse_section_tree
+from standfast.config.cluster_config import (
+    COROSYNC_CONF_BYTES_MAX,
+    LINKS_MAX,
+    ClusterConfig,
+    Section,
+    decode_corosync_conf,
+    parse_section_tree,
+)
 from standfast.config.corosync_conf_edit import CHANGE_CONFIRM_TIMEOUT_S_MAX, set_value, with_node_added, without_node
 from standfast.config.known_keys import SECTIONS
 from standfast.config.nodelist import is_host_name
@@ -66,7 +72,7 @@ def read_corosync_conf() -> str:
     try:
         with open(CONFIG_FILE, "rb") as file:
             data = read_all_within_limit(file, COROSYNC_CONF_BYTES_MAX)
-        return io.TextIOWrapper(io.BytesIO(data), encoding="utf-8", errors="replace").read()
+        return decode_corosync_conf(data)
     except FileNotFoundError:
         remedy = "crm cluster init creates one, crm cluster join joins one"
         raise Refused(error("cluster.none", "this host belongs to no cluster", f"there is no {CONFIG_FILE}", remedy)) from None

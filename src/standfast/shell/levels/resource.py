@@ -10,7 +10,7 @@ from typing import Any
 
 from standfast.base.cib_values import INFINITY, is_true
 from standfast.base.quoting import quoted
-from standfast.base.report import Refused, error
+from standfast.base.report import Refused, Severity, error
 from standfast.base.secret_values import masked_value
 from standfast.base.unknown_names import no_such_resource
 from standfast.compat.cleanup_text import resource_refresh_output_lines
@@ -231,7 +231,11 @@ class ResourceLevel(Level):
         from standfast.shell.editing.node_attributes import FailCounts
 
         configuration = self.cluster.configuration()
-        configuration_attributes.require_resource(configuration, words[0])
+        try:
+            configuration_attributes.require_resource(configuration, words[0])
+        except Refused as unknown:  # As in crmsh, a script may reset the count of a resource that this cluster lacks.
+            self.output.print_reports([report._replace(severity=Severity.WARNING) for report in unknown.reports])
+            return True
         node, counts = configuration_attributes.require_node_name(configuration, words[2]), FailCounts(self.cluster)
         if words[1] == "show":
             value = counts.total(node, words[0])

@@ -35,7 +35,9 @@ from standfast.base.report import Refused, error, warning
 from standfast.cli.option_parser import ParsedOptions, option, parse_options
 from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
 from standfast.client.local_files import CONFIG_FILE, SYSTEM_SHADOW_FOLDER
+from standfast.host import sbd_host
 from standfast.shell.editing.resource_inspection import TRACE_FOLDER
+from standfast.shell.hosts.rotated_logs import read_log_with_archives
 from standfast.shell.past_decisions import SavedSchedulerInputs, parse_time, read_scheduler_input
 from standfast.tools.pacemaker.pacemakerd import FEATURES
 from standfast.tools.pacemaker.report_masking import ReportSecretMasker, stored_secrets
@@ -174,6 +176,8 @@ def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, 
     texts = {name: _command_output(command) for name, command in commands.items()}
     with contextlib.suppress(OSError):
         texts["corosync.conf"] = Path(CONFIG_FILE).read_text(errors="replace")
+    if sbd_file := sbd_host.settings_file():
+        texts["sbd.txt"] = _command_output(("cat", str(sbd_file))) + _describe_sbd_disks()
     texts["ha-log.txt"] = read_cluster_log(period, now_s)
     secrets.remember_secrets(texts.get("cib.xml", ""))
     # The saved scheduler inputs are older CIBs, and may contain passwords that have since been changed.
@@ -186,6 +190,15 @@ def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, 
     (folder / "sysinfo.txt").write_text(system + _command_output(("uptime",)) + _command_output(("ip", "addr")))
 
 
+def _describe_sbd_disks() -> str:
+    """Return the header of each SBD disk, and the messages in its slots."""
+    try:
+        disks = sbd_host.read_settings().devices
+    except Refused as refused:
+        return f"{refused}\n"
+    return "".join(_command_output(("sbd", "-d", disk, verb)) for disk in disks for verb in ("dump", "list"))
+
+
 def _collect_system_log(folder: Path, period: tuple[int, int], now_s: int, secrets: ReportSecretMasker) -> None:
     """Copy what all programs and the kernel have logged in the period. The cause of a failure is often there."""
     if shutil.which("journalctl"):
@@ -194,7 +207,7 @@ def _collect_system_log(folder: Path, period: tuple[int, int], now_s: int, secre
         (folder / "journal.log").write_text(secrets.mask("".join(f"{line}\n" for line in reversed(lines))))
     for path in map(Path, SYSLOG_FILES):  # A journal that is kept in memory ends with a fencing, and these files do not.
         with contextlib.suppress(OSError):
-            lines = _syslog_lines_since(_read_end_of_file(path).splitlines(), period[0], now_s)
+            lines = _syslog_lines_since(read_log_with_archives(path, period[0], EXTRA_FILE_BYTES_MAX), period[0], now_s)
             (folder / path.name).write_text(secrets.mask("".join(f"{line}\n" for line in lines[-SYSTEM_LOG_LINES_MAX:])))
 
 
@@ -290,8 +303,9 @@ def read_cluster_log(period: tuple[int, int], now_s: int) -> str:
     try:
         return "\n".join(read_cluster_log_since(period[0], now_s)) + "\n"
     except Refused:
-        units = ("-u", "standfast", "-u", "standfast-engine")
-        return _command_output(("journalctl", "--no-pager", *units, f"--since=@{period[0]}", f"--until=@{period[1]}"))
+        return _command_output(
+            ("journalctl", "--no-pager", "--unit=standfast*", f"--since=@{period[0]}", f"--until=@{period[1]}")
+        )
 
 
 def _collect_other_nodes(report_dir: Path, local_node: str, options: ParsedOptions, period: tuple[int, int]) -> list[str]:
@@ -366,11 +380,22 @@ def _save_report(report_dir: Path, target: Path, missing: Sequence[str], options
     if as_folder:
         report_dir.chmod(0o700)
         shutil.copytree(report_dir, path)
+        for _, _, files, folder in os.fwalk(path, topdown=False):
+            for file_name in files:
+                os.chown(file_name, *_owner_of_report(), dir_fd=folder, follow_symlinks=False)
+            os.fchown(folder, *_owner_of_report())
     else:
         with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             _write_archive(report_dir.parent, report_dir, file)
+            os.fchown(file.fileno(), *_owner_of_report())
     say(f"{path}\n")
     return EXIT_INCOMPLETE if missing else 0
+
+
+def _owner_of_report() -> tuple[int, int]:
+    """Return the user and group that have run sudo, so that they can fetch the report. -1 leaves an owner unchanged."""
+    ids = os.environ.get("SUDO_UID", ""), os.environ.get("SUDO_GID", "")
+    return (int(ids[0]), int(ids[1])) if os.geteuid() == 0 and all(map(str.isdecimal, ids)) else (-1, -1)
 
 
 def _delete_older_report(path: Path, options: ParsedOptions) -> None:
