@@ -4,7 +4,7 @@ The codes of a failover IP's exit reason travel beside its sentence, from the ad
 released formats carry only the sentence: the CIB (`exit-reason`), the status, the event history, and the messages of older
 managers and keepers. The reader of each format translates it with `parse`, in one place.
 
-No other module may search the sentence itself. Do not change the phrases below, because older releases search for them.
+No other module may search the sentence itself. Do not change the phrases below, because stored CIBs and histories contain them.
 """
 
 from __future__ import annotations

@@ -170,7 +170,7 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
 class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):
     """The sender's claim to be the coordinator (Pacemaker's DC) until the membership next changes.
 
-    `present` lists the nodes whose managers had joined when the claim was sent. Older releases send None instead.
+    `present` lists the nodes whose managers had joined when the claim was sent.
 
     The CIB change in the same message marks all other members as absent. So the claim is outdated if another
     manager has joined since.

@@ -171,8 +171,8 @@ def unbindable_port_faults(
     Either another program uses the port there, or the node lacks the address to listen on.
     """
     served = {port.number for port in active_result.ports if port.is_taken}
-    # The report of a node on which the resource has just ended is still that of its last run. Older releases only list sockets.
-    was_running = result.was_running or bool(result.listeners)
+    # The report of a node on which the resource has just ended is still that of its last run.
+    was_running = result.was_running
     for port in result.ports:
         if port.number not in served:
             continue

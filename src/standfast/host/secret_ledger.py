@@ -30,7 +30,7 @@ LEDGER_FOLDER = "secret-ledger"
 _FORMAT_FILE = ".format"
 """This file holds the number of the ledger's format. It is written once the host's earlier secrets have been adopted."""
 _LAST_USES_FILE = ".last-uses"
-"""This file holds a JSON list of [key, LastUse]. Release 0.6.0 ignores it."""
+"""This file holds a JSON list of [key, LastUse]."""
 RETIRED_DAYS = 7
 """How long a secret outlives its resource. That is enough to notice a wrong `load replace`, even after a long weekend."""
 _RETIRED_S = RETIRED_DAYS * 24 * 3600

@@ -30,7 +30,6 @@ from standfast.cli.option_parser import option, parse_options
 from standfast.client import local_files
 from standfast.host.node_lock import hold_node_lock, refuse_if_remote_daemon_runs
 from standfast.host.process_priority import raise_process_priority
-from standfast.runtime import supervisor
 from standfast.runtime.local_host import (
     add_missing_environment_variables,
     read_environment_files,
@@ -217,12 +216,6 @@ def _run_keeper(startup: StartupConfig) -> int:
 
 def _run_manager(startup: StartupConfig) -> int:
     """Import the manager in stages, fork its helpers between them, and run it."""
-    run_dir = startup.paths.run_dir
-    early_connection = None
-    if supervisor.has_restart_marker(run_dir):
-        from standfast.runtime.manager.engine_socket import connect_to_engine_before_imports
-
-        early_connection = connect_to_engine_before_imports(run_dir)
     # Raise the manager's priority early. The helper processes forked below still start with normal priority.
     raise_process_priority()
     with importing_before_fork():
@@ -230,8 +223,7 @@ def _run_manager(startup: StartupConfig) -> int:
     helpers = fork_manager_helpers(startup.paths)
     with importing_before_fork():
         from standfast.startup.manager import run_manager
-    with early_connection or contextlib.nullcontext():
-        return run_manager(startup, helpers)
+    return run_manager(startup, helpers)
 
 
 def _run_daemon_in_child(run: Callable[[StartupConfig], int], startup: StartupConfig) -> int:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -13,10 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.engine.engine_contract import AttachManager
-from standfast.engine.engine_protocols import FrameBuffer, decode_request
 from standfast.lab.lab_network import wait_until
-from standfast.runtime.manager.engine_socket import connect_to_engine_before_imports
 from standfast.runtime.supervisor import Child, Supervisor, has_restart_marker
 
 PROGRAM = """
@@ -240,18 +236,6 @@ def test_supervisor_leaves_a_restart_marker_file_only_if_it_is_ended_by_sigusr1(
         process.send_signal(sign)
         assert process.wait(10) == -sign
     assert has_restart_marker(tmp_path) == (sign is signal.SIGUSR1)
-
-
-def test_manager_connects_to_a_running_engine_while_it_is_still_loading(tmp_path: Path) -> None:
-    assert connect_to_engine_before_imports(tmp_path) is None, "there is no engine"
-    with socket.socket(socket.AF_UNIX) as engine:
-        engine.bind(str(tmp_path / "ring.sock"))
-        engine.listen()
-        place = connect_to_engine_before_imports(tmp_path)
-        assert place is not None
-        with place, engine.accept()[0] as line:
-            (request,) = FrameBuffer().feed(line.recv(1024))
-            assert decode_request(request) == AttachManager()
 
 
 OUTLIVING = """

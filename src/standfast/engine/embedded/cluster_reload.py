@@ -334,8 +334,7 @@ def _describe_differing_settings(
 def _encode_reload_request(reload_id: int, digests: tuple[tuple[str, int], ...], text: str | None, confirm_s: int) -> bytes:
     """Encode the message that asks all members to reload corosync.conf.
 
-    If `text` is None, the message has the type `_ASK`, which older releases understand too. Otherwise it has the type
-    `_CHANGE`, and carries `text` as the new file.
+    If `text` is None, the message has the type `_ASK`. Otherwise it has the type `_CHANGE`, and carries the new file.
     """
     writer = Writer().u8(_ASK if text is None else _CHANGE).u64(reload_id).u16(len(digests))
     for name, mark in digests:

@@ -89,8 +89,7 @@ _IDLE_REQUEST = CancelNativeOperation(-1)
 class KeeperConnection:
     """The manager's connection to the address keeper process. It reconnects automatically.
 
-    If no address keeper is running, this class starts one. The keeper can be missing if the manager was started by hand, or by
-    the systemd unit of an older release.
+    If no address keeper is running, this class starts one. The keeper can be missing if the manager was started by hand.
 
     The engine kills a keeper that hangs. While no engine is sure to watch the keeper, this class does so.
     """

@@ -27,7 +27,6 @@ from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembers
 from standfast.host import system_calls
 from standfast.host.process_status import read_process
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
-from standfast.runtime.manager.engine_socket import ENGINE_SOCKET_NAME
 
 ENGINE_RECONNECT_DELAY_S = 0.05
 
@@ -42,7 +41,7 @@ class EngineConnection:
     """
 
     def __init__(self, run_dir: Path, on_report: Callable[[Report], None]) -> None:
-        self._path = run_dir / ENGINE_SOCKET_NAME
+        self._path = run_dir / "ring.sock"
         self._tell = on_report
         self._writer: asyncio.StreamWriter | None = None
         self._leaving_supervisor_pidfd: int | None = None

@@ -75,7 +75,7 @@ def _unit_reports(use: UnitUse, nodes: Sequence[str], states: Mapping[str, UnitS
         report = error if each.impact is Impact.FAULT else warning
         yield report(each.code, each.state, each.detail, each.advice.first)
     if unchecked := [node for node in nodes if node not in states]:
-        why = "offline, remote or busy nodes do not answer, and neither do earlier releases"
+        why = "offline, remote or busy nodes do not answer"
         yield warning("script.unit-unchecked", f"{unit} was not checked on {english_list(unchecked)}", why)
 
 
