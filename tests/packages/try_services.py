@@ -223,6 +223,24 @@ class ClusterWithServices:
         holder.must("rm /broken; crm resource cleanup; crm wait 60")
         return ""
 
+    def run_each_due_time_once(self) -> str:
+        """a persistent timer runs each due time once although it moves, and its job ends before it leaves a host"""
+        job = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'date +%%s >> /root/runs; sleep 3; echo >> /root/ends'\n"
+        for host in self.lab.nodes:
+            host.write("/etc/systemd/system/bill.service", job.encode())
+            host.write("/etc/systemd/system/bill.timer", b"[Timer]\nOnCalendar=*:*:0/20\nAccuracySec=1ms\nPersistent=true\n")
+        self._on_all("systemctl daemon-reload; touch /root/runs /root/ends")
+        self._add_as_advised("bill.timer", "once")
+        for _ in range(3):
+            former = self._holder()
+            former.must("until systemctl show -p SubState bill | grep -x SubState=start; do sleep 0.2; done")
+            former.must(f"crm -w resource move bill.timer {self._standby().name}; crm -w resource clear bill.timer")
+            if former.read("/root/runs").count("\n") != former.read("/root/ends").count("\n"):
+                return f"the timer has left {former.name} before its job had ended"
+        due_times = [int(line) // 20 for host in self.lab.nodes for line in host.read("/root/runs").split()]
+        self.first.must("crm -w -F configure delete bill.timer")
+        return "" if len(set(due_times)) == len(due_times) >= 3 else f"the due times {due_times} have run"
+
     def move_socket_with_service(self) -> str:
         """a service that needs its socket moves with it, and a connection to the standby starts no second copy"""
         self._add_as_advised("echo", "once")
@@ -332,6 +350,7 @@ def try_unit_shapes(release: str) -> int:
                 cluster.create_cluster,
                 cluster.refuse_wrong_units,
                 cluster.leave_adopted_crash_loop,
+                cluster.run_each_due_time_once,
                 cluster.move_socket_with_service,
                 cluster.leave_crash_loop_behind_socket,
                 cluster.diagnose_units_configured_by_hand,

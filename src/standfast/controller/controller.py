@@ -135,6 +135,10 @@ class Controller:
         return 0 if self.managers.view is None else self.managers.view.id.seq
 
     @property
+    def has_quorum(self) -> bool:
+        return self.managers.quorum is not None and self.managers.quorum.quorate
+
+    @property
     def has_sole_quorum(self) -> bool:
         quorum = self.managers.quorum
         return quorum is not None and quorum.quorate and (quorum.is_sole or 2 * quorum.votes > quorum.expected_votes)

@@ -595,7 +595,7 @@ class Executor:
         if effect is None:
             self._out.append(RunNativeOperation(run.run, request))
         elif isinstance(effect, agent_environment.SystemdUnitInvocation):
-            self._out.append(RunSystemdJob(run.id, effect.name, effect.verb, request.resource))
+            self._out.append(RunSystemdJob(run.id, effect.name, effect.verb, request.resource, request.timeout_ms))
         else:
             self._out.append(RunAgent(run.id, effect.argv, effect.environment, effect.stdin, request.resource, run.deadline_us))
 
@@ -617,7 +617,8 @@ class Executor:
             return
         self._assign_new_run_id(run)
         run.kind = ExecutionMethod.UNIT
-        self._out.append(RunSystemdJob(run.id, unit.name, unit.verb, run.pending_job.request.resource))
+        request = run.pending_job.request
+        self._out.append(RunSystemdJob(run.id, unit.name, unit.verb, request.resource, request.timeout_ms))
 
     # ---- leaving the queue ------------------------------------------------------------------------------------------
 

@@ -150,13 +150,15 @@ class WatchInheritedProcess:
 class RunSystemdJob:
     """Asks the runtime to run a systemd job over D-Bus. `verb` is start, stop, restart or status.
 
-    The runtime reports the result as AgentExited, with an OCF-like exit code.
+    The runtime reports the result as AgentExited, with an OCF-like exit code. The executor enforces `timeout_ms`, which only
+    tells the stop of a timer how long it may wait for the timer's job.
     """
 
     run: RunId
     unit: str
     verb: str
     resource: str
+    timeout_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

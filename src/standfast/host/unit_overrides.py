@@ -10,6 +10,7 @@ pacemaker.service is an alias of standfast.service.
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 RUNTIME_DROP_IN_DIR = "/run/systemd/system"
@@ -17,7 +18,11 @@ STANDFAST_DROP_IN_NAME = "50-standfast.conf"
 PACEMAKER_DROP_IN_NAME = "50-pacemaker.conf"
 NEEDED_BY_PROPERTIES = ("WantedBy", "RequiredBy", "BoundBy")
 """The properties of a unit that list the units whose start also starts it (org.freedesktop.systemd1(5))."""
+TIMER_RUNS_MODULE = "standfast.tools.timer_runs"
+SKIP_JOB_EXIT_CODE = 75
+"""With this exit code, TIMER_RUNS_MODULE makes systemd skip a job. If that program is missing or crashes, the job runs."""
 
+_JOB_DROP_IN_NAME = "50-standfast-timer.conf"
 _UNIT_SETTINGS = {
     # Without IgnoreOnIsolate, `systemctl isolate` would stop the unit, because no target wants it.
     STANDFAST_DROP_IN_NAME: "Before=standfast.service standfast-remote.service\nIgnoreOnIsolate=yes\n",
@@ -42,13 +47,38 @@ def write_drop_in(folder: Path, unit: str, name: str = STANDFAST_DROP_IN_NAME) -
     text = f"[Unit]\nDescription=Cluster Controlled {unit}\n{_UNIT_SETTINGS[name]}"
     if unit.endswith(".service"):
         text += "\n[Service]\nRestart=no\n"
-    file = folder / f"{unit}.d" / name
-    is_current = file.exists() and file.read_bytes() == text.encode()
-    if not is_current:
-        file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        file.write_text(text)
-        file.chmod(0o644)
-    return remove_drop_ins(folder, unit, keep=name) or not is_current
+    has_changed = _write_if_different(folder / f"{unit}.d" / name, text)
+    return remove_drop_ins(folder, unit, keep=name) or has_changed
+
+
+def write_job_drop_in(folder: Path, job: str, timer: str, resource: str) -> bool:
+    """Make the service `job` claim each due time of `timer` in the cluster before it begins (tools/timer_runs.py).
+
+    Return True if systemd must reload. Raises OSError.
+    """
+    words = (sys.executable, "-m", TIMER_RUNS_MODULE, "claim", resource, timer)
+    escaped = (word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%") for word in words)
+    # The prefix + runs the command as root outside the job's sandbox, and the prefix : leaves each $ to the shell.
+    command = f"""+:/bin/sh -c '"$@"; [ $? != {SKIP_JOB_EXIT_CODE} ]' claim {" ".join(f'"{word}"' for word in escaped)}"""
+    return _write_if_different(folder / f"{job}.d" / _JOB_DROP_IN_NAME, f"[Service]\nExecCondition={command}\n")
+
+
+def remove_job_drop_in(folder: Path, job: str) -> bool:
+    """Undo `write_job_drop_in`, and return True if systemd must reload."""
+    try:
+        (folder / f"{job}.d" / _JOB_DROP_IN_NAME).unlink()
+    except OSError:
+        return False
+    return True
+
+
+def _write_if_different(file: Path, text: str) -> bool:
+    if file.exists() and file.read_bytes() == text.encode():
+        return False
+    file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    file.write_text(text)
+    file.chmod(0o644)
+    return True
 
 
 def remove_drop_ins(folder: Path, unit: str, keep: str = "") -> bool:

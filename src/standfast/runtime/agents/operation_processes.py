@@ -34,6 +34,7 @@ class OperationProcesses:
         override_dir: str = RUNTIME_DROP_IN_DIR,
         runner: AgentRunner | None = None,
         is_unmanaged: Callable[[str], bool] = lambda _resource: True,
+        has_quorum: Callable[[], bool] = lambda: True,
     ) -> None:
         """Prepare to run agents on the current event loop.
 
@@ -48,7 +49,7 @@ class OperationProcesses:
             os.makedirs(AGENT_STATE_DIR, 0o755, exist_ok=True)
         self._agents = AgentProcesses(loop, on_exit) if runner is None else runner
         self._left = OrphanedProcessWatcher(loop, on_exit)
-        self._units = SystemdUnitRunner(loop, on_exit, is_unmanaged, bus_path, override_dir)
+        self._units = SystemdUnitRunner(loop, on_exit, is_unmanaged, bus_path, override_dir, has_quorum)
 
     def perform(self, effect: RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent) -> None:
         """Start, watch or end an operation. KillAgent for a run that has already finished is ignored."""

@@ -10,13 +10,18 @@ job has finished.
 
 A unit is under the cluster's control (host/unit_overrides.py) from its start, or from the first monitor that finds it running,
 until its stop.
+
+A timer's job belongs to the timer. The timer's stop ends only when the job has ended, so a move never runs the job on two hosts.
+The last run of a timer with `Persistent=true` is kept in the cluster (tools/timer_runs.py).
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -34,10 +39,13 @@ from standfast.host.unit_overrides import (
     NEEDED_BY_PROPERTIES,
     RUNTIME_DROP_IN_DIR,
     STANDFAST_DROP_IN_NAME,
+    TIMER_RUNS_MODULE,
     cluster_controlled_units,
     is_cluster_controlled,
     remove_drop_ins,
+    remove_job_drop_in,
     write_drop_in,
+    write_job_drop_in,
 )
 from standfast.runtime.agents import unit_failure
 
@@ -46,6 +54,8 @@ BUS_PATH = "/run/dbus/system_bus_socket"
 BUS_CONNECT_TIMEOUT_S = 10.0
 POLL_S_MIN, POLL_S_MAX = 0.1, 1.0
 """The shortest and longest pause before asking systemd again, if a unit is still starting or stopping or no reply came."""
+JOB_GRACE_S = 10.0
+"""How long the stop of a timer waits for its job. The failover of a broken service beside the timer waits that long too."""
 JOB_CHECK_INTERVAL_S = 5.0
 """How often to check that a systemd job still exists, in case its JobRemoved signal was lost."""
 
@@ -53,6 +63,8 @@ _SYSTEMD_MANAGER = DBusAddress("/org/freedesktop/systemd1", "org.freedesktop.sys
 _DBUS_METHOD_BY_ACTION = {"start": "StartUnit", "stop": "StopUnit", "restart": "RestartUnit"}
 _ACTIVE_STATES = ("active", "reloading", "refreshing")
 _TRANSITIONAL_STATES = ("activating", "deactivating")
+_IDLE_JOB_STATES = ("dead", "failed", "exited")
+"""The values of SubState in which a service does no work. `exited` is that of a finished job with RemainAfterExit."""
 _NO_SUCH_UNIT_ERRORS = (
     *(f"org.freedesktop.systemd1.{name}" for name in ("NoSuchUnit", "LoadFailed", "InvalidName")),
     "org.freedesktop.DBus.Error.InvalidArgs",  # No unit can have this name, as with a template that lacks its instance.
@@ -195,10 +207,12 @@ class SystemdUnitRunner:
         is_unmanaged: Callable[[str], bool],
         bus_path: str = BUS_PATH,
         override_dir: str = RUNTIME_DROP_IN_DIR,
+        has_quorum: Callable[[], bool] = lambda: True,
     ) -> None:
         self._loop = loop
         self._exited = on_exit
         self._is_unmanaged = is_unmanaged
+        self._has_quorum = has_quorum
         self._bus_path = bus_path
         self._override_dir = Path(override_dir)
         self._bus: Bus | None = None
@@ -211,6 +225,7 @@ class SystemdUnitRunner:
         self._has_to_reload = False
         self._crash_watch_by_path: dict[str, _CrashWatch] = {}
         self._subscribed_paths: set[str] = set()
+        self._adopted_timers: set[str] = set()
 
     def run(self, effect: RunSystemdJob) -> None:
         """Start, stop or query a systemd unit in the background. The result is reported later as an AgentExited event."""
@@ -281,13 +296,17 @@ class SystemdUnitRunner:
                 if effect.verb == "status":
                     return await self._monitor_unit(bus, effect)
                 self._end_crash_watch(effect.unit)
+                is_timer = effect.unit.endswith(".timer")
+                if is_timer and effect.verb == "start" and (fault := await self._adopt_timer(bus, effect)):
+                    return _failure_result(effect, f"the last run of {effect.unit} is unknown: {fault}")
                 if effect.verb == "start" and not await self._has_read_drop_in(bus, effect.unit):
                     self._has_to_reload = True
                 await self._reload_systemd_if_needed(bus)
                 if effect.verb == "stop":
                     with _ignoring_refusal():
                         await self._stop_own_triggers(bus, effect.unit)
-                return await self._run_systemd_job(bus, effect)
+                result = await self._run_systemd_job(bus, effect)
+                return await self._end_job_of_timer(bus, effect, result) if is_timer and effect.verb == "stop" else result
             except (OSError, TimeoutError) as failed:
                 why = f"no connection to systemd over {self._bus_path}: {failed} (is dbus running on this node?)"
             except BusError as failed:
@@ -313,6 +332,9 @@ class SystemdUnitRunner:
         is_up = state in _ACTIVE_STATES
         if is_up:
             self._adopt(effect)
+            is_new_timer = effect.unit.endswith(".timer") and effect.unit not in self._adopted_timers
+            if is_new_timer and is_cluster_controlled(self._override_dir, effect.unit):
+                await self._adopt_timer(bus, effect)  # A fault here is no failure of the timer. The next monitor tries again.
         await self._reload_systemd_if_needed(bus)
         if not is_up:
             self._end_crash_watch(effect.unit)
@@ -419,6 +441,46 @@ class SystemdUnitRunner:
                 raise
             return False
         return True
+
+    # ---- timers -----------------------------------------------------------------------------------------------------
+
+    async def _adopt_timer(self, bus: Bus, effect: RunSystemdJob) -> str:
+        """Put the last run of a persistent timer into the cluster's hands. Return "", or why that has failed."""
+        resource = effect.resource.partition(":")[0]
+        with _ignoring_refusal():  # The operation itself reports a timer that does not exist.
+            timer = await _load_unit(bus, effect.unit)
+            if await _unit_property(bus, timer, "Persistent", "Timer"):
+                job = str(await _unit_property(bus, timer, "Unit", "Timer"))
+                try:
+                    self._has_to_reload |= write_job_drop_in(self._override_dir, job, effect.unit, resource)
+                    if fault := await _share_last_run(resource, effect.unit):
+                        return fault
+                except OSError as failed:
+                    return str(failed)
+        self._adopted_timers.add(effect.unit)
+        return ""
+
+    async def _end_job_of_timer(self, bus: Bus, effect: RunSystemdJob, result: AgentExited) -> AgentExited:
+        """Let the job of a timer that has stopped finish, and stop it after JOB_GRACE_S, or half of the operation's timeout.
+
+        A node without quorum stops the job at once, because the other nodes are about to take over. `result` is that of the
+        timer's own stop.
+        """
+        self._adopted_timers.discard(effect.unit)
+        job = ""
+        with _ignoring_refusal():
+            job = str(await _unit_property(bus, await _load_unit(bus, effect.unit), "Unit", "Timer"))
+        if result.rc != Rc.OK or not job or is_cluster_controlled(self._override_dir, job):
+            return result
+        until_s = self._loop.time() + min(JOB_GRACE_S, effect.timeout_ms / 2000)
+        while await _is_job_running(bus, job):
+            if self._loop.time() >= until_s or not self._has_quorum():
+                result = await self._run_systemd_job(bus, replace(effect, unit=job))
+                break
+            await asyncio.sleep(POLL_S_MIN)
+        self._has_to_reload |= remove_job_drop_in(self._override_dir, job)
+        await self._reload_systemd_if_needed(bus)
+        return result
 
     # ---- the connection ---------------------------------------------------------------------------------------------
 
@@ -543,6 +605,37 @@ async def _unit_property(bus: Bus, unit: DBusAddress, name: str, interface: str 
     """Return a property of this interface of org.freedesktop.systemd1. Raises BusError."""
     ((_signature, value),) = await bus.call(new_method_call(unit, "Get", "ss", (f"org.freedesktop.systemd1.{interface}", name)))
     return value
+
+
+async def _is_job_running(bus: Bus, unit: str) -> bool:
+    """Return True if the service `unit` is queued, or has a process at work. Raises BusError if systemd is unreachable."""
+    with _ignoring_refusal():
+        loaded = await _load_unit(bus, unit)
+        queued_job_id, _path = await _unit_property(bus, loaded, "Job")
+        return bool(queued_job_id) or await _unit_property(bus, loaded, "SubState") not in _IDLE_JOB_STATES
+    return False
+
+
+async def _share_last_run(resource: str, timer: str) -> str:
+    """Give the timer's stamp on this host and the cluster's record the same time. Return "", or the fault. Raises OSError."""
+    nothing = asyncio.subprocess.DEVNULL
+    process = await asyncio.create_subprocess_exec(
+        sys.executable,
+        "-m",
+        TIMER_RUNS_MODULE,
+        "share",
+        resource,
+        timer,
+        stdin=nothing,
+        stdout=nothing,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        _, said = await process.communicate()
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            process.kill()
+    return (said.decode(errors="replace").strip() or f"exit code {process.returncode}") if process.returncode else ""
 
 
 async def _explain_failure(bus: Bus, name: str) -> str:
