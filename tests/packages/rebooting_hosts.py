@@ -31,6 +31,11 @@ def wait_for_card_at_boot(host: SystemdHost) -> None:
 def shut_down(host: SystemdHost) -> None:
     wait_for_card_at_boot(host)
     host.type("systemctl poweroff", check=False)
+    wait_until_off(host)
+
+
+def wait_until_off(host: SystemdHost) -> None:
+    """Wait for the end of a shutdown or a reboot that has begun. In a container, a reboot ends like a shutdown."""
     wait_until(f"{host.name} is off", lambda: not Path(f"/proc/{host.pid}/ns/net").exists(), UP_S, 0.2)
     host.do("stop")
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from standfast.lab.lab_network import VIP, wait_until
-from tests.packages import systems
+from tests.packages import rebooting_hosts, systems
 from tests.packages.procedure_site import CONF, NAMES, Site, on_each
 from tests.packages.systemd_hosts import UP_S, SystemdHost, SystemdLab, documented, play
 
@@ -197,6 +197,32 @@ class Procedures:
         self.second.must(operations("systemctl enable --now standfast-engine standfast"))
         self.first.must(operations("crm node online test-node-2"))
         self.first.must(f"{operations('crm maintenance on')} && {operations('crm maintenance off')}")
+        return self._night()
+
+    def patch_all_hosts(self) -> str:
+        """operations.md: a roll runs each hook once, and goes on after the reboot of the host where it was typed"""
+        holder = self.site.wait_until_served("before the roll")
+        standby = next(host for host in self.site.nodes if host is not holder)
+        for host in self.site.nodes:
+            host.must("mkdir -p /etc/standfast")
+            host.write("/etc/standfast/roll-hook", b"#!/bin/sh -e\necho ran >> /root/hook-runs\n", 0o755)
+        standby.type(operations("crm cluster roll --reboot") + " --yes", check=False)
+        for host, other in ((standby, holder), (holder, standby)):
+            rebooting_hosts.wait_until_off(host)
+            self.site.wait_until_served(f"while {host.name} reboots")
+            other.must(operations("crm cluster roll status"))
+            self.site.boot(host)
+        standby.must(operations("crm cluster roll resume"))
+        runs = [host.read("/root/hook-runs") for host in self.site.nodes]
+        return self._night() if runs == ["ran\n", "ran\n"] else f"the hooks have written {runs}"
+
+    def patch_one_host(self) -> str:
+        """operations.md: a host is drained and returns, and a roll is cancelled"""
+        self.first.must(operations("crm cluster roll drain"))
+        self.site.reboot(self.first)
+        self.first.must(operations("crm cluster roll return"))
+        self.second.must(operations("crm cluster roll drain"))
+        self.first.must(f"{operations('crm cluster roll cancel')} && crm node online {self.second.name}")
         return self._night()
 
     def resolve_a_conflict(self) -> str:
@@ -535,6 +561,7 @@ STEPS_BY_PART: dict[str, tuple[Callable[[Procedures], str], ...]] = {
         Procedures.restore_after_the_loss_of_all_hosts,
     ),
     "operations": (Procedures.take_a_node_out, Procedures.resolve_a_conflict, Procedures.change_the_port),
+    "roll": (Procedures.patch_all_hosts, Procedures.patch_one_host),
     "new-key": (Procedures.change_the_key, Procedures.change_the_key_by_a_restart),
     "engines": (Procedures.switch_to_etcd, Procedures.switch_back, Procedures.switch_to_corosync),
     "nodes": (Procedures.change_an_address, Procedures.replace_a_dead_host),

@@ -3,7 +3,8 @@
 The text replaces the whole configuration, as in `load replace`, or only the objects that its source owns. What it cannot
 know is carried over from the running cluster:
 
-- What operators do from day to day: standby, maintenance, stopped and unmanaged resources, moves, bans, drills and secrets.
+- What operators do from day to day: standby, maintenance, stopped and unmanaged resources, moves, bans, drills, rolls
+  and secrets.
 - What the cluster and its agents write: node attributes, properties that are not options for users, and bans of old data.
 
 A value that the text states wins over a carried one, with two exceptions. A text never ends standby or maintenance, because
@@ -27,6 +28,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.option_table import PROPERTIES
 from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Report, notice
+from standfast.base.roll_record import ROLL_CONSTRAINT_ID_PREFIX
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.crm_language import configuration_edit, configuration_text, grammar_tables
 from standfast.crm_language.agent_records import is_ban_of_old_data, keep_current_records
@@ -166,7 +168,9 @@ def _with_option_sets_joined(definitions: Sequence[Definition]) -> list[Definiti
 
 
 def _is_temporary(location: ConfigObject) -> bool:
-    return location.ident.startswith((PREFER, BAN, DRILL_CONSTRAINT_ID_PREFIX)) or is_ban_of_old_data(location.element)
+    return location.ident.startswith((PREFER, BAN, DRILL_CONSTRAINT_ID_PREFIX, ROLL_CONSTRAINT_ID_PREFIX)) or is_ban_of_old_data(
+        location.element
+    )
 
 
 def _carry_move(constraint: ConfigObject, wanted: Configuration) -> None:

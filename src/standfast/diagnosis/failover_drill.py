@@ -26,7 +26,7 @@ from standfast.compat.status_text_resources import all_primitives, is_disabled, 
 from standfast.crm_language.move_constraints import PREFER, MoveOrBanRequest, move_and_ban_constraints
 from standfast.diagnosis.drill_schedule import drill_constraint_expiries
 from standfast.diagnosis.findings.finding import Finding
-from standfast.diagnosis.findings.outages import unavailable_services
+from standfast.diagnosis.findings.outages import UnavailableService, unavailable_services
 from standfast.diagnosis.findings.under_way import PROMOTED_ROLE_NAMES
 from standfast.history.history_entries import DRILL_CONSTRAINT_ID_PREFIX
 from standfast.history.history_observer import failover_ips_by_resource
@@ -187,6 +187,17 @@ def obstacle_to_lasting_move(scheduler_input: SchedulerInput, service: str, targ
     if host_by_service(_simulate_with_constraints(scheduler_input, there.root, ()).situation)[service] != target:
         return "its constraints would move it back at once"
     return ""
+
+
+def services_lost_in_standby(scheduler_input: SchedulerInput, node: str) -> list[UnavailableService]:
+    """Return the services that are available now, but would not be with `node` in standby."""
+    from standfast.diagnosis.explain import suggested_changes
+
+    root = deepcopy(scheduler_input.root)
+    before = unavailable_services(_simulate_with_constraints(scheduler_input, root, ()).situation)
+    suggested_changes.set_node_attribute(node, "standby", "on")(root)
+    after = unavailable_services(_simulate_with_constraints(scheduler_input, root, ()).situation)
+    return [each for each in after if each not in before]
 
 
 def _swap_promotion_scores(result: _SimulatedMoveResult, service: str, one: str, other: str) -> None:

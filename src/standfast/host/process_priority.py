@@ -65,6 +65,20 @@ def raise_process_priority() -> bool:
     return True
 
 
+def reset_process_priority() -> None:
+    """Reset the priority, scheduling policy and OOM protection inherited from the manager, for the sake of child processes.
+
+    Errors are ignored, because a child with the wrong priority is better than none.
+    """
+    import contextlib
+
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+    with contextlib.suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, 0, 0)
+    _try_write_kernel_setting("/proc/self/oom_score_adj", "0")
+
+
 def use_idle_priority(process_name: str, processor_s_max: int) -> None:
     """Make this process a background job that runs only on an idle CPU, for at most `processor_s_max` of CPU time.
 

@@ -17,6 +17,7 @@ from standfast.api.status_json import cluster_state_from_json
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity, error, warning
+from standfast.base.roll_record import read_roll
 from standfast.base.status_reply import StatusReply
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import STATE_DIR, is_disk_full, selected_cib_file
@@ -35,6 +36,7 @@ from standfast.diagnosis.findings.checks import without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import members_to_ping
+from standfast.diagnosis.findings.roll import stopped_roll
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
 from standfast.diagnosis.migration_state import migration_marker
 from standfast.host.address_networks import network_reports
@@ -159,6 +161,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     _lone_boot,
     _overruled_vote,
     _next_boot,
+    lambda host: stopped_roll(read_roll(host.configuration.root), host.status["now_s"]),
     _systemd_units,
     unmonitored_services,
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),

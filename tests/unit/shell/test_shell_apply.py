@@ -53,6 +53,7 @@ def test_check_shows_the_changed_value_and_the_plan_and_commits_nothing(cluster:
         "resource move vip test-node-2",
         "resource ban data test-node-1",
         "configure location cli-drill-7f-vip vip inf: test-node-2",
+        "configure location cli-roll-vip vip inf: test-node-2",
         "configure location db-awaits-copy-on-test-node-2 data -inf: test-node-2",
         "configure location drbd-fence-by-handler-r0-data data rule -inf: #uname ne test-node-1",
         "resource param db set state lrm://",

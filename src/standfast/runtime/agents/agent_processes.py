@@ -338,19 +338,6 @@ def signal_session(session: int, signal_number: signal.Signals) -> None:
                 os.kill(pid, signal.SIGCONT)
 
 
-def reset_process_priority() -> None:
-    """Reset the priority, scheduling policy and OOM protection inherited from the manager, so that agents do not inherit them.
-
-    Errors are ignored, because an agent with the wrong priority is better than no agent.
-    """
-    with contextlib.suppress(OSError):
-        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
-    with contextlib.suppress(OSError):
-        os.setpriority(os.PRIO_PROCESS, 0, 0)
-    with contextlib.suppress(OSError):
-        Path("/proc/self/oom_score_adj").write_bytes(b"0")
-
-
 def _create_output_pipe(opened_fds: list[int]) -> tuple[int, int]:
     """Create a pipe with a non-blocking read end, and append both descriptors to `opened_fds`."""
     read_end, write_end = os.pipe2(os.O_CLOEXEC)

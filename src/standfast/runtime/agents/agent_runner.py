@@ -27,8 +27,8 @@ from standfast.base.message_frames import FrameBuffer
 from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId
 from standfast.executor.executor_effects import InheritedOperation
 from standfast.host import system_calls
-from standfast.host.process_priority import raise_process_priority
-from standfast.runtime.agents.agent_processes import AgentProcesses, is_session_alive, reset_process_priority, signal_session
+from standfast.host.process_priority import raise_process_priority, reset_process_priority
+from standfast.runtime.agents.agent_processes import AgentProcesses, is_session_alive, signal_session
 from standfast.runtime.agents.poll_loop import PollLoop
 from standfast.runtime.supervisor import set_process_name
 

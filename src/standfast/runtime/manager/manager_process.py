@@ -72,6 +72,7 @@ from standfast.runtime.manager.journal_writer import JournalWriter
 from standfast.runtime.manager.observer_runner import ObserverRunner, read_clocks
 from standfast.runtime.manager.record_history import HistoryRecorder
 from standfast.runtime.manager.resource_log_requests import ResourceLogServer
+from standfast.runtime.manager.roll_turns import RollTurns
 from standfast.runtime.manager.secret_access import SecretAccess
 from standfast.runtime.remote_tls import RemoteConnections
 from standfast.runtime.tickle.client_tickler import ClientTickler
@@ -156,6 +157,8 @@ class ManagerProcessRunner:
             perform=self._perform_manager_effects,
             on_report=on_report,
         )
+        self._command_environment = {"STANDFAST_RUN_DIR": str(run_dir), "STANDFAST_STATE_DIR": str(state_dir)}
+        self._roll = RollTurns(node.controller, self._command_environment, on_report)
         self._backups = DedicatedThread("backups")
         self._secrets = SecretAccess(SecretLedger(state_dir), self._handle_manager_event)
         self._tickler = ClientTickler(self._handle_manager_event, on_report)
@@ -173,7 +176,10 @@ class ManagerProcessRunner:
             self._loop.add_signal_handler(signal_number, self._handle_manager_event, fx.TerminationRequested())
 
         self._processes = OperationProcesses(
-            self._handle_manager_event, runner=self._runner, is_unmanaged=self._node.controller.is_unmanaged_here
+            self._handle_manager_event,
+            runner=self._runner,
+            is_unmanaged=self._node.controller.is_unmanaged_here,
+            has_quorum=lambda: self._node.controller.has_quorum,
         )
         self._services = ServiceHealthChecker(self._handle_manager_event)
         self._cloud = CloudWorkerConnection(self._loop, self._handle_manager_event, self._log)
@@ -197,6 +203,7 @@ class ManagerProcessRunner:
             asyncio.create_task(self._monitor_sbd_daemon(), name="watcher"),
             asyncio.create_task(self._monitor_disk_space(), name="disk"),
             asyncio.create_task(self._run_drills_when_due(), name="drills"),
+            asyncio.create_task(self._roll.serve(), name="roll"),
         ]
         if self._cib_copy is not None:
             tasks.append(asyncio.create_task(self._cib_copy.keep_file_up_to_date(), name="cib-copy"))
@@ -329,6 +336,7 @@ class ManagerProcessRunner:
 
     def _write_to_journal(self, effect: fx.WriteJournalData) -> None:
         self._journal.store(effect)
+        self._roll.on_cib_stored()
         if self._cib_copy is not None:
             self._cib_copy.on_journal_record(effect.data)
 
@@ -375,7 +383,7 @@ class ManagerProcessRunner:
         """
         controller = self._node.controller
         command = (sys.executable, "-m", "standfast.shell.main", "drill", "--due")
-        folders = {"STANDFAST_RUN_DIR": str(self._run_dir), "STANDFAST_STATE_DIR": str(self._state_dir)}
+        folders = self._command_environment
         nothing, pipe = asyncio.subprocess.DEVNULL, asyncio.subprocess.PIPE
         while True:
             await asyncio.sleep(DRILL_POLL_S)

@@ -64,9 +64,14 @@ def get_attribute(element: etree._Element, set_tag: str, name: str) -> str | Non
     return possible_values(element.iterchildren(set_tag)).get(name)
 
 
-def set_attribute(configuration: Configuration, element: etree._Element, set_tag: str, name: str, value: str) -> etree._Element:
-    """Update the attribute in every set of the element that has it. If none has it, add it to the first set without a rule."""
-    set_id = _id_of_set_without_rule(configuration, element, set_tag, f"{element.get('id')}-{set_tag}")
+def set_attribute(
+    configuration: Configuration, element: etree._Element, set_tag: str, name: str, value: str, *, new_set_id: str = ""
+) -> etree._Element:
+    """Update the attribute in every set of the element that has it. If none has it, add it to the first set without a rule.
+
+    `new_set_id` names the set if one must be created. A node needs that, because an id cannot begin with its number.
+    """
+    set_id = _id_of_set_without_rule(configuration, element, set_tag, new_set_id or f"{element.get('id')}-{set_tag}")
     found = matching_nvpairs(element, AttributeSelector(set_tag, name))
     return set_or_add_nvpair(
         element, found, AttributeSelector(set_tag, name, set_id), value, partial(unused_xml_id, configuration)

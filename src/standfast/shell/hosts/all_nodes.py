@@ -52,7 +52,29 @@ def run_cluster_command_on_nodes(session: CommandContext, verb: str, words: Sequ
     command = f"crm cluster {verb}{flag}" if verb in ("start", "enable") else f"crm --force cluster {verb}{flag}"
     if verb != "restart":
         return print_node_results(session, run_command_on_nodes(nodes, local, command))
-    return all(print_node_results(session, run_command_on_nodes((node,), local, command)) for node in nodes)
+    return _restart_one_at_a_time(session, nodes, local, command)
+
+
+def _restart_one_at_a_time(session: CommandContext, nodes: Sequence[str], local: str, command: str) -> bool:
+    """Restart each node, and wait until the cluster is as fit as before. Return False at the first failure.
+
+    A restart is also the remedy for a cluster that is broken or stopped, so what was wrong before it holds nothing up.
+    """
+    from standfast.base.roll_record import STEP_TIMEOUT_S_DEFAULT
+    from standfast.shell.hosts import takeover_gate
+
+    for place, node in enumerate(nodes, 1):
+        tolerated = takeover_gate.present_obstacle_keys(session)
+        if not print_node_results(session, run_command_on_nodes((node,), local, command)):
+            return False
+        if tolerated is None:
+            continue
+        session.output.progress(f"Waiting until {node} could take over")
+        if reason := takeover_gate.wait_until_no_worse(session, node, tolerated, STEP_TIMEOUT_S_DEFAULT):
+            rest = " ".join(map(quoted, nodes[place:]))
+            remedy = f"crm doctor; then crm cluster restart {rest}" if rest else "crm doctor"
+            raise Refused(error("cluster.not-fit", f"the cluster has not recovered from the restart of {node}", reason, remedy))
+    return True
 
 
 def _without_witness(session: CommandContext, names: Sequence[str]) -> tuple[str, ...]:

@@ -121,6 +121,23 @@ class ClusterLevel(Level):
             else self._stop_local_node() and self._control_systemd_units("start", systemd_units())
         )
 
+    @command(
+        "roll [NODE...] [--reboot] [--timeout 30m] [--plan|--yes]\nroll status|resume|cancel\nroll drain|return",
+        "patch one host at a time: hand its services over, run its hook, reboot it, and wait until it could take over",
+        completes=("node",),
+        destructive=True,
+    )
+    def do_roll(self, call: CommandCall) -> bool:
+        """Take each host out of service and back, the standby first.
+
+        Each host runs its own /etc/standfast/roll-hook, if it has one. The roll stops at the first failure, and survives the
+        reboot of this host. --timeout limits each step. `drain` and `return` are the two halves of this host's turn, for a
+        tool that patches the host itself.
+        """
+        from standfast.shell.hosts.roll_command import roll
+
+        return roll(self.session, call.words, self.table["roll"].usage.replace("\n", ", or "))
+
     @command("enable [--now] [--all|NODE...]", "start services at boot; --now: also start them now", completes=("node",))
     def do_enable(self, call: CommandCall) -> bool:
         if call.words not in ((), ("--now",)):
