@@ -15,6 +15,7 @@ from tests.live.data_faults.machines import Site
 from tests.live.data_faults.player import Log
 from tests.live.data_faults.waits import Waits
 from tests.live.rigs import earlier_release
+from tests.live.rigs.databases import RABBITMQ_SCRIPT
 from tests.live.rigs.durations import holds_for
 from tests.packages.systems import BUILD
 
@@ -34,6 +35,8 @@ def test_messages_survive_the_way_from_the_agent_and_then_the_loss_of_two_hosts(
         Site(NAMES, tested.layers, Log(logs / "played.log")) as site,
         contextlib.closing(Cluster(site, Guide(old_page, "rabbitmq"), "rabbitmq", SetUp.THREE_NODES, waits)) as cluster,
     ):
+        for host in site.machines:
+            host.write("/root/.config/crm/scripts/rabbitmq.yml", RABBITMQ_SCRIPT.read_text())
         cluster.create()
         assert WARNING in cluster.console().type("crm doctor").output
 

@@ -55,7 +55,7 @@ def test_disconnected_replica_resumes_replication_by_itself(name: str) -> None:
         assert cluster.writer.lost() == []
 
 
-@pytest.mark.parametrize("variant", DATABASES)
+@pytest.mark.parametrize("variant", sorted(DATABASES.keys() - {"rabbitmq"}))
 def test_new_id_restarts_no_server_and_a_switchover_follows(variant: str) -> None:
     database = DATABASES[variant]
     name = database.name

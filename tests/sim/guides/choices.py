@@ -100,7 +100,7 @@ class Case(NamedTuple):
     @property
     def runs_once(self) -> bool:
         """Whether the first service runs only on the node that has its address."""
-        return not (self.is_promoted or self.script.startswith("rabbitmq") or "runs=everywhere" in self.script)
+        return not (self.is_promoted or "runs=everywhere" in self.script)
 
     def script_lines(self) -> list[str]:
         """Return the words after `crm script run`, for a cluster that has the first address."""

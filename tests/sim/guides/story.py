@@ -194,7 +194,7 @@ class Story:
         cluster.run(RECOVERY_S if self.case.runs_once and self.case.check != "none" else NOTICED_S)
         self._require("doctor reports the outage", bool(cluster.doctor()))
         # The address of these scripts is only started after the server, and a strict check takes it down.
-        needs_server = self.case.is_promoted or self.case.script.startswith(("rabbitmq", "nfsserver"))
+        needs_server = self.case.is_promoted or self.case.script.startswith("nfsserver")
         if can_hold and self.case.check != "strict" and not (needs_server and not cluster.sick):
             self._expect_stable("the address stays up", lambda: len(cluster.holders(ADDRESS)) == 1, 2 * STABLE_S)
 

@@ -39,7 +39,6 @@ WORDS_BY_SCRIPT = {
     "nfsserver": f"id=x clientspec=10.0.0.0/8 {DISK}",
     "nginx": "id=x",
     "postgresql": f"id=x {NODES}",
-    "rabbitmq": "id=x",
     "redis": "id=x ip=172.16.0.100",
     "service": "unit=shop nodes=test-node-1",
     "virtual-ip": "id=x ip=172.16.0.7 nic=eth0",
@@ -111,13 +110,21 @@ def test_line_makes_what_script_run_makes_and_removing_it_removes_that(
     assert sorted(declared.shown().split()) == sorted(without_line.split())
 
 
-def test_doctor_warns_of_the_script_rabbitmq_until_its_line_is_replaced(tmp_path: Path) -> None:
+def test_script_rabbitmq_is_refused_and_its_resources_stay_until_the_line_is_replaced(tmp_path: Path) -> None:
     cluster = initialised(tmp_path)
 
     def findings() -> list[Finding]:
         return list(rabbitmq_agent_findings(etree.fromstring(cluster.run("configure", "show", "xml")[1].encode())))
 
-    assert cluster.apply(f"{ADDRESS}script rabbitmq id=mq\n")[0]
+    assert cluster.apply(f"{ADDRESS}primitive mq rabbitmq-cluster\nclone mq-clone mq\n")[0]
+    before = cluster.shown()
+    for is_good, _, errors in (
+        cluster.run("script", "run", "rabbitmq", "id=other"),
+        cluster.apply(f"{ADDRESS}script rabbitmq id=mq\n"),
+    ):
+        assert not is_good
+        assert "then crm configure delete ID-clone ID" in errors
+    assert cluster.shown() == before
     (finding,) = findings()
     assert "crm --wait resource stop mq-clone, then crm configure delete mq-clone mq," in finding.advice.first
     assert cluster.apply(f"{ADDRESS}script followed-ip id=mq-ip check=http://127.0.0.1:15672/ timeout=5s\n")[0]
@@ -125,17 +132,20 @@ def test_doctor_warns_of_the_script_rabbitmq_until_its_line_is_replaced(tmp_path
 
 
 @pytest.mark.parametrize("address", ["ip=192.0.2.77", ""], ids=["new address", "adopted address"])
-def test_script_rabbitmq_warns_of_its_loss_and_names_the_safe_way(tmp_path: Path, address: str) -> None:
+def test_own_script_prints_its_warning(tmp_path: Path, address: str) -> None:
     typed, declared = initialised(tmp_path), initialised(tmp_path)
-    words = ["rabbitmq", "id=mq", *address.split()]
+    text = Path(run_script.BUILTIN_SCRIPTS_DIR, "redis.yml").read_text()
+    (tmp_path / "cache.yml").write_text(f"{text}warning:\n  what: this is only a cache\n  remedy: keep the data elsewhere\n")
+    typed.session.options.script_folders = declared.session.options.script_folders = str(tmp_path)
+    words = ["cache", "id=mq", *address.split()]
     for is_good, _, errors in (
         typed.run("script", "verify", *words),
         typed.run("script", "run", *words),
         declared.apply(f"{ADDRESS}script {' '.join(words)}\n"),
     ):
         assert is_good
-        assert "all queues and messages are lost" in errors
-        assert "use the script followed-ip" in errors
+        assert "this is only a cache" in errors
+        assert "keep the data elsewhere" in errors
 
 
 def short_file_of(page: str) -> str:

@@ -143,7 +143,7 @@ def test_filesystem_script_monitors_by_writing_only_if_the_mount_allows_it(fstyp
     assert "{{" not in shown
 
 
-@pytest.mark.parametrize("name", ["galera", "mariadb", "postgresql", "rabbitmq", "redis"])
+@pytest.mark.parametrize("name", ["galera", "mariadb", "postgresql", "redis"])
 def test_database_scripts_restrict_servers_to_the_listed_nodes(name: str) -> None:
     """A third host that only votes has no database, so a start would fail there."""
     shell = configured(is_forced=True)

@@ -23,7 +23,7 @@ from standfast.crm_language.unfinished_apply import undo_stop
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_files import file_name_for_messages, read_file
 from standfast.shell.editing.configuration_files import parse_xml_definitions
-from standfast.shell.editing.script_files import ScriptFiles
+from standfast.shell.editing.script_files import ScriptFiles, refuse_withdrawn_script
 from standfast.shell.shell_output import Output
 
 INITIAL_ADDRESS_ID = "ha-vip"
@@ -67,6 +67,7 @@ def with_statements(
 def _load_script(folders: str, name: str) -> Script:
     files = ScriptFiles(folders)
     if name not in files.names():  # An abbreviation would change its meaning when a script is added.
+        refuse_withdrawn_script(name)
         remedy = did_you_mean(name, files.names(), f"one of {', '.join(files.names())}")
         raise Refused(error("script.none", f"there is no script {name}", "", remedy))
     return files.load(name)

@@ -59,11 +59,25 @@ class ScriptFiles:
             return name, os.path.basename(
                 os.path.dirname(os.path.abspath(name))
             ) if f"{stem}.yml" == SCRIPT_MAIN_FILE_NAME else stem
+        refuse_withdrawn_script(name)
         near = [known for known in self._paths if name and known.startswith(name)]
         if len(near) == 1:
             return self._paths[near[0]], near[0]
         remedy = f"one of {', '.join(near or self.names())}"
         raise Refused(error("script.none", f"there is no script {name}", "", remedy))
+
+
+def refuse_withdrawn_script(name: str) -> None:
+    """Raise Refused, with the way to leave it, if `name` is a script that earlier releases had."""
+    if name == "rabbitmq":
+        why = "its agent deletes a server's data before each start, so all messages are lost once all servers have stopped"
+        remedy = (
+            "let systemd run the servers. If the agent runs them now: crm --wait resource stop ID-clone, then crm configure"
+            " delete ID-clone ID, then on each host rabbitmq-plugins enable --offline rabbitmq_management and systemctl enable"
+            " --now --no-block rabbitmq-server. Then write instead: script followed-ip id=ID-ip ip=ADDRESS"
+            ' check=http://127.0.0.1:15672/ timeout=5s. See "RabbitMQ" in docs/databases.md'
+        )
+        raise Refused(error("script.withdrawn", "the script rabbitmq no longer exists, and nothing was changed", why, remedy))
 
 
 def _scripts_in(folder: str) -> list[tuple[str, str]]:

@@ -1,13 +1,7 @@
+# The script of releases up to 0.9.0, for the tests of clusters that still run its agent.
 version: 2.2
 category: Server
-shortdesc: RabbitMQ by an agent that can lose all messages; for existing clusters only
-longdesc: >
-  The agent deletes a server's data before each start. All queues and messages are lost if two hosts are lost at once, or all servers
-  stop. docs/databases.md sets RabbitMQ up without this script, and says how to leave it.
-warning:
-  what: all queues and messages are lost if two hosts are lost at once, or all servers stop
-  why: its agent deletes a server's data before each start
-  remedy: let systemd run the servers, and use the script followed-ip, as docs/databases.md says under "RabbitMQ"
+shortdesc: RabbitMQ by the agent rabbitmq-cluster
 parameters:
   - name: id
     required: true
