@@ -123,6 +123,23 @@ def test_replica_is_current_only_once_its_agent_says_that_it_follows() -> None:
     assert pair.copies(A).is_current(DATABASE, "n2")
 
 
+@pytest.mark.parametrize(("heard", "primaries"), [("n2", [B]), ("(unknown)", [B]), ("(none)", []), ("n3", [])])
+def test_replica_that_its_primary_does_not_hear_is_not_promoted(heard: str, primaries: list[NodeId]) -> None:
+    pair = DataPair("witness")
+    pair.set_attribute(B, f"{DATABASE}-hears", "(none)")  # Only a primary's word counts.
+    pair.set_attribute(A, f"{DATABASE}-hears", heard)
+    pair.play(500, f"power {A}", FAILOVER_MS)
+    assert pair.primaries() == primaries
+
+
+def test_replica_is_current_again_once_its_primary_hears_it() -> None:
+    pair = DataPair("witness")
+    for heard, is_current in (("(none)", False), ("n2", True)):
+        pair.set_attribute(A, f"{DATABASE}-hears", heard)
+        pair.play(500)
+        assert pair.copies(A).is_current(DATABASE, "n2") is is_current
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize(("lag_ms", "primaries"), [(5000, [B]), (25_000, [])])
 def test_replica_that_has_long_ceased_to_follow_is_not_promoted(lag_ms: int, primaries: list[NodeId]) -> None:

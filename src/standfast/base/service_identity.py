@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.database_records import DATA_STATUS_SUFFIX, LAST_PRIMARY_SUFFIX, UNVERIFIED_SUFFIX
+from standfast.base.heard_replicas import HEARD_REPLICAS_ATTRIBUTE_SUFFIX
 from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.base.primitive_settings import parameters_digest
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
@@ -25,7 +26,7 @@ _OF_REPLICAS = ("master-{}", "{}" + DATA_STATUS_SUFFIX, "{}" + REPLICA_IN_SYNC_A
 _ATTRIBUTES_BY_DATABASE_AGENT = {
     "pgsql": (*_OF_REPLICAS, "{}-status", "{}-xlog-loc", "{}-master-baseline", "{}-receiver-status"),
     "mysql": (*_OF_REPLICAS, "{}" + LAST_PRIMARY_SUFFIX, "{}" + UNVERIFIED_SUFFIX, "{}_mysql_master_IP"),
-    "redis": (*_OF_REPLICAS, "{}" + LAST_PRIMARY_SUFFIX, "{}-tunnel-port"),
+    "redis": (*_OF_REPLICAS, "{}" + LAST_PRIMARY_SUFFIX, "{}-tunnel-port", "{}" + HEARD_REPLICAS_ATTRIBUTE_SUFFIX),
     "galera": ("master-{}", "{}-bootstrap", "{}-no-grastate", "{}-last-committed", "{}-safe-to-bootstrap"),
     "rabbitmq-cluster": ("rmq-node-attr-{}", "rmq-node-attr-last-known-{}"),
 }

@@ -9,6 +9,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import parse_score
 from standfast.base.database_records import DATA_STATUS_SUFFIX
+from standfast.base.heard_replicas import HEARD_REPLICAS_ATTRIBUTE_SUFFIX, is_unheard
 from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.base.operations import OpStatus, Rc
 from standfast.cib.element_lookup import children_with_id, nvpair_value
@@ -54,6 +55,20 @@ def _order_of_results(entry: Element) -> tuple[int, int]:
     """Return the sort key of a result. The results of one recurring operation share their call id."""
     changed = entry.get("last-rc-change", "")
     return int(entry.get("call-id", "")), int(changed) if changed.isdigit() else 0
+
+
+def is_unheard_by_primary(root: Element, node: int, members: Iterable[int], resource: ResourceWithData) -> bool:
+    """Return True if a primary among `members` says that it serves without the replica on the node.
+
+    Unlike the replica's own word, that cannot be the effect of a primary that has just died.
+    """
+    attribute = resource.id + HEARD_REPLICAS_ATTRIBUTE_SUFFIX
+    name = next((each.get("uname", "") for each in children_with_id([root], "configuration/nodes/node", str(node))), "")
+    return any(
+        is_unheard(name, cib_queries.transient_attributes(root, str(member)).get(attribute))
+        and instance_on(root, member, resource) is Instance.PROMOTED
+        for member in members
+    )
 
 
 def does_replica_follow(root: Element, node: int, resource: ResourceWithData) -> bool:

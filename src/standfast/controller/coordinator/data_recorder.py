@@ -25,7 +25,7 @@ from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator import current_copies
 from standfast.controller.coordinator.absences import Standing, absences
 from standfast.controller.coordinator.awaited_results import primitive_id
-from standfast.controller.coordinator.copy_evidence import Instance, does_replica_follow, instance_on
+from standfast.controller.coordinator.copy_evidence import Instance, does_replica_follow, instance_on, is_unheard_by_primary
 from standfast.controller.coordinator.current_copies import REMOTE_NODES, CopyState, Knowledge, MissingNodes, Partition, States
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.outgoing_messages import OutgoingMessages
@@ -395,6 +395,8 @@ class DataRecorder:
         if instance is Instance.PROMOTED:
             return CopyState.SERVING
 
+        if is_unheard_by_primary(root, node, partition.members, resource):
+            return CopyState.LEFT_OUT
         if not does_replica_follow(root, node, resource):
             self._lagging_since_us[copy] = lagging_since_us
             return self._state_after(lagging_since_us + self._managers.timeout_us + LAG_TOLERANCE_US, CopyState.LEFT_OUT)
