@@ -30,7 +30,7 @@ MOVES_NOTHING = """
     cluster-name cluster-delay cluster-ipc-limit election-timeout join-integration-timeout join-finalization-timeout
     remove-after-stop pe-error-series-max pe-warn-series-max pe-input-series-max dc-version cluster-infrastructure
     last-lrm-refresh openstack-id openstack-dvr enable-acl description readiness readiness-validate readiness-files
-    readiness-ignore readiness-command op.record-pending
+    readiness-ignore readiness-command op.record-pending replication-key
     IPaddr2.netmask IPaddr2.broadcast IPaddr2.proto IPaddr2.iflabel IPaddr2.lvs_support IPaddr2.lvs_ipv6_addrlabel
     IPaddr2.lvs_ipv6_addrlabel_value IPaddr2.arp_interval IPaddr2.arp_count IPaddr2.arp_count_refresh IPaddr2.arp_bg
     IPaddr2.arp_sender IPaddr2.send_arp_opts IPaddr2.flush_routes IPaddr2.run_arping IPaddr2.nodad IPaddr2.noprefixroute

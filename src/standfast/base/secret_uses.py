@@ -25,6 +25,8 @@ REPLICATION_KEY = "replication-key"
 
 The primitive refers to it with a meta attribute of this name, because no agent has such a parameter.
 """
+REDIS_PASSWORD = "password"
+"""The secret that the clients of a Redis with a replication key need. The agent has no such parameter either."""
 _PLACEHOLDERS = f"nvpair[@value='{SECRET_FILE_PLACEHOLDER}']"
 
 
@@ -70,7 +72,8 @@ def secret_uses(root: Element) -> SecretUses:
         for pair in primitive.iterfind(f".//instance_attributes/{_PLACEHOLDERS}"):
             pair_ids[pair.get("name", "")] = pair.get("id", "")
         for pair in primitive.iterfind(f"meta_attributes/{_PLACEHOLDERS}[@name='{REPLICATION_KEY}']"):
-            pair_ids[REPLICATION_KEY] = pair.get("id", "")
+            names = (REPLICATION_KEY, REDIS_PASSWORD) if agent_of(primitive)[2] == "redis" else (REPLICATION_KEY,)
+            pair_ids |= dict.fromkeys(names, pair.get("id", ""))
         for name, pair_id in pair_ids.items():
             use = SecretUse(":".join(agent_of(primitive)), pair_id, parameters_digest(parameters))
             uses[SecretParameterId(primitive.get("id", ""), name)] = use

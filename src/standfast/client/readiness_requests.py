@@ -23,6 +23,7 @@ from standfast.compat.xml_text import build_attribute_update_xml, transient_attr
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
 from standfast.diagnosis.readiness_plan import ResourceUnderTest, fence_targets, resources_to_test
 from standfast.diagnosis.readiness_report import (
+    DataQuery,
     ReadinessReport,
     ReadinessRequest,
     RequestedStep,
@@ -44,10 +45,12 @@ class ReadinessRequester:
         self._call = call
         self.reports: dict[str, ReadinessReport] = {}
 
-    def read(self, nodes: Collection[str], limit_s: int = ANSWER_TIMEOUT_S, unit: str = "") -> list[str]:
+    def read(
+        self, nodes: Collection[str], limit_s: int = ANSWER_TIMEOUT_S, unit: str = "", data: DataQuery | None = None
+    ) -> list[str]:
         """Make the nodes repeat the tests that only read. Return those of `nodes` that did not answer in time."""
         self._wait_for_other_commands(limit_s)
-        return self._ask(ReadinessRequest(_new_token(), limit_s=limit_s, unit=unit), nodes)
+        return self._ask(ReadinessRequest(_new_token(), limit_s=limit_s, unit=unit, data=data), nodes)
 
     def validate(self, *, only_opted_in_devices: bool = False) -> list[str]:
         """Make all members validate their resources and log in to the fence devices. Return those that did not answer."""

@@ -211,7 +211,7 @@ def _carried_pairs(item: ConfigObject) -> list[etree._Element]:
         return []
     states = [pair for pair in item.element.iterfind("meta_attributes/nvpair") if pair.get("name") in _OPERATORS_NAMES]
     states = [pair for pair in states if _parent(pair).find("rule") is None]  # No everyday command writes a rule.
-    return [*states, *item.element.iterfind(f"instance_attributes/nvpair[@value='{SECRET_FILE_PLACEHOLDER}']")]
+    return [*states, *item.element.iterfind(f"*/nvpair[@value='{SECRET_FILE_PLACEHOLDER}']")]
 
 
 def _is_declarable_property(name: str) -> bool:

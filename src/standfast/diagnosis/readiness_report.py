@@ -195,6 +195,26 @@ class UnitState(Struct, frozen=True, omit_defaults=True):
     restart_override: str = ""
 
 
+class DataQuery(Struct, frozen=True):
+    """Asks what a database server has stored. `place` is its data directory, or the configuration file of Redis."""
+
+    agent_type: str
+    place: str
+
+
+class StoredData(Struct, frozen=True, omit_defaults=True):
+    """What a database server has on one node.
+
+    - `has_data` is False if the server has no more than a fresh installation.
+    - `origin` is the same on hosts whose data are copies of each other. It is "" if the data does not show that.
+    - `obstacle` says why the cluster could not give this server its own password and TLS.
+    """
+
+    has_data: bool = False
+    origin: str = ""
+    obstacle: str = ""
+
+
 class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     """All readiness test results of one node, by resource id.
 
@@ -204,6 +224,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
     - `units` describes the systemd units of the resources, and those that the requests have asked about.
     - `listeners` are the sockets of all programs on the node.
+    - `data` answers the requests' queries, by their `place`. A place that could not be read is missing.
     """
 
     results: Mapping[str, ResourceResult]
@@ -213,6 +234,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     has_own_limit: bool = False
     units: Mapping[str, UnitState] = {}
     listeners: tuple[Listener, ...] = ()
+    data: Mapping[str, StoredData] = {}
 
 
 class RequestedStep(StrEnum):
@@ -227,7 +249,7 @@ class ReadinessRequest(Struct, frozen=True, omit_defaults=True):
     """A request for readiness tests, which a command publishes as a node attribute and withdraws when it has the answers.
 
     `token` tells requests apart, and `limit_s` is how long the command waits. If `node` or `resources` is set, the request
-    concerns only these. `unit` names a systemd unit whose state the nodes are to report.
+    concerns only these. `unit` names a systemd unit whose state the nodes are to report, and `data` a database.
     """
 
     token: str
@@ -236,6 +258,7 @@ class ReadinessRequest(Struct, frozen=True, omit_defaults=True):
     node: str = ""
     resources: tuple[str, ...] = ()
     unit: str = ""
+    data: DataQuery | None = None
 
     def asks_for(self, step: RequestedStep, resource: str) -> bool:
         return self.step is step and (not self.resources or resource in self.resources)

@@ -280,6 +280,8 @@ def _add_resource_meta(rsc: Resource, params: dict[str, str]) -> None:
         params["CRM_meta_remote_node"] = rsc.meta["remote-node"]
     if rsc.agent == FAILOVER_IP and not rsc.uses_builtin_ipaddr2:
         params["CRM_meta_native"] = "false"
+    if rsc.meta.get("replication-key") == "lrm://":
+        params["CRM_meta_replication_key"] = "true"
     if "external-ip" in rsc.meta:
         params["pcmk_external_ip"] = rsc.meta["external-ip"]
     for owner in self_and_ancestors(rsc):

@@ -47,7 +47,7 @@ from standfast.shell.health_checks import (
     state_directory_disk_faults,
 )
 from standfast.shell.hosts.node_services import hung_manager_pid
-from standfast.shell.hosts.secret_checks import unused_secrets
+from standfast.shell.hosts.secret_checks import UNPROTECTED_CODE, unused_secrets
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.levels.corosync import read_cluster_config
 
@@ -62,7 +62,7 @@ _COMMAND = re.compile(rf"(?<![\w/.-])(?:{_PROGRAMS}) .*?(?=[,;.)`] |$)")
 """Matches a command within a sentence, up to the end of its clause."""
 _NO_BREAK_SPACE = "\N{NO-BREAK SPACE}"
 HINTS_MAX = 3
-_CODES_OF_HINTS = (LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, UNSUPERVISED_CODE, UNMONITORED_CODE, RENTED_CODE)
+_CODES_OF_HINTS = (UNPROTECTED_CODE, LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, UNSUPERVISED_CODE, UNMONITORED_CODE, RENTED_CODE)
 """The warnings that are shown in full, because `crm verify` does not show them."""
 
 

@@ -51,7 +51,7 @@ from standfast.shell.hosts.dead_units import command_to_monitor, dead_unit_findi
 from standfast.shell.hosts.declaration_checks import declaration_findings
 from standfast.shell.hosts.keepalived_checks import keepalived_findings
 from standfast.shell.hosts.next_boot_checks import lowered_votes_findings, units_not_enabled, unloaded_conf_findings
-from standfast.shell.hosts.secret_checks import secret_findings
+from standfast.shell.hosts.secret_checks import secret_findings, unprotected_databases
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_reports_with_unit_faults
 from standfast.shell.levels.corosync import (
@@ -169,6 +169,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda _host: state_directory_disk_faults(),
     lambda host: database_disk_faults(host.configuration.root),
     lambda host: () if host.is_for_drill else rabbitmq_agent_findings(host.configuration.root),
+    lambda host: () if host.is_for_drill else unprotected_databases(host.configuration),
     lambda host: check(host.configuration, cached_metadata, is_two_node=is_two_node, is_watched=is_watcher_running),
     lambda host: dlm_faults(host.configuration.root, is_on_corosync),
     lambda host: sbd_faults(host.configuration.root, has_third_vote=has_tie_breaking_quorum_device()),

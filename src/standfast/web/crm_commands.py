@@ -15,14 +15,16 @@ from standfast.crm_language.cluster_script import Script
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.resource_settings import ResourceSettings, settings_of, settings_of_container
 from standfast.crm_language.script_addresses import FailoverAddress, failover_addresses
-from standfast.crm_language.statement_parser import canonical_keyword
+from standfast.crm_language.statement_parser import canonical_keyword, parse_text
 from standfast.diagnosis.explain.explain_resource import explain
 from standfast.diagnosis.explain.explanation import Explanation
 from standfast.diagnosis.explain.what_if import ClusterForecast, simulate_operation_failure
 from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
-from standfast.shell.agent_lookup import require_metadata
+from standfast.shell.agent_lookup import providers, require_metadata
 from standfast.shell.editing import run_script, service_steps
 from standfast.shell.editing.configuration_attributes import require_resource
+from standfast.shell.editing.new_databases import refuse_unprotected
+from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.manual_agent_actions import agent_name, require_primitive
 from standfast.shell.running_cluster import ManagerConnection
 from standfast.shell.why_and_what_if import current_scheduler_input, suppose_node_event
@@ -70,6 +72,9 @@ def script_definitions(connection: ManagerConnection, script: Script, values: Ma
     for step in steps:
         if step.kind == "check_unit":
             service_steps.check_unit(session, *step.text.split())
+    if script.category == "Database":  # The preview has only a copy of the CIB, so it cannot ask the hosts about their data.
+        definitions = parse_text(text, script.name, providers)
+        refuse_unprotected(run_script.add_definitions_to_pending_edit(ConfigureLevel(session), definitions, is_forced=True))
     return text, [each._replace(severity=Severity.NOTICE) if each.severity is Severity.INFO else each for each in output.reports]
 
 

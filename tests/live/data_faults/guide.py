@@ -3,7 +3,7 @@
 A database's set-up is the indented blocks between its heading and the next heading. A block is one of these:
 
 - commands, each behind a prompt such as `test-node-1# `;
-- commands without prompts, if the paragraph before them ends in "each host:", "both hosts:" or "one host:";
+- commands without prompts, if the paragraph before them ends in "each host:", "both hosts:", "one host:" or "has the data:";
 - lines to append, on every server, to the last file that the paragraph before them names.
 
 The page of release 0.8.0 is read too, so that the judge can be proven on that release's losses.
@@ -86,7 +86,7 @@ class Guide:
                     steps.append(Typed((host,), "\n".join(command for _, command in typed)))
             elif paragraph.endswith(("each host:", "both hosts:")):
                 steps.append(Typed(hosts, lines))
-            elif paragraph.endswith("one host:"):
+            elif paragraph.endswith(("one host:", "has the data:")):
                 steps.append(Typed(hosts[:1], lines))
             elif files := re.findall(r"`(/\S+)`", paragraph):
                 for number, (host, address) in enumerate(addresses.items(), 1):

@@ -154,6 +154,12 @@ class Redis(Connection):
 
     port = 6379
     process = "redis-server"
+    before_set_up = r"printf 'requirepass secret\nmasterauth secret\n' >> /etc/redis/redis.conf"
+
+    async def log_in(self) -> None:
+        self._writer.write(b"AUTH secret\r\n")
+        if (answer := await self._reader.readuntil()).startswith(b"-"):
+            raise Refused(answer)
 
     async def store(self, value: int) -> None:
         await self._command(f"RPUSH written {value}")

@@ -14,7 +14,7 @@ import pytest
 from standfast.lab.lab_network import Host, is_possible, wait_until
 from tests.live.rigs import patroni_pair
 from tests.live.rigs.database_cluster import DatabaseCluster
-from tests.live.rigs.databases import ADDRESS, DATABASES, UNDER_WAY
+from tests.live.rigs.databases import ADDRESS, DATABASES
 from tests.live.rigs.durations import holds_for
 from tests.live.rigs.verdict_cluster import doctor_causes, forecast, wait_for_first_proof
 
@@ -69,15 +69,15 @@ def test_healthy_database_gets_no_warning_and_loses_no_row_in_a_failover(name: s
         assert cluster.writer.lost() == []
 
 
-def test_failover_to_a_disconnected_redis_replica_loses_data_as_predicted() -> None:
+def test_disconnected_redis_replica_is_not_promoted_as_predicted() -> None:
     with healthy("redis") as cluster:
         primary = cluster.primary()
         (replica,) = set(cluster.lab.hosts) - {primary}
         cluster.host(replica).type(REJECT_OUTGOING.format(6379))
         cluster.host(primary).type("redis-cli client kill type replica")
-        assert harms(cluster.host()) == {primary: f"loses data: its replica on {replica} does not follow the primary"}
-        fail_over(cluster, primary)
-        assert len(cluster.writer.lost()) > UNDER_WAY
+        wait_until("the replica is out", lambda: harms(cluster.host()).get(primary, "").startswith("stays down"), 15, 1)
+        cluster.lab.cut_power(primary)
+        holds_for("the replica waits", 20, lambda: replica not in cluster.lab.holders(ADDRESS))
 
 
 def test_losing_a_galera_server_with_half_the_quorum_weight_stops_the_others_as_predicted() -> None:

@@ -25,6 +25,7 @@ TRY_S = "2"
 """How long one attempt of the client may take."""
 UNDER_WAY = 3
 """The most writes that asynchronous replication can lag behind. The client writes serially, so more would be a real loss."""
+RABBITMQ_SCRIPT = Path(__file__).with_name("withdrawn_rabbitmq_script.yml")
 
 
 class Database:
@@ -76,13 +77,13 @@ class Database:
 
 
 class Redis(Database):
-    """Redis with one primary and asynchronous replicas."""
+    """Redis with one primary and asynchronous replicas. tests/live/data_faults plays it with the cluster's password and TLS."""
 
     name = "redis"
     program = "redis-server"
     process = "redis-server"
     package = "redis-server"
-    script = f"redis id=redis virtual-ip:ip={ADDRESS}"
+    script = f"redis id=redis replication=unprotected virtual-ip:ip={ADDRESS}"
     may_lose = UNDER_WAY
 
     def prepare(self, hosts: list[Host]) -> None:
@@ -212,13 +213,15 @@ class Galera(MariaDB):
     can_be_rebuilt = False
     names = live_faults.NAMES
     stack = live_faults.ThreeHosts
-    script = f"galera id=galera nodes={','.join(names)} virtual-ip:ip={ADDRESS}"
+    script = f"galera id=galera nodes={','.join(names)} replication=unprotected virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Create the settings, the user and the table on each host. A joining server receives a full copy of the data."""
+        """Create the settings, the user and the table on each host, and mark the servers as copies of each other."""
         super().prepare(hosts)
         for host in hosts:
             host.write("/etc/mysql/mariadb.conf.d/90-replication.cnf", GALERA_CNF.replace(b"ADDRESS", host.address.encode()))
+            host.write("/var/lib/mysql/grastate.dat", GALERA_STATE)
+            host.type("chown mysql /var/lib/mysql/grastate.dat")
 
     def is_replicating(self, lab: Lab) -> bool:
         """Return True if all three servers are members, and the server behind the address accepts writes."""
@@ -229,7 +232,7 @@ class Galera(MariaDB):
 class RabbitMQ(Database):
     """Three servers with a queue that is mirrored on all. The HTTP API confirms a message once every mirror has it.
 
-    This is the script `rabbitmq`, which existing clusters still use. tests/live/data_faults plays the guide's set-up.
+    This is the withdrawn script `rabbitmq`, whose agent existing clusters still run. tests/live/data_faults plays the guide.
     """
 
     name = "rabbitmq"
@@ -238,11 +241,12 @@ class RabbitMQ(Database):
     package = "rabbitmq-server curl"
     names = live_faults.NAMES
     stack = live_faults.ThreeHosts
-    script = f"rabbitmq id=rabbitmq virtual-ip:ip={ADDRESS}"
+    script = f"/run/rabbitmq.yml id=rabbitmq virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
         """Write the settings on each host. The servers authenticate each other with this machine's Erlang cookie."""
         for host in hosts:
+            host.write("/run/rabbitmq.yml", RABBITMQ_SCRIPT.read_bytes())
             host.write("/etc/rabbitmq/rabbitmq.conf", RABBITMQ_CONF)
             host.write("/etc/rabbitmq/advanced.config", b"[{kernel, [{net_ticktime, 8}]}].\n")
             host.write("/etc/rabbitmq/enabled_plugins", b"[rabbitmq_management].\n")
@@ -297,6 +301,7 @@ wsrep_cluster_address = gcomm://test-node-1,test-node-2,test-node-3
 wsrep_sst_method = rsync
 wsrep_node_address = ADDRESS
 """
+GALERA_STATE = b"version: 2.1\nuuid: 6a1f102a-13a3-11e7-b710-b2876418a643\nseqno: 0\nsafe_to_bootstrap: 0\n"
 MARIADB_SQL = """set sql_log_bin = 0;
 create user repl@'%' identified by 'secret';
 grant all on *.* to repl@'%' with grant option;

@@ -23,6 +23,7 @@ from standfast.client.daemon_connection import refusal
 from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
 from standfast.diagnosis.failover_drill import PING_PROBE_NAME_PREFIX, NetworkProbeTimes
 from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.readiness_report import StoredData
 from standfast.shell.readiness_command import problems_and_risks
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
@@ -159,6 +160,8 @@ class TypedCluster:
             "time.time": lambda: self.world.wall_us / US_PER_S + self.now_s,
             "standfast.client.readiness_requests.ReadinessRequester._ask": lambda *_: [],
             "standfast.shell.editing.service_steps.unit_state_by_node": lambda *_: {},
+            "standfast.shell.editing.new_databases._stored_data_by_node": lambda *given: dict.fromkeys(given[2], StoredData()),
+            "standfast.shell.editing.new_databases.create_secrets": lambda *_: None,
             "standfast.shell.hosts.changed_address_checks._networks_of_this_node": lambda: None,
             "standfast.shell.editing.data_gate.data_risks": lambda *_: (),  # An upgrade keeps what would now be refused.
             "standfast.shell.editing.configuration_faults.check": lambda *_, **__: (),

@@ -353,7 +353,12 @@ def test_redis_replica_starts_with_the_primary_that_the_cluster_knows(
     environment = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
     redis_link.main(str(tool), "start", environment | {"OCF_RESOURCE_INSTANCE": "db", "HA_SBIN_DIR": str(tmp_path)})
     recorded = ["-n db_REPL_INFO --type crm_config -s redis_replication -v n2"] if is_recorded else []
-    assert calls.read_text().splitlines() == [*recorded, "start"]
+    assert calls.read_text().splitlines() == [
+        "-n db-hears -l reboot -v (unknown)",
+        "-n db-follows -l reboot -v 0",
+        *recorded,
+        "start",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -24,9 +24,11 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.cib.apply_change import apply, query
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_document import Cib
+from standfast.diagnosis.readiness_report import StoredData
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.shell import agent_lookup
 from standfast.shell.command_context import GlobalOptions
+from standfast.shell.editing import new_databases
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
@@ -52,6 +54,10 @@ def _providers(agent_type: str) -> tuple[str, ...]:
 # The tests must not depend on which agents are installed on this machine.
 agent_lookup.installed_metadata = _installed
 agent_lookup.installed_providers = _providers
+
+# The fake nodes have empty database servers, and no secret may be written on this machine.
+new_databases._stored_data_by_node = lambda _session, _query, nodes: dict.fromkeys(nodes, StoredData())
+new_databases.create_secrets = lambda _session, _database: None
 
 NOW_S = 1_795_000_000
 

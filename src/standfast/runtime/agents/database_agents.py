@@ -13,10 +13,20 @@ from dataclasses import replace
 
 from standfast.base.database_records import is_replicated_postgresql, is_scripted_mariadb
 from standfast.base.operations import RunAgent
-from standfast.runtime.agents import former_primary, mariadb_roles, postgresql_sync, redis_link, server_start
-from standfast.runtime.agents.helper_environment import agent_parameters, notification, other_notified_nodes, resource_id
+from standfast.runtime.agents import former_primary, mariadb_roles, postgresql_sync, server_start
+from standfast.runtime.agents.helper_environment import (
+    agent_parameters,
+    has_replication_key,
+    notification,
+    other_notified_nodes,
+    resource_id,
+)
 
 _AGENT_FOLDER_SUFFIX = "/resource.d/heartbeat"
+_HELPED_AGENTS = ("galera", "mysql", "pgsql", "redis")
+_REDIS_HELPER = (sys.executable, "-m", f"{__package__}.redis_link")
+_GALERA_HELPER = (sys.executable, "-m", f"{__package__}.galera_start")
+"""These two modules are not imported here, because they would cost every manager memory."""
 _BASH = "/bin/bash"
 _NOTHING = ("/bin/true",)
 """This replaces a notification that would do nothing. During a switchover, the clients wait for each notification."""
@@ -25,11 +35,14 @@ _NOTHING = ("/bin/true",)
 def with_database_workarounds(effect: RunAgent) -> RunAgent:
     """Return `effect`, the request to run an agent, with a helper in front of the agent if the operation needs one."""
     folder, _, agent_type = effect.argv[0].rpartition("/")
-    if not folder.endswith(_AGENT_FOLDER_SUFFIX) or agent_type not in ("mysql", "pgsql", "redis") or len(effect.argv) != 2:
+    if not folder.endswith(_AGENT_FOLDER_SUFFIX) or agent_type not in _HELPED_AGENTS or len(effect.argv) != 2:
         return effect
     if not os.access(effect.argv[0], os.X_OK):
         return effect  # The attempt to run the agent reports that it is not installed.
     action, environment = effect.argv[1], dict(effect.environment)
+    if agent_type == "galera":
+        is_needed = _needs_galera_helper(action, agent_parameters(environment))
+        return replace(effect, argv=(*_GALERA_HELPER, *effect.argv)) if is_needed else effect
     if helper := _helper_command(agent_type, action, environment):
         return replace(effect, argv=(*helper, *effect.argv))
     if action == "start" and agent_type != "mysql":
@@ -52,14 +65,25 @@ def _helper_command(agent_type: str, action: str, environment: Mapping[str, str]
     is_promotion_planned = bool(parameters.get("CRM_meta_notify_promote_uname", "").strip())
     if agent_type == "redis" and action == "notify" and notification(parameters) == "post-demote" and is_promotion_planned:
         return _NOTHING  # The agent would pause the old primary for 2 s more. It connects the replicas after the promotion.
-    if agent_type == "redis" and redis_link.is_needed(action, parameters):
-        return (sys.executable, "-m", redis_link.__name__)
+    if agent_type == "redis" and _needs_redis_helper(action, parameters):
+        return _REDIS_HELPER
     if is_scripted_mariadb(agent_type, resource_id(environment), parameters) and action in mariadb_roles.ACTIONS:
         is_ignored = action == "notify" and notification(parameters) not in mariadb_roles.NOTIFICATIONS
         return _NOTHING if is_ignored else (sys.executable, "-m", mariadb_roles.__name__)
     # The mysql agent expects `local` to clear a variable, which dash does not do. It then keeps a replication position that it
     # has just deleted from the server, and the replica follows nobody.
     return (_BASH,) if agent_type == "mysql" and os.access(_BASH, os.X_OK) else ()
+
+
+def _needs_redis_helper(action: str, parameters: Mapping[str, str]) -> bool:
+    connects_replicas = action == "notify" and notification(parameters) in ("post-promote", "post-demote")
+    return connects_replicas or action in ("start", "monitor", "promote", "demote")
+
+
+def _needs_galera_helper(action: str, parameters: Mapping[str, str]) -> bool:
+    """Return True for the actions in which the agent chooses the server that begins a new Galera cluster."""
+    is_waiting = action == "monitor" and parameters.get("CRM_meta_role") in ("Unpromoted", "Slave")
+    return has_replication_key(parameters) and (action == "start" or is_waiting)
 
 
 def _quick_pgsql_notification(environment: Mapping[str, str]) -> tuple[str, ...]:

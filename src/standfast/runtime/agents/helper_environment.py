@@ -26,3 +26,8 @@ def other_notified_nodes(parameters: Mapping[str, str], *lists: str) -> list[str
     """Return the other nodes in a clone's notification `lists`, such as "master" or "start"."""
     names = (name for which in lists for name in parameters.get(f"CRM_meta_notify_{which}_uname", "").split())
     return [name for name in names if name != parameters.get("CRM_meta_on_node")]
+
+
+def has_replication_key(parameters: Mapping[str, str]) -> bool:
+    """Return True if the cluster gives the server its password and its TLS (protected_start.py)."""
+    return "CRM_meta_replication_key" in parameters

@@ -50,7 +50,7 @@ _TEMPORARY_DATA_FOLDERS = (
 )
 _HOST_SPECIFIC_FILES = (
     *("/etc/hostname", "/etc/hosts", "/etc/mailname", "/etc/machine-id", "/etc/resolv.conf"),
-    *("/etc/ssh/ssh_host_*", "/etc/ssl/*/ssl-cert-snakeoil.*"),
+    *("/etc/ssh/ssh_host_*", "/etc/ssl/*/ssl-cert-snakeoil.*", "/etc/standfast/replication/*"),
 )
 """Files whose contents differ between any two hosts. The readiness tests check only that these files exist."""
 _OUTPUT_FILE_PARAMETER_PATTERN = re.compile(

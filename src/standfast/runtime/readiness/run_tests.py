@@ -5,11 +5,14 @@ It reads its settings from stdin, and prints the encoded report to stdout.
 
 from __future__ import annotations
 
+import contextlib
 import hmac
 import os
 import signal
+import subprocess
 import sys
 import time
+from collections.abc import Iterable
 
 import msgspec
 from lxml import etree
@@ -18,8 +21,9 @@ from standfast.base.report import Refused
 from standfast.client.daemon_connection import Connection
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
 from standfast.diagnosis.readiness_plan import resources_to_test
-from standfast.diagnosis.readiness_report import ReadinessReport, decode_request, encode_report
+from standfast.diagnosis.readiness_report import DataQuery, ReadinessReport, StoredData, decode_request, encode_report
 from standfast.host.process_priority import use_idle_priority
+from standfast.host.stored_data import look_at_data
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 from standfast.runtime.readiness.resource_tests import ResourceReadinessTests
 from standfast.runtime.readiness.saved_state import SAVED_STATE_FILE, SavedResourceState, read_saved_state, write_saved_state
@@ -63,7 +67,16 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
         settings.has_own_limit,
         units=unit_states(units),
         listeners=tests.listeners_of_host(),
+        data=_stored_data(decode_request(each).data for each in settings.answered),
     )
+
+
+def _stored_data(queries: Iterable[DataQuery | None]) -> dict[str, StoredData]:
+    found = {}
+    for query in filter(None, queries):
+        with contextlib.suppress(OSError, LookupError, subprocess.SubprocessError):
+            found[query.place] = look_at_data(query)
+    return found
 
 
 def _derive_checksum_key(path: str) -> bytes:

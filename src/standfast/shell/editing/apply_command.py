@@ -30,6 +30,7 @@ from standfast.shell.editing.configuration_files import APPLY_USAGE, empty_file_
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.editing.data_gate import refuse_data_risks
 from standfast.shell.editing.declared_text import read_declared_statements, with_initial_address, with_statements
+from standfast.shell.editing.new_databases import ScriptedDatabase, new_databases, protect_new_databases, refuse_start_over_data
 from standfast.shell.editing.ordered_deletion import resources_to_stop, stopped_in_order
 from standfast.shell.editing.running_rename import agents_paused, finish_rename, prepare_commit
 from standfast.shell.simulate_command import new_errors_that_disable_resources
@@ -123,6 +124,7 @@ def show_plan(session: CommandContext, declared: DeclaredObjects, *, is_forced: 
     refuse_data_risks(
         present, plan.wanted, {each.ident: line.scripts for line in declared.script_lines for each in line.definitions}
     )
+    refuse_start_over_data(session, plan.wanted, _new_databases(declared, plan))
     _print_changes(session, plan.changes, _forecast_lines(session, plan), in_force)
     if not is_forced and plan.deleted_resources:
         refuse_deletion_of_all(plan, _running_resources(session))
@@ -146,6 +148,7 @@ def carry_out(
         if stopping or former_ids:
             plan = replan(session, declared, plan)
         amend(plan.wanted)
+        protect_new_databases(session, plan.wanted, _new_databases(declared, plan))
         outdated = prepare_commit(session, plan, former_ids)
         edit = EditState(plan.present, plan.wanted)
         is_done = session.run_and_wait(lambda: edit.commit(session.cluster, is_forced=session.options.is_forced))
@@ -155,6 +158,11 @@ def carry_out(
     commit_checks.warn_of_running_orphans(session, removed)
     commit_checks.report_changed_patience(session, present, edit.base)
     return is_done
+
+
+def _new_databases(declared: DeclaredObjects, plan: Plan) -> list[ScriptedDatabase]:
+    scripted = {each.ident for line in declared.script_lines for each in line.definitions}
+    return new_databases(plan.present, plan.wanted, scripted.difference(plan.renames.values()))
 
 
 def _deleted_objects(plan: Plan) -> dict[str, ConfigObject]:

@@ -26,7 +26,7 @@ from standfast.base.exit_codes import (
 )
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error, notice, warning
-from standfast.base.secret_uses import obstacle_to_secret
+from standfast.base.secret_uses import obstacle_to_secret, secret_uses
 from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretParameterId
 from standfast.client.local_files import STATE_DIR, selected_cib_file
 from standfast.host.secret_files import (
@@ -69,7 +69,8 @@ class ResourceSecrets:
             remedy = f"crm resource secret {quoted(owner)} stash {quoted(name)}"
             raise Refused(error("secret.other-value", what, "", remedy), exit_code=EXIT_CONFIG)
         self._store_secret_within_limits(owner, name, value)
-        self._set_cib_value(owner, name, CIB_PLACEHOLDER)
+        if present != CIB_PLACEHOLDER:
+            self._set_cib_value(owner, name, CIB_PLACEHOLDER)
 
     def stash(self, resource: str, name: str) -> None:
         """Move a parameter's value from the CIB into secret files on all nodes."""
@@ -136,9 +137,11 @@ class ResourceSecrets:
         """Return the parameter's value in the CIB, or None. Raise Refused (exit code 105) if the resource does not exist."""
         if not self._uses_cib:
             return None
-        return attributes.get_attribute(
-            attributes.require_resource(self._session.cluster.configuration(), resource), attributes.INSTANCE_ATTRIBUTES_TAG, name
-        )
+        configuration = self._session.cluster.configuration()
+        element = attributes.require_resource(configuration, resource)
+        value = attributes.get_attribute(element, attributes.INSTANCE_ATTRIBUTES_TAG, name)
+        # A database's replication key, and the password of Redis, are secrets without a parameter.
+        return CIB_PLACEHOLDER if value is None and (resource, name) in secret_uses(configuration.root) else value
 
     def _set_cib_value(self, resource: str, name: str, value: str) -> None:
         if self._uses_cib:

@@ -28,6 +28,13 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.command_files import run_commands_in_text
 from standfast.shell.editing import service_steps
 from standfast.shell.editing.data_gate import refuse_data_risks
+from standfast.shell.editing.new_databases import (
+    ScriptedDatabase,
+    keep_protection,
+    new_databases,
+    protect_new_databases,
+    refuse_start_over_data,
+)
 from standfast.shell.editing.script_files import BUILTIN_SCRIPTS_DIR, SCRIPT_BYTES_MAX, ScriptFiles
 from standfast.shell.hosts.changed_address_checks import refuse_unusable_new_addresses
 from standfast.shell.levels.configure import ConfigureLevel
@@ -158,7 +165,8 @@ def _commit_script_configuration(session: CommandContext, text: str, name: str) 
     """Load and commit a script's configuration text. Existing objects are not changed unless the user forces it."""
     level = ConfigureLevel(session)
     try:
-        add_definitions_to_pending_edit(level, parse_text(text, name, providers), is_forced=session.options.is_forced)
+        databases = add_definitions_to_pending_edit(level, parse_text(text, name, providers), is_forced=session.options.is_forced)
+        protect_new_databases(session, level.edit.now, databases)
         if level.leave():
             return True
     except Refused:
@@ -194,11 +202,15 @@ def _loaded_leaving_constraints_on_addresses(
 
 def add_definitions_to_pending_edit(
     level: ConfigureLevel, definitions: Sequence[Definition], *, is_forced: bool, remedy: str = "choose another id=, or crm -F"
-) -> None:
-    """Add definitions to the pending edit. Raise Refused if that would change an existing object, unless `is_forced` is set."""
+) -> list[ScriptedDatabase]:
+    """Add definitions to the pending edit, and return the databases that are new.
+
+    Raise Refused if one of those would start over data, or if an existing object would change and `is_forced` is not set.
+    """
     before = level.edit.now
     changed = _loaded_leaving_constraints_on_addresses(before, definitions)
     after = changed[0]
+    keep_protection(before, after)
     named = [item.ident for item in definitions if item.keyword not in (*PROPERTY_SET_KEYWORDS, "node")]
     different = changed_ids(before, after)
     taken = [ident for ident in named if ident in different and before.find(ident) is not None]
@@ -207,4 +219,7 @@ def add_definitions_to_pending_edit(
         raise Refused(error("script.taken", what, "", remedy))
     if not is_forced:
         refuse_unusable_new_addresses(before, after)
+    databases = new_databases(before, after, named)
+    refuse_start_over_data(level.session, after, databases)
     level.session.output.print_reports(level.edit.replace(changed))
+    return databases

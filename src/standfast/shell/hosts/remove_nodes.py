@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error, warning
+from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.base.status_reply import ResourceJson
 from standfast.cib.data_copies import read_data_copies
 from standfast.cib.element_lookup import option_value_in_section
@@ -30,6 +31,7 @@ from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_n
 from standfast.config.unloaded_nodelist import LoadedConf, UnloadedNode, with_loaded_nodelist
 from standfast.crm_language.split_brain import manual_failover_warning
 from standfast.shell.command_context import CommandContext
+from standfast.shell.editing.new_databases import scripted_databases
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.hosts import cluster_members
 from standfast.shell.hosts.other_nodes import is_engine_running, replace_corosync_conf_on_members, run_command_on_nodes
@@ -325,6 +327,11 @@ def _delete_node_from_cib(session: CommandContext, name: str) -> None:
 def _report_removal(session: CommandContext, name: str) -> None:
     session.output.write(f"{name} is no longer a node of this cluster.")
     session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin creates a new one")
+    for database in scripted_databases(session.cluster.configuration()):
+        if database.protection == SECRET_FILE_PLACEHOLDER:
+            session.output.info(
+                f"it also holds the keys of {database.id}: crm database secure {quoted(database.id)} replaces them"
+            )
     is_pair = parse_conf_without_dns(read_corosync_conf()).quorum.two_node
     if is_pair and (manual := manual_failover_warning(session.cluster.configuration().root)):
         session.output.say(manual)

@@ -7,18 +7,24 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from standfast.base.quoting import quoted
-from standfast.base.report import Refused
+from standfast.base.report import Refused, Report, warning
 from standfast.base.secret_uses import secret_uses
 from standfast.base.secret_versions import SecretParameterId
 from standfast.client.local_files import selected_cib_file
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.finding import Finding
 from standfast.host.secret_files import FOLDER, keys_in
+from standfast.shell.editing.new_databases import SELF_COPYING_AGENTS, scripted_databases
 
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.crm_language.configuration import Configuration
     from standfast.shell.command_context import CommandContext
+
+UNPROTECTED_CODE = "database.unprotected"
+SECURABLE_AGENTS = SELF_COPYING_AGENTS
+"""The agents of the databases that `crm database secure` takes."""
 
 
 def secret_findings(session: CommandContext, root: etree._Element) -> list[Finding]:
@@ -31,6 +37,16 @@ def secret_findings(session: CommandContext, root: etree._Element) -> list[Findi
     except Refused:
         return []  # Skip the check: the cluster manager is too old for this call, or ACLs forbid it for this user.
     return [finding for owner, name in needed for finding in _findings_for_secret(state, owner, name)]
+
+
+def unprotected_databases(configuration: Configuration) -> Iterator[Report]:
+    """Warn of each database of a script that has no replication key, as after an upgrade, unless its owner has chosen that."""
+    for database in scripted_databases(configuration):
+        if not database.protection and database.agent_type in SECURABLE_AGENTS:
+            what = f"the cluster does not protect the replication of {database.id}"
+            why = "whoever reaches the servers' network may read the data, or copy it"
+            remedy = f"on {database.nodes[0]}, run: crm database secure {quoted(database.id)}"
+            yield warning(UNPROTECTED_CODE, what, why, remedy)
 
 
 def unused_secrets(session: CommandContext, root: etree._Element) -> list[SecretParameterId]:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from standfast.base.exit_codes import EXIT_USAGE
+from standfast.base.report import Refused, error
 from standfast.shell.command_table import CommandCall, Level, command, split_flags, usage_error
-from standfast.shell.databases.database_status import require_database, require_running_cluster
+from standfast.shell.databases.database_status import configured_databases, require_database, require_running_cluster
 from standfast.shell.editing.configuration_attributes import require_node_name
+from standfast.shell.editing.new_databases import SELF_COPYING_AGENTS, ScriptedDatabase, scripted_databases
 
-_INIT_USAGE = "init postgresql|mariadb ip=ADDRESS [NAME=VALUE...] [--yes]"
+_INIT_USAGE = "init postgresql|mariadb|redis|galera ip=ADDRESS [NAME=VALUE...] [--yes]"
 _REBUILD_USAGE = "rebuild [RSC] [--yes]"
+_SECURE_USAGE = "secure [RSC] [--yes]"
 _SWITCHOVER_USAGE = "switchover [RSC] [NODE] [--yes]"
 
 
@@ -18,16 +22,18 @@ class DatabaseLevel(Level):
 
     @command(_INIT_USAGE, "make this host's server the primary of a new replicated database", destructive=True)
     def do_init(self, call: CommandCall) -> bool:
-        """Prepare this host, and configure the cluster. The parameters are those of `crm script show postgresql|mariadb`."""
+        """Prepare this host, and configure the cluster. The parameters are those of `crm script show` for that name."""
         from standfast.shell.databases.first_primary import KINDS, set_up_first_primary
         from standfast.shell.databases.host_preparation import reporting_file_errors
+        from standfast.shell.databases.self_copying import set_up_source
 
         words, is_agreed = self._parse(call, _INIT_USAGE)
         pairs = [word.partition("=") for word in words[1:]]
-        if not words or words[0] not in KINDS or not all(name and equals for name, equals, _ in pairs):
+        if not words or words[0] not in (*KINDS, *SELF_COPYING_AGENTS) or not all(name and equals for name, equals, _ in pairs):
             raise usage_error(_INIT_USAGE)
+        set_up = set_up_source if words[0] in SELF_COPYING_AGENTS else set_up_first_primary
         with reporting_file_errors():
-            return set_up_first_primary(self.session, words[0], {name: value for name, _, value in pairs}, is_agreed=is_agreed)
+            return set_up(self.session, words[0], {name: value for name, _, value in pairs}, is_agreed=is_agreed)
 
     @command(
         _REBUILD_USAGE,
@@ -39,13 +45,37 @@ class DatabaseLevel(Level):
         """Use this for the first copy, for a lost primary that has returned, and for a broken replica."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.rebuild import rebuild_replica
+        from standfast.shell.databases.self_copying import rebuild_copy
 
         words, is_agreed = self._parse(call, _REBUILD_USAGE)
         if len(words) > 1:
             raise usage_error(_REBUILD_USAGE)
-        database = require_database(self.cluster.configuration(), "".join(words))
         with reporting_file_errors():
-            return rebuild_replica(self.session, database, is_agreed=is_agreed)
+            if copying := self._self_copying_database("".join(words)):
+                return rebuild_copy(self.session, copying, is_agreed=is_agreed)
+            return rebuild_replica(
+                self.session, require_database(self.cluster.configuration(), "".join(words)), is_agreed=is_agreed
+            )
+
+    @command(
+        _SECURE_USAGE,
+        "encrypt and authenticate the replication with new keys, and keep its passwords as secrets",
+        completes=("resource",),
+        destructive=True,
+    )
+    def do_secure(self, call: CommandCall) -> bool:
+        """Use this for a database from an earlier release, and after a host was removed. Redis also gets a password."""
+        from standfast.shell.databases.host_preparation import reporting_file_errors
+        from standfast.shell.databases.self_copying import secure
+
+        words, is_agreed = self._parse(call, _SECURE_USAGE)
+        if len(words) > 1:
+            raise usage_error(_SECURE_USAGE)
+        with reporting_file_errors():
+            if copying := self._self_copying_database("".join(words)):
+                return secure(self.session, copying, is_agreed=is_agreed)
+            database = require_database(self.cluster.configuration(), "".join(words))
+            raise Refused(error("database.kind", f"Standfast does not know the settings of {database.id}"))
 
     @command(
         _SWITCHOVER_USAGE,
@@ -64,6 +94,18 @@ class DatabaseLevel(Level):
         has_node = len(words) == 2 or (len(words) == 1 and words[0] in configuration.node_names())
         node = require_node_name(configuration, words.pop()) if has_node else ""
         return switch_over(self.session, require_database(configuration, "".join(words)), node, is_agreed=is_agreed)
+
+    def _self_copying_database(self, name: str) -> ScriptedDatabase | None:
+        """Return the Redis or Galera that is called `name`, or that is the only database if `name` is empty."""
+        configuration = self.cluster.configuration()
+        found = [each for each in scripted_databases(configuration) if each.agent_type in SELF_COPYING_AGENTS]
+        if name:
+            return next((each for each in found if name in (each.id, each.clone_id)), None)
+        names = sorted({each.id for each in found} | {each.id for each in configured_databases(configuration)})
+        if len(names) > 1:
+            remedy = f"name one: {', '.join(names)}"
+            raise Refused(error("database.which", "this cluster has several databases", "", remedy), exit_code=EXIT_USAGE)
+        return found[0] if found else None
 
     def _parse(self, call: CommandCall, usage: str) -> tuple[list[str], bool]:
         """Return the words without `--yes`, and whether the user has agreed in advance."""

@@ -2,7 +2,8 @@ version: 2.2
 category: Database
 shortdesc: A Galera cluster of MariaDB servers, behind a failover IP
 longdesc: >
-  Every server accepts writes, and the address stays with a healthy one. First prepare the hosts as docs/databases.md says.
+  Every server accepts writes, and the address stays with a healthy one. All must be empty, with their unit disabled.
+  `crm database init galera` keeps the data of its host, and then runs this script.
 parameters:
   - name: id
     required: true
@@ -17,6 +18,10 @@ parameters:
   - name: data
     value: /var/lib/mysql
     shortdesc: the data directory
+  - name: replication
+    type: enum
+    values: [unprotected]
+    shortdesc: with unprotected, all settings are yours, and the cluster sets up neither TLS nor a password
 include:
   - script: virtual-ip
     parameters:
@@ -38,6 +43,7 @@ actions:
         op demote timeout=120s interval=0s
         op monitor role=Promoted interval=10s timeout=30s
         op monitor role=Unpromoted interval=30s timeout=30s
+        {{#replication}}meta replication-key={{replication}}{{/replication}}
       clone {{id}}-clone {{id}}
         meta promotable=true promoted-max={{count}} clone-max={{count}} interleave=true
       {{#nodes}}location {{id}}-on-its-nodes {{id}}-clone rule -inf: {{nodes:others}}{{/nodes}}

@@ -2,9 +2,8 @@ version: 2.2
 category: Database
 shortdesc: Redis with a replica on each other host, behind a failover IP
 longdesc: >
-  The address follows the primary. In redis.conf on all hosts, set "appendonly yes", because a killed primary otherwise restarts with old
-  data. Also set "bind 0.0.0.0", and either "protected-mode no" or "requirepass" and "masterauth". Disable the server's unit on all hosts:
-  systemctl disable --now redis-server.
+  The address follows the primary. The servers get a password, appendonly and TLS for replication. All must be empty, with their unit
+  disabled. `crm database init redis` keeps the data of its host, and then runs this script.
 parameters:
   - name: id
     required: true
@@ -12,6 +11,10 @@ parameters:
   - name: nodes
     shortdesc: the nodes that have a server, if not all do
     example: node1 node2
+  - name: replication
+    type: enum
+    values: [unprotected]
+    shortdesc: with unprotected, all settings are yours, and the cluster sets up neither TLS nor a password
 include:
   - script: virtual-ip
     parameters:
@@ -28,6 +31,7 @@ actions:
         op notify timeout=90s interval=0s
         op monitor interval=10s timeout=60s
         op monitor role=Promoted interval=5s timeout=60s
+        {{#replication}}meta replication-key={{replication}}{{/replication}}
       clone {{id}}-clone {{id}}
         meta promotable=true notify=true interleave=true old-data=wait
       {{#nodes}}location {{id}}-on-its-nodes {{id}}-clone rule -inf: {{nodes:others}}{{/nodes}}
