@@ -329,3 +329,14 @@ def test_online_node_is_not_removed_without_a_terminal(conf: Path, monkeypatch: 
     good, _, err = shell.run("cluster", "remove", "test-node-2")
     assert (good, "add --yes" in err) == (False, True)
     assert not [request for request in shell.manager.requests if request["verb"] == "cib.apply"]
+
+
+def test_lost_node_that_may_still_run_a_service_is_not_removed_without_a_terminal(
+    conf: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(remove_nodes, "_is_member", lambda _node: False)
+    shell, before = Shell(), conf.read_text()
+    assert shell.run("node", "standby", "test-node-1")[0]
+    assert shell.run("configure", "primitive", "shop", "Dummy")[0]
+    good, out, err = shell.run("cluster", "remove", "test-node-2")
+    assert (good, "may still run shop" in out, "add --yes" in err, conf.read_text()) == (False, True, True, before)

@@ -201,6 +201,8 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
         if not is_witness and not _move_resources_away(session, removal.name):
             return False
         _expel_node(session, removal)
+    elif not is_agreed and not _confirm_removal_of_lost_node(session, removal.name):
+        return False
     replace_corosync_conf_on_members(session, removal.conf_after)
     _add_unloaded_nodes(session, removal)
     if is_witness and parse_conf_without_dns(removal.conf_after).quorum.two_node:
@@ -213,6 +215,16 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
     if not _run_on_removed_host(removal, command):
         session.output.info(f"{removal.name} may still start the cluster's services when it boots. Run there: {command}")
     return True
+
+
+def _confirm_removal_of_lost_node(session: CommandContext, name: str) -> bool:
+    """Return True if the offline node may go. Ask first if it awaits its fencing, because its removal confirms that it is off."""
+    left = ", ".join(str(each["id"]) for each in _resources_on(session, name))
+    if not left:
+        return True
+    session.output.write(f"{name} is not fenced, and may still run {left}. After its removal, that starts elsewhere too.")
+    remedy = "if you know that it is off, add --yes"
+    return session.output.require_confirmation(f"Are you sure that {name} is off", "cluster", remedy)
 
 
 def _add_unloaded_nodes(session: CommandContext, removal: _Removal) -> None:
