@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -58,6 +59,8 @@ JOB_GRACE_S = 10.0
 """How long the stop of a timer waits for its job. The failover of a broken service beside the timer waits that long too."""
 JOB_CHECK_INTERVAL_S = 5.0
 """How often to check that a systemd job still exists, in case its JobRemoved signal was lost."""
+STOP_AT_SHUTDOWN_WAIT_S = 5.0
+"""How long a stop lets the units that are ordered after its own go first while the host shuts down."""
 
 _SYSTEMD_MANAGER = DBusAddress("/org/freedesktop/systemd1", "org.freedesktop.systemd1", "org.freedesktop.systemd1.Manager")
 _DBUS_METHOD_BY_ACTION = {"start": "StartUnit", "stop": "StopUnit", "restart": "RestartUnit"}
@@ -394,8 +397,14 @@ class SystemdUnitRunner:
         (job,) = await bus.call(
             new_method_call(_SYSTEMD_MANAGER, _DBUS_METHOD_BY_ACTION[effect.verb], "ss", (effect.unit, "replace"))
         )
+        patient_until_s = self._loop.time() + STOP_AT_SHUTDOWN_WAIT_S if effect.verb == "stop" else math.inf
         while str(job) not in self._jobs and self._bus is bus and await self._wait_and_check_job_exists(bus, str(job)):
-            pass
+            if self._loop.time() >= patient_until_s and await _is_host_shutting_down(bus):
+                # A unit that is ordered before network.target waits for that target's stop, which waits for the cluster's.
+                # This request is merged into the job, which then ignores its ordering (job_merge_into_installed in systemd).
+                patient_until_s = math.inf
+                with _ignoring_refusal():
+                    await bus.call(new_method_call(_SYSTEMD_MANAGER, "StopUnit", "ss", (effect.unit, "ignore-dependencies")))
 
         result = self._jobs.pop(str(job), "lost")
         if result == "done" and effect.verb == "start" and await self._was_start_skipped(bus, effect.unit):
@@ -636,6 +645,11 @@ async def _share_last_run(resource: str, timer: str) -> str:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
     return (said.decode(errors="replace").strip() or f"exit code {process.returncode}") if process.returncode else ""
+
+
+async def _is_host_shutting_down(bus: Bus) -> bool:
+    properties = _SYSTEMD_MANAGER.with_interface("org.freedesktop.DBus.Properties")
+    return bool(await _unit_property(bus, properties, "SystemState", "Manager") == "stopping")
 
 
 async def _explain_failure(bus: Bus, name: str) -> str:
