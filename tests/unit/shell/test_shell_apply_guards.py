@@ -75,6 +75,22 @@ def test_file_that_has_lost_its_last_line_deletes_nothing_without_a_terminal(clu
     assert cluster.apply(text, "--yes")[0]
 
 
+def test_plan_that_changes_while_the_user_is_asked_is_shown_again_and_not_carried_out(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def answer_late(*_question: str) -> bool:
+        ban = '<rsc_location id="ban{0}" rsc="vip" node="test-node-{0}" score="-INFINITY"/>'
+        cluster.session.cluster.apply([{"kind": "create", "scope": "constraints", "xml": ban.format(node)} for node in (1, 2)])
+        return True
+
+    cluster.consent = ()
+    monkeypatch.setattr(cluster.output, "require_confirmation", answer_late)
+    is_good, printed, errors = cluster.apply(WITHOUT_DATA)
+    assert (is_good, "group data disk db" in cluster.shown()) == (False, True)
+    assert "If this change is made now:" in printed
+    assert "the cluster has changed since the plan was shown" in errors
+
+
 def test_change_that_deletes_nothing_needs_no_consent(cluster: Cluster) -> None:
     cluster.consent = ()
     renamed = TEXT.replace("vip-with-data", "tie").replace("vip", "address")
@@ -257,7 +273,7 @@ def test_resource_that_is_added_during_the_stop_is_not_deleted_unseen(cluster: C
 @pytest.fixture
 def on_a_node(monkeypatch: pytest.MonkeyPatch) -> None:
     own = ipaddress.ip_interface("172.16.0.10/24")
-    host = changed_address_checks.HostNetworks([own], [own.network])
+    host = changed_address_checks.HostNetworks([own], [own.network], ["lo", "eth0"])
     monkeypatch.setattr(changed_address_checks, "_networks_of_this_node", lambda: host)
     monkeypatch.setattr(changed_address_checks, "warning_if_in_use", lambda _address: iter(()))
 
@@ -285,6 +301,16 @@ def test_address_that_init_refuses_is_refused_in_every_way(initialised: Cluster,
 @pytest.mark.parametrize("more", [" nic=eth0\n", "\nlocation there far inf: test-node-2\n", "\ngroup g manual far\n"])
 def test_address_in_another_network_is_accepted_if_something_may_provide_that(initialised: Cluster, more: str) -> None:
     assert initialised.apply(f"primitive far IPaddr2 params ip=10.9.0.1 cidr_netmask=24{more}", *ROLE)[0]
+
+
+@pytest.mark.usefixtures("on_a_node")
+def test_working_address_is_not_put_on_an_interface_that_the_host_lacks(initialised: Cluster) -> None:
+    before = initialised.shown()
+    for is_good, _, errors in (
+        initialised.apply("primitive second IPaddr2 params ip=172.16.0.101 nic=eth9\n", *ROLE),
+        initialised.run("resource", "param", "ha-vip", "set", "nic", "eth9"),
+    ):
+        assert (is_good, initialised.shown(), "this host has no interface eth9" in errors) == (False, before, True)
 
 
 CHECKED = """primitive web-check ocf:standfast:check params check=true

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import os
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -126,7 +126,7 @@ def host_addresses(node_names: Iterable[str], nic: str = "") -> dict[str, str]:
     here = os.uname().nodename.partition(".")[0]
     found = dict.fromkeys((str(each.ip) for each in primary_ipv4_addresses_beside(nic)), here)
     found |= dict(_hosts_file_addresses({name.lower(): name for name in node_names}))
-    return found | dict(_corosync_conf_addresses())
+    return found | dict(_corosync_conf_addresses(found))
 
 
 def _hosts_file_addresses(nodes: dict[str, str]) -> Iterator[tuple[str, str]]:
@@ -144,11 +144,11 @@ def _hosts_file_addresses(nodes: dict[str, str]) -> Iterator[tuple[str, str]]:
                     yield str(ipaddress.ip_address(address)), node
 
 
-def _corosync_conf_addresses() -> Iterator[tuple[str, str]]:
+def _corosync_conf_addresses(names_by_address: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     try:
         config = read_cluster_config()
     except (OSError, Refused):
         return
     for node in config.nodelist:
         for address in (address for _, address in node.addresses if not address.startswith("0.")):
-            yield address, node.name or f"of node {node.id}"
+            yield address, node.name or names_by_address.get(address) or f"with the node id {node.id}"

@@ -20,9 +20,10 @@ from standfast.compat.sbd_times import options_by_pacemaker2_name
 from standfast.crm_language.configuration import Configuration, referenced_resource_ids
 from standfast.host.network_tables import ipv4_routes, ipv6_routes
 from standfast.shell.hosts.failover_ip_checks import refuse_unusable_failover_ip, warning_if_in_use
-from standfast.shell.hosts.own_networks import Interface, all_own_networks, own_networks
+from standfast.shell.hosts.own_networks import Interface, all_own_networks, interface_names, own_networks
 from standfast.shell.levels.corosync import read_cluster_config
 
+NO_INTERFACE_CODE = "cluster.no-interface"
 PROBED_ADDRESSES_MAX = 4
 """Asking the network whether an address is taken costs 0.2 s, so a larger change leaves that to the keeper."""
 
@@ -30,10 +31,11 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class HostNetworks(NamedTuple):
-    """This host's addresses with their prefixes, and all networks that it reaches without a gateway."""
+    """This host's addresses with their prefixes, all networks that it reaches without a gateway, and its interfaces."""
 
     addresses: Sequence[Interface]
     connected: Sequence[Network]
+    interfaces: Sequence[str] = ()
 
 
 def refuse_unusable_new_addresses(before: Configuration, after: Configuration) -> None:
@@ -71,7 +73,7 @@ def address_problems(
         old = earlier.get(address.resource)
         for report in _problems(address, parameters, host):
             is_certain = is_declared or old is not None
-            if report.code == "cluster.address" and host is not None:
+            if report.code in ("cluster.address", NO_INTERFACE_CODE) and host is not None:
                 # Another node may have the network, or another resource may bring it up.
                 is_certain = _is_connected(old, host) if old is not None else is_declared and address.resource not in dependent
             severity = report.severity if is_certain else Severity.WARNING
@@ -79,14 +81,18 @@ def address_problems(
 
 
 def _changed_addresses(before: Configuration, after: Configuration) -> list[tuple[FailoverAddress, Mapping[str, str]]]:
-    """Return each address of `after` that `before` does not have under any id, with its parameters."""
-    known = {(each.ip, each.prefix) for each in failover_addresses(before.configuration)}
+    """Return each address of `after` that `before` does not have on that interface under any id, with its parameters."""
+    known = {(each.ip, each.prefix, parameters.get("nic")) for each, parameters in _addresses_in(before)}
     return [
-        (address, parameters_of(primitive))
-        for primitive in after.configuration.iterfind("resources//primitive")
-        for address in failover_addresses(primitive)
-        if (address.ip, address.prefix) not in known
+        (each, parameters)
+        for each, parameters in _addresses_in(after)
+        if (each.ip, each.prefix, parameters.get("nic")) not in known
     ]
+
+
+def _addresses_in(configuration: Configuration) -> Iterator[tuple[FailoverAddress, Mapping[str, str]]]:
+    for primitive in configuration.configuration.iterfind("resources//primitive"):
+        yield from ((address, parameters_of(primitive)) for address in failover_addresses(primitive))
 
 
 def _problems(address: FailoverAddress, parameters: Mapping[str, str], host: HostNetworks | None) -> Iterator[Report]:
@@ -102,6 +108,11 @@ def _problems(address: FailoverAddress, parameters: Mapping[str, str], host: Hos
         yield from refused.reports
         return
     if host is None:
+        return
+    nic = parameters.get("nic", "").partition(":")[0]  # A label may follow the interface's name.
+    if nic and host.interfaces and nic not in host.interfaces:
+        why, remedy = f"it has {', '.join(host.interfaces)}", "correct nic, or leave it out: the routing table then decides"
+        yield error(NO_INTERFACE_CODE, f"this host has no interface {nic}", why, remedy)
         return
     near = nearest_network(ip, host.addresses)
     if not is_placed and not _is_connected(address, host):
@@ -143,7 +154,7 @@ def _networks_of_this_node() -> HostNetworks | None:
     has_host_names = any(each.startswith("0.") for each in listed)  # They are not resolved, and get such placeholders.
     if not has_host_names and listed.isdisjoint(str(each.ip) for each in addresses):
         return None
-    return HostNetworks(addresses, [*(each.network for each in addresses), *_routes_without_gateway()])
+    return HostNetworks(addresses, [*(each.network for each in addresses), *_routes_without_gateway()], interface_names())
 
 
 def _routes_without_gateway() -> Iterator[Network]:

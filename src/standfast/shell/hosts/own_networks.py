@@ -60,7 +60,7 @@ def interface_ipv4_address(interface: str) -> str:
     aliases = (each for label, each in _ipv4_addresses() if label == interface)
     found = next(primary_ipv4_addresses(interface), None) or next(aliases, None)
     if found is None:
-        known = ", ".join(_interfaces())
+        known = ", ".join(interface_names())
         raise Refused(error("cluster.address", f"no interface {interface!r} with an IPv4 address", "", f"there is {known}"))
     return str(found.ip)
 
@@ -72,7 +72,7 @@ def addresses_of_interface(interface: str) -> tuple[Interface, ...]:
     return tuple(each for each in all_own_networks() if each in found or str(each.ip) == interface)
 
 
-def _interfaces() -> list[str]:
+def interface_names() -> list[str]:
     """Return the names of this host's network interfaces, read from /proc/net/dev.
 
     if_nameindex(3) is avoided because it needs a netlink socket, which Standfast's web server is not allowed to open.
@@ -84,7 +84,7 @@ def _interfaces() -> list[str]:
 def primary_ipv4_addresses(only_interface: str = "") -> Iterator[Interface]:
     """Yield the first IPv4 address of each interface, including loopback. If `only_interface` is set, use just that interface."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as endpoint:
-        for name in [name for name in _interfaces() if only_interface in ("", name)]:
+        for name in [name for name in interface_names() if only_interface in ("", name)]:
             request = struct.pack("256s", name.encode()[:15])
             with contextlib.suppress(OSError):  # skip interfaces without an IPv4 address
                 address, mask = (fcntl.ioctl(endpoint, code, request)[20:24] for code in (SIOCGIFADDR, SIOCGIFNETMASK))
@@ -106,7 +106,7 @@ def _ipv4_addresses() -> Iterator[tuple[str, Interface]]:
 def primary_ipv4_addresses_beside(nic: str) -> Iterator[Interface]:
     """Yield the first IPv4 address of each interface in the same VRF as `nic`. An empty or unknown `nic` is in no VRF."""
     vrfs = _vrf_by_interface()
-    for name in _interfaces():
+    for name in interface_names():
         if vrfs.get(name) == vrfs.get(nic):
             yield from primary_ipv4_addresses(name)
 

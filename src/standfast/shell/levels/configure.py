@@ -539,14 +539,18 @@ class ConfigureLevel(Level):
         is_forced = "force" in call.words or self.is_forced
         self._plan_was_declined = False
         if "--plan" in call.words:
-            from standfast.shell.why_and_what_if import predict_configuration_change, warn_if_change_reduces_fault_tolerance
+            from standfast.shell.editing.change_forecast import forecast_of_edit, refuse_if_plan_changed
+            from standfast.shell.why_and_what_if import warn_if_change_reduces_fault_tolerance
 
-            predict_configuration_change(self.session, self.edit.now.configuration, "When this is committed:")
+            shown = forecast_of_edit(self.session, self.edit.base, self.edit.now)
+            self.output.write("\n".join(["When this is committed:", *shown.lines()]))
             warn_if_change_reduces_fault_tolerance(self.session, self.edit.now.configuration)
             if not (is_forced or self.output.ask("Do you want to commit")):
                 self.output.info("nothing was committed")
                 self._plan_was_declined = True
                 return False
+            if not is_forced:
+                refuse_if_plan_changed(self.session, shown, forecast_of_edit(self.session, self.edit.base, self.edit.now))
         return self._commit(is_forced=is_forced, was_planned="--plan" in call.words)
 
     @command("refresh", "drop the changes and read the configuration again")

@@ -138,7 +138,7 @@ def test_configuration_check_sees_only_the_host_addresses_in_the_vrf_of_nic(
     (tmp_path / "ip").write_text(f"#!/bin/sh\necho '{json.dumps(links)}'\n")
     (tmp_path / "ip").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(own_networks, "_interfaces", lambda: list(kinds))
+    monkeypatch.setattr(own_networks, "interface_names", lambda: list(kinds))
     monkeypatch.setattr(own_networks, "primary_ipv4_addresses", lambda name: [name])
     assert list(own_networks.primary_ipv4_addresses_beside("eth1.92")) == ["eth1.92", "red"]
     assert list(own_networks.primary_ipv4_addresses_beside("")) == ["br0", "eth0"]
