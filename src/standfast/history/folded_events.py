@@ -153,7 +153,7 @@ def _repeated_failures(entries: Sequence[Entry]) -> Iterator[HistoryEvent]:
             counts[likeness(entry)] += entry.repeats
         # A rare failure or a takeover in the midst of the series must stay visible.
         frequent = [entry for entry in run if counts[likeness(entry)] >= REPEATS_MIN]
-        failures = [entry for entry in frequent if entry.kind == "failed"]
+        failures = [entry for entry in frequent if entry.kind == "failed" and not entry.is_about_suspended_ip]
         if failures:
             members = tuple(entry for entry in frequent if entry.at_us >= failures[0].at_us)
             yield HistoryEvent(members[-1].at_us, _describe_series(failures, members), members)

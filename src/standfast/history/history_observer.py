@@ -225,6 +225,7 @@ class HistoryObserver:
         """When an operation of a resource was last reported as a success on a node. A monitor reports only its changes."""
         self._sources: dict[str, str] = {}
         """The node from which each resource is being live-migrated. Stopping the resource there is not an outage."""
+        self._failed_starts: dict[str, str] = {}
         self._outputs: dict[tuple[str, str], str] = {}
         self._last_recorded_us: dict[str, int] = {}
         # Maps each node with a recent failure to (time of its last recovery step, failed resource, reason of the failure).
@@ -424,6 +425,8 @@ class HistoryObserver:
             del self._outages[resource]
         elif event.operation != "stop" or resource in self._outages or self._sources.get(resource) == node:
             return
+        elif self._failed_starts.pop(resource, None) == node:
+            return  # This stop only cleans up. Nothing was served, so no outage begins.
         elif not self._runs_on_other_member(resource_facts, node):
             recovered_us, failed, why = self._recoveries.get(node, (-STOP_BLAMED_ON_FAILURE_WINDOW_US, "", ""))
             if now_us - recovered_us < STOP_BLAMED_ON_FAILURE_WINDOW_US:
@@ -511,6 +514,7 @@ class HistoryObserver:
         asked_us = self._asked.pop(resource, 0)
         self._ended_leases.pop(resource, None)
         self._suspended.pop(resource, None)
+        self._failed_starts.pop(resource, None)
         self._unanswered_starts.pop(resource, None)
         if not self._is_local_event(event):
             return ()
@@ -565,6 +569,8 @@ class HistoryObserver:
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         elif operation == "start" and outage is not None and outage.cause == MOVED:
             self._outages[resource] = replace(outage, cause=FAILED, reason=reason)
+        elif operation == "start" and outage is None:
+            store_in_bounded_cache(self._failed_starts, resource, node)
         if ReasonCode.SUSPENDED in event.reason.codes:
             store_in_bounded_cache(self._suspended, resource, node)
         output = self._outputs.pop((resource, operation), "")

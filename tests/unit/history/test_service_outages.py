@@ -314,3 +314,12 @@ def test_outage_after_a_power_cut_of_all_hosts_is_known_from_the_first_boot(boot
     rows += [(node, 151, "view", view(*boots)) for node in boots]
     (outage,) = failovers(record(STARTED, *rows, ("b", 152, "taken", VIP | {"cause": "started"})))
     assert describe_entry(outage.entry).endswith(f"from a, which was lost: not served for at least {known_s} s")
+
+
+def test_first_start_that_fails_on_one_node_and_succeeds_on_another_is_no_takeover() -> None:
+    site = Site()
+    site.services.fails["n2 app start"] = 1
+    site.cluster.shell.define(service("app", on="n2"))
+    site.cluster.run(3)
+    assert site.services.nodes_of("app") == "n1"
+    assert not [each for each in failovers(site.entries) if each.resource == "app"]
