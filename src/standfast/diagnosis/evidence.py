@@ -159,13 +159,13 @@ class TakeoverEvidence:
             if is_monitored or (result is not None and result.has_logged_in):
                 return ""
             return f"no monitor watches the fence device {resource} ({READINESS_TEST_COMMAND})"
+        if is_testable and result is None:  # Only its report says what has run there before the node's last start.
+            return no_readiness_results_text(resource, node_name)
         has_run = self._has_run(rsc, node)
         if not has_run and self.checks.must_follow_elected_leader(rsc):
             return f"{resource} has never run on {node_name} (switch the leader over once)"
         if not has_run:
             return f"{resource} has never run on {node_name} (crm drill {quoted(resource)})"
-        if is_testable and result is None:
-            return no_readiness_results_text(resource, node_name)
         if self.needs_proof_by_client(resource, node_name) and REACHED_ATTRIBUTE_PREFIX + resource not in node.attrs:
             return f"no client has reached {resource} on {node_name} (on another node: crm drill {quoted(resource)})"
         if (

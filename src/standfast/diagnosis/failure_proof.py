@@ -232,7 +232,10 @@ class SingleFaultAnalysis:
             said = "Any one node can fail"
         else:
             said = f"Any one node can fail: {_outage_text(hosts, 'worst outage')}"
-        others = (*self.harmful_faults(SERVICE), *self.harmful_faults(NETWORK))
+        # Services that stop with the hosts' only network are no news, and nobody could act on that.
+        has_one_link = sum(loss.kind == NETWORK for loss in self.losses) == 1
+        links = (loss for loss in self.harmful_faults(NETWORK) if not (has_one_link and loss.effect == DOWN))
+        others = (*self.harmful_faults(SERVICE), *links)
         return f"{said}; {others[0].fault_and_effect_text()} ({WHAT_IF_ALL_COMMAND})" if others else said
 
     def _services_down_sentence(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from lxml import etree
 
 from standfast.agents.check.health_checks import SetNodeAttribute
-from standfast.base.cluster_events import CibChanged, OperationFinished, TransitionChanged
+from standfast.base.cluster_events import CibChanged, OperationFinished, TransitionChanged, ViewChanged
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
@@ -58,6 +58,14 @@ def test_cib_event_reruns_the_readiness_tests_only_if_the_configuration_changed(
     assert node.after(CHANGE, 20) == []
     node.root.set("epoch", "2")
     assert node.after(CHANGE, 20) == [UNASKED_RUN]
+
+
+def test_report_from_the_time_of_an_isolation_is_withdrawn_when_the_node_rejoins() -> None:
+    node = running()
+    node.end()
+    assert node.after(ViewChanged(("alpha",)), 20) == [UNASKED_RUN]
+    node.end(b"no carrier")
+    assert node.after(ViewChanged(("alpha", "beta")), 20) == [WITHDRAWN, UNASKED_RUN]
 
 
 def test_request_is_answered_at_once_and_only_once() -> None:

@@ -49,8 +49,8 @@ def after(question: SchedulerInput, *operations: str) -> SchedulerInput:
     return replace(question, root=root)
 
 
-def test_failover_is_reported_as_untested_if_the_service_never_ran_on_the_standby() -> None:
-    assert proved(cluster(WEB + UNFENCED)).sentence() == "Unproven: web has never run on beta (crm drill web)"
+def test_failover_is_reported_as_untested_while_the_standby_has_not_said_what_ran_there() -> None:
+    assert proved(cluster(WEB + UNFENCED)).sentence() == "Unproven: beta has not tested web yet (crm cluster readiness)"
 
 
 @pytest.mark.parametrize("report", ["", "damaged", "eJw="])

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from lxml import etree
 
 from standfast.agents.check.health_checks import SetNodeAttribute
-from standfast.base.cluster_events import ClusterEvent, OperationFinished
+from standfast.base.cluster_events import ClusterEvent, OperationFinished, ViewChanged
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
@@ -79,6 +79,8 @@ class ReadinessSchedule:
         self._overdue_at_us: int | None = None
         self._logins_due_us = 0
         self._is_logging_in = False
+        self._is_alone = False
+        self._has_tested_alone = False
 
     @property
     def due_us(self) -> int | None:
@@ -95,9 +97,18 @@ class ReadinessSchedule:
         elif isinstance(event, ClusterEvent):
             if isinstance(event, OperationFinished):
                 self._note_operation(now, event)
+            elif isinstance(event, ViewChanged):
+                yield from self._on_view(event)
             if self._schedule.on_event(now.us, event) and self._schedule.is_running:
                 yield CancelJob(Job.READINESS)
             self._review_by(now.us + REVIEW_DELAY_US)
+
+    def _on_view(self, view: ViewChanged) -> Iterator[ObserverEffect]:
+        """Withdraw a report from the time when this node was cut off. It would tell of the fault that has just ended."""
+        self._is_alone = len(view.members) == 1
+        if self._has_tested_alone and not self._is_alone:
+            self._has_tested_alone = False
+            yield _WITHDRAW_REPORT
 
     def _note_operation(self, now: Now, event: OperationFinished) -> None:
         if event.node != self._local or event.rc or event.operation not in ("stop", *_OPERATIONS_THAT_LOAD_FILES):
@@ -156,6 +167,7 @@ class ReadinessSchedule:
 
     def _start_tests(self, now_us: int, requests: frozenset[str]) -> RunReadinessTests:
         self._answering = requests
+        self._has_tested_alone = self._is_alone
         self._schedule.on_job_started(now_us)
         new_requests = tuple(map(decode_request, sorted(requests - self._answered)))
         if self._report_expires_us is None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.report import Refused
-from standfast.compat.date_text import ctime_text
+from standfast.compat.date_text import ctime_text, parse_ctime
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.fault_reports import failed_fencings
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from standfast.base.status_reply import StatusReply
     from standfast.diagnosis.explain.remedies import Advisor
     from standfast.diagnosis.readiness_report import UnitState
-
-_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 
 
 class Facts:
@@ -97,13 +95,7 @@ class Facts:
     @property
     def last_change_s(self) -> int:
         """The Unix time of the CIB's `cib-last-written`, which is in UTC, or 0 if it has another form."""
-        try:
-            # The first call of strptime would load two modules, in the middle of an outage.
-            _, month, day, clock, year = self.status.get("last_change", "").split()
-            written = datetime.fromisoformat(f"{year}-{_MONTHS.index(month) + 1:02}-{int(day):02}T{clock}+00:00")
-        except ValueError:
-            return 0
-        return int(written.timestamp())
+        return parse_ctime(self.status.get("last_change", ""))
 
     def with_failback_interruptions(self, advice: Advice, nodes: Sequence[str]) -> Advice:
         """Return `advice` with the services that would be interrupted by moving back to `nodes` when those rejoin."""

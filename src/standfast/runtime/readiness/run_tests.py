@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import hmac
+import math
 import os
 import signal
 import subprocess
@@ -19,6 +20,7 @@ from lxml import etree
 
 from standfast.base.report import Refused
 from standfast.client.daemon_connection import Connection
+from standfast.compat.date_text import parse_ctime
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
 from standfast.diagnosis.readiness_plan import resources_to_test
 from standfast.diagnosis.readiness_report import DataQuery, ReadinessReport, StoredData, decode_request, encode_report
@@ -49,11 +51,15 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
     memories = {name: memory for name, memory in read_saved_state(path).items() if name in known}
     tests = ResourceReadinessTests(settings, key, context.plan.fencing, [each.name for each in cluster.nodes if each.online])
     results = {}
+    changed_s = parse_ctime(scheduler_input.root.get("cib-last-written", "")) or math.inf
     units = [decode_request(each).unit for each in settings.answered]
     until_s = time.monotonic() + TEST_RUN_DURATION_S_MAX + sum(request.limit_s for request in settings.requests)
     for subject in () if node is None else resources_to_test(cluster, node):
         if time.monotonic() < until_s:
-            results[subject.id] = tests.run(subject, memories.setdefault(subject.id, SavedResourceState()))
+            memory = memories.setdefault(subject.id, SavedResourceState())
+            if settings.started_s.get(subject.id, 0.0) > changed_s:
+                memory.ran = subject.definition  # The CIB forgets that start when this node rejoins.
+            results[subject.id] = tests.run(subject, memory)
             if subject.is_enabled and subject.is_managed and tests.is_run_as_unit(subject):
                 units.append(subject.agent[2])
     if memories != stored:
