@@ -13,6 +13,7 @@ from unittest import mock
 
 from standfast.cli import manager_client
 from standfast.client.daemon_connection import refusal
+from standfast.controller.exchange.resource_log import unreadable_log_error
 from standfast.shell.command_files import run_commands_in_text
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
@@ -136,6 +137,8 @@ class _Link:
         return self._cluster.answer(self._node, verb, arguments)
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
+        if verb == "resource.log":
+            raise unreadable_log_error(self._node, "a simulated host keeps no log")
         sent = json.loads(json.dumps(arguments))
         reply = self.reply_to(verb, **sent) if verb == "wait" else self._cluster.ask(self._node, verb, **sent)
         if not reply["ok"]:

@@ -129,7 +129,7 @@ FIELDS: dict[str, dict[str, FieldKind]] = {
         "refresh": FLAG_FIELD,
         "whole": FLAG_FIELD,
     },
-    "resource.log": {"resource": NAME, "node": NAME},
+    "resource.log": {"resource": NAME, "node": NAME, "output": FLAG_FIELD},
     "secrets": {},
     "status": {},
     "tool.call": {"words": STRING_LIST_FIELD, "node": NAME, "resource": NAME, "cib": DOCUMENT_FIELD},

@@ -10,6 +10,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+EXIT_REASON_PREFIX = "ocf-exit-reason:"
+"""The prefix of the stderr line in which an OCF agent gives its exit reason (ocf_exit_reason in ocf-shellfuncs)."""
 NO_REASON_TEXT = "its agent gave no reason"
 OUTPUT_LINES_MAX = 8
 OUTPUT_CHARS_MAX = 900
@@ -21,17 +23,37 @@ _SERVER_INFIX = "; the server's last lines: "
 _INFIX_PATTERN = re.compile(f"{_UNIT_INFIX}|{_SERVER_INFIX}")
 _SEPARATOR = " | "
 _GAP = "[...]"
+_ERROR_PATTERN = re.compile(
+    r"(?i)\b(?:fatal|panic|emerg|crit\w*|alert|\w*error\w*|\w*exception|fail\w*|detail|hint|cannot|can't|could not|couldn't"
+    r"|unable|denied|refused|invalid|unknown|no such|no space|not found|in use)\b"
+)
+
+
+def lines_within_limit(lines: Sequence[str], chars_max: int = OUTPUT_CHARS_MAX) -> list[str]:
+    """Return the most telling of these lines, whole and in their order, with a mark for each gap.
+
+    Lines that read like errors come first. Among equals, the first and the last lines count most: a program names its trouble
+    either at once or before it gives up. Only a line that exceeds the limit by itself is cut, and it keeps both its ends.
+    """
+    found = [*dict.fromkeys(filter(None, lines))]
+    ranks = sorted(range(len(found)), key=lambda at: (not _ERROR_PATTERN.search(found[at]), min(at + 0.5, len(found) - 1 - at)))
+    kept: dict[int, str] = {}
+    room = chars_max
+    for at in ranks:
+        if len(kept) < OUTPUT_LINES_MAX and (len(found[at]) <= room or not kept):
+            kept[at] = _without_middle(found[at], room)
+            room -= len(kept[at])
+    return [line for at in sorted(kept) for line in ([kept[at]] if at == 0 or at - 1 in kept else [_GAP, kept[at]])]
+
+
+def _without_middle(line: str, chars_max: int) -> str:
+    half = max(1, (chars_max - len(_GAP)) // 2)
+    return line if len(line) <= chars_max else line[:half] + _GAP + line[-half:]
 
 
 def reason_from_output(lines: Sequence[str], chars_max: int = OUTPUT_CHARS_MAX) -> str:
-    """Return the exit reason that carries these printable lines, or "" if there are none. Long output loses its middle."""
-    kept = [*dict.fromkeys(filter(None, lines))]
-    if len(kept) > OUTPUT_LINES_MAX:
-        kept[OUTPUT_LINES_MAX // 2 : -OUTPUT_LINES_MAX // 2] = [_GAP]
-    width = chars_max
-    while sum(min(len(line), width) for line in kept) > chars_max:
-        width -= 10
-    shown = [line if len(line) <= width else line[: width - len(_GAP)] + _GAP for line in kept]
+    """Return the exit reason that carries the most telling of these printable lines, or "" if there are none."""
+    shown = lines_within_limit(lines, chars_max)
     return _PREFIX + _SEPARATOR.join(shown) if shown else ""
 
 

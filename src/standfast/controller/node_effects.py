@@ -263,10 +263,11 @@ class TrafficQuery(Struct, frozen=True):
 
 
 class LogQuery(Struct, frozen=True):
-    """Asks for the last lines about `resource` in the log of the member `node`."""
+    """Asks for the last lines about `resource` in the log of the member `node`, or for its failed operations' output."""
 
     resource: str
     node: NodeId
+    wants_output: bool = False
 
 
 class FiguresQuery(Struct, frozen=True):

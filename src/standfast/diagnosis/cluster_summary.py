@@ -36,7 +36,7 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
         runs = said_of([each.id for each in off], f"is {word} by an administrator")
     elif blocked := [each.id for each in services if any(leaf.blocked for leaf in all_primitives([each]))]:
         runs = said_of(blocked, "is partly blocked")
-    elif unwatched := [each.id for each in services if any(leaf.maintenance for leaf in all_primitives([each]))]:
+    elif unwatched := services_in_maintenance(situation):
         runs = said_of(unwatched, "is in maintenance, without monitoring or failover")
     else:
         runs = "All services are running" if services else "No services are configured"
@@ -68,6 +68,10 @@ def _describe_outage(status: StatusReply, situation: ObservedClusterState, findi
         where = f": {said_of(first.nodes, 'is silent', 'nodes')}" if first.what == UNKNOWN else f" on {english_list(first.nodes)}"
         return said_of(alike, first.what) + where
     return next((each.state for each in findings if each.is_outage), "")
+
+
+def services_in_maintenance(situation: ObservedClusterState) -> list[str]:
+    return [each.id for each in configured_services_in(situation) if any(leaf.maintenance for leaf in all_primitives([each]))]
 
 
 def silent_nodes(findings: Sequence[Finding]) -> set[str]:

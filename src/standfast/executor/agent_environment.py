@@ -16,13 +16,14 @@ from standfast.base.agent_names import (
     full_unit_name,
     translate_glue_plugin_parameters,
 )
+from standfast.base.agent_output import EXIT_REASON_PREFIX
 from standfast.base.dataclass import dataclass
 from standfast.base.input_limits import ENVIRONMENT_BYTES_MAX, PARAMETER_VALUE_BYTES_MAX, PARAMETERS_MAX
 from standfast.base.operations import Agent, AgentClass, OperationRequest, OpStatus
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import printable_line
-from standfast.executor.exit_status import EXIT_REASON_PREFIX, LOG_TO_STDERR_ENV_VARIABLE, Outcome, is_filesystem_write_test
+from standfast.executor.exit_status import LOG_TO_STDERR_ENV_VARIABLE, Outcome, is_filesystem_write_test
 
 _FENCE_AGENT_NAME_PATTERN = re.compile(r"fence_[A-Za-z0-9_.+-]{1,121}", re.ASCII)
 _PARAMS_HIDDEN_FROM_FENCE_AGENTS = ("action", "priority", "provides", "stonith-timeout")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from dataclasses import replace
 
-from standfast.base.agent_output import reason_from_output
+from standfast.base.agent_output import EXIT_REASON_PREFIX, reason_from_output
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
 from standfast.base.exit_reasons import ReasonCode
@@ -13,9 +13,6 @@ from standfast.base.fencing_configuration import fence_agent_complaint
 from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc
 from standfast.base.report import Report
 from standfast.executor.agent_metadata import printable_line
-
-EXIT_REASON_PREFIX = "ocf-exit-reason:"
-"""The prefix of the stderr line in which an OCF agent gives its exit reason (ocf_exit_reason in ocf-shellfuncs)."""
 
 _RUNNING_EXIT_CODES = frozenset({Rc.OK, Rc.RUNNING_PROMOTED, Rc.DEGRADED, Rc.DEGRADED_PROMOTED})
 

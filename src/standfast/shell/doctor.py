@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from standfast.api.status_json import cluster_state_from_json
-from standfast.base.cluster_status import ObservedClusterState
+from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.ids import US_PER_S
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity
@@ -22,9 +22,11 @@ from standfast.base.secret_versions import SecretParameterId
 from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
 from standfast.client.local_files import CONFIG_FILE
-from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role
+from standfast.compat.status_text_resources import is_disabled
+from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role, services_in_maintenance
 from standfast.diagnosis.engine_facts import EngineFacts
-from standfast.diagnosis.explain.explanation import NO_FENCING_CODE, Advice, ShortFailureReason
+from standfast.diagnosis.explain.english_grammar import names_or_count, said_of
+from standfast.diagnosis.explain.explanation import NO_FENCING_CODE, Advice
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import STANDBY_CODE
@@ -38,6 +40,7 @@ from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
 from standfast.host.secret_ledger import delete_command
 from standfast.shell.command_context import CommandContext
+from standfast.shell.failure_output import with_output
 from standfast.shell.health_checks import (
     UNDER_WAY_LABEL,
     UNMONITORED_CODE,
@@ -66,6 +69,18 @@ _CODES_OF_HINTS = (UNPROTECTED_CODE, LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, U
 """The warnings that are shown in full, because `crm verify` does not show them."""
 
 
+class StoppedResource(NamedTuple):
+    """A resource that an administrator has stopped, the later members of its group that wait for it, and how to start it."""
+
+    name: str
+    waiting: Sequence[str]
+    command: str
+
+    @property
+    def waiting_text(self) -> str:
+        return f" (and with it {names_or_count(self.waiting)})" if self.waiting else ""
+
+
 class Diagnosis(NamedTuple):
     """The result of `crm doctor`.
 
@@ -77,7 +92,7 @@ class Diagnosis(NamedTuple):
     code: int
     summary: str
     findings: Sequence[Finding] = ()
-    stopped: Sequence[str] = ()
+    stopped: Sequence[StoppedResource] = ()
     notes: Sequence[Report] = ()
     strays: Sequence[StrayService] = ()
     tolerated_silence: str = ""
@@ -118,10 +133,10 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         reports = [each for each in reports if each.code != NO_FENCING_CODE]
     errors = [each for each in reports if each.severity is Severity.ERROR or each.code == NO_FENCING_CODE]
     under_way = changes_under_way(found, situation)
-    found = [*(each for each in found if not each.under_way), *map(finding_of, errors)]
+    found = [*with_output(session, [each for each in found if not each.under_way], situation), *map(finding_of, errors)]
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
-    stopped = [each.id for each in resources_with_restricting_target_role(situation)]
+    stopped = [_stopped_resource(each, situation) for each in resources_with_restricting_target_role(situation)]
     if found:
         summary = _summarize_findings(found)
     else:
@@ -135,9 +150,18 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     )
 
 
-def _summarize_calm_cluster(situation: ObservedClusterState, stopped: Sequence[str], notes: Sequence[Report]) -> str:
+def _stopped_resource(resource: ResourceStatus, situation: ObservedClusterState) -> StoppedResource:
+    members = next((top.children for top in situation.resources if resource in top.children), (resource,))
+    waiting = [each.id for each in members[members.index(resource) + 1 :] if not (each.nodes or is_disabled(each))]
+    verbs = ["start", *["manage"] * (not resource.managed and not resource.maintenance)]
+    return StoppedResource(resource.id, waiting, "; ".join(f"crm resource {verb} {quoted(resource.id)}" for verb in verbs))
+
+
+def _summarize_calm_cluster(situation: ObservedClusterState, stopped: Sequence[StoppedResource], notes: Sequence[Report]) -> str:
     """Return the summary of a cluster without problems. It does not vouch for a service that nothing monitors."""
     unwatched = "".join(f", but {each.what}" for each in notes if each.code == UNMONITORED_CODE)
+    if names := services_in_maintenance(situation):
+        unwatched += f", but {said_of(names, 'is in maintenance')}"
     runs = f"all {'monitored ' * bool(unwatched)}services are running" if situation.resources else "no services are configured"
     runs += " except those that an administrator has stopped" * bool(stopped)
     online = sum(node.online for node in situation.nodes)
@@ -228,8 +252,7 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         advice = case[0].advice
         yield ""
         for finding in case:
-            failure = ShortFailureReason(finding.resource.partition(":")[0], finding.detail, finding.output)
-            if finding.failed_at_s and (failure in case[0].quoted_failures or finding.state in case[0].cause):
+            if finding is not case[0] and _is_quoted_in(case[0], finding):
                 continue  # Skip this failed operation: the group's first finding already quotes it.
             yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)
             for place, cause in enumerate(finding.causes):
@@ -241,10 +264,10 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield from _wrap_text_after_label("", advice.no_command and f"No command can do this: {advice.no_command}.")
         yield from _wrap_text_after_label("   Expect:", advice.outcome)
         yield from _wrap_text_after_label("   Outage:", advice.warning)
-        yield from _wrap_text_after_label("   Details:", _suggested_resource_why_command(case))
+        yield from (f"{'' if place else '   Details:':<12}{line}" for place, line in enumerate(_commands_for_details(case)))
     if diagnosis.stopped:
         yield from ("", "Stopped by an administrator:")
-        yield from (f"   {name}: crm resource start {quoted(name)}" for name in diagnosis.stopped)
+        yield from (f"   {each.name}{each.waiting_text}: {each.command}" for each in diagnosis.stopped)
     for stray in diagnosis.strays[:HINTS_MAX]:
         yield from ("", f"Hint: {stray.resource} runs on {stray.node}, but {stray.address} is on {stray.address_node}.")
         yield "   If clients reach it at that address, keep the two together. One of them will move:"
@@ -268,10 +291,20 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield from ("", "Watch the result with crm status --watch, then type crm doctor again.")
 
 
-def _suggested_resource_why_command(findings: Sequence[Finding]) -> str:
-    """Return a `crm resource why` command that explains these findings further, or "" if they involve no resource."""
-    resource = next((each.resource.partition(":")[0] for each in findings if each.resource), "")
-    return resource and f"crm resource why {quoted(resource)}"
+def _is_quoted_in(first: Finding, finding: Finding) -> bool:
+    """Return True if `finding` is a failed operation about which the first finding of its problem says everything."""
+    failure = finding.resource.partition(":")[0], finding.detail
+    shown = {*first.output, *(line for each in first.quoted_failures for line in each.output)}
+    is_quoted = any(each[:2] == failure for each in first.quoted_failures) and shown.issuperset(finding.output)
+    return bool(finding.failed_at_s) and (is_quoted or finding.state in first.cause)
+
+
+def _commands_for_details(findings: Sequence[Finding]) -> Iterator[str]:
+    """Yield the commands that say more about these findings: the scheduler's reasons, and a failed operation's whole output."""
+    if resource := next((each.resource.partition(":")[0] for each in findings if each.resource), ""):
+        yield f"crm resource why {quoted(resource)}"
+    if failed := next((each.resource.partition(":")[0] for each in findings if each.failed_at_s and each.output), ""):
+        yield f"crm resource output {quoted(failed)}"
 
 
 def _wrap_text_after_label(label: str, text: str, indent: int = 12) -> list[str]:
@@ -315,7 +348,7 @@ def _as_json(diagnosis: Diagnosis) -> dict[str, Any]:
         "problems": [_problem_as_json(case) for case in _group_by_remedy(diagnosis.findings)],
         "under_way": list(diagnosis.under_way),
         "tolerated_silence": diagnosis.tolerated_silence,
-        "stopped": list(diagnosis.stopped),
+        "stopped": [each.name for each in diagnosis.stopped],
         "hints": [{**stray._asdict(), "command": stray.command} for stray in diagnosis.strays],
         "unused_secrets": diagnosis.unused_secrets,
         "warnings": [report.as_one_line() for report in diagnosis.notes],

@@ -312,8 +312,8 @@ def _periods_on_each_node(entries: Sequence[Entry], now_us: int) -> list[IpHoldi
 
 
 def _overall_status_severity(services: Sequence[ServiceView], findings: Sequence[Finding]) -> str:
-    """Return BAD whenever `crm doctor` says CRITICAL, and also while it is unknown whether a service runs."""
-    if any(each.is_outage for each in findings) or any(service.is_unknown for service in services):
+    """Return BAD whenever `crm doctor` says CRITICAL."""
+    if any(each.is_outage for each in findings):
         return BAD
     if findings or any(service.in_maintenance for service in services):
         return NOTE
@@ -561,7 +561,7 @@ def _resource_severity(resource: ResourceStatus, *, has_marks: bool, is_off: boo
     if any(leaf.failed or leaf.blocked for leaf in found):
         return BAD
     if not is_partly_active(resource):
-        return OFF if is_off else BAD
+        return OFF  # Whether that is an outage is decided in diagnosis/findings/outages.py.
     is_steady = all(leaf.role in (*_ACTIVE_ROLES, "Stopped") for leaf in found)
     return NOTE if has_marks or not is_steady else OFF if is_off else GOOD
 

@@ -53,6 +53,7 @@ class DoctoredCluster(TypedCluster):
             "hung_manager_pid": int,
             "engine_status": dict,
             "unused_secrets": lambda *_: (),
+            "with_output": lambda _session, findings, _situation: findings,
         }
         with ExitStack() as stack:
             for name, replacement in replacements.items():

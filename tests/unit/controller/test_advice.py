@@ -373,3 +373,26 @@ def test_load_of_an_import_warns_of_a_check_that_fails_on_every_host(tmp_path: P
     cluster = crm_cluster(nodes=2, parts=[FailingChecks()])
     said = cluster.shell.crm("n1", "configure", "load", "update", str(tmp_path / "web.crm"))[2]
     assert "the check alive fails on every host" in said, said + cluster.shell.crm("n1", "status", "full")[2]
+
+
+def test_fence_device_of_the_last_node_is_no_outage() -> None:
+    devices = [
+        f"primitive bmc{n} stonith:fence_test params pcmk_host_list=n{n}\nlocation off{n} bmc{n} -inf: n{n}" for n in (1, 2)
+    ]
+    cluster = crm_cluster(PAIR, *devices, "property stonith-enabled=true", service("web", on="n1"), nodes=2)
+    cluster.lose("n1")
+    cluster.run(20)
+    _, code, said = cluster.shell.crm("n2", "doctor")
+    assert (code, "bmc2" in said, "still run" in said) == (1, False, False), said
+
+
+@pytest.mark.parametrize(("is_managed", "code"), [(True, 0), (False, 2)])
+def test_members_behind_a_stopped_one_are_named_with_the_commands_that_bring_them_back(is_managed: bool, code: int) -> None:
+    cluster = crm_cluster(PAIR, service("first"), service("web"), "group shop first web", nodes=2)
+    cluster.shell.force("resource stop first")
+    cluster.shell.force(f"resource {'manage' if is_managed else 'unmanage'} first")
+    _, exit_code, said = cluster.shell.crm("n1", "doctor")
+    assert (exit_code, "first (and with it web): " in said) == (code, True), said
+    cluster.shell.type(*said.partition("(and with it web): ")[2].splitlines()[0].split("; "))
+    cluster.run(2)
+    assert cluster.part(Services).nodes_of("web")

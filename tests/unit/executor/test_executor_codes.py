@@ -176,9 +176,19 @@ def test_interval_is_formatted_like_pacemaker_does(ms: int, words: str) -> None:
 
 
 def test_long_output_of_an_agent_keeps_its_first_and_last_lines_within_the_limit() -> None:
-    printed = "\n".join(f"line {number} \x1b" + "x" * 300 for number in range(50)).encode()
+    printed = "\n".join(f"line {number} \x1b" + "x" * 90 for number in range(50)).encode()
     reason = exit_status.outcome_of_exit(AgentClass.OCF, "start", exited(1, printed)).reason
     assert len(reason) <= 1024
     assert reason.isprintable()
     starts = [line[:7].strip() for line in output_in_reason(reason)]
     assert starts == ["line 0", "line 1", "line 2", "line 3", "[...]", "line 46", "line 47", "line 48", "line 49"]
+
+
+@pytest.mark.parametrize("place", [0, 20, 49])
+def test_error_line_of_a_long_output_is_kept_whole_wherever_it_stands(place: int) -> None:
+    lines = [f"INFO step {number} " + "x" * 140 for number in range(50)]
+    lines[place] = "FATAL " + "y" * 200 + ": No space left on device"
+    reason = exit_status.outcome_of_exit(AgentClass.OCF, "start", exited(1, "\n".join(lines).encode())).reason
+    assert len(reason) <= 1024
+    assert set(output_in_reason(reason)) - set(lines) == {"[...]"}
+    assert lines[place] in output_in_reason(reason)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from itertools import accumulate
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -27,16 +28,32 @@ LOG_LINES_PER_REPLY_MAX = 20
 LOG_LINE_CHARS_MAX = 1000
 """The longest log line in a reply. Longer lines are cut, because the reply is broadcast to all members."""
 
+OUTPUT_CHARS_PER_OPERATION_MAX = 16 * 1024
+"""How much of the end of a failed operation's output is kept. That is some hundred lines."""
+
 _RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle")
 _OPERATION_SUFFIX_PATTERN = r"(?:_(?:start|stop|monitor|promote|demote|notify|reload|migrate_to|migrate_from)_\d+)?"
 
 
 class LogRequest(msgspec.Struct, frozen=True, tag="request"):
-    """Asks the node `target` for its log lines about `resource`. The LogReply repeats `token`."""
+    """Asks the node `target` for its log lines about `resource`. The LogReply repeats `token`.
+
+    `wants_output` asks for the output of the resource's failed operations instead. A node below protocol level 8 ignores it.
+    """
 
     target: NodeId
     token: int
     resource: str
+    wants_output: bool = False
+
+
+class OperationOutput(msgspec.Struct, frozen=True):
+    """What a failed operation has printed. `ended_s` is a Unix time."""
+
+    resource: str
+    operation: str
+    ended_s: int
+    lines: tuple[str, ...]
 
 
 class LogReply(msgspec.Struct, frozen=True, tag="reply"):
@@ -46,6 +63,7 @@ class LogReply(msgspec.Struct, frozen=True, tag="reply"):
     token: int
     lines: tuple[str, ...]
     fault: str = ""
+    outputs: tuple[OperationOutput, ...] = ()
 
 
 _CODEC: PiggybackedMessageCodec[LogRequest | LogReply] = PiggybackedMessageCodec("log", LogRequest | LogReply)
@@ -89,3 +107,10 @@ def last_lines_mentioning(lines: Sequence[str], names: Iterable[str], secrets: S
     pattern = re.compile(rf"(?<![\w.-])(?:{alternatives}){_OPERATION_SUFFIX_PATTERN}(?![\w-]|\.\w)")
     found = [line for line in lines if pattern.search(line)][-LOG_LINES_PER_REPLY_MAX:]
     return tuple(printable_line(masked_text(line, secrets), LOG_LINE_CHARS_MAX) for line in found)
+
+
+def last_printable_lines(lines: Sequence[str], secrets: Sequence[str]) -> tuple[str, ...]:
+    """Return as many of the last lines as fit into OUTPUT_CHARS_PER_OPERATION_MAX, with `secrets` masked."""
+    shown = [printable_line(masked_text(line, secrets), OUTPUT_CHARS_PER_OPERATION_MAX) for line in lines if line.strip()]
+    sizes = accumulate(len(line) for line in reversed(shown))
+    return tuple(shown[len(shown) - sum(size <= OUTPUT_CHARS_PER_OPERATION_MAX for size in sizes) :])

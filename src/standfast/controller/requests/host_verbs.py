@@ -51,7 +51,7 @@ def read_resource_log(request: ApiRequest) -> None:
     resource = request.text_argument("resource")
     if not resource_log.log_search_terms_for_resource(request.cib.root, resource):
         raise no_such_resource("cib.no-such-resource", resource, sorted(cib_queries.resource_ids(request.cib.root)))
-    request.answer_from_host(LogQuery(resource, _member_with_readable_log(request)))
+    request.answer_from_host(LogQuery(resource, _member_with_readable_log(request), request.flag_argument("output")))
 
 
 def ping_manager(request: ApiRequest) -> None:

@@ -276,7 +276,7 @@ class Explanation:
         return "" if self.nodes or self.target else "; ".join(filter(None, self._outage_clauses()))
 
     def _outage_clauses(self) -> list[str]:
-        origins = [cause.what for cause in self.causes if not cause.blames]
+        origins = dict.fromkeys(cause.what for cause in self.causes if not cause.blames)
         waiting = [cause.what for cause in reversed(self.causes) if cause.blames]
         return [*origins, join_clauses(_group_nodes_into_clauses(self.places)), *waiting]
 

@@ -16,7 +16,6 @@ from typing import NamedTuple
 
 from lxml import etree
 
-from standfast.base.agent_output import output_in_reason
 from standfast.base.cib_values import INFINITY
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.node_attributes import failing_checks_by_node
@@ -77,6 +76,15 @@ Simulating a remedy costs more in a larger cluster, so a larger cluster gets few
 RESOURCES_NAMED_IN_SUMMARY_MAX = 4
 SUGGESTED_TIMEOUT_S_MIN = 60
 """The shortest timeout to suggest after an operation has timed out, since its real duration is unknown."""
+
+_REPAIR_BY_SYSTEM_ERROR = {
+    "cannot assign requested address": "{resource} listens on an address that is not up on {nodes}: let it listen on all"
+    " addresses, or set the sysctl net.ipv4.ip_nonlocal_bind=1 (or net.ipv6.…) on every node",
+    "address already in use": "stop the program that has the port of {resource} on {nodes}, and keep it from starting at boot;"
+    " ss -ltnup names it",
+    "no space left on device": "free space on {nodes}; df -h and df -i show the full file system",
+}
+"""What to do about the errors whose text (strerror(3)) means the same in the output of any program."""
 
 
 class _RemedyStep(NamedTuple):
@@ -451,6 +459,10 @@ class Advisor:
                 found += [FailedOperation(entry, node, rsc) for entry in entries if entry.is_probe_failure_treated_as_stopped]
         return sorted(found, key=lambda failure: (failure.entry.task == "stop", failure.entry.last_change_s))
 
+    def _absent_members(self) -> list[str]:
+        members = (node for node in self._cluster.nodes if node.kind == "member" and node.name not in self._stale_nodes)
+        return [node.name for node in members if not node.online]
+
     def _remedy_after_failure(self, rsc: Resource) -> _RemedyStep:
         failures = self._failed_operations(rsc)
         well = [each for each in walk_resources(self._cluster.resources) if each.xml_id == rsc.xml_id and not each.failed]
@@ -463,6 +475,11 @@ class Advisor:
         log = _where_to_read_more(rsc, "" if entry.status == TIMEOUT else reason)
         if locked := advice_for_locked_server(failures[-1]):
             advice = locked
+        elif ReasonCode.IN_USE in entry.parsed_exit_reason.codes and (absent := self._absent_members()):
+            # A member that is only out of contact is the likeliest holder, and it is serving.
+            first = f"switch nothing off: the host that answers may be {english_list(absent, 'or')}. If that has this MAC address"
+            advice = Advice(f"{first}, restore the contact with it. Otherwise give the other host another address")
+            return _RemedyStep(RemedyInvasiveness.BY_HAND, advice._replace(absent_nodes=frozenset(absent)), edit, is_retry=True)
         elif ReasonCode.IN_USE in entry.parsed_exit_reason.codes:
             first = "give the other host another address, or switch it off; the service then starts by itself"
             # Another host is using the failover IP's address.
@@ -487,6 +504,8 @@ class Advisor:
             advice = Advice(f"create {nic} on {nodes}", (cleanup,))
         elif entry.status == NOT_INSTALLED or (entry.rc == RC_NOT_INSTALLED and entry.task == "monitor"):
             advice = Advice(f"install what {rsc.xml_id} needs on {nodes}", (cleanup,))
+        elif repair := next((text for error, text in _REPAIR_BY_SYSTEM_ERROR.items() if error in reason.lower()), ""):
+            advice = Advice(repair.format(nodes=nodes, resource=rsc.xml_id), (cleanup,))
         # Any other failure gets general advice.
         # That includes a start that returned "not installed", because a bad configuration file can cause that code too.
         else:
@@ -569,8 +588,6 @@ def _where_to_read_more(rsc: Resource, exit_reason: str) -> str:
     """Return a parenthesis that names the log of a failed resource, or "" if the agent's exit reason makes that needless."""
     if rsc.agent[0] == "systemd":
         return f" (journalctl -u {quoted(rsc.agent[2])} there shows its log)"
-    if output_in_reason(exit_reason):
-        return f" (journalctl -g {rsc.xml_id} there may show more than this output)"
     return "" if exit_reason else f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
 
 

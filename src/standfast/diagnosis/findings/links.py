@@ -35,6 +35,15 @@ def dark_links(facts: Facts) -> list[Finding]:
     return sorted(found, key=lambda finding: finding.impact)
 
 
+def advice_for_isolation(facts: Facts) -> Advice:
+    """Return the advice for this host while it is cut off. Only a lost carrier points to a cable."""
+    here = facts.status["local_node"]
+    own = (dict(node.attributes).get(DARK_LINKS_ATTRIBUTE, "") for node in facts.situation.nodes if node.name == here)
+    if links := parse_dark_links(next(own, "")):
+        return _advice(links[0], here)
+    return Advice("repair the interfaces that are named above; ip -brief address shows their state")
+
+
 def _advice(link: DarkLink, node: str) -> Advice:
     interface = link.interface
     match link.fault:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from standfast.diagnosis.explain.explanation import NEEDS_PHYSICAL_ACCESS_NOTE, NON_CLUSTER_HOST_NOTE, Advice
+from standfast.diagnosis.explain.explanation import NON_CLUSTER_HOST_NOTE, Advice
 from standfast.diagnosis.fault_reports import (
     RUNS_WITHOUT_QUORUM_TEXT,
     PartitionCause,
@@ -14,6 +14,7 @@ from standfast.diagnosis.fault_reports import (
 )
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.links import advice_for_isolation
 from standfast.diagnosis.findings.nodes import ABSENCE_CODES
 from standfast.diagnosis.findings.witness import is_witness_with_others
 
@@ -50,7 +51,7 @@ def _engine_faults(facts: Facts) -> Iterator[Finding]:
 
 def isolated_host(facts: Facts) -> Iterator[Finding]:
     if fault := facts.engine.cut_off:
-        advice = Advice("check this host's cable and switch", no_command=NEEDS_PHYSICAL_ACCESS_NOTE)
+        advice = advice_for_isolation(facts)
         yield Finding(CUT_OFF_CODE, f"this host is cut off ({fault}): it neither fences nor takes over services", advice)
 
 

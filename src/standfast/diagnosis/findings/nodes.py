@@ -148,8 +148,7 @@ def _offline_node(facts: Facts, node: NodeStatus) -> Finding:
 def _with_fencing_as_cause(offline: Finding, node: NodeStatus) -> Finding:
     """Name the fencing as the cause, and advise a reboot, because a host that has only lost its disks has stale mounts."""
     first = "; ".join(filter(None, (offline.advice.first, f"reboot {node.name}, unless the fencing has done that")))
-    detail = offline.detail or "if the fencing has left its host up, its services may still run there"
-    return offline._replace(cause=f"{node.name} was fenced", detail=detail, advice=offline.advice._replace(first=first))
+    return offline._replace(cause=f"{node.name} was fenced", advice=offline.advice._replace(first=first))
 
 
 def _explain_offline_member(facts: Facts, node: NodeStatus, offline: Finding, absence: EngineFault) -> Finding:

@@ -20,8 +20,10 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import NEEDS_PHYSICAL_ACCESS_NOTE, NON_CLUSTER_HOST_NOTE, Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.links import advice_for_isolation
 from standfast.diagnosis.findings.under_way import parts_behind_check, start_that_check_awaits
 
+FAILED_OPERATION_CODE = "resource.failed"
 NOT_INSTALLED_RC, NOT_INSTALLED_STATUS = 5, 7
 PROBE_TO_DUPLICATE_STOP_S_MAX = 120
 """If a probe finds a resource running and the cluster stops it within this time, the resource is assumed to have run twice."""
@@ -40,7 +42,7 @@ def failed_operations(facts: Facts) -> Iterator[Finding]:
         if ReasonCode.SUSPENDED in reason.codes:
             if place not in suspended and failure.node in nodes_with_suspended_ip(failure.resource, facts.situation):
                 suspended.add(place)
-                yield _suspended_address(failure)
+                yield _suspended_address(facts, failure)
         elif ReasonCode.CHECK_FAILED in reason.codes:
             checks.append(failure)
         elif ReasonCode.NOTIFY_FAILED in reason.codes:
@@ -61,10 +63,12 @@ def _has_recovered(facts: Facts, failure: OperationStatus) -> bool:
     return any(each.id.partition(":")[0] == name for each in running)
 
 
-def _suspended_address(failure: OperationStatus) -> Finding:
+def _suspended_address(facts: Facts, failure: OperationStatus) -> Finding:
     state = f"{failure.node} does not serve {failure.resource}: {failure.exit_reason}"
     remedy = f"check cable, switch port, VLAN and firewall of {failure.node}; it recovers by itself once they work"
     advice = Advice(remedy, no_command=NEEDS_PHYSICAL_ACCESS_NOTE)
+    if facts.engine.cut_off and failure.node == facts.status["local_node"]:
+        advice = advice_for_isolation(facts)
     return Finding("address.suspended", state, advice, resource=failure.resource, node=failure.node, impact=Impact.OUTAGE)
 
 
@@ -114,7 +118,7 @@ def _failed_operation(facts: Facts, failures: Sequence[OperationStatus]) -> Find
     else:
         advice = Advice(f"repair what made {resource} fail", (f"crm resource cleanup {quoted(resource)}",))
     return Finding(
-        "resource.failed",
+        FAILED_OPERATION_CODE,
         f"{first.task} of {resource} failed on {english_list(nodes)}",
         advice,
         detail=_failure_reason(first),

@@ -59,7 +59,17 @@ def unavailable_services(situation: ObservedClusterState) -> tuple[UnavailableSe
 
     `crm status`, `crm doctor`, the web page and the exporter all use this function and doubts.py, so they agree.
     """
-    return tuple(lack for top in situation.resources for lack in _unavailable_services_in(top))
+    tops = (top for top in situation.resources if not _is_idle_fence_device(top, situation))
+    return tuple(lack for top in tops for lack in _unavailable_services_in(top))
+
+
+def _is_idle_fence_device(resource: ResourceStatus, situation: ObservedClusterState) -> bool:
+    """Return True for a fence device without a fault, while a node is away on which it may be meant to run.
+
+    A device is usually banned from the node that it fences. The last node's device then has no place, and no client misses it.
+    """
+    is_sound_device = resource.agent.startswith("stonith:") and all(each.resource != resource.id for each in situation.failures)
+    return is_sound_device and any(node.kind == "member" and (node.standby or not node.online) for node in situation.nodes)
 
 
 def _unavailable_services_in(resource: ResourceStatus) -> Iterator[UnavailableService]:
@@ -70,8 +80,8 @@ def _unavailable_services_in(resource: ResourceStatus) -> Iterator[UnavailableSe
         nodes = {node for leaf in found for node in leaf.nodes}
         if any(map(is_disabled, (resource, each, *found))):
             # A group's members start in order, so a member that an administrator has stopped blocks all later members.
-            # Those later members are not reported as down.
-            waits = waits or not nodes
+            # Those later members are not reported as down, unless starting that member would not bring them back.
+            waits = waits or (not nodes and all(leaf.managed for leaf in found))
         elif not nodes and not each.orphaned:
             if not waits or any(leaf.failed or resource_state_flags(leaf, None, "") for leaf in found):
                 behind = behind or each.id
@@ -115,7 +125,9 @@ def service_outages(facts: Facts) -> Iterator[Finding]:
 def with_analysis(facts: Facts, outage: Finding, analysis: OutageAnalysis) -> Finding:
     """Complete an outage with its cause and its advice. If the plan would end it, say whether that plan is under way."""
     cause, advice = analysis.cause.text(), analysis.advice
-    output = dict.fromkeys(line for failure in sorted(analysis.cause.failures) for line in failure.output)
+    # The same fault on several nodes reads the same, except for process ids and times.
+    outputs = {"".join(filter(str.isalpha, "".join(each.output))): each.output for each in sorted(analysis.cause.failures)}
+    output = dict.fromkeys(line for lines in outputs.values() for line in lines)
     if analysis.planned and is_at_work(facts, analysis.involves):
         outage, advice = outage._replace(under_way=analysis.planned), WAIT_ADVICE
     elif analysis.planned and (stuck := why_plan_is_stuck(facts)):

@@ -28,7 +28,6 @@ from standfast.base.report import Refused
 from standfast.base.secret_values import masked_text, secret_values_in
 from standfast.executor.agent_metadata import XML_BYTES_MAX
 from standfast.executor.executor_effects import AGENT_OUTPUT_BYTES_MAX
-from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import system_calls
 from standfast.host.process_status import living_processes
 from standfast.host.sbd_host import read_settings
@@ -266,7 +265,7 @@ class AgentProcesses:
         out, err = child.captured
         said = err.value()
         has_failed = code != Rc.OK if child.effect.argv[-1] == "start" else code not in _NON_FAILURE_EXIT_CODES
-        if has_failed and not child.is_ending and EXIT_REASON_PREFIX.encode() not in said:
+        if has_failed:
             logged = errors_in_agent_log(dict(child.effect.environment), child.process.pid)
             said = b"\n".join([*said.splitlines(), *logged]) if logged else said
         # Secrets in the agent's stdout need masking only if the agent failed.

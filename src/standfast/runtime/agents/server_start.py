@@ -27,7 +27,6 @@ LOOK_INTERVAL_S = 0.5
 LOOKS_BEFORE_GIVING_UP = 3
 """One reading of /proc can miss a server that is just forking, so the server must be missing from several."""
 COMMAND_TIMEOUT_S = 5.0
-LINES_SHOWN_MAX = 4
 LOG_BYTES_MAX = 64 * 1024
 PG_CTL_PATIENCE_S = 86_400
 """How long pg_ctl waits for the server. It is a day, so that the start's own timeout ends a slow start, and not pg_ctl."""
@@ -89,9 +88,14 @@ def _passing_on_sigterm(process: subprocess.Popen[bytes]) -> Iterator[None]:
 
 
 def _explained(code: int, server: str, complaints: Callable[[], list[str]], environment: Mapping[str, str]) -> int:
-    """Print the server's complaints as the exit reason, and return `code`. Any more specific code has the agent's own reason."""
-    if code in (FAILED, NOT_RUNNING) and (lines := complaints()[-LINES_SHOWN_MAX:]):
-        reason = reason_with_server_output(f"{server} did not start", [masked_text(line) for line in lines])
+    """Print the server's complaints if its start has failed, and return `code`.
+
+    They also become the exit reason, unless the code is a specific one, which comes with the agent's own reason.
+    """
+    lines = [masked_text(line) for line in complaints()] if code else []
+    sys.stderr.writelines(f"{line}\n" for line in lines)
+    if code in (FAILED, NOT_RUNNING) and lines:
+        reason = reason_with_server_output(f"{server} did not start", lines)
         sys.stderr.write(f"{environment.get('OCF_EXIT_REASON_PREFIX', '')}{reason}\n")
     return code
 

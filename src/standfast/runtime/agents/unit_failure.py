@@ -9,13 +9,15 @@ import signal
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from standfast.base.agent_output import OUTPUT_LINES_MAX, reason_with_unit_output
+from standfast.base.agent_output import reason_with_unit_output
 from standfast.base.secret_values import masked_text
 from standfast.executor.agent_metadata import printable_line
 from standfast.runtime.agents.agent_processes import without_time_and_pid
 
 COMMAND_PROPERTIES = ("ExecStartPre", "ExecStart", "ExecStartPost", "ExecStop", "ExecStopPost")
 FAILURE_PROPERTIES = ("Result", "ExecMainCode", "ExecMainStatus", "ExecMainExitTimestampMonotonic", *COMMAND_PROPERTIES)
+JOURNAL_LINES_MAX = 200
+"""The error is looked for among this many last lines, because a stack trace or a tidy shutdown may follow it."""
 JOURNAL_TIMEOUT_S = 1.0
 """The recovery of the service waits for its last lines at most this long. They normally take some tens of milliseconds."""
 JOURNAL_RETRY_S = 0.05
@@ -88,7 +90,7 @@ async def last_lines(invocation_id: bytes) -> list[bytes]:
 
 
 async def _ask_journal(invocation_id: bytes) -> list[bytes]:
-    arguments = ("--quiet", "--output=cat", f"--lines={OUTPUT_LINES_MAX}", f"_SYSTEMD_INVOCATION_ID={invocation_id.hex()}")
+    arguments = ("--quiet", "--output=cat", f"--lines={JOURNAL_LINES_MAX}", f"_SYSTEMD_INVOCATION_ID={invocation_id.hex()}")
     silent = asyncio.subprocess.DEVNULL
     process = await asyncio.create_subprocess_exec(
         "journalctl", *arguments, stdin=silent, stdout=asyncio.subprocess.PIPE, stderr=silent

@@ -27,7 +27,7 @@ from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.effects import SetTimer, TimerFired, TimerName
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
-from standfast.base.operations import KillAgent, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Refused, Report, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -248,6 +248,8 @@ class ManagerProcessRunner:
             self._cluster_layer.say(LeaveCluster())
 
     def _handle_manager_event(self, event: fx.NodeInput) -> None:
+        if isinstance(event, AgentExited):
+            self._resource_logs.failed_outputs.on_exit(time.time(), event)
         try:
             effects = self._node.step(read_clocks(), event)
             observations = self._node.observations
@@ -268,6 +270,7 @@ class ManagerProcessRunner:
                 case fx.ToKeeper(request):
                     self._keeper.send(request)
                 case RunAgent() | RunSystemdJob() | WatchInheritedProcess() | KillAgent():
+                    self._resource_logs.failed_outputs.on_run(time.time(), effect)
                     self._processes.perform(effect)
                 case SetTimer():
                     self._set_timer(effect)

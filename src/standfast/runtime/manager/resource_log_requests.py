@@ -10,9 +10,11 @@ import contextlib
 import itertools
 import os
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.exit_codes import EXIT_TIMEOUT
@@ -24,6 +26,7 @@ from standfast.controller.exchange.resource_log import LogReply, LogRequest
 from standfast.controller.node_effects import LogQuery
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent
 from standfast.host import secret_files
+from standfast.runtime.manager.failed_outputs import FailedOutputs, read_outputs
 
 LOG_TAIL_BYTES_MAX = 1 << 20
 """Only this much of the end of the log file is searched, so that a request costs the manager little time."""
@@ -53,6 +56,7 @@ class ResourceLogServer:
         self._broadcast = broadcast
         self._log_file = log_file
         self._secrets_folder = secrets_folder
+        self.failed_outputs = FailedOutputs()
         self._tokens = itertools.count(1)
         self._waiting_clients: dict[int, Callable[[LogReply | None], None]] = {}
         self._open_reads = 0
@@ -69,7 +73,7 @@ class ResourceLogServer:
         token = next(self._tokens)
         self._waiting_clients[token] = lambda reply: answer((_api_reply if query.resource else _ping_reply)(name, reply))
         asyncio.get_running_loop().call_later(LOG_READ_TIMEOUT_S, self._answer_client, token, None)
-        self._send(LogRequest(query.node, token, query.resource))
+        self._send(LogRequest(query.node, token, query.resource, query.wants_output))
 
     def on_engine_event(self, event: ClientEvent) -> None:
         if isinstance(event, BroadcastDelivered) and event.payload.startswith(resource_log.LOG_MESSAGE_PREFIX):
@@ -105,24 +109,24 @@ class ResourceLogServer:
             self._send(LogReply(requester, request.token, ()))
             return
 
-        def on_read(done: asyncio.Future[tuple[str, ...]]) -> None:
+        def on_read(done: asyncio.Future[LogReply]) -> None:
             self._open_reads -= 1
             if done.cancelled():
                 return
             fault = done.exception()
-            self._send(
-                LogReply(requester, request.token, (), str(fault)) if fault else LogReply(requester, request.token, done.result())
-            )
+            self._send(LogReply(requester, request.token, (), str(fault)) if fault else done.result())
+
+        secrets_in_cib, failures = resource_log.secrets_in_resources(root), self.failed_outputs.last_failures(names)
+
+        def read() -> LogReply:
+            secrets = [*secrets_in_cib, *secret_files.intact_secrets(self._secrets_folder).values()]
+            if request.wants_output:
+                return LogReply(requester, request.token, (), outputs=read_outputs(failures, secrets))
+            lines = _last_lines_of_file(self._log_file) if self._log_file else _last_lines_of_journal()
+            return LogReply(requester, request.token, resource_log.last_lines_mentioning(lines, names, secrets))
 
         self._open_reads += 1
-        secrets = resource_log.secrets_in_resources(root)
-        asyncio.get_running_loop().run_in_executor(self._reader, self._read_lines, names, secrets).add_done_callback(on_read)
-
-    def _read_lines(self, names: Sequence[str], secrets_in_cib: Sequence[str]) -> tuple[str, ...]:
-        lines = _last_lines_of_file(self._log_file) if self._log_file else _last_lines_of_journal()
-        return resource_log.last_lines_mentioning(
-            lines, names, [*secrets_in_cib, *secret_files.intact_secrets(self._secrets_folder).values()]
-        )
+        asyncio.get_running_loop().run_in_executor(self._reader, read).add_done_callback(on_read)
 
 
 def _last_lines_of_file(path: str) -> list[str]:
@@ -153,4 +157,4 @@ def _api_reply(node: str, reply: LogReply | None) -> dict[str, object] | Refused
         return resource_log.unreadable_log_error(node, f"no answer within {LOG_READ_TIMEOUT_S:g} s", EXIT_TIMEOUT)
     if reply.fault:
         return resource_log.unreadable_log_error(node, reply.fault)
-    return {"node": node, "lines": reply.lines}
+    return {"node": node, "lines": reply.lines} | ({"outputs": msgspec.to_builtins(reply.outputs)} if reply.outputs else {})

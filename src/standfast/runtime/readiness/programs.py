@@ -10,12 +10,11 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from standfast.base.agent_output import reason_from_output
+from standfast.base.agent_output import EXIT_REASON_PREFIX, reason_from_output
 from standfast.base.exit_codes import EXIT_NOT_INSTALLED, EXIT_TIMEOUT
 from standfast.base.secret_values import masked_text, secret_values_in
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import Problem, ProblemCode
-from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import secret_files, system_calls
 from standfast.host.script_interpreter import with_default_shell
 

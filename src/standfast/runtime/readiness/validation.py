@@ -10,13 +10,13 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
 from standfast.base.agent_names import NATIVE_AGENTS
+from standfast.base.agent_output import EXIT_REASON_PREFIX
 from standfast.base.exit_codes import EXIT_TIMEOUT, EXIT_UNIMPLEMENTED
 from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.quoting import quoted
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import Problem, ProblemCode
 from standfast.executor.agent_environment import ProcessInvocation, Settings, base_environment, build_agent_invocation
-from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.runtime.readiness.programs import ProgramResult, failure_reason, run_program, unfinished
 from standfast.runtime.readiness.saved_state import Validation
 from standfast.runtime.readiness.server_commands import ServerCommand

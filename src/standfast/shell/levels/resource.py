@@ -111,6 +111,18 @@ class ResourceLevel(Level):
             self.session, words[0], at, is_full=is_full, is_json=form == "json" or self.session.options.wants_json
         )
 
+    @command(
+        "output RSC [NODE]",
+        "print what a resource's last failed operations have printed",
+        completes=("resource", "node"),
+        takes=Arity(1, 2),
+    )
+    def do_output(self, call: CommandCall) -> bool:
+        """Print the last 16 KiB that the agent or the unit has printed, also after a timeout."""
+        from standfast.shell.failure_output import show_failure_output
+
+        return show_failure_output(self.session, call.words[0], call.words[1:])
+
     @command("scores", "show the scheduler's scores, and utilization where it is configured")
     def do_scores(self, _call: CommandCall) -> bool:
         """Print the scheduler's scores for the live cluster, like `crm_simulate -sUQ`."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 
+from standfast.base.agent_output import EXIT_REASON_PREFIX
 from standfast.base.exit_codes import EXIT_UNIMPLEMENTED, EXIT_UNSAFE, EXIT_USAGE, refusal
 from standfast.compat.exit_codes import exit_code_description, ocf_exit_code_text
-from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host.agent_action import ActionResult, run_action_capturing_output
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, rsc_params
 from standfast.scheduler.cluster_model import Resource, Variant

@@ -1,0 +1,99 @@
+"""Keeps what the last failed operations on this node have printed, for `crm resource output` and `crm doctor`.
+
+The output lives as long as the manager. An operation that has timed out counts too: its processes end after its result is known.
+"""
+
+from __future__ import annotations
+
+import math
+import subprocess
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from standfast.base.operations import AgentExited, Rc, RunAgent, RunId
+from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX, OperationOutput, last_printable_lines
+from standfast.executor.executor_effects import RunSystemdJob
+from standfast.executor.exit_status import is_running_exit_code
+
+KEPT_OUTPUTS_MAX = 128
+"""With OUTPUT_CHARS_PER_OPERATION_MAX, the kept outputs take 2 MiB at most."""
+OUTPUTS_PER_REPLY_MAX = 2
+"""A failure often comes with a second one, such as a start and the stop after it."""
+UNIT_LINES_MAX = 100
+JOURNAL_TIMEOUT_S = 1.0
+
+
+class FailedRun(NamedTuple):
+    """An operation that has ended badly. A systemd job has a `unit` instead of a `text`, because the journal has its lines."""
+
+    resource: str
+    operation: str
+    began_s: float
+    unit: str = ""
+    ended_s: float = 0.0
+    text: str = ""
+
+
+class FailedOutputs:
+    """The last failure of each operation of each resource, oldest first."""
+
+    def __init__(self) -> None:
+        self._running: dict[RunId, FailedRun] = {}
+        self._active: set[str] = set()
+        self._failed: dict[tuple[str, str], FailedRun] = {}
+
+    def on_run(self, now_s: float, effect: object) -> None:
+        if isinstance(effect, RunSystemdJob):
+            self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.verb), now_s, effect.unit)
+        elif isinstance(effect, RunAgent) and effect.resource and not effect.prints_metadata:
+            self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.argv[-1]), now_s)
+
+    def on_exit(self, now_s: float, exited: AgentExited) -> None:
+        run = self._running.pop(exited.run, None)
+        if run is None:
+            return
+        was_active = run.resource in self._active
+        is_good = exited.rc is not None and is_running_exit_code(exited.rc)
+        if is_good and run.operation in ("start", "monitor"):
+            self._active.add(run.resource)
+        elif run.operation == "stop":
+            self._active.discard(run.resource)
+        if is_good or (exited.rc == Rc.NOT_RUNNING and run.operation == "monitor" and not was_active):
+            return  # The second is a probe that finds the resource stopped.
+        text = b"\n".join((exited.stdout, exited.stderr)).decode(errors="replace").strip()
+        key = run.resource.partition(":")[0], run.operation
+        self._failed.pop(key, None)
+        # Half of a secret would not be masked, so a cut line goes whole.
+        if len(text) > OUTPUT_CHARS_PER_OPERATION_MAX:
+            text = "[...]\n" + text[-OUTPUT_CHARS_PER_OPERATION_MAX:].partition("\n")[2]
+        self._failed[key] = run._replace(resource=key[0], ended_s=now_s, text=text)
+        if len(self._failed) > KEPT_OUTPUTS_MAX:
+            del self._failed[next(iter(self._failed))]
+
+    def last_failures(self, resources: Collection[str]) -> list[FailedRun]:
+        return [run for run in self._failed.values() if run.resource in resources][-OUTPUTS_PER_REPLY_MAX:]
+
+
+def _operation_of(action: str) -> str:
+    return "monitor" if action == "status" else action
+
+
+def read_outputs(runs: Sequence[FailedRun], secrets: Sequence[str]) -> tuple[OperationOutput, ...]:
+    """Return the output of each run, with `secrets` masked. This blocks while it reads the journal, and may raise OSError."""
+    texts = (_unit_log(run) if run.unit else run.text for run in runs)
+    return tuple(
+        OperationOutput(run.resource, run.operation, int(run.ended_s), last_printable_lines(text.splitlines(), secrets))
+        for run, text in zip(runs, texts, strict=True)
+    )
+
+
+def _unit_log(run: FailedRun) -> str:
+    """Return the unit's lines during the job, with systemd's own. What a monitor finds has happened before it began."""
+    since = () if run.operation == "monitor" else (f"--since=@{math.floor(run.began_s)}",)
+    period = (*since, f"--until=@{math.ceil(run.ended_s)}", f"--lines={UNIT_LINES_MAX}")
+    command = ("journalctl", "--no-pager", "--quiet", "--output=cat", f"--unit={run.unit}", *period)
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=JOURNAL_TIMEOUT_S, check=True)
+    except (OSError, subprocess.SubprocessError) as fault:
+        raise OSError(f"journalctl shows no log of {run.unit}") from fault
+    return done.stdout.decode(errors="replace")

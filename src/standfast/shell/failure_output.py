@@ -1,0 +1,74 @@
+"""Shows what failed operations have printed: all of it in `crm resource output`, and its error lines in `crm doctor`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from typing import Any
+
+from standfast.base.agent_output import EXIT_REASON_PREFIX, lines_within_limit
+from standfast.base.cluster_status import ObservedClusterState, OperationStatus
+from standfast.base.report import Refused
+from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.findings.operations import FAILED_OPERATION_CODE
+from standfast.shell.command_context import CommandContext
+from standfast.shell.why_and_what_if import time_formatter
+
+FETCHED_OUTPUTS_MAX = 4
+"""Doctor asks for the output of this many findings. Each request may wait seconds for a node that hangs."""
+
+
+def show_failure_output(session: CommandContext, resource: str, nodes: Sequence[str]) -> bool:
+    """Print the output of the resource's last failed operations on `nodes`, or on all online members if there are none."""
+    members = (each for each in session.cluster.status()["situation"]["nodes"] if each["online"] and each["kind"] == "member")
+    clock, parts = time_formatter(int(session.now_s())), []
+    for node in nodes or [each["name"] for each in members]:
+        try:
+            outputs = _outputs_on(session, resource, node)
+        except Refused as refused:
+            if nodes or refused.reports[0].code != "manager.log-unreadable":
+                raise
+            session.output.warn(refused.reports[0].as_one_line())
+            continue
+        for each in outputs:
+            heading = f"--- {each['operation']} of {each['resource']} on {node}, ended at {clock(each['ended_s'])}"
+            parts.append("\n".join([heading, *(each["lines"] or ["(it has printed nothing)"])]))
+    session.output.write("\n".join(parts) or f"No output of a failed operation of {resource} is kept.")
+    return True
+
+
+def _outputs_on(session: CommandContext, resource: str, node: str) -> list[dict[str, Any]]:
+    """Return the kept outputs, oldest first. A node of an older release keeps none."""
+    return list(session.cluster.call("resource.log", resource=resource, node=node, output=True).get("outputs", ()))
+
+
+def with_output(session: CommandContext, findings: Sequence[Finding], situation: ObservedClusterState) -> list[Finding]:
+    """Add the service's own words to the findings about a failure whose exit reason has none, as after a timeout."""
+    lines_by_failure: dict[OperationStatus, tuple[str, ...]] = {}
+    completed = []
+    for finding in findings:
+        failure = None if finding.output else _failure_behind(finding, situation)
+        if failure is not None and failure not in lines_by_failure and len(lines_by_failure) < FETCHED_OUTPUTS_MAX:
+            lines_by_failure[failure] = _telling_lines(session, failure)
+        completed.append(finding if failure is None else finding._replace(output=lines_by_failure.get(failure, ())))
+    return completed
+
+
+def _failure_behind(finding: Finding, situation: ObservedClusterState) -> OperationStatus | None:
+    """Return the latest failed operation that the finding reports or quotes."""
+    if finding.code == FAILED_OPERATION_CODE:
+        wanted = finding.resource, finding.failed_at_s
+        return next((each for each in situation.failures if (each.resource, each.last_rc_change_s) == wanted), None)
+    names = {each.resource for each in finding.quoted_failures}
+    own = (each for each in situation.failures if each.resource.partition(":")[0] in names)
+    return max(own, key=lambda each: each.last_rc_change_s, default=None)
+
+
+def _telling_lines(session: CommandContext, failure: OperationStatus) -> tuple[str, ...]:
+    """Return the lines of the failure's output that say more than its exit reason. Return none if they cannot be had."""
+    with contextlib.suppress(Refused):
+        for each in _outputs_on(session, failure.resource.partition(":")[0], failure.node):
+            if each["operation"] == failure.task:
+                lines = (line for line in each["lines"] if line.removeprefix(EXIT_REASON_PREFIX) != failure.exit_reason)
+                return tuple(lines_within_limit([line.removeprefix(EXIT_REASON_PREFIX) for line in lines]))
+    return ()
