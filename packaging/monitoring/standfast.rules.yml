@@ -36,6 +36,15 @@ groups:
         annotations:
           summary: "if {{ $labels.subject }} fails now, a service {{ $labels.effect }}"
           remedy: "crm what-if all"
+      - alert: DatabaseWithoutReplica
+        expr: >-
+          max by (job, resource) (standfast_database_server{role="primary"})
+          unless on (job, resource) standfast_database_server{role="in-sync"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "no replica of {{ $labels.resource }} could take over"
+          remedy: "crm database status {{ $labels.resource }}"
       - alert: Failover
         expr: time() - max by (job, resource, from, to, cause) (standfast_last_failover_timestamp_seconds{cause!~"moved|parted"}) < 300
         labels: { severity: warning }

@@ -148,6 +148,9 @@ READINESS_ATTRIBUTE = "#readiness"
 READINESS_REQUEST_ATTRIBUTE = "#readiness-request"
 """The node attribute that requests readiness tests: a new value on any node makes all nodes run their tests at once."""
 
+DATABASE_REQUEST_ATTRIBUTE, DATABASE_ANSWERS_ATTRIBUTE = "#crm-database-request", "#crm-database-answers"
+"""These carry a request of `crm database` to other nodes, and their answers, encrypted. Older releases ignore them."""
+
 FAILED_DRILL_ATTRIBUTE_PREFIX = "drill-failed-"
 """The prefix of the permanent node attribute that records a failed failover drill (a planned test move of a resource).
 

@@ -6,6 +6,7 @@ know is carried over from the running cluster:
 - What operators do from day to day: standby, maintenance, stopped and unmanaged resources, moves, bans, drills, rolls
   and secrets.
 - What the cluster and its agents write: node attributes, properties that are not options for users, and bans of old data.
+- What `crm database init` has learned from a server (adopted_databases.py).
 
 A value that the text states wins over a carried one, with two exceptions. A text never ends standby or maintenance, because
 somebody is working on that host or service, and most exported texts contain `maintenance-mode=false` by accident. Nor does it
@@ -31,6 +32,7 @@ from standfast.base.report import Report, notice
 from standfast.base.roll_record import ROLL_CONSTRAINT_ID_PREFIX
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.crm_language import configuration_edit, configuration_text, grammar_tables
+from standfast.crm_language.adopted_databases import keep_adopted_parameters
 from standfast.crm_language.agent_records import is_ban_of_old_data, keep_current_records
 from standfast.crm_language.configuration import (
     ConfigObject,
@@ -91,7 +93,7 @@ def configuration_declared_by(
             remove_from_parent(pair)
     erase_declaration_record(wanted)
 
-    notices = list(reports)
+    notices = [*reports, *keep_adopted_parameters(present, wanted)]
     ids_in_use = used_ids(wanted.root)
     wanted.build_index()
     for item in present.objects():

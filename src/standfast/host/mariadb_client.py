@@ -9,6 +9,8 @@ import os
 import subprocess
 from collections.abc import Mapping, Sequence
 
+from standfast.base.cib_values import is_true
+
 CONNECT_TIMEOUT_S = 2
 QUERY_TIMEOUT_S = 5.0
 _TLS_FILES = ("ca", "cert", "key")
@@ -28,6 +30,7 @@ class MariadbClient:
         if host:
             self.options += ["--protocol=tcp", f"--host={host}", f"--port={parameters['replication_port']}"]
             self.options += [f"--ssl-{kind}={path}" for kind, path in tls_files(parameters).items()]
+            self.options += ["--ssl"] * is_true(parameters.get("replication_require_ssl", ""))
         else:
             self.options.append(f"--socket={parameters['socket']}")
 

@@ -46,6 +46,7 @@ from standfast.host.sbd_host import is_watcher_running
 from standfast.host.secret_files import load_cluster_key
 from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
+from standfast.shell.databases.status_report import problems_of_settings
 from standfast.shell.editing.configuration_faults import verifiable_part
 from standfast.shell.hosts.dead_units import command_to_monitor, dead_unit_findings
 from standfast.shell.hosts.declaration_checks import declaration_findings
@@ -168,6 +169,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),
     lambda _host: state_directory_disk_faults(),
     lambda host: database_disk_faults(host.configuration.root),
+    lambda host: () if host.is_for_drill else problems_of_settings(host.session, host.configuration),
     lambda host: () if host.is_for_drill else rabbitmq_agent_findings(host.configuration.root),
     lambda host: () if host.is_for_drill else unprotected_databases(host.configuration),
     lambda host: check(host.configuration, cached_metadata, is_two_node=is_two_node, is_watched=is_watcher_running),

@@ -47,6 +47,7 @@ from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.findings.doubts import FAILED, doubtful_services
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.outages import NOT_PROMOTED, unavailable_services, unserved_addresses
+from standfast.diagnosis.findings.replicas import can_take_over
 from standfast.diagnosis.findings.routes import misrouted_addresses
 from standfast.diagnosis.findings.under_way import is_at_work
 from standfast.history.failover_list import failovers, history_metrics
@@ -178,6 +179,7 @@ class ClusterCollector:
             failed_health_check_metric(status),
             unavailable_services_metric(status),
             services_under_way_metric(status),
+            database_servers_metric(status),
             *route_metrics(status),
             *failure_forecast_metrics(status),
         ]
@@ -257,6 +259,21 @@ def failed_health_check_metric(status: StatusReply) -> MetricFamily:
     return MetricFamily(
         "standfast_check_failed", "A check fails on a node, and addresses avoid it; crm status has the reason", samples
     )
+
+
+def database_servers_metric(status: StatusReply) -> MetricFamily:
+    """Return a metric with one sample for each running server of PostgreSQL, MariaDB or Redis."""
+    situation = cluster_state_from_json(status["situation"])
+    attributes = {node.name: dict(node.attributes) for node in situation.nodes}
+    samples = []
+    for server in all_primitives(situation.resources):
+        if server.agent.rpartition(":")[2] in ("pgsql", "mysql", "redis") and server.role in ("Promoted", "Unpromoted"):
+            for node in server.nodes:
+                is_ready = not server.failed and can_take_over(server, attributes.get(node, {}))
+                role = "primary" if server.role == "Promoted" else "in-sync" if is_ready else "behind"
+                samples.append(Sample({"resource": server.id.partition(":")[0], "node": node, "role": role}, 1.0))
+    text = "A database's server is the primary, a replica that is in-sync and could take over, or one that is behind"
+    return MetricFamily("standfast_database_server", text, samples)
 
 
 def unavailable_services_metric(status: StatusReply) -> MetricFamily:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import getpass
 import shutil
 from collections.abc import Callable, Generator
@@ -22,12 +23,20 @@ from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.what_if import simulate_until_settled
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
+from standfast.host.database_settings import Correction
 from standfast.scheduler.old_data import guarded_resources
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan
 from standfast.scheduler.simulate import simulate_graph_execution
-from standfast.shell.databases import first_primary, mariadb_host, rebuild, switchover
-from standfast.shell.databases.server_host import CopyProgress
+from standfast.shell.databases import credentials, first_primary, mariadb_copy, new_source, rebuild, status_report, switchover
+from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.peer_requests import Answer, Peer
+from standfast.shell.databases.server_description import Description, Health
+from standfast.shell.databases.server_host import CopyProgress, Login, Survey
+from standfast.shell.databases.settings_files import Settings, read_files, replace_file
+from standfast.shell.databases.undo import Undo
+from standfast.shell.hosts.secret_checks import unprotected_databases
 from standfast.shell.levels import corosync as level_corosync
+from standfast.tools.exporter import database_servers_metric
 from tests.unit.config.witness_conf import PAIR, conf_with_witness
 from tests.unit.shell.shell_rig import NOW_S, FakeManager, Shell
 
@@ -84,35 +93,79 @@ class SchedulingManager(FakeManager):
 
 
 class Host:
-    """A ServerHost whose data is one file. `during_copy` runs after the copy's first step."""
+    """A LocalServer and a ServerHost whose data is one file. `during_copy` runs after the copy's first step."""
+
+    secret_parameter, port, receives_on_port, ignored_prefix = "primary_conninfo_opt", 5432, False, ".ignored"
 
     def __init__(self, folder: Path) -> None:
-        self.data, self.user = folder / "main", getpass.getuser()
-        self.data.mkdir()
+        self.data, self.user = folder / "data/main", getpass.getuser()
+        self.data.mkdir(parents=True)
         (self.data / "rows").write_text("old")
+        self.settings = folder / "server.conf"
+        self.settings.write_text("own")
         self.total_bytes = 100
         self.during_copy: Callable[[], None] = lambda: None
+        self.found = Survey("PostgreSQL", {"pgport": "5433"}, (), needs_restart=True)
+        self.primary = Description("15")
+        self.failing, self.failure = "", Refused(error("database.program", "the step failed"))
         self.steps: list[str] = []
 
-    def missing_settings(self) -> dict[Path, str]:
-        return {}
+    def _step(self, name: str) -> None:
+        self.steps.append(name)
+        if name == self.failing:
+            self.failing = ""
+            raise self.failure
 
-    def release_server(self) -> None:
-        self.steps.append("release")
+    def is_running(self) -> bool:
+        return True
 
-    def create_replication_user(self) -> None:
-        self.steps.append("user")
+    def survey(self, _login: Login) -> Survey:
+        return self.found
 
-    def copy_warnings(self, _primary_address: str) -> list[str]:
+    def secret(self, login: Login) -> str:
+        return login.password
+
+    def correct_settings(self, _survey: Survey, _login: Login, undo: Undo) -> None:
+        replace_file(self.settings, b"corrected", undo)
+        self._step("settings")
+
+    def stop(self) -> None:
+        self._step("stop")
+
+    def start(self) -> None:
+        self._step(f"start with {self.settings.read_text()}")
+
+    def create_login(self, _login: Login, _undo: Undo) -> None:
+        self._step("login")
+
+    def check_result(self, _login: Login) -> None:
+        self._step("check")
+
+    def hand_over(self, _undo: Undo) -> None:
+        self._step("hand over")
+
+    def installed_version(self) -> str:
+        return "15"
+
+    def rival(self) -> str:
+        return ""
+
+    def release_server(self, _undo: Undo) -> None:
+        self._step("release")
+
+    def write_own_settings(self, _primary: Description, _undo: Undo) -> None:
+        self._step("own settings")
+
+    def copy_warnings(self, _primary: Description) -> list[str]:
         return []
 
-    def copy(self, primary_address: str, folder: Path) -> Generator[CopyProgress]:
+    def copy(self, primary: Peer, _description: Description, folders: NewFolders) -> Generator[CopyProgress]:
         yield CopyProgress(0, self.total_bytes)
         self.during_copy()
-        (folder / "rows").write_text(f"from {primary_address}")
+        (folders.new(self.data) / "rows").write_text(f"from {primary.address}")
 
-    def forget_old_data(self) -> None:
-        self.steps.append("forget")
+    def finish_copy(self, _description: Description, _old_data: Path) -> None:
+        self._step("finish")
 
     def folders(self) -> dict[str, str]:
         return {path.name.partition("-2")[0]: (path / "rows").read_text() for path in self.data.parent.iterdir()}
@@ -121,8 +174,14 @@ class Host:
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     made = Host(tmp_path)
-    for module in (rebuild, first_primary):
-        monkeypatch.setattr(module, "server_host", lambda *_: made)
+    monkeypatch.setattr(first_primary, "require_root", lambda: None)
+    monkeypatch.setattr(first_primary, "local_server", lambda *_: made)
+    monkeypatch.setattr(first_primary, "addresses_of", lambda _: ["192.0.2.2"])
+    monkeypatch.setattr(credentials, "store_secrets", lambda *_: None)
+    monkeypatch.setattr(rebuild, "server_host", lambda *_: made)
+    monkeypatch.setattr(rebuild, "ask_nodes", lambda _session, _database, nodes, _request: {nodes[0]: Answer(made.primary)})
+    for module in (first_primary, rebuild):
+        monkeypatch.setattr(module, "own_addresses", lambda *_: ("192.0.2.1",))
     return made
 
 
@@ -133,10 +192,10 @@ def empty_cluster() -> tuple[Shell, SchedulingManager]:
     return shell, manager
 
 
-def pair(primary: str = TWO) -> tuple[Shell, SchedulingManager]:
+def pair(primary: str = TWO, *more: str) -> tuple[Shell, SchedulingManager]:
     shell, manager = empty_cluster()
     manager.rate(primary, "1000", "LATEST")
-    assert shell.run("script", "run", *SCRIPT)[0]
+    assert shell.run("script", "run", *SCRIPT, *more)[0]
     assert manager.advice() == ""
     return Shell(manager), manager
 
@@ -151,7 +210,13 @@ def test_init_keeps_the_other_node_banned_and_doctor_asks_for_its_copy(host: Hos
     is_good, printed, said = shell.run("database", "init", *SCRIPT)
     assert is_good, said
     assert printed.endswith(f"Next, on {TWO}: crm database rebuild pg\n")
-    assert (manager.roles(), host.steps) == ({ONE: "Promoted"}, ["release", "user"])
+    assert (manager.roles(), host.steps) == (
+        {ONE: "Promoted"},
+        ["settings", "stop", "start with corrected", "login", "check", "hand over"],
+    )
+    shown = shell.run("configure", "show", "pg")[1]
+    assert "pgport=5433" in shown
+    assert 'primary_conninfo_opt="lrm://"' in shown
     assert manager.advice() == f"{TWO} has no copy of pg yet (log in to {TWO}, then: crm database rebuild pg)"
     assert "pg is configured already" in shell.run("database", "init", *SCRIPT)[2]
 
@@ -190,6 +255,96 @@ def test_init_warns_if_both_sides_of_a_split_would_acknowledge_writes(
     manager.rate(ONE, "1000", "")
     is_good, _, said = shell.run("database", "init", *SCRIPT)
     assert (is_good, warning in said, "split" in said) == (True, True, bool(warning)), said
+
+
+@pytest.mark.not_repeated("restricted", "apply refuses a user who cannot see the whole configuration")
+def test_apply_of_the_scripts_line_keeps_what_init_has_learned_from_the_server(host: Host, tmp_path: Path) -> None:
+    host.found = host.found._replace(parameters={"pgport": "5433", "pgdata": "/srv/pg", "repuser": "standfast_replication"})
+    shell, manager = empty_cluster()
+    manager.rate(ONE, "1000", "")
+    assert shell.run("database", "init", *SCRIPT)[0]
+    before = shell.run("configure", "show", "pg")[1]
+    (tmp_path / "cluster.crm").write_text(f'script postgresql id=pg nodes="{ONE} {TWO}" ip=192.0.2.10\n')
+    is_good, printed, said = shell.run("configure", "apply", str(tmp_path / "cluster.crm"), "--yes")
+    assert is_good, said
+    assert sorted(shell.run("configure", "show", "pg")[1].split()) == sorted(before.split())
+    assert "pg keeps pgdata=/srv/pg" in printed + said
+    assert "pg-awaits-copy-on-test-node-2" in manager.constraints()
+
+
+def test_init_does_not_restart_a_server_that_needs_no_restart(host: Host) -> None:
+    host.found = host.found._replace(needs_restart=False)
+    shell, manager = empty_cluster()
+    manager.rate(ONE, "1000", "")
+    assert shell.run("database", "init", *SCRIPT)[0]
+    assert "stop" not in host.steps
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize("step", ["settings", "stop", "start with corrected", "login", "check", "hand over"])
+def test_init_that_fails_or_is_interrupted_leaves_the_server_running_as_it_was(
+    host: Host, step: str, is_interrupted: bool
+) -> None:
+    host.failing, host.failure = step, KeyboardInterrupt() if is_interrupted else host.failure
+    shell, manager = empty_cluster()
+    with contextlib.suppress(KeyboardInterrupt):
+        assert not shell.run("database", "init", *SCRIPT)[0]
+    assert (host.settings.read_text(), manager.primitives()) == ("own", {})
+    assert host.steps[-1] == ("settings" if step == "settings" else "start with own")
+
+
+def test_init_that_the_cluster_does_not_take_over_is_taken_out_of_the_configuration(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(first_primary, "COMMAND_TIMEOUT_S", 0)
+    shell, _ = empty_cluster()
+    assert "has not taken over" in shell.run("database", "init", *SCRIPT)[2]
+    assert "pg" not in shell.run("configure", "show")[1]
+    assert host.steps[-1] == "start with own"
+
+
+def test_unlogged_tables_are_listed_and_need_a_consent_of_their_own(host: Host) -> None:
+    host.found = host.found._replace(volatile_kind="UNLOGGED", volatile_tables=("shop.public.carts",))
+    shell, manager = empty_cluster()
+    manager.rate(ONE, "1000", "")
+    is_good, _, said = shell.run("database", "init", *SCRIPT, "--yes")
+    assert (is_good, host.steps, manager.primitives()) == (False, [], {})
+    assert "shop.public.carts" in said
+    assert shell.run("database", "init", *SCRIPT, "volatile-tables=lose")[0]
+
+
+@pytest.mark.parametrize(
+    ("primary", "reason"),
+    [
+        (Description("17"), "runs version 17, but this host has 15"),
+        (Description("15", "s390"), "has the architecture s390"),
+        (Description("15", needed_files={"/nonexistent/postgis.control": "the extension postgis"}), "postgis is not installed"),
+        (Description("15", locales=("xx_XX.UTF-8",)), "the locale xx_XX.UTF-8 is not installed"),
+    ],
+)
+def test_replica_that_could_not_follow_is_refused_before_anything_changes(host: Host, primary: Description, reason: str) -> None:
+    host.primary = primary
+    shell, _ = pair()
+    assert reason in shell.run("database", "rebuild", "--yes")[2]
+    assert (host.steps, host.folders()) == ([], {"main": "old"})
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_rebuild_brings_the_primarys_settings_and_keeps_the_old_ones(host: Host, fails: bool) -> None:
+    host.settings.write_text("the primary's")
+    host.primary = Description(
+        "15", settings=Settings(read_files(host.user, [host.settings]), (f"{host.settings.parent}/*.conf",))
+    )
+    host.settings.write_text("own")
+    host.settings.with_name("stray.conf").write_text("stray")
+    host.failing = "own settings" if fails else ""
+    shell, manager = pair()
+    assert shell.run("resource", "param", "pg", "set", "repuser", "standfast_replication")[0]
+    assert shell.run("database", "rebuild", "--yes")[0] != fails
+    files = {path.name.partition("-2")[0]: path.read_text() for path in host.settings.parent.glob("*.conf*")}
+    brought = {"server.conf": "the primary's", "server.conf.old": "own", "stray.conf.old": "stray"}
+    assert files == ({"server.conf": "own", "stray.conf": "stray"} if fails else brought)
+    assert manager.constraints() == ["pg-on-its-nodes"]
 
 
 def test_rebuild_sets_the_old_data_aside_and_leaves_no_constraint(host: Host) -> None:
@@ -261,6 +416,20 @@ def test_switchover_prints_three_lines_and_leaves_no_constraint(words: tuple[str
     assert (manager.roles(), manager.constraints()) == ({ONE: "Promoted", TWO: "Unpromoted"}, ["pg-on-its-nodes"])
 
 
+def test_switchover_whose_target_is_lost_ends_at_once_and_names_the_primary(monkeypatch: pytest.MonkeyPatch) -> None:
+    shell, manager = pair()
+
+    def lose_target() -> None:
+        root = manager.question().root
+        root.find(f"status/node_state[@uname='{ONE}']").attrib.update({"in_ccm": "false", "crmd": "offline", "join": "down"})
+        manager.store(root)
+
+    monkeypatch.setattr(manager, "settle", lose_target)
+    is_good, _, said = shell.run("database", "switchover", "--yes")
+    assert (is_good, manager.constraints()) == (False, ["pg-on-its-nodes"])
+    assert f"{ONE} was lost during the switchover: {TWO} is the primary" in said
+
+
 def test_switchover_to_a_replica_that_is_not_in_sync_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(switchover, "SYNC_WAIT_S", 0)
     shell, manager = pair()
@@ -285,6 +454,71 @@ def test_switchover_against_a_constraint_is_refused(score: str, reason: str) -> 
     assert shell.run("configure", "location", "home", "pg-clone", "role=Promoted", f"{score}:", TWO)[0]
     assert reason in shell.run("database", "switchover", "--yes")[2]
     assert manager.roles()[TWO] == "Promoted"
+
+
+def test_address_for_reading_follows_a_replica_that_keeps_up_and_otherwise_the_primary() -> None:
+    shell, manager = pair(TWO, "read-ip=192.0.2.11")
+
+    def holders() -> tuple[str, ...]:
+        manager.settle()
+        return next(each.nodes for each in manager.situation().resources if each.id == "pg-read-ip")
+
+    assert holders() == (ONE,)
+    assert shell.run("database", "switchover", "--yes")[0]
+    assert holders() == (TWO,)
+    manager.is_replicating = False
+    manager.rate(TWO, "-INFINITY", "DISCONNECT")
+    assert holders() == (ONE,)
+
+
+def test_status_and_the_exporter_say_whether_a_replica_could_take_over(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(status_report, "_examine", lambda *_: {})
+    shell, manager = pair()
+
+    def roles() -> dict[str, str]:
+        return {each.labels["node"]: each.labels["role"] for each in database_servers_metric(manager.verb_status({})).samples}
+
+    is_good, printed, _ = shell.run("database", "status")
+    assert is_good
+    assert printed.splitlines() == [
+        "pg: a failover now would lose no acknowledged write",
+        "  NODE         ROLE",
+        f"  {ONE}  replica, in sync",
+        f"  {TWO}  primary",
+    ]
+    assert roles() == {ONE: "in-sync", TWO: "primary"}
+    manager.rate(ONE, "-INFINITY", "DISCONNECT")
+    is_good, printed, _ = shell.run("database", "status")
+    assert (is_good, "no failover is possible now" in printed, roles()[ONE]) == (False, True, "behind")
+
+
+def test_status_names_a_setting_that_loses_writes_and_files_that_differ(monkeypatch: pytest.MonkeyPatch) -> None:
+    local = Correction("synchronous_commit", "on", "commits do not wait", loses_writes=True)
+    answers = {
+        ONE: Answer(health=Health("15.1", 47, ("max_connections",)), digests={"/pg_hba.conf": "a"}),
+        TWO: Answer(health=Health("15.1", dangers=(local,)), digests={"/pg_hba.conf": "b"}),
+    }
+    monkeypatch.setattr(status_report, "_examine", lambda *_: answers)
+    shell, _ = pair(TWO, "user=standfast_replication")
+    _, printed, said = shell.run("database", "status")
+    assert "could lose acknowledged writes" in printed
+    assert "47 s  15.1     max_connections" in printed
+    assert f"on {TWO}, set synchronous_commit = on" in said
+    assert "another /pg_hba.conf" in said
+
+
+def test_doctor_asks_to_secure_a_pair_that_an_earlier_init_has_made_and_no_other() -> None:
+    def remedies(*more: str) -> list[str]:
+        return [each.remedy for each in unprotected_databases(pair(TWO, *more)[0].session.cluster.configuration())]
+
+    assert remedies("user=standfast_replication") == ["on the host of its primary, run: crm database secure pg"]
+    assert remedies("user=repl") == []
+
+
+def test_source_is_refused_while_the_cluster_may_run_the_database(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(new_source, "require_root", lambda: None)
+    shell, _ = pair()
+    assert "crm database stop pg" in shell.run("database", "source", "--yes")[2]
 
 
 def pair_with_a_locked_server() -> tuple[Shell, SchedulingManager]:
@@ -339,6 +573,6 @@ def test_database_without_a_primary_is_starting_unless_its_data_is_known_to_be_o
 
 
 def test_copy_of_mariadb_gets_the_history_that_the_primary_had_at_its_position() -> None:
-    assert mariadb_host._history_until("0-2-150", "0-1-100,0-2-170") == "0-1-100,0-2-150"
-    assert mariadb_host._history_until("0-1-100", "0-1-100,0-2-170") == "0-1-100"
-    assert mariadb_host._history_until("", "0-1-3") == ""
+    assert mariadb_copy.history_until("0-2-150", "0-1-100,0-2-170") == "0-1-100,0-2-150"
+    assert mariadb_copy.history_until("0-1-100", "0-1-100,0-2-170") == "0-1-100"
+    assert mariadb_copy.history_until("", "0-1-3") == ""

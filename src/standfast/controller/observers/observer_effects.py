@@ -28,6 +28,7 @@ class Job(Enum):
     VERDICT = auto()
     READINESS = auto()
     FENCE_LOGINS = auto()
+    DATABASE_REQUEST = auto()
 
 
 # ---- What administrators do on this node ----
@@ -195,6 +196,12 @@ class RequestFenceLogins(Struct, frozen=True):
     """Start Job.FENCE_LOGINS, which asks the nodes in turn to log in to the fence devices."""
 
 
+class AnswerDatabaseRequest(Struct, frozen=True):
+    """Start Job.DATABASE_REQUEST, which carries out a request of `crm database`, and prints the answer."""
+
+    request: str
+
+
 class CancelJob(Struct, frozen=True):
     """End a background job early. JobEnded follows."""
 
@@ -221,7 +228,7 @@ class CheckAlertAgents(Struct, frozen=True):
     paths: tuple[str, ...]
 
 
-JobEffect = ComputeVerdict | RunReadinessTests | RequestFenceLogins | CancelJob | RaiseJobPriority
+JobEffect = ComputeVerdict | RunReadinessTests | RequestFenceLogins | AnswerDatabaseRequest | CancelJob | RaiseJobPriority
 ManagerInput = FailureProofUpdated | SetNodeAttribute | PostponeFenceMonitors
 """The effects that become events of the manager."""
 ObserverEffect = (

@@ -11,6 +11,7 @@ from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.controller.controller import Controller
 from standfast.controller.node_effects import Now
 from standfast.controller.observers.alerts import Alerts
+from standfast.controller.observers.database_requests import DatabaseRequests
 from standfast.controller.observers.observer_effects import ObserverEffect, ObserverEvent
 from standfast.controller.observers.readiness_schedule import ReadinessSchedule
 from standfast.controller.observers.recorder import Recorder
@@ -30,9 +31,10 @@ class Observers:
         self._recorder = Recorder(controller)
         self._services = ServiceWatch(controller)
         readiness = ReadinessSchedule(controller.identity.name, self._cib_if_synced, is_using_fence_device)
-        self._parts: tuple[VerdictSchedule | ReadinessSchedule | Alerts | Recorder, ...] = (
+        self._parts: tuple[VerdictSchedule | ReadinessSchedule | DatabaseRequests | Alerts | Recorder, ...] = (
             VerdictSchedule(),
             readiness,
+            DatabaseRequests(controller.identity.name, self._cib_if_synced),
             Alerts(controller),
             self._recorder,
         )

@@ -92,7 +92,7 @@ class ReadinessSchedule:
             self._schedule.begin(now.us + FIRST_TESTS_DELAY_US)
         elif isinstance(event, TimerFired):
             yield from self._on_timer(now.us)
-        elif isinstance(event, JobEnded) and event.job is not Job.VERDICT:
+        elif isinstance(event, JobEnded) and event.job in (Job.READINESS, Job.FENCE_LOGINS):
             yield from self._on_job_ended(now.us, event)
         elif isinstance(event, ClusterEvent):
             if isinstance(event, OperationFinished):

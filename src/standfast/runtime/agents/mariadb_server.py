@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from standfast.base.cib_values import is_true
 from standfast.host.mariadb_client import QUERY_TIMEOUT_S, MariadbClient, QueryFailed, contains_history, sql_string, tls_files
 
 POLL_INTERVAL_S = 0.05
@@ -98,6 +99,8 @@ class MariadbServer:
         """Replicate from `host`, beginning after the last transaction that this server has applied. This drops the relay log."""
         given = self._parameters
         tls = "".join(f", MASTER_SSL_{kind.upper()} = {sql_string(path)}" for kind, path in tls_files(given).items())
+        if is_true(given.get("replication_require_ssl", "")):
+            tls += ", MASTER_SSL_VERIFY_SERVER_CERT = 1" if tls else ", MASTER_SSL_CA = ''"
         # When a replica stops, it first tries to reach its primary, by default for 5 s. That would delay each failover.
         self._query(f"""
             STOP SLAVE; RESET SLAVE ALL; {_DURABLE_SETTINGS}

@@ -31,6 +31,7 @@ from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 
 READINESS_COMMAND = (sys.executable, "-m", "standfast.runtime.readiness.run_tests")
 LOGIN_COMMAND = (sys.executable, "-m", "standfast.runtime.readiness.request_logins")
+DATABASE_REQUEST_COMMAND = (sys.executable, "-m", "standfast.shell.databases.answer_request")
 TESTS_WAIT_FOR_VERDICT_S_MAX = 10.0
 """How long routine readiness tests wait for a running verdict. Both follow each change, and together they need 50 MiB."""
 
@@ -74,6 +75,7 @@ class ObserverRunner:
                 (fx.Job.VERDICT, proof_command, signal.SIGKILL),
                 (fx.Job.READINESS, READINESS_COMMAND, signal.SIGTERM),
                 (fx.Job.FENCE_LOGINS, LOGIN_COMMAND, signal.SIGTERM),
+                (fx.Job.DATABASE_REQUEST, DATABASE_REQUEST_COMMAND, signal.SIGTERM),
             )
         }
         self._timer: asyncio.TimerHandle | None = None
@@ -144,6 +146,8 @@ class ObserverRunner:
                     self._start_waiting_tests()
             case fx.RequestFenceLogins():
                 self._jobs[fx.Job.FENCE_LOGINS].start(str(self._run_dir).encode())
+            case fx.AnswerDatabaseRequest(request):
+                self._jobs[fx.Job.DATABASE_REQUEST].start(f"{self._run_dir}\n{request}".encode())
             case fx.CancelJob(job):
                 self._start_waiting_tests()  # Even a cancelled run must report its end.
                 self._jobs[job].cancel()

@@ -16,10 +16,12 @@ from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.cib_values import is_true
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import Refused
+from standfast.base.secret_uses import REPLICATION_KEY
 from standfast.diagnosis import replication_state
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import Problem, ProblemCode
 from standfast.diagnosis.replication_state import PatroniCluster, PatroniMember, PatroniSettings, PatroniStatus
+from standfast.host.database_settings import dangers
 
 REPLY_BYTES_MAX = 1024 * 1024
 HTTP_TIMEOUT_S = 5.0
@@ -44,6 +46,8 @@ def replication_problems(
     """
     if resource.agent[2] == "redis" and resource.is_replica:
         return replication_state.redis_problems(_query_redis_replication(parameters, run), node)
+    if resource.agent[2] in ("pgsql", "mysql") and resource.is_promoted and REPLICATION_KEY in resource.meta:
+        return _settings_that_lose_writes(resource.agent[2], parameters, node)
     if resource.agent[2] == "galera" and resource.is_promoted:
         has_two_node_mode = is_true(parameters.get("two_node_mode", ""))
         return replication_state.galera_problems(_query_galera_status(parameters, run), node, has_two_node_mode=has_two_node_mode)
@@ -56,6 +60,15 @@ def replication_problems(
             return [each for each in _rabbitmq_problems(node, run) if each.code != ProblemCode.REPLICATION_UNKNOWN]
         return _patroni_problems(check_url, node)
     return ()
+
+
+def _settings_that_lose_writes(agent_type: str, parameters: Mapping[str, str], node: str) -> Iterable[Problem]:
+    """Return a problem for each such setting that has appeared since `crm database init`. The monitors report a dead server."""
+    try:
+        found = dangers(agent_type, parameters)
+    except Refused:
+        return ()
+    return [Problem(ProblemCode.LOSS_LOSES_DATA, f"{each.name} on {node} means that {each.why}", each.action) for each in found]
 
 
 def _rabbitmq_problems(node: str, run: RunCommand) -> Iterable[Problem]:

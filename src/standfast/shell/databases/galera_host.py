@@ -15,7 +15,7 @@ from standfast.host.galera_server import SETTINGS_FILE
 from standfast.host.login_sessions import PAM_FILE
 from standfast.host.mariadb_client import sql_string
 from standfast.host.stored_data import mariadb_tables
-from standfast.shell.databases.server_host import run
+from standfast.shell.databases.programs import run
 from standfast.shell.editing.new_databases import ScriptedDatabase
 
 _UNREPLICATED_SUFFIXES = (".MYD", ".MAD", ".CSV", ".ARZ")

@@ -1,187 +1,268 @@
-"""Prepares a host for MariaDB, and copies the primary's data with mariadb-dump, which every installation has."""
+"""Describes a MariaDB server that the cluster runs, and turns a copy of the primary's files into a replica's data."""
 
 from __future__ import annotations
 
 import contextlib
 import os
-import re
+import pwd
 import shutil
+import signal
+import socket
 import subprocess
 import tempfile
 import time
-import zlib
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS
 from standfast.base.report import Refused, error
-from standfast.host.mariadb_client import MariadbClient, QueryFailed, format_gtids, parse_gtids, sql_string
-from standfast.shell.databases.server_host import COMMAND_TIMEOUT_S, CopyProgress, program_failed, run
-from standfast.shell.hosts.node_services import has_systemd
+from standfast.host import replication_tls
+from standfast.host.database_sessions import Session, mariadb_administrator, mariadb_session
+from standfast.host.database_settings import dangers, mariadb_settings
+from standfast.host.other_user import acting_as, process_options
+from standfast.host.source_address import source_address_for
+from standfast.shell.databases import mariadb_copy, mariadb_server, server_process
+from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.host_names import addresses_of
+from standfast.shell.databases.mariadb_server import Instance, server_id_of, version_of
+from standfast.shell.databases.peer_requests import Peer, SendCopy
+from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, program_failed, run
+from standfast.shell.databases.server_description import NEW_PROGRAM, Description, Health
+from standfast.shell.databases.server_host import CopyProgress
+from standfast.shell.databases.settings_files import OWN_FILE_NAME, Settings, read_files
+from standfast.shell.databases.undo import Undo
 
-SETTINGS_FILE = Path("/etc/mysql/mariadb.conf.d/90-replication.cnf")
-SETTINGS = """\
-# Written by `crm database`. The cluster starts and stops this server, and controls its semi-synchronous replication.
-[mysqld]
-bind-address = *
-server-id = {server_id}
-log_bin = mysql-bin
-log_slave_updates
-skip-name-resolve
-"""
-PAM_FILE = Path("/etc/pam.d/runuser-l")
-"""The agent starts the server with `runuser -l`. As a login session, it would be killed at a reboot before it is demoted."""
-POLL_INTERVAL_S = 0.2
-EMPTY_SERVER_BYTES = 128 * 2**20
-"""What a server without tables takes on disk, mostly for its redo log."""
-
-_PATH_OPTIONS = ("log-bin", "relay-log", "innodb-data-home-dir", "innodb-log-group-home-dir", "innodb-undo-directory")
-_TABLES_QUERY = """
-SELECT IFNULL(SUM(data_length + index_length), 0) AS size, @@gtid_binlog_state AS history,
-  IFNULL(SUM(engine <> 'InnoDB' AND table_schema NOT IN ('mysql', 'sys')), 0) AS without_snapshot
-FROM information_schema.tables WHERE table_schema NOT IN ('information_schema', 'performance_schema')
-"""
-_TABLES_QUERY_TIMEOUT_S = 120.0
+_FILES_THAT_MAY_DIFFER = ("ssl_ca", "ssl_cert", "ssl_key", "ssl_crl")
+_FILES_THAT_MUST_MATCH = ("init_file", "ft_stopword_file", "file_key_management_filename", "file_key_management_filekey")
+_FILES_THAT_ARE_WRITTEN = ("log_bin_basename", "relay_log_basename", "general_log_file", "slow_query_log_file", "log_error")
 
 
 class MariadbHost:
-    """The ServerHost for a resource that the script `mariadb` has configured."""
+    """The ServerHost for a resource that the script `mariadb` has configured, on the host `node`."""
+
+    receives_on_port = True
+    ignored_prefix = mariadb_copy.IGNORED_PREFIX
 
     def __init__(self, parameters: Mapping[str, str], node: str) -> None:
         self._parameters = MYSQL_PARAMETER_DEFAULTS | dict(parameters)
         self._node = node
         self.data = Path(self._parameters["datadir"]).resolve()
-        self.user = self._parameters["user"]
-        self._defaults_file = f"--defaults-file={self._parameters['config']}"
+        self.user, self.port = self._parameters["user"], int(self._parameters["replication_port"])
+        self.instance = Instance(Path(self._parameters["binary"]), Path(self._parameters["config"]), self.user)
 
-    def missing_settings(self) -> dict[Path, str]:
-        files = {}
-        if not {"log-bin", "log-slave-updates"} <= self._server_options().keys():
-            if SETTINGS_FILE.exists():
-                raise Refused(error("database.settings", f"{SETTINGS_FILE} lacks log_bin or log_slave_updates", "", "add both"))
-            files[SETTINGS_FILE] = SETTINGS.format(server_id=zlib.crc32(self._node.encode()) or 1)
-        rules = PAM_FILE.read_text() if PAM_FILE.exists() else ""
-        if (without_session := re.sub(r"(?m)^(?=[^#\n]*pam_systemd)", "#", rules)) != rules:
-            files[PAM_FILE] = without_session
-        return files
+    # ---- for other nodes ------------------------------------------------------------------------------------------------
 
-    def release_server(self) -> None:
-        if has_systemd():
-            run(["systemctl", "disable", "--now", "mariadb"])
-        with contextlib.suppress(FileNotFoundError, ValueError):
-            if Path("/proc", str(int(Path(self._parameters["pid"]).read_text()))).exists():
-                what = "a MariaDB server that the cluster does not know is running here"
-                raise Refused(error("database.running", what, "", "mariadb-admin shutdown"))
+    def describe(self) -> Description:
+        with mariadb_session(self._parameters) as ask:
+            now = mariadb_settings(ask)
+            plugins = ask(
+                "SELECT plugin_name AS name, plugin_library AS file FROM information_schema.plugins WHERE plugin_library > ''"
+            )
+            accounts = ask("SELECT host AS host FROM mysql.global_priv WHERE user = %s", self._parameters["replication_user"])
+        hosts, own_file = tuple(row["host"] for row in accounts), self.instance.own_file()
+        return Description(
+            ".".join(map(str, version_of(now["version"]))),
+            settings=self._settings(now),
+            needed_files={os.path.join(now["plugin_dir"], row["file"]): f"the plugin {row['name']}" for row in plugins},
+            admitted=hosts if self._parameters.get("replication_require_ssl") == "true" and "%" not in hosts else None,
+            log=now["log_bin_basename"],
+            server_id=int(now["server_id"]),
+            has_backup_tool=mariadb_copy.has_backup_tool(),
+            own_settings=own_file.read_text() if own_file.exists() else "",
+        )
 
-    def create_replication_user(self) -> None:
-        user = f"{sql_string(self._parameters['replication_user'])}@'%'"
-        statements = f"""
-            CREATE OR REPLACE USER {user} IDENTIFIED BY {sql_string(self._parameters["replication_passwd"])};
-            GRANT ALL ON *.* TO {user} WITH GRANT OPTION;
-        """
-        with self._private_server(self.data) as client:
-            run(client, statements)
+    def settings(self) -> Settings:
+        with mariadb_session(self._parameters) as ask:
+            return self._settings(mariadb_settings(ask))
 
-    def copy_warnings(self, primary_address: str) -> list[str]:
-        for name, path in self._server_options().items():
-            if name in _PATH_OPTIONS and path.startswith("/"):
-                why = "a copy would overwrite the old files there"
-                raise Refused(
-                    error("database.layout", f"{name} is an absolute path", why, "make it relative to the data directory")
-                )
-        if count := int(self._tables(primary_address)["without_snapshot"]):
-            return [f"All writes on the primary wait during the copy, because not all tables use InnoDB ({count} do not)."]
-        return []
+    def _settings(self, now: Mapping[str, str]) -> Settings:
+        """Return the files that the server reads, and the folders that it writes to."""
+        files, folders = self.instance.files()
+        paths = [path for path in files if not path.name.endswith(OWN_FILE_NAME)]
+        paths += [self.data / now[name].removeprefix("FILE:") for name in _FILES_THAT_MUST_MATCH if now.get(name)]
+        paths += [(self.data / now[name]).parent for name in _FILES_THAT_ARE_WRITTEN if now[name]]
+        paths += map(Path, filter(None, (now["secure_file_priv"], *now["tmpdir"].split(":"))))
+        certificates = [self.data / now[name] for name in _FILES_THAT_MAY_DIFFER if now[name]]
+        own_versions = [path for path in certificates if not path.is_relative_to(replication_tls.FOLDER)]
+        return Settings(read_files(self.user, [*paths, *folders], own_versions), tuple(str(each / "*.cnf") for each in folders))
 
-    def copy(self, primary_address: str, folder: Path) -> Generator[CopyProgress]:
-        tables = self._tables(primary_address)
-        total_bytes = int(tables["size"]) + EMPTY_SERVER_BYTES
-        yield CopyProgress(0, total_bytes)
-        run(["mariadb-install-db", self._defaults_file, f"--datadir={folder}", f"--user={self.user}", "--skip-test-db"])
-        for flag in self.data.glob("debian-*.flag"):  # Debian's package reads the data's version from this name.
-            shutil.copy(flag, folder)
+    def health(self) -> Health:
+        with mariadb_session(self._parameters) as ask:
+            now = mariadb_settings(ask)
+            lag_s = next((row["Seconds_Behind_Master"] for row in ask("SHOW SLAVE STATUS")), None)
+            started_s = time.time() - int(ask("SHOW GLOBAL STATUS LIKE 'uptime'")[0]["Value"])
+        # The server does not say which of its settings differ from its files. The uptime is rounded to seconds.
+        edited = [
+            path.name
+            for path in self.instance.files()[0]
+            if path.stat().st_mtime > started_s + 1 and not path.name.endswith(OWN_FILE_NAME)
+        ]
+        is_outdated = (process := self.instance.process()) is not None and process.is_outdated
+        return Health(
+            now["version"].partition("-")[0],
+            lag_s,
+            (*edited, *[NEW_PROGRAM] * is_outdated),
+            (),
+            tuple(dangers("mysql", self._parameters)),
+        )
 
-        primary = MariadbClient(self._parameters, primary_address)
-        dump = ["mariadb-dump", *primary.options, "--all-databases", "--routines", "--events", "--master-data", "--gtid"]
-        dump += ["--max-allowed-packet=1G", "--lock-all-tables" if int(tables["without_snapshot"]) else "--single-transaction"]
-        with self._private_server(folder, "--innodb-flush-log-at-trx-commit=0", "--max-allowed-packet=1G") as client:
-            load = [*client, "--max-allowed-packet=1G", "--init-command=SET sql_log_bin = 0"]
-            for _ in _piped(dump, primary.environment, load):
-                yield CopyProgress(
-                    sum(_size(Path(top, name)) for top, _, names in os.walk(folder) for name in names), total_bytes
-                )
-            history = _history_until(run(client, "SELECT @@gtid_slave_pos").strip(), self._tables(primary_address)["history"])
-            run(client, f"RESET SLAVE ALL; RESET MASTER; SET GLOBAL gtid_binlog_state = {sql_string(history)}")
+    def admit(self, addresses: Sequence[str], hosts: int) -> None:
+        """The accounts are replicated, so only the primary creates them."""
+        with mariadb_administrator(self._parameters) as ask:
+            if mariadb_settings(ask)["read_only"] == "OFF":
+                mariadb_server.admit(ask, self._parameters, addresses, hosts)
 
-    def forget_old_data(self) -> None:
-        pass
-
-    def _server_options(self) -> dict[str, str]:
-        words = run([self._parameters["binary"], self._defaults_file, "--print-defaults"]).split()
-        pairs = (word.removeprefix("--").partition("=") for word in words if word.startswith("--"))
-        return {name.replace("_", "-"): value for name, _, value in pairs}
-
-    def _tables(self, primary_address: str) -> dict[str, str]:
+    def send_copy_in_background(self, request: SendCopy) -> None:
+        """Connect to the receiver, and leave the rest to a process that has the rights of the server's user."""
         try:
-            return MariadbClient(self._parameters, primary_address).query(_TABLES_QUERY, _TABLES_QUERY_TIMEOUT_S)
-        except QueryFailed as fault:
-            what, remedy = f"the primary at {primary_address} cannot be queried", "check its name and the firewall"
-            raise Refused(error("database.unreachable", what, str(fault), remedy)) from fault
+            link = socket.create_connection((request.address, self.port), mariadb_copy.CONNECT_TIMEOUT_S)
+        except OSError as fault:
+            what = f"port {self.port} of {request.address} cannot be reached"
+            raise Refused(error("database.unreachable", what, fault.strerror or str(fault), "check the firewall")) from fault
+        if os.fork():
+            link.close()
+            return
+        try:
+            signal.alarm(0)
+            os.setsid()
+            for handle in range(3):
+                os.dup2(os.open(os.devnull, os.O_RDWR), handle)
+            link.settimeout(mariadb_copy.LOCKED_S_MAX)  # A receiver that hangs must not keep the writes waiting.
+            with acting_as(self.user):
+                stream = mariadb_copy.SealedStream(link, request.key)
+                mariadb_copy.send_copy(self._parameters, stream, uses_backup_tool=request.uses_backup_tool)
+        finally:
+            os._exit(0)
 
-    @contextlib.contextmanager
-    def _private_server(self, data: Path, *options: str) -> Iterator[list[str]]:
-        """Run a server on `data` that no other host can reach. Yield the command of a client that logs in as root."""
+    # ---- the settings ---------------------------------------------------------------------------------------------------
+
+    def installed_version(self) -> str:
+        return ".".join(map(str, version_of(run([self.instance.program, "--no-defaults", "--version"]))))
+
+    def check_settings(self) -> None:
+        """With --help, the server reads its options and ends. It gets an empty folder, because it would look at its data."""
         with tempfile.TemporaryDirectory(prefix="standfast-mariadb-") as folder:
             shutil.chown(folder, self.user)
-            log, socket = Path(folder, "log"), Path(folder, "socket")
-            command = [self._parameters["binary"], self._defaults_file, f"--user={self.user}", f"--datadir={data}", *options]
-            command += [f"--socket={socket}", f"--pid-file={folder}/pid", f"--log-error={log}.err", "--skip-networking"]
-            command += ["--skip-slave-start", "--event-scheduler=OFF", "--rpl-semi-sync-master-enabled=OFF"]
-            with subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-            ) as server:
+            command = [
+                str(self.instance.program),
+                f"--defaults-file={self.instance.config}",
+                "--help",
+                "--verbose",
+                f"--datadir={folder}",
+            ]
+            done = subprocess.run(
+                [*command, "--skip-log-error"], capture_output=True, errors="replace", check=False, **process_options(self.user)
+            )
+        if done.returncode:
+            raise program_failed("the check of the settings", _errors_in(done.stderr))
+
+    def reload_settings(self) -> None:
+        """MariaDB reads its files only when it starts."""
+
+    def write_own_settings(self, primary: Description, undo: Undo) -> None:
+        """The primary's other files have come along, and may have its server-id."""
+        own_id = server_id_of(self._node)
+        lines = [line for line in primary.own_settings.splitlines() if not line.startswith(("#", "["))]
+        self.instance.write_own_settings([*lines, f"server-id = {own_id + (own_id == primary.server_id)}"], undo)
+
+    # ---- a new copy -----------------------------------------------------------------------------------------------------
+
+    def rival(self) -> str:
+        own = self.instance.process()
+        others = (each for each in mariadb_server.running_servers() if each != own)
+        return next(
+            (
+                f"the MariaDB server with the data in {each.data}"
+                for each in others
+                if mariadb_server.port_of(each) == str(self.port)
+            ),
+            "",
+        )
+
+    def release_server(self, undo: Undo) -> None:
+        self.instance.keep_from_starting_at_boot(undo)
+        if (process := self.instance.process()) is not None:
+            unit = process.unit()
+            undo.add(lambda: self.instance.start(unit, process.arguments))
+            self.instance.stop()
+
+    def copy_warnings(self, primary: Description) -> list[str]:
+        if primary.has_backup_tool and mariadb_copy.has_backup_tool():
+            return []
+        limit = f"for up to {mariadb_copy.LOCKED_S_MAX + mariadb_copy.LOCK_WAIT_S:g} s"
+        return [f"Writes on the primary wait at the end of the copy, {limit}. With mariadb-backup on both hosts, they hardly do."]
+
+    def copy(self, primary: Peer, description: Description, folders: NewFolders) -> Generator[CopyProgress]:
+        folder, key = folders.new(self.data), os.urandom(32)
+        if not (address := next(filter(None, map(source_address_for, addresses_of([primary.address]))), "")):
+            raise Refused(
+                error("database.unreachable", f"{primary.address} cannot be reached", "", "check its name in /etc/hosts")
+            )
+        with contextlib.ExitStack() as cleanup:
+            family = socket.AF_INET6 if ":" in address else socket.AF_INET
+            with socket.create_server((address, self.port), family=family) as listener:
+                primary.ask(SendCopy(address, key, description.has_backup_tool and mariadb_copy.has_backup_tool()))
+                stream, first = mariadb_copy.accept_sender(listener, key, cleanup)
+            end = yield from mariadb_copy.receive_copy(stream, first, folder, self.user)
+        self.record_position(folder, Path(description.log).name, end)
+
+    def record_position(self, folder: Path, log_name: str, end: mariadb_copy.End) -> None:
+        """Let a server recover the copy in `folder`, and tell it where in the primary's history that stands."""
+        with self._private_server(folder, f"--log-bin={log_name}", f"--log-bin-index={log_name}.index") as ask:
+            ask("RESET MASTER")
+            ask("SET GLOBAL gtid_binlog_state = %s", end.history)
+            ask("SET GLOBAL gtid_slave_pos = %s", end.position)
+
+    def finish_copy(self, description: Description, old_data: Path) -> None:
+        """If the binary log is kept outside the data directory, the old one joins the old data, and the new one replaces it."""
+        base = Path(description.log)
+        if base.parent.resolve() == self.data:
+            return
+        with acting_as(self.user):
+            for old in base.parent.glob(f"{base.name}.*"):
+                shutil.move(old, old_data if old_data.exists() else old.with_name(f"old-{old.name}"))
+            moved = [Path(shutil.move(new, base.parent)) for new in sorted(self.data.glob(f"{base.name}.*"))]
+            base.with_name(f"{base.name}.index").write_text("".join(f"{path}\n" for path in moved if path.suffix[1:].isdecimal()))
+
+    @contextlib.contextmanager
+    def _private_server(self, data: Path, *options: str) -> Iterator[Session]:
+        """Run a server on `data` that no other host can reach, and that writes nothing by itself."""
+        with tempfile.TemporaryDirectory(prefix="standfast-mariadb-") as folder:
+            os.chown(folder, pwd.getpwnam(self.user).pw_uid, -1)
+            log, path = Path(folder, "log.err"), str(Path(folder, "socket"))
+            command = [
+                str(self.instance.program),
+                f"--defaults-file={self.instance.config}",
+                f"--user={self.user}",
+                f"--datadir={data}",
+            ]
+            command += [f"--socket={path}", f"--pid-file={folder}/pid", f"--log-error={log}", "--skip-networking", *options]
+            command += [
+                "--skip-slave-start",
+                "--event-scheduler=OFF",
+                "--rpl-semi-sync-master-enabled=OFF",
+                "--init-file=/dev/null",
+            ]
+            quiet = subprocess.DEVNULL
+            with subprocess.Popen(command, stdin=quiet, stdout=quiet, stderr=quiet) as server:
                 try:
-                    until_s = time.monotonic() + COMMAND_TIMEOUT_S
-                    while not socket.exists() and server.poll() is None and time.monotonic() < until_s:
-                        time.sleep(POLL_INTERVAL_S)
-                    if socket.exists():
-                        yield ["mariadb", "--protocol=socket", f"--socket={socket}", "--user=root", "--skip-column-names"]
+                    server_process.wait_until(
+                        "the copy has not been recovered", lambda: server.poll() is not None or os.path.exists(path)
+                    )
+                    if has_started := server.returncode is None:
+                        with mariadb_session(self._parameters | {"socket": path}) as ask:
+                            yield ask
                 finally:
-                    has_started = socket.exists()
                     server.terminate()
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        server.wait(COMMAND_TIMEOUT_S)
+                    server.kill()
             if server.returncode or not has_started:
-                errors = log.with_suffix(".err").read_text(errors="replace") if log.with_suffix(".err").exists() else ""
-                raise program_failed("mariadbd", "\n".join(line for line in errors.splitlines() if "[ERROR]" in line))
+                raise program_failed("mariadbd", _errors_in(log.read_text(errors="replace") if log.exists() else ""))
 
 
-def _piped(source: list[str], source_environment: Mapping[str, str], sink: list[str]) -> Iterator[None]:
-    """Run `source | sink`, and yield every second until both have ended. Raise Refused if one of them fails."""
-    with tempfile.TemporaryFile("w+", errors="replace") as errors, contextlib.ExitStack() as running:
-        writer = running.enter_context(subprocess.Popen(source, env=source_environment, stdout=subprocess.PIPE, stderr=errors))
-        running.callback(writer.kill)
-        reader = running.enter_context(subprocess.Popen(sink, stdin=writer.stdout, stdout=subprocess.DEVNULL, stderr=errors))
-        running.callback(reader.kill)
-        assert writer.stdout is not None
-        writer.stdout.close()
-        while reader.returncode is None:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                reader.wait(1)
-            yield
-        if reader.returncode or writer.wait():
-            errors.seek(0)
-            raise program_failed("the copy", "\n".join(line for line in errors if "error" in line.lower()))
-
-
-def _history_until(position: str, primary_history: str) -> str:
-    """Return the gtid_binlog_state that the primary had at `position`, as far as its present state still shows that."""
-    reached = parse_gtids(position)
-    last = {domain: sequence for domain, _, sequence in reached}
-    earlier = [gtid for gtid in parse_gtids(primary_history) if gtid[2] < last.get(gtid[0], 0)]
-    return format_gtids([*earlier, *reached])
-
-
-def _size(path: Path) -> int:
-    try:
-        return path.stat().st_size
-    except FileNotFoundError:
-        return 0
+def _errors_in(log: str) -> str:
+    return (
+        "\n".join(line.partition("[ERROR] ")[2] for line in log.splitlines() if "[ERROR]" in line and "Aborting" not in line)
+        or log
+    )

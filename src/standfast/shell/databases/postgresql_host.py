@@ -1,101 +1,197 @@
-"""Prepares a host for PostgreSQL, and copies the primary's data with pg_basebackup."""
+"""Describes a PostgreSQL server that the cluster runs, and copies the primary's data with pg_basebackup."""
 
 from __future__ import annotations
 
 import os
-import pwd
 import re
+import shutil
 import subprocess
 from collections import deque
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 from standfast.base.database_records import PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
 from standfast.base.report import Refused, error
+from standfast.host import replication_tls
+from standfast.host.database_sessions import Session, postgresql_session
+from standfast.host.database_settings import REPLICA_LIMITS, dangers, postgresql_settings
+from standfast.host.other_user import acting_as, process_options
 from standfast.host.postgresql_login import split_password
-from standfast.shell.databases.server_host import QUOTED_LINES_MAX, CopyProgress, program_failed, run
-from standfast.shell.hosts.node_services import has_systemd
+from standfast.shell.databases import server_process
+from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.peer_requests import Peer
+from standfast.shell.databases.postgresql_server import (
+    Instance,
+    add_access_rules,
+    admitted_addresses,
+    port_of,
+    postmasters,
+    refuse_errors_in_files,
+)
+from standfast.shell.databases.programs import QUOTED_LINES_MAX, program_failed, run
+from standfast.shell.databases.server_description import NEW_PROGRAM, Description, Health
+from standfast.shell.databases.server_host import CopyProgress
+from standfast.shell.databases.settings_files import Settings, read_files
+from standfast.shell.databases.undo import Undo
 
-DEBIAN_CONFIG_FOLDER = Path("/etc/postgresql")
-SETTINGS = """\
-# Written by `crm database`. The cluster starts and stops this server.
-listen_addresses = '*'
-wal_keep_size = 256
-restart_after_crash = off
-wal_sender_timeout = 5s    # Writes wait this long for a lost replica.
-"""
-_CREATE_USER_STATEMENTS = r"""
-SET password_encryption = 'scram-sha-256';
-SELECT format('CREATE ROLE %I', :'name') WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = :'name') \gexec
-ALTER ROLE :"name" LOGIN REPLICATION PASSWORD :'password';
-"""
 _PROGRESS_PATTERN = re.compile(r"\s*(\d+)/(\d+) kB")
-
-
-def installed_version() -> str:
-    """Return the newest version that has Debian's default database cluster on this host, or "" if there is none."""
-    versions = [path.parent.name for path in DEBIAN_CONFIG_FOLDER.glob("*/main") if path.parent.name.isdecimal()]
-    return max(versions, key=int, default="")
+_INCLUDE_PATTERN = re.compile(r"""(?im)^\s*include(_dir|_if_exists)?\s*=?\s*['"]?([^'"\s#]+)""")
+_ARCHIVER_PATH = "/usr/local/bin:/usr/bin:/bin"
+_TLS_FILES = ("ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file")
+_LAG_QUERY = """
+SELECT CASE WHEN pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn() THEN 0
+  ELSE extract(epoch FROM now() - coalesce(pg_last_xact_replay_timestamp(), pg_postmaster_start_time()))::int END AS lag_s
+FROM pg_stat_wal_receiver WHERE status = 'streaming'
+"""
 
 
 class PostgresqlHost:
     """The ServerHost for a resource of the pgsql agent."""
 
+    receives_on_port = False
+    ignored_prefix = "pgsql_tmp"
+
     def __init__(self, parameters: Mapping[str, str]) -> None:
         self._parameters = PGSQL_PARAMETER_DEFAULTS | dict(parameters)
         self.data = Path(self._parameters["pgdata"]).resolve()
-        self.user = self._parameters["pgdba"]
-        self._config = Path(self._parameters.get("config") or self.data / "postgresql.conf")
+        self.user, self.port = self._parameters["pgdba"], int(self._parameters["pgport"])
+        config = Path(self._parameters.get("config") or self.data / "postgresql.conf")
+        self.instance = Instance(Path(self._parameters["pgctl"]).parent, config, self.data, self.user)
         self._options, self._login = split_password(self._parameters.get("primary_conninfo_opt", ""))
         if not Path(self._parameters["pgctl"]).exists():
             what = f"{self._parameters['pgctl']} is not installed here"
             raise Refused(error("database.missing", what, "", "install the same version of PostgreSQL on all hosts"))
 
-    def missing_settings(self) -> dict[Path, str]:
-        """Without a password in the resource, an administrator has set up replication by hand, and nothing is changed."""
-        if not self._login or not self._is_debian_cluster:
-            return {}
-        settings, access = self._config.with_name("conf.d") / "replication.conf", self._config.with_name("pg_hba.conf")
-        files = {} if settings.exists() else {settings: SETTINGS}
-        rule = f"host replication {self._parameters['repuser']} all scram-sha-256\n"
-        if rule not in (rules := access.read_text()):
-            files[access] = f"{rules.rstrip()}\n{rule}"
-        return files
+    # ---- for other nodes ------------------------------------------------------------------------------------------------
 
-    def release_server(self) -> None:
-        if self._is_debian_cluster:
-            # Unlike disabling postgresql.service, this spares the host's other database clusters. See pg_createcluster(1).
-            self._config.with_name("start.conf").write_text("manual\n")
-            if has_systemd():
-                run(["systemctl", "daemon-reload"])
-                run(["systemctl", "stop", f"postgresql@{'-'.join(self._config.parent.parts[-2:])}"])
-        if self._is_running():
-            run([self._parameters["pgctl"], "-D", self.data, "-m", "fast", "-w", "stop"], **self._as_database_user())
+    def describe(self) -> Description:
+        with postgresql_session(self._parameters) as ask:
+            now = postgresql_settings(ask)
+            folders = {row["name"]: Path(row["setting"]) for row in ask("SELECT name, setting FROM pg_config")}
+            databases = ask("SELECT datname, datcollate, datctype, datallowconn FROM pg_database")
+            tablespaces = ask("SELECT oid::text, pg_tablespace_location(oid) AS path FROM pg_tablespace")
+        preloaded = ",".join(now[f"{kind}_preload_libraries"] for kind in ("shared", "session", "local"))
+        needed = dict(_libraries(folders, (name.strip(' "') for name in preloaded.split(","))))
+        if now["archive_mode"] != "off":
+            programs = (
+                shutil.which(word, path=_ARCHIVER_PATH)
+                for word in re.findall(r"(?:^|[;&|])\s*([\w./-]+)", now["archive_command"])
+            )
+            needed |= dict.fromkeys(filter(None, programs), "a program of archive_command")
+        locales = {now[f"lc_{kind}"] for kind in ("messages", "monetary", "numeric", "time")}
+        for database in databases:
+            locales |= {database["datcollate"], database["datctype"]}
+            if database["datallowconn"]:
+                with postgresql_session(self._parameters, database["datname"]) as ask:
+                    needed |= _needed_by_database(ask, folders)
+        wal = (self.data / "pg_wal").resolve()
+        return Description(
+            str(int(now["server_version_num"]) // 10_000),
+            settings=self._settings(now),
+            needed_files={path: user for path, user in needed.items() if os.path.exists(path)},
+            locales=tuple(sorted(filter(None, locales))),
+            admitted=admitted_addresses(Path(now["hba_file"]).read_text(errors="replace"), self._parameters["repuser"]),
+            tablespaces={row["oid"]: row["path"] for row in tablespaces if row["path"].startswith("/")},
+            log="" if wal.parent == self.data else str(wal),
+        )
 
-    def create_replication_user(self) -> None:
-        if not self._is_debian_cluster:
-            what = f"{self._config} is not that of a database cluster from Debian's packages"
-            raise Refused(error("database.layout", what, "", "prepare the hosts by hand, and use: crm script run postgresql"))
-        variables = f"\\set name '{self._parameters['repuser']}'\n\\set password '{self._login['PGPASSWORD']}'\n"
-        control = ["pg_ctlcluster", "--skip-systemctl-redirect", *self._config.parent.parts[-2:]]
-        run([*control, "start"])
-        try:
-            psql = [self._parameters["psql"], "-Xq", "-v", "ON_ERROR_STOP=1", "-p", self._parameters["pgport"]]
-            run(psql, variables + _CREATE_USER_STATEMENTS, **self._as_database_user())
-        finally:
-            run([*control, "stop"])
+    def settings(self) -> Settings:
+        with postgresql_session(self._parameters) as ask:
+            return self._settings(postgresql_settings(ask))
 
-    def copy_warnings(self, _primary_address: str) -> list[str]:
+    def _settings(self, now: Mapping[str, str]) -> Settings:
+        """Return the files that the server reads, except those that the agent writes, and the folders that it writes to."""
+        paths = [Path(now[f"{kind}_file"]) for kind in ("config", "hba", "ident")]
+        patterns, folders = [], [Path(self._parameters["tmpdir"]), Path(self._parameters.get("logfile", "/")).parent]
+        for path in paths:  # The list grows.
+            for kind, name in _INCLUDE_PATTERN.findall(path.read_text(errors="replace") if path.is_file() else ""):
+                target = Path(os.path.normpath(path.parent / name))
+                if kind.lower() == "_dir":
+                    folders.append(target)
+                    patterns.append(str(target / "*.conf"))
+                included = sorted(target.glob("*.conf")) if kind.lower() == "_dir" else [target]
+                paths += [each for each in included if each not in paths and each.parent != folders[0]]
+        folders += [self.data / now["log_directory"]] if now["logging_collector"] == "on" else []
+        certificates = [self.data / now[name] for name in _TLS_FILES if now[name] and now["ssl"] == "on"]
+        own_versions = [path for path in certificates if not path.is_relative_to(replication_tls.FOLDER)]
+        files = read_files(self.user, [*paths, self.data / "postgresql.auto.conf", *folders], own_versions)
+        return Settings(files, tuple(patterns))
+
+    def health(self) -> Health:
+        with postgresql_session(self._parameters) as ask:
+            now = postgresql_settings(ask)
+            pending = [row["name"] for row in ask("SELECT name FROM pg_settings WHERE pending_restart ORDER BY 1")]
+            lag = ask(_LAG_QUERY)
+        lowered = tuple(name for name in pending if name in REPLICA_LIMITS and int(self.instance.setting(name)) < int(now[name]))
+        is_outdated = (process := self.instance.process()) is not None and process.is_outdated
+        version = now["server_version"].split()[0]
+        return Health(
+            version,
+            lag[0]["lag_s"] if lag else None,
+            (*pending, *[NEW_PROGRAM] * is_outdated),
+            lowered,
+            tuple(dangers("pgsql", self._parameters)),
+        )
+
+    def admit(self, addresses: Sequence[str], _hosts: int) -> None:
+        add_access_rules(Path(self.instance.setting("hba_file")), self._parameters["repuser"], addresses, Undo())
+        self.reload_settings()
+
+    # ---- the settings ---------------------------------------------------------------------------------------------------
+
+    def installed_version(self) -> str:
+        return "".join(re.findall(r"\d+", run([self._parameters["pgctl"], "--version"]))[:1])
+
+    def check_settings(self) -> None:
+        self.instance.setting("port")
+        if self.instance.process() is not None:
+            with postgresql_session(self._parameters) as ask:
+                refuse_errors_in_files(ask)
+
+    def reload_settings(self) -> None:
+        if self.instance.process() is not None:
+            self.instance.control("reload")
+
+    def restart_in_place(self) -> None:
+        self.instance.control("restart", "--mode=fast", "-l", self._parameters.get("logfile", os.devnull))
+
+    def write_own_settings(self, _primary: Description, undo: Undo) -> None:
+        self.instance.keep_from_starting_at_boot(undo)
+
+    # ---- a new copy -----------------------------------------------------------------------------------------------------
+
+    def rival(self) -> str:
+        others = (each for each in postmasters() if port_of(each) == str(self.port) and each.data != self._local_data())
+        return next((f"the PostgreSQL server with the data in {each.data}" for each in others), "")
+
+    def _local_data(self) -> Path:
+        """Return the data directory that this host's own settings name. It differs if the primary's data was moved."""
+        return next((each.data for each in postmasters() if f"config_file={self.instance.config}" in each.arguments), self.data)
+
+    def release_server(self, undo: Undo) -> None:
+        local = self.instance._replace(data=self._local_data())
+        undo.add(server_process.reload_systemd)
+        local.keep_from_starting_at_boot(undo)
+        server_process.reload_systemd()
+        if local.process() is not None:
+            undo.add(local.start)
+            local.stop()
+
+    def copy_warnings(self, _primary: Description) -> list[str]:
         return []
 
-    def copy(self, _primary_address: str, folder: Path) -> Generator[CopyProgress]:
-        """The copy comes from `master_ip`, because the replica's login is known to work only for that address."""
+    def copy(self, _primary: Peer, description: Description, folders: NewFolders) -> Generator[CopyProgress]:
+        """The copy comes from `master_ip`, because a hand-made login is known to work only for that address."""
         given = self._parameters
-        source = f"connect_timeout=10 {self._options} host={given['master_ip']} port={given['pgport']} user={given['repuser']}"
-        command = [str(Path(given["pgctl"]).with_name("pg_basebackup")), "-d", source, f"-D{folder}", "-wP", "-Xstream", "-cfast"]
+        source = f"connect_timeout=10 {self._options} host={given['master_ip']} port={self.port} user={given['repuser']}"
+        command = [str(self.instance.programs / "pg_basebackup"), "-d", source, f"-D{folders.new(self.data)}", "-wP", "-cfast"]
+        for path in description.tablespaces.values():
+            command.append("-T" + "=".join(str(each).replace("=", r"\=") for each in (path, folders.new(Path(path)))))
+        if description.log:
+            command.append(f"--waldir={folders.new(Path(description.log))}")
         messages: deque[str] = deque(maxlen=QUOTED_LINES_MAX)
-        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, cwd="/", **self._as_database_user()) as backup:
+        options = process_options(self.user, self._login)
+        with subprocess.Popen(command, stderr=subprocess.PIPE, errors="replace", cwd="/", **options) as backup:
             try:
                 for line in backup.stderr or ():
                     if found := _PROGRESS_PATTERN.match(line):
@@ -107,23 +203,24 @@ class PostgresqlHost:
             finally:
                 backup.terminate()
 
-    def forget_old_data(self) -> None:
+    def finish_copy(self, description: Description, _old_data: Path) -> None:
+        links = {f"pg_tblspc/{oid}": path for oid, path in description.tablespaces.items()}
+        with acting_as(self.user):
+            for name, target in (links | ({"pg_wal": description.log} if description.log else {})).items():
+                (self.data / name).unlink()
+                (self.data / name).symlink_to(target)
         Path(self._parameters["tmpdir"], PGSQL_LOCK_FILE).unlink(missing_ok=True)
 
-    @property
-    def _is_debian_cluster(self) -> bool:
-        return self._config.parent.parent.parent == DEBIAN_CONFIG_FOLDER and self._config.exists()
 
-    def _is_running(self) -> bool:
-        command = [self._parameters["pgctl"], "-D", str(self.data), "status"]
-        return subprocess.run(command, capture_output=True, cwd="/", check=False, **self._as_database_user()).returncode == 0
+def _needed_by_database(ask: Session, folders: Mapping[str, Path]) -> dict[str, str]:
+    libraries = (row["probin"] for row in ask("SELECT DISTINCT probin FROM pg_proc WHERE probin IS NOT NULL"))
+    needed = dict(_libraries(folders, libraries))
+    for row in ask("SELECT extname FROM pg_extension"):
+        needed[str(folders["SHAREDIR"] / "extension" / f"{row['extname']}.control")] = f"the extension {row['extname']}"
+    return needed
 
-    def _as_database_user(self) -> dict[str, Any]:
-        user = pwd.getpwnam(self.user)
-        environment = {"LC_ALL": "C", "PATH": os.defpath, "HOME": user.pw_dir, **self._login}
-        return {
-            "user": user.pw_uid,
-            "group": user.pw_gid,
-            "extra_groups": os.getgrouplist(self.user, user.pw_gid),
-            "env": environment,
-        }
+
+def _libraries(folders: Mapping[str, Path], names: Iterator[str]) -> Iterator[tuple[str, str]]:
+    for name in filter(None, names):
+        path = folders["PKGLIBDIR"] / f"{name.removeprefix('$libdir/').removesuffix('.so')}.so"
+        yield str(path), f"the library {path.stem}"

@@ -2,25 +2,22 @@
 
 The steps come in an order that makes an interruption harmless:
 
-1. The primary's data is copied into a new folder. The local server and its data are not touched yet.
-2. A constraint stops the local server, and the cluster records that this node may lack acknowledged writes.
-3. The old folder is renamed, and the new one takes its name.
+1. The primary says what its replica needs. If this host lacks any of it, nothing changes.
+2. The primary's data is copied into new folders, a constraint stops the local server, and the primary's settings are installed.
+   A failure up to here is taken back.
+3. The cluster records that this node may lack acknowledged writes. The new folders take the place of the old ones.
 4. The constraint is removed. If it is left behind, `crm doctor` asks for the command again.
 """
 
 from __future__ import annotations
 
 import contextlib
-import fcntl
-import os
-import pwd
-import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from lxml import etree
+from msgspec.structs import replace
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.database_records import (
@@ -32,25 +29,30 @@ from standfast.base.database_records import (
 )
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
-from standfast.crm_language.configuration import Configuration
-from standfast.host.atomic_file import sync_folder
+from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.shell.databases.data_folders import NewFolders
 from standfast.shell.databases.database_status import (
     POLL_INTERVAL_S,
     Database,
     DatabaseStatus,
+    add_copy_ban,
     read_status,
     remove_constraint,
     require_primary,
     wait_for_status,
 )
-from standfast.shell.databases.host_preparation import describe_settings, server_host, write_settings
-from standfast.shell.databases.server_host import COMMAND_TIMEOUT_S, ServerHost, run
+from standfast.shell.databases.host_preparation import install_certificate, old_suffix, own_addresses, server_host
+from standfast.shell.databases.peer_requests import Admit, Describe, Peer, ask_nodes, require_answers
+from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
+from standfast.shell.databases.server_description import Description
+from standfast.shell.databases.server_host import CopyProgress, ServerHost
+from standfast.shell.databases.settings_files import Settings
+from standfast.shell.databases.undo import Undo, all_or_nothing
 from standfast.shell.editing.node_attributes import NodeAttributes
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
 
-COPY_SUFFIX = ".incomplete-copy"
 RESERVE_BYTES = 256 * 2**20
 """The room that a copy must leave on its disk, for the log that the replica receives while it catches up."""
 PROGRESS_INTERVAL_S = 5.0
@@ -58,44 +60,83 @@ CATCH_UP_TIMEOUT_S = 600.0
 
 
 def rebuild_replica(session: CommandContext, database: Database, *, is_agreed: bool) -> bool:
-    """Replace the local data with a copy of the primary's, and wait until the replica is in sync."""
+    """Replace the local data and settings with a copy of the primary's, and wait until the replica is in sync."""
     status = read_status(session, database)
     node = status.local_node
     host = server_host(database, node)
-    primary = _require_complete_primary(session, database, status)
+    name = _require_complete_primary(session, database, status)
     _require_server_node(database, status)
-    if os.path.ismount(host.data):
-        why = "the old data could not be set aside"
-        raise Refused(error("database.layout", f"{host.data} is a mount point", why, "keep the data in a directory below it"))
-    address = _attributes(status, primary).get(f"{database.id}_mysql_master_IP", primary)
-    aside = host.data.with_name(f"{host.data.name}.old-{time.strftime('%Y%m%d-%H%M%S', time.localtime(session.now_s()))}")
-    settings = host.missing_settings()
+    primary = Peer(session, database, name, _attributes(status, name).get(f"{database.id}_mysql_master_IP", name))
+    description = _fitting_description(primary, host)
+    suffix = old_suffix(session.now_s())
+    places = [Path(path) for path in (*description.tablespaces.values(), description.log) if path and not host.receives_on_port]
+    folders = NewFolders(host.data, places, host.ignored_prefix, suffix)
     plan = [
-        f"To make {node} a replica of {database.id} on {primary}:",
-        *describe_settings(settings),
-        f"  copy the data from {primary}",
-        f"  stop the server here, and move {host.data} to {aside}",
-        *host.copy_warnings(address),
+        *(f"{change}, as on {name}" for change in description.settings.differences()),
+        f"copy the data from {name}",
+        f"stop the server here, and move {english_list([f'{each} to {folders.old(each)}' for each in folders.places])}",
     ]
-    session.output.progress("\n".join(plan))
+    heading = f"To make {node} a replica of {database.id} on {name}:"
+    session.output.progress("\n".join([heading, *(f"  {step}" for step in plan), *host.copy_warnings(description)]))
     if not is_agreed and not session.output.require_confirmation("Continue", "database", "add --yes"):
         return False
 
-    with _new_folder_beside(host) as folder:
-        write_settings(settings)
-        _copy(session, host, address, folder)
-        _require_same_primary(session, database, primary)
-        _stop_local_server(session, database, node)
-        host.release_server()
-        _require_same_primary(session, database, primary)
-        if host.data.exists():
-            run(["mv", "-T", host.data, aside])  # Unlike rename(2), this also works on a container's overlay file system.
-            session.output.write(f"The old data is in {aside}. Delete it once you are sure that you need nothing from it.")
-        folder.rename(host.data)
-        sync_folder(host.data.parent)
-        host.forget_old_data()
+    with all_or_nothing(session.output.say) as undo, folders.made(host.user):
+        description = _let_in(primary, description, status, host)
+        if host.receives_on_port:
+            _stop_local_server(session, database, host, undo)
+            _install_settings(database, host, description, suffix, undo)
+        _copy(session, host.copy(primary, description, folders), folders)
+        _require_same_primary(session, database, name)
+        if not host.receives_on_port:
+            _stop_local_server(session, database, host, undo)
+            _install_settings(database, host, description, suffix, undo)
+        _require_same_primary(session, database, name)
+        NodeAttributes(session.cluster, "nodes").put([node], database.id + DATA_STATUS_SUFFIX, DISCONNECTED)
+        undo.keep_changes()
+        if old := folders.exchange(host.user):
+            where = english_list(list(map(str, old)))
+            session.output.write(f"The old data is in {where}. Delete it once you are sure that you need nothing from it.")
+        host.finish_copy(description, folders.old(host.data))
     _end_doubt_about_copies(session, database)
     return _start_replica(session, database, node)
+
+
+def _fitting_description(primary: Peer, host: ServerHost) -> Description:
+    """Return what the primary needs here, without the files that the copy brings. Raise Refused if no replica could run here."""
+    # A primary with an earlier release does not answer. PostgreSQL's copy needs no help from it.
+    is_optional = not host.receives_on_port and not primary.database.has_replication_key
+    answers = (ask_nodes if is_optional else require_answers)(primary.session, primary.database, [primary.node], Describe())
+    description = answers[primary.node].description if answers else Description()
+    obstacles = list(description.obstacles(primary.node, host.installed_version()))
+    if rival := host.rival():
+        obstacles.append(
+            error("database.port", f"port {host.port} is in use here", f"{rival} has it", "give that one another port")
+        )
+    if obstacles:
+        raise Refused(*obstacles)
+    files = tuple(file for file in description.settings.files if not Path(file.path).is_relative_to(host.data))
+    patterns = tuple(pattern for pattern in description.settings.patterns if not Path(pattern).is_relative_to(host.data))
+    return replace(description, settings=Settings(files, patterns) if primary.database.is_adopted else Settings())
+
+
+def _let_in(primary: Peer, description: Description, status: DatabaseStatus, host: ServerHost) -> Description:
+    """Give this host its certificate, and let the other servers admit its addresses. Return the primary's description then."""
+    session, database, node = primary.session, primary.database, status.local_node
+    others = sorted(status.running - {node})
+    addresses = own_addresses(database, node, others)
+    install_certificate(database, host.user, (node, *addresses))
+    if description.admitted is None or set(addresses) <= set(description.admitted):
+        return description
+    require_answers(session, database, others, Admit(addresses, len(others) + 1))
+    return _fitting_description(primary, host)
+
+
+def _install_settings(database: Database, host: ServerHost, primary: Description, suffix: str, undo: Undo) -> None:
+    """The settings of a database that an administrator has set up by hand stay as they are."""
+    if database.is_adopted:
+        primary.settings.install(suffix, undo)
+        host.write_own_settings(primary, undo)
 
 
 def _require_complete_primary(session: CommandContext, database: Database, status: DatabaseStatus) -> str:
@@ -129,38 +170,16 @@ def _attributes(status: DatabaseStatus, node: str) -> dict[str, str]:
     return next(dict(each.attributes) for each in status.situation.nodes if each.name == node)
 
 
-@contextlib.contextmanager
-def _new_folder_beside(host: ServerHost) -> Iterator[Path]:
-    """Yield an empty folder for the copy, and delete it unless the block has renamed it. Only one rebuild runs at a time."""
-    folder = host.data.with_name(host.data.name + COPY_SUFFIX)
-    parent = os.open(folder.parent, os.O_RDONLY)
-    try:
-        try:
-            fcntl.flock(parent, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise Refused(error("database.busy", "another rebuild is running on this host")) from None
-        shutil.rmtree(folder, ignore_errors=True)
-        folder.mkdir(mode=0o700)
-        try:
-            owner = pwd.getpwnam(host.user)
-            os.chown(folder, owner.pw_uid, owner.pw_gid)
-            yield folder
-        finally:
-            shutil.rmtree(folder, ignore_errors=True)
-    finally:
-        os.close(parent)
-
-
-def _copy(session: CommandContext, host: ServerHost, address: str, folder: Path) -> None:
+def _copy(session: CommandContext, copy: Generator[CopyProgress], folders: NewFolders) -> None:
     """Copy the data, and show the progress. Raise Refused as soon as the rest no longer fits on the disk."""
     shown_s, copied_bytes = time.monotonic(), 0
-    with contextlib.closing(host.copy(address, folder)) as steps:
+    with contextlib.closing(copy) as steps:
         for copied_bytes, total_bytes in steps:
-            needed_bytes, free_bytes = max(0, total_bytes - copied_bytes) + RESERVE_BYTES, shutil.disk_usage(folder).free
+            needed_bytes, free_bytes = max(0, total_bytes - copied_bytes) + RESERVE_BYTES, folders.free_bytes()
             if needed_bytes > free_bytes:
                 why = f"it needs {_megabytes(needed_bytes)} more, and {_megabytes(free_bytes)} are free"
                 remedy = "free some room, and run this again. The old data is untouched"
-                raise Refused(error("database.no-room", f"the copy does not fit into {folder.parent}", why, remedy))
+                raise Refused(error("database.no-room", f"the copy does not fit beside {folders.places[0]}", why, remedy))
             if time.monotonic() - shown_s >= PROGRESS_INTERVAL_S:
                 shown_s = time.monotonic()
                 session.output.progress(f"  {_megabytes(copied_bytes)} of about {_megabytes(max(total_bytes, copied_bytes))}")
@@ -171,19 +190,16 @@ def _megabytes(size_bytes: int) -> str:
     return f"{size_bytes / 10**6:,.0f} MB"
 
 
-def _stop_local_server(session: CommandContext, database: Database, node: str) -> None:
-    ban_id = awaited_copy_constraint_id(database.id, node)
-
-    def ban(configuration: Configuration) -> None:
-        remove_constraint(configuration, ban_id)
-        values = {"id": ban_id, "rsc": database.clone_id, "node": node, "score": "-INFINITY", "resource-discovery": "never"}
-        etree.SubElement(configuration.section("constraints"), "rsc_location", values)
-
-    session.change(ban)
+def _stop_local_server(session: CommandContext, database: Database, host: ServerHost, undo: Undo) -> None:
+    status = read_status(session, database)
+    node, ban_id = status.local_node, awaited_copy_constraint_id(database.id, status.local_node)
+    if all(ban.id != ban_id for ban in status.situation.bans):
+        undo.add(lambda: session.change(lambda configuration: remove_constraint(configuration, ban_id)))
+        session.change(lambda configuration: add_copy_ban(configuration, database, node))
     # A start that was under way would still see the folders change.
     if not session.cluster.wait(COMMAND_TIMEOUT_S) or node in read_status(session, database).running:
         raise Refused(error("database.running", f"{database.id} has not stopped on {node}", "", "crm doctor"))
-    NodeAttributes(session.cluster, "nodes").put([node], database.id + DATA_STATUS_SUFFIX, DISCONNECTED)
+    host.release_server(undo)
 
 
 def _end_doubt_about_copies(session: CommandContext, database: Database) -> None:

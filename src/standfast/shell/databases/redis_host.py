@@ -7,7 +7,7 @@ from pathlib import Path
 
 from standfast.base.report import Refused, error
 from standfast.host.redis_server import RedisServer
-from standfast.shell.databases.server_host import COMMAND_TIMEOUT_S
+from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.editing.new_databases import ScriptedDatabase, password_hint, present_redis_password
 
 

@@ -25,8 +25,8 @@ from standfast.diagnosis.findings.under_way import PROMOTED_ROLE_NAMES
 from standfast.shell.agent_lookup import providers
 from standfast.shell.databases.database_status import Database, DatabaseStatus, read_status, remove_constraint, wait_for_status
 from standfast.shell.databases.galera_host import GaleraHost
+from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, run
 from standfast.shell.databases.redis_host import RedisHost
-from standfast.shell.databases.server_host import COMMAND_TIMEOUT_S, run
 from standfast.shell.editing import configuration_attributes as attributes
 from standfast.shell.editing import new_databases, run_script
 from standfast.shell.editing.new_databases import ScriptedDatabase

@@ -44,29 +44,38 @@ def switch_over(session: CommandContext, database: Database, target: str, *, is_
     if target == old:
         session.output.write(f"{target} is the primary of {database.id} already.")
         return True
-    target = _checked_target(session, database, target)
+    target = checked_target(session, database, target)
     if not is_agreed:
         question = f"Move the primary of {database.id} from {old} to {target}, and disconnect its clients"
         if not session.output.require_confirmation(question, "database", "add --yes"):
             return False
-        _checked_target(session, database, target)
+        checked_target(session, database, target)
 
     session.output.progress(f"Moving the primary of {database.id} from {old} to {target}")
-    with _preferring(session, database, target):
-        status = wait_for_status(session, database, lambda now: now.primary == target, MOVE_TIMEOUT_S)
+    with passing_constraint(session, database, target):
+        status = wait_for_status(session, database, lambda now: now.primary == target or target not in now.online, MOVE_TIMEOUT_S)
+        if target not in status.online:
+            what = f"{target} was lost during the switchover"
+            why = f"{status.primary} is the primary" if status.primary else f"{database.id} has no primary at the moment"
+            raise Refused(error("database.not-moved", what, why, f"crm database status {quoted(database.id)}"))
     if status.primary != target:
         raise Refused(error("database.not-moved", f"{target} has not become the primary", "", "crm doctor"))
     session.output.write(f"{target} is the primary.")
 
     # With more than two servers, another replica may become the one that is in sync.
-    status = wait_for_status(session, database, lambda now: old in now.running and bool(now.ready_replicas), FOLLOW_TIMEOUT_S)
+    def has_followed(now: DatabaseStatus) -> bool:
+        return (old in now.running and bool(now.ready_replicas)) or not {old, target} <= now.online
+
+    status = wait_for_status(session, database, has_followed, FOLLOW_TIMEOUT_S)
+    if target not in status.online:
+        raise Refused(error("database.no-primary", f"{target} was lost after the switchover", "", "crm doctor"))
     if old not in status.running or not status.ready_replicas:
         raise Refused(error("database.no-replica", f"{old} does not follow {target}", "", "crm doctor"))
     session.output.write(f"{status.ready_replicas[0]} follows it, and could take over.")
     return True
 
 
-def _checked_target(session: CommandContext, database: Database, wanted: str) -> str:
+def checked_target(session: CommandContext, database: Database, wanted: str) -> str:
     """Return the node to promote. Raise Refused unless its replica is in sync, and would stay the primary."""
 
     def candidates(status: DatabaseStatus) -> list[str]:
@@ -92,12 +101,12 @@ def _checked_target(session: CommandContext, database: Database, wanted: str) ->
 
 
 @contextlib.contextmanager
-def _preferring(session: CommandContext, database: Database, node: str) -> Iterator[None]:
-    """Prefer `node` for the primary until the block ends, even if the move cuts off the terminal."""
+def passing_constraint(session: CommandContext, database: Database, node: str, *, is_ban: bool = False) -> Iterator[None]:
+    """Prefer `node` for the primary, or ban its server, until the block ends, even if the move cuts off the terminal."""
     until = format_time(int(session.now_s()) + MOVE_TIMEOUT_S)
-    (constraint,) = MoveOrBanRequest(database.clone_id, node, until=until).constraints()
+    (constraint,) = MoveOrBanRequest(database.clone_id, *(("", node) if is_ban else (node, "")), until=until).constraints()
     for part in constraint.iter():
-        part.set("id", CONSTRAINT_ID_PREFIX + part.get("id", "").removeprefix(PREFER))
+        part.set("id", CONSTRAINT_ID_PREFIX + part.get("id", "").removeprefix(PREFER).removeprefix("cli-"))
 
     def add(configuration: Configuration) -> None:
         remove_constraint(configuration, constraint.get("id", ""))

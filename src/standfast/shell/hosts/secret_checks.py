@@ -11,6 +11,7 @@ from standfast.base.report import Refused, Report, warning
 from standfast.base.secret_uses import secret_uses
 from standfast.base.secret_versions import SecretParameterId
 from standfast.client.local_files import selected_cib_file
+from standfast.crm_language.adopted_databases import has_generated_user
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.finding import Finding
 from standfast.host.secret_files import FOLDER, keys_in
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
 
 UNPROTECTED_CODE = "database.unprotected"
-SECURABLE_AGENTS = SELF_COPYING_AGENTS
-"""The agents of the databases that `crm database secure` takes."""
 
 
 def secret_findings(session: CommandContext, root: etree._Element) -> list[Finding]:
@@ -42,10 +41,13 @@ def secret_findings(session: CommandContext, root: etree._Element) -> list[Findi
 def unprotected_databases(configuration: Configuration) -> Iterator[Report]:
     """Warn of each database of a script that has no replication key, as after an upgrade, unless its owner has chosen that."""
     for database in scripted_databases(configuration):
-        if not database.protection and database.agent_type in SECURABLE_AGENTS:
+        is_self_copying = database.agent_type in SELF_COPYING_AGENTS
+        # The login and the TLS of a PostgreSQL or MariaDB that was set up by hand belong to its administrator.
+        if not database.protection and (is_self_copying or has_generated_user(database.parameters)):
             what = f"the cluster does not protect the replication of {database.id}"
             why = "whoever reaches the servers' network may read the data, or copy it"
-            remedy = f"on {database.nodes[0]}, run: crm database secure {quoted(database.id)}"
+            host = database.nodes[0] if is_self_copying else "the host of its primary"
+            remedy = f"on {host}, run: crm database secure {quoted(database.id)}"
             yield warning(UNPROTECTED_CODE, what, why, remedy)
 
 

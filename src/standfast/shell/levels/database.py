@@ -5,13 +5,18 @@ from __future__ import annotations
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.shell.command_table import CommandCall, Level, command, split_flags, usage_error
-from standfast.shell.databases.database_status import configured_databases, require_database, require_running_cluster
+from standfast.shell.databases.database_status import Database, configured_databases, require_database, require_running_cluster
 from standfast.shell.editing.configuration_attributes import require_node_name
 from standfast.shell.editing.new_databases import SELF_COPYING_AGENTS, ScriptedDatabase, scripted_databases
 
 _INIT_USAGE = "init postgresql|mariadb|redis|galera ip=ADDRESS [NAME=VALUE...] [--yes]"
 _REBUILD_USAGE = "rebuild [RSC] [--yes]"
 _SECURE_USAGE = "secure [RSC] [--yes]"
+_RELOAD_USAGE = "reload [RSC] [--yes]"
+_RESTART_USAGE = "restart [RSC] [--yes]"
+_SOURCE_USAGE = "source [RSC] [NAME=VALUE...] [--yes]"
+_STATUS_USAGE = "status [RSC]"
+_STOP_USAGE = "stop [RSC] [--yes]"
 _SWITCHOVER_USAGE = "switchover [RSC] [NODE] [--yes]"
 
 
@@ -66,6 +71,7 @@ class DatabaseLevel(Level):
     def do_secure(self, call: CommandCall) -> bool:
         """Use this for a database from an earlier release, and after a host was removed. Redis also gets a password."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
+        from standfast.shell.databases.secure_sql import secure_pair
         from standfast.shell.databases.self_copying import secure
 
         words, is_agreed = self._parse(call, _SECURE_USAGE)
@@ -74,8 +80,64 @@ class DatabaseLevel(Level):
         with reporting_file_errors():
             if copying := self._self_copying_database("".join(words)):
                 return secure(self.session, copying, is_agreed=is_agreed)
-            database = require_database(self.cluster.configuration(), "".join(words))
-            raise Refused(error("database.kind", f"Standfast does not know the settings of {database.id}"))
+            return secure_pair(self.session, self._database(words, _SECURE_USAGE), is_agreed=is_agreed)
+
+    @command(_STATUS_USAGE, "show the servers, and whether a failover now would lose anything", completes=("resource",))
+    def do_status(self, call: CommandCall) -> bool:
+        """This fails unless each database has a primary, and a replica that could take over. Only root sees lag and settings."""
+        from standfast.shell.databases.status_report import show_status
+
+        words, _ = self._parse(call, _STATUS_USAGE)
+        found = [] if words else configured_databases(self.cluster.configuration())
+        are_ready = [show_status(self.session, each) for each in found or [self._database(words, _STATUS_USAGE)]]
+        return all(are_ready)
+
+    @command(_RELOAD_USAGE, "check this host's settings, and give them to all servers", completes=("resource",), destructive=True)
+    def do_reload(self, call: CommandCall) -> bool:
+        """Use this after you have edited a file, such as pg_hba.conf, or have used ALTER SYSTEM. The old files are kept."""
+        from standfast.shell.databases.host_preparation import reporting_file_errors
+        from standfast.shell.databases.settings_changes import reload_settings
+
+        words, is_agreed = self._parse(call, _RELOAD_USAGE)
+        with reporting_file_errors():
+            return reload_settings(self.session, self._database(words, _RELOAD_USAGE), is_agreed=is_agreed)
+
+    @command(_RESTART_USAGE, "restart the servers in turn, with one switchover", completes=("resource",), destructive=True)
+    def do_restart(self, call: CommandCall) -> bool:
+        """This applies changed settings and upgraded packages. It stops at the first trouble."""
+        from standfast.shell.databases.host_preparation import reporting_file_errors
+        from standfast.shell.databases.settings_changes import restart_servers
+
+        words, is_agreed = self._parse(call, _RESTART_USAGE)
+        with reporting_file_errors():
+            return restart_servers(self.session, self._database(words, _RESTART_USAGE), is_agreed=is_agreed)
+
+    @command(_STOP_USAGE, "stop all servers, for a restore or a major upgrade", completes=("resource",), destructive=True)
+    def do_stop(self, call: CommandCall) -> bool:
+        """Your tools can then start this host's server. Continue with `crm database source`."""
+        from standfast.shell.databases.host_preparation import reporting_file_errors
+        from standfast.shell.databases.new_source import stop_database
+
+        words, is_agreed = self._parse(call, _STOP_USAGE)
+        with reporting_file_errors():
+            return stop_database(self.session, self._database(words, _STOP_USAGE), is_agreed=is_agreed)
+
+    @command(
+        _SOURCE_USAGE,
+        "make this host's restored or upgraded data the database's, and copy it to the other hosts",
+        completes=("resource",),
+        destructive=True,
+    )
+    def do_source(self, call: CommandCall) -> bool:
+        """Run `crm database stop` first. If the data is now another server's, choose that with version=, port= or data=."""
+        from standfast.shell.databases.host_preparation import reporting_file_errors
+        from standfast.shell.databases.new_source import declare_source
+
+        words, is_agreed = self._parse(call, _SOURCE_USAGE)
+        given = dict(word.split("=", 1) for word in words if "=" in word)
+        database = self._database([word for word in words if "=" not in word], _SOURCE_USAGE)
+        with reporting_file_errors():
+            return declare_source(self.session, database, given, is_agreed=is_agreed)
 
     @command(
         _SWITCHOVER_USAGE,
@@ -106,6 +168,11 @@ class DatabaseLevel(Level):
             remedy = f"name one: {', '.join(names)}"
             raise Refused(error("database.which", "this cluster has several databases", "", remedy), exit_code=EXIT_USAGE)
         return found[0] if found else None
+
+    def _database(self, words: list[str], usage: str) -> Database:
+        if len(words) > 1:
+            raise usage_error(usage)
+        return require_database(self.cluster.configuration(), "".join(words))
 
     def _parse(self, call: CommandCall, usage: str) -> tuple[list[str], bool]:
         """Return the words without `--yes`, and whether the user has agreed in advance."""

@@ -131,3 +131,18 @@ tests:
           - exp_labels: { severity: warning, job: standfast, resource: vip, from: a, to: b, cause: node-lost }
             exp_annotations: { summary: "vip went from a to b (node-lost)", remedy: "crm history show" }
       - { eval_time: 6m, alertname: Failover, exp_alerts: [] }
+
+  - name: a database's replica falls behind
+    interval: 15s
+    input_series:
+      - { series: 'standfast_database_server{job="standfast",resource="pg",node="a",role="primary"}', values: "1x80" }
+      - { series: 'standfast_database_server{job="standfast",resource="pg",node="b",role="in-sync"}', values: "1x24 stale" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: DatabaseWithoutReplica, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: DatabaseWithoutReplica
+        exp_alerts:
+          - exp_labels: { severity: warning, job: standfast, resource: pg }
+            exp_annotations:
+              summary: "no replica of pg could take over"
+              remedy: "crm database status pg"

@@ -19,6 +19,12 @@ parameters:
   - name: data
     value: /var/lib/mysql
     shortdesc: the data directory
+  - name: port
+    type: port
+    shortdesc: the server's port, if that is not 3306
+  - name: read-ip
+    type: ip_address
+    shortdesc: a second failover IP, for reading. It follows a replica that keeps up, or else the primary
 include:
   - script: virtual-ip
     parameters:
@@ -35,7 +41,7 @@ actions:
         params binary=/usr/sbin/mariadbd config=/etc/mysql/my.cnf datadir={{data}} user=mysql
         pid=/run/mysqld/mysqld.pid socket=/run/mysqld/mysqld.sock log=/var/log/mysql/error.log
         test_table=mysql.user max_slave_lag=1 reader_attribute={{id}}-follows
-        replication_user={{user}} replication_passwd="{{password}}"
+        replication_user={{user}} replication_passwd="{{password}}"{{#port}} replication_port={{port}}{{/port}}
         meta replication=built-in
         op start timeout=900s interval=0s
         op stop timeout=300s interval=0s
@@ -49,3 +55,7 @@ actions:
       {{#nodes}}location {{id}}-on-its-nodes {{id}}-clone rule -inf: {{nodes:others}}{{/nodes}}
       colocation {{id}}-ip-with-primary inf: {{virtual-ip:id}} {{id}}-clone:Promoted
       order {{id}}-primary-first Mandatory: {{id}}-clone:promote {{virtual-ip:id}}:start
+      {{#read-ip}}primitive {{id}}-read-ip ocf:heartbeat:IPaddr2 params ip={{read-ip}}{{#virtual-ip:cidr_netmask}} cidr_netmask={{virtual-ip:cidr_netmask}}{{/virtual-ip:cidr_netmask}} op monitor interval=10s timeout=20s meta resource-stickiness=1
+      location {{id}}-read-ip-on-fit-server {{id}}-read-ip
+        rule -inf: not_defined master-{{id}} or master-{{id}} eq -INFINITY or {{id}}-follows eq 0
+      location {{id}}-read-ip-prefers-replica {{id}}-read-ip rule 100: {{id}}-data-status ne LATEST{{/read-ip}}

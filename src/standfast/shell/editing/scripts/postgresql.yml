@@ -32,6 +32,12 @@ parameters:
   - name: config
     value: /etc/postgresql/{{version}}/main/postgresql.conf
     shortdesc: the server's configuration
+  - name: port
+    type: port
+    shortdesc: the server's port, if that is not 5432
+  - name: read-ip
+    type: ip_address
+    shortdesc: a second failover IP, for reading. It follows a replica that keeps up, or else the primary
 include:
   - script: virtual-ip
     parameters:
@@ -42,7 +48,7 @@ actions:
   - cib: |
       primitive {{id}} ocf:heartbeat:pgsql
         params pgctl={{bin}}/pg_ctl psql={{bin}}/psql pgdata={{data}} config={{config}}
-        socketdir=/var/run/postgresql tmpdir=/var/lib/postgresql/tmp logfile=/var/log/postgresql/cluster.log
+        socketdir=/var/run/postgresql tmpdir=/var/lib/postgresql/tmp logfile=/var/log/postgresql/cluster.log{{#port}} pgport={{port}}{{/port}}
         rep_mode={{mode}} node_list="{{nodes:words}}" master_ip={{virtual-ip:ip}} restart_on_promote=false{{#user}} repuser={{user}}{{/user}}
         primary_conninfo_opt="keepalives_idle=60 keepalives_interval=5 keepalives_count=5{{#password}} password={{password}}{{/password}}"
         op start timeout=120s interval=0s on-fail=restart
@@ -59,3 +65,7 @@ actions:
       order {{id}}-primary-first 0: {{id}}-clone:promote {{virtual-ip:id}}:start symmetrical=false
       order {{id}}-ip-stays-longer 0: {{id}}-clone:demote {{virtual-ip:id}}:stop symmetrical=false
       order {{id}}-ip-moves-last 0: {{id}}-clone:promote {{virtual-ip:id}}:stop symmetrical=false
+      {{#read-ip}}primitive {{id}}-read-ip ocf:heartbeat:IPaddr2 params ip={{read-ip}}{{#virtual-ip:cidr_netmask}} cidr_netmask={{virtual-ip:cidr_netmask}}{{/virtual-ip:cidr_netmask}} op monitor interval=10s timeout=20s meta resource-stickiness=1
+      location {{id}}-read-ip-on-fit-server {{id}}-read-ip
+        rule -inf: not_defined master-{{id}} or master-{{id}} eq -INFINITY or {{id}}-follows eq 0
+      location {{id}}-read-ip-prefers-replica {{id}}-read-ip rule 100: {{id}}-data-status ne LATEST{{/read-ip}}

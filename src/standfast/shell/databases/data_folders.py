@@ -1,0 +1,127 @@
+"""Gives a copy new folders beside the old data, and exchanges the two once the copy is complete. No data is deleted."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import pwd
+import shutil
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from standfast.base.report import Refused, error
+from standfast.host.atomic_file import sync_folder
+from standfast.shell.databases.programs import run
+
+COPY_SUFFIX = ".incomplete-copy"
+
+
+class NewFolders:
+    """The folders into which a copy goes, for the data directory and for each of the `other_places` that the data has.
+
+    The data directory itself is renamed. That is impossible for a mount point, and other places may be shared with another
+    server. In those, the entries are moved instead, and the folders for the copy and for the old data lie inside, with names
+    that begin with `ignored_prefix`.
+    """
+
+    def __init__(self, data: Path, other_places: Iterable[Path], ignored_prefix: str, old_suffix: str) -> None:
+        self.places = (data, *other_places)
+        self._prefix, self._old_suffix = ignored_prefix, old_suffix
+        self._renamed = None if _is_mount_point(data) else data
+
+    def new(self, place: Path) -> Path:
+        return self._beside(place, COPY_SUFFIX) if place == self._renamed else self._beside(place, COPY_SUFFIX) / "data"
+
+    def old(self, place: Path) -> Path:
+        return self._beside(place, self._old_suffix) if place == self._renamed else self._beside(place, self._old_suffix) / "data"
+
+    def _beside(self, place: Path, suffix: str) -> Path:
+        return place.with_name(place.name + suffix) if place == self._renamed else place / (self._prefix + suffix)
+
+    def free_bytes(self) -> int:
+        return sum({os.stat(new).st_dev: shutil.disk_usage(new).free for new in map(self.new, self.places)}.values())
+
+    @contextlib.contextmanager
+    def made(self, user: str) -> Iterator[None]:
+        """Create the new folders for `user`, and delete what is left of them after the block. One copy runs at a time."""
+        with contextlib.ExitStack() as cleanup:
+            for place in self.places:
+                outer = self._beside(place, COPY_SUFFIX)
+                for folder in reversed(outer.parents):
+                    if not folder.exists():
+                        _make_folder(folder, user, 0o700 if folder == place else 0o755)
+                if place == self.places[0]:
+                    cleanup.enter_context(_locked(outer.parent))
+                shutil.rmtree(outer, ignore_errors=True)
+                cleanup.callback(shutil.rmtree, outer, ignore_errors=True)
+                for folder in dict.fromkeys((outer, self.new(place))):
+                    _make_folder(folder, user)
+            yield
+
+    def exchange(self, user: str) -> list[Path]:
+        """Put the copy in its places, and return the folders that now hold old data."""
+        for place in self.places:
+            if place != self._renamed:
+                self._exchange_entries(place, user)
+                continue
+            if place.exists():
+                _move([place], self.old(place), "--no-target-directory")
+            self.new(place).rename(place)
+            sync_folder(place.parent)
+        return [old for old in map(self.old, self.places) if old.exists()]
+
+    def _exchange_entries(self, place: Path, user: str) -> None:
+        new = list(self.new(place).iterdir())
+        # A tablespace has one folder for each major version. Only the one that the copy brings belongs to this server.
+        is_shared = place != self.places[0] and all(entry.name.startswith("PG_") for entry in new)
+        entries = [place / entry.name for entry in new] if is_shared else place.iterdir()
+        old = [each for each in entries if os.path.lexists(each) and not each.name.startswith((self._prefix + ".", "lost+found"))]
+        if old:
+            for folder in (self.old(place).parent, self.old(place)):
+                _make_folder(folder, user)
+            _move(old, self.old(place), "--")
+            sync_folder(self.old(place))
+        for entry in new:
+            entry.rename(place / entry.name)
+        _give_to(place, user, 0o700)
+        sync_folder(place)
+
+
+def _move(sources: list[Path], target: Path, option: str) -> None:
+    """Unlike rename(2), mv also moves a folder on a container's overlay file system."""
+    run(["mv", option, *sources, target], timeout_s=None)
+
+
+def _is_mount_point(path: Path) -> bool:
+    """os.path.ismount misses a bind mount from the same file system."""
+    escaped = str(path).replace(" ", r"\040")
+    return any(line.split()[4] == escaped for line in Path("/proc/self/mountinfo").read_text(errors="replace").splitlines())
+
+
+def _make_folder(folder: Path, user: str, mode: int = 0o700) -> None:
+    folder.mkdir(mode=mode)
+    _give_to(folder, user, mode)
+
+
+def _give_to(folder: Path, user: str, mode: int) -> None:
+    owner = pwd.getpwnam(user)
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        os.fchown(handle, owner.pw_uid, owner.pw_gid)
+        os.fchmod(handle, mode)
+    finally:
+        os.close(handle)
+
+
+@contextlib.contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    handle = os.open(folder, os.O_RDONLY)
+    try:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Refused(error("database.busy", "another rebuild is running on this host")) from None
+        yield
+    finally:
+        os.close(handle)

@@ -1,0 +1,1 @@
+"""Real PostgreSQL and MariaDB servers, without a cluster."""

@@ -1,0 +1,139 @@
+"""What `crm database` learns from a real PostgreSQL server, and whether its copy is exact."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from standfast.base.report import Refused
+from standfast.host.database_sessions import postgresql_session
+from standfast.host.database_settings import dangers
+from standfast.host.other_user import acting_as
+from standfast.shell.databases import data_folders
+from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.postgresql_host import PostgresqlHost
+from standfast.shell.databases.postgresql_server import Instance, PostgresqlServer, find_instance
+from standfast.shell.databases.undo import Undo
+from tests.live.databases import local_servers
+from tests.live.databases.local_servers import LOGIN
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
+SHOP = """
+CREATE EXTENSION hstore; CREATE TYPE mood AS ENUM ('low', 'high'); CREATE ROLE clerk;
+CREATE TABLE every_type (id serial, a real, b float8, c numeric, d text, e bytea, f timestamptz, g interval, h jsonb, i xml,
+  j uuid, k inet, l int[], m int4range, n point, o tsvector, p hstore, q mood, r bit(3), s money, t boolean) TABLESPACE far;
+INSERT INTO every_type SELECT n, 1234567.1 * n, 1 / 3.0, 1e40, 'Zoë', '\\x00ff', now(), '1 month', '{"a": 1}', '<a/>',
+  gen_random_uuid(), '192.0.2.1', '{1,2}', '[1,9)', '(1,2)', 'a b', 'a=>b', 'high', '101', 3, true FROM generate_series(1, 500) n;
+SELECT setval('every_type_id_seq', 4711); GRANT SELECT ON every_type TO clerk; CHECKPOINT
+"""
+CHECKSUMS = """
+SELECT (SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM public.every_type t) AS rows,
+  (SELECT last_value >= 4711 FROM public.every_type_id_seq) AS sequence,
+  (SELECT array_agg(extname::text) FROM pg_extension) AS extensions,
+  (SELECT relacl::text FROM pg_class WHERE relname = 'every_type') AS grants
+"""
+
+
+@pytest.fixture(scope="module")
+def instance() -> Iterator[Instance]:
+    with local_servers.postgresql() as running:
+        yield running
+
+
+def parameters_of(instance: Instance) -> dict[str, str]:
+    folder = str(instance.data.parent)
+    paths = {"pgctl": instance.programs / "pg_ctl", "pgdata": instance.data, "socketdir": folder, "tmpdir": f"{folder}/tmp"}
+    return {name: str(path) for name, path in paths.items()} | {
+        "pgdba": "postgres",
+        "pgport": "5499",
+        "rep_mode": "sync",
+        "master_ip": folder,
+    }
+
+
+def execute(instance: Instance, *statements: str) -> None:
+    with postgresql_session(parameters_of(instance), "postgres") as ask:
+        for statement in ("SET search_path = public", *statements):
+            ask(statement)
+
+
+def server_of(instance: Instance) -> PostgresqlServer:
+    return PostgresqlServer(find_instance({"data": str(instance.data)}, []), {"rep_mode": "sync"}, [])
+
+
+def test_survey_reports_the_servers_own_paths_its_unlogged_tables_and_what_would_lose_writes(instance: Instance) -> None:
+    execute(instance, "CREATE UNLOGGED TABLE carts (n int)", "CREATE ROLE app", "ALTER ROLE app SET synchronous_commit = off")
+    execute(instance, "ALTER SYSTEM SET synchronous_commit = local", "ALTER SYSTEM SET primary_conninfo = 'host=old'")
+    try:
+        survey = server_of(instance).survey(LOGIN)
+        found = [each.action for each in dangers("pgsql", parameters_of(instance))]
+    finally:
+        execute(instance, "DROP TABLE carts", "DROP ROLE app", "ALTER SYSTEM RESET ALL")
+    assert (survey.parameters["pgport"], survey.parameters["config"]) == ("5499", str(instance.config))
+    assert (survey.volatile_tables, survey.needs_restart) == (("postgres.public.carts",), True)
+    assert found == ["remove primary_conninfo", "set synchronous_commit = on", "remove synchronous_commit from ROLE app"]
+    assert set(found) < {each.action for each in survey.corrections}
+
+
+def test_server_whose_files_have_an_error_is_refused_before_any_restart(instance: Instance) -> None:
+    rules = instance.data / "pg_hba.conf"
+    before = rules.read_text()
+    rules.write_text(f"host all all nonsense\n{before}")
+    try:
+        with pytest.raises(Refused, match=r"line 1 of \S+pg_hba.conf is wrong"):
+            server_of(instance).survey(LOGIN)
+    finally:
+        rules.write_text(before)
+
+
+def test_role_of_the_administrator_does_not_get_a_new_password(instance: Instance) -> None:
+    with pytest.raises(Refused, match="the role postgres exists"):
+        server_of(instance).survey(LOGIN._replace(user="postgres", may_exist=False))
+
+
+def test_login_that_is_taken_back_leaves_no_role_and_restores_the_settings_of_others(instance: Instance) -> None:
+    execute(instance, "CREATE ROLE app", "ALTER ROLE app IN DATABASE postgres SET synchronous_commit = off")
+    undo = Undo()
+    server_of(instance).create_login(LOGIN, undo)
+    assert dangers("pgsql", parameters_of(instance)) == []
+    assert undo.take_back() == []
+    assert [each.scope for each in dangers("pgsql", parameters_of(instance))] == ["ROLE app IN DATABASE postgres"]
+    execute(instance, "DROP ROLE app", f"CREATE ROLE {LOGIN.user}", f"DROP ROLE {LOGIN.user}")
+
+
+def test_copy_onto_a_mount_point_with_a_tablespace_is_exact_and_keeps_the_old_data(monkeypatch: pytest.MonkeyPatch) -> None:
+    with local_servers.postgresql() as instance:
+        given, far = parameters_of(instance), instance.data.with_name("far")
+        with acting_as("postgres"):
+            (far / "PG_9_of_another_server").mkdir(parents=True)
+        execute(instance, f"CREATE TABLESPACE far LOCATION '{far}'", SHOP)
+        with postgresql_session(given, "postgres") as ask:
+            expected = ask(CHECKSUMS)
+        host = PostgresqlHost(given)
+        description = host.describe()
+        assert "the extension hstore" in description.needed_files.values()
+        assert not list(description.obstacles("test-node-1", host.installed_version()))
+
+        # The copy replaces its own source, because a tablespace has the same path on both hosts.
+        monkeypatch.setattr(data_folders, "_is_mount_point", lambda _: True)
+        folders = NewFolders(host.data, map(Path, description.tablespaces.values()), host.ignored_prefix, ".old-1")
+        with folders.made("postgres"):
+            assert list(host.copy(None, description, folders))
+            instance.stop()
+            old_data, old_tablespace = folders.exchange("postgres")
+            host.finish_copy(description, old_data)
+        instance.start()
+        with postgresql_session(given, "postgres") as ask:
+            assert ask(CHECKSUMS) == expected
+        assert (old_data / "PG_VERSION").exists()
+        assert len(list(old_tablespace.iterdir())) == 1
+        assert (far / "PG_9_of_another_server").exists()
+
+        execute(instance, "SELECT 1")
+        again = NewFolders(host.data, [far], host.ignored_prefix, ".old-2")
+        with again.made("postgres"):
+            list(host.copy(None, description, again))
+            assert not list(again.new(host.data).glob("*.old-*")), "a later copy must not carry the old data along"
