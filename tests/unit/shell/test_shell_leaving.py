@@ -336,7 +336,7 @@ def test_lost_node_that_may_still_run_a_service_is_not_removed_without_a_termina
 ) -> None:
     monkeypatch.setattr(remove_nodes, "_is_member", lambda _node: False)
     shell, before = Shell(), conf.read_text()
-    assert shell.run("node", "standby", "test-node-1")[0]
     assert shell.run("configure", "primitive", "shop", "Dummy")[0]
+    assert shell.run("configure", "location", "there", "shop", "inf:", "test-node-2")[0]
     good, out, err = shell.run("cluster", "remove", "test-node-2")
     assert (good, "may still run shop" in out, "add --yes" in err, conf.read_text()) == (False, True, True, before)
