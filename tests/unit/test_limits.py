@@ -181,7 +181,7 @@ CASES: dict[str, list[Callable[[], object]]] = {
         lambda: create_ipv6_failover_ips(1025, lease_s=10),
     ],
     "failover IPs": [lambda: create_failover_ips(2049)],
-    "text for `crm`": [lambda: load("#" * 9 * MIB), lambda: load("\0" * 9 * MIB + "x")],
+    "text for `crm`": [lambda: load("#" * 9 * MIB), lambda: load("node" + "\0" * 9 * MIB + "x")],
     "statements in a text for `crm`": [lambda: load("node a\n" * 60_000)],
     "words in one statement": [lambda: load("group g" + " a" * 60_000)],
     "name of a resource or constraint in `crm`": [lambda: load(f"primitive {'a' * 300} Dummy")],

@@ -6,7 +6,6 @@ pasted from a terminal, and invisible characters. Line numbers are preserved. Th
 
 from __future__ import annotations
 
-import json
 import re
 
 from standfast.base.exit_codes import EXIT_DATA_ERROR
@@ -36,7 +35,7 @@ _COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN = r"""(?s)<!--.*?-->|"[^"]*"|'[^']*'|[\
 
 def decode_text_file(data: bytes, source: str) -> str:
     """Decode a hand-written file of crm text or XML. Raise Refused if a byte outside of a comment cannot be read."""
-    encoding = _declared_encoding(data) or json.detect_encoding(data)
+    encoding = _declared_encoding(data) or _unicode_encoding(data)
     try:
         text = _clean(data.decode(encoding, "surrogateescape"))
     except LookupError:
@@ -60,13 +59,22 @@ def decode_text_file(data: bytes, source: str) -> str:
 
 def decode_leniently(data: bytes) -> str:
     """Decode a hand-written file, of which the caller uses only some values. The caller must refuse those with UNREADABLE."""
-    return _clean(data.decode(json.detect_encoding(data), "replace"))
+    return _clean(data.decode(_unicode_encoding(data), "replace"))
 
 
 def unreadable_text_error(where: str) -> Report:
     """Return the error for a value that cannot be decoded. `where` is FILE:LINE."""
     remedy = "save the file as UTF-8, for example with: iconv -f WINDOWS-1252 -t UTF-8"
     return error(UNREADABLE_TEXT_CODE, "this line is not valid UTF-8", "", remedy, where)
+
+
+def _unicode_encoding(data: bytes) -> str:
+    """Return the form of Unicode that the first four bytes show."""
+    if data[:4].isascii() and b"\0" not in data[:4]:
+        return "utf-8"  # This spares most tools the time for the import.
+    import json
+
+    return json.detect_encoding(data)
 
 
 def _declared_encoding(data: bytes) -> str:

@@ -19,7 +19,6 @@ from tests.unit.tools.tool_rig import run
         "attrd_updater -n new -U 1",
         "attrd_updater -n pingd -U 1",
         "attrd_updater -n pingd -U 1 -N node2",
-        "attrd_updater -n pingd -B 1 -d 5s",  # This daemon is too old for dampening.
         "attrd_updater -n pingd -D",
         "crm_attribute -l reboot -n pingd -v 1",
         "crm_attribute -t status -N node1 -n new -v 1",

@@ -11,13 +11,10 @@ import ipaddress
 import os
 import re
 import ssl
-import string
 from collections.abc import Callable
-from urllib.parse import quote
-
-import h11
 
 from standfast.agents.check.health_checks import CheckResult, CheckTcpService, TcpCheckTarget
+from standfast.runtime.agents.http_status import request_status
 from standfast.runtime.tls_contexts import verifying_tls_context
 
 REPLY_BYTES_MAX = 4096
@@ -59,39 +56,14 @@ async def _check_service(service: TcpCheckTarget) -> tuple[str, int]:
     try:
         if not service.path:
             return "", 0
-        connection = h11.Connection(h11.CLIENT)
-        writer.write(connection.send(_http_request(service)))
-        response = await _read_status_line(reader, connection)
-    except h11.ProtocolError:
-        return "the answer is not HTTP", 0
+        status, reason = await request_status(service, reader, writer)
     finally:
         writer.close()
         with contextlib.suppress(OSError):
             await writer.wait_closed()
-    status, reason = response.status_code, response.reason.decode(errors="replace")
+    if not status:
+        return "the answer is not HTTP", 0
     return "" if status in HEALTHY_HTTP_STATUSES else f"HTTP {status} {reason}".strip(), status
-
-
-def _http_request(service: TcpCheckTarget) -> h11.Request:
-    host = f"[{service.host}]" if ":" in service.host else service.host
-    headers = [(b"Host", f"{host}:{service.port}".encode()), (b"User-Agent", b"standfast"), (b"Connection", b"close")]
-    return h11.Request(method="GET", target=quote(service.path, safe=string.punctuation), headers=headers)
-
-
-async def _read_status_line(reader: asyncio.StreamReader, connection: h11.Connection) -> h11.Response:
-    """Return the final response without its headers. Raise h11.ProtocolError if the answer is not HTTP.
-
-    A check is often answered by a shell script with faulty headers, and those must not move a service.
-    """
-    while True:  # The check's timeout ends this.
-        connection.receive_data(await reader.readline() + b"\r\n")
-        response = connection.next_event()
-        if isinstance(response, h11.Response):
-            return response
-        if not isinstance(response, h11.InformationalResponse):
-            raise h11.RemoteProtocolError("no status line")
-        while (await reader.readline()).strip():  # Skip the headers of an interim response, such as 103 Early Hints.
-            pass
 
 
 def _describe_error(fault: OSError | ValueError) -> str:
