@@ -1,0 +1,353 @@
+"""Reads and writes the entries below one declared path, without ever following a link."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fnmatch
+import grp
+import hashlib
+import itertools
+import os
+import pwd
+import re
+import stat
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+from standfast.base.declared_files import ENTRIES_MAX, TOO_LARGE_CAUSE, TREE_BYTES_MAX, Declaration
+from standfast.files.messages import PIECE_BYTES
+from standfast.files.replica_effects import Replacement
+from standfast.files.versions import Entry, Kind, Name, is_folder, is_same, parent_of
+from standfast.host import system_calls
+from standfast.host.atomic_file import write_all
+
+FILES_SYNCED_SINGLY_MAX = 64
+"""More files than this are synced with their whole file system, which is faster but also waits for other programs' data."""
+FOLDER_DEPTH_MAX = 100
+
+_STAGED_PREFIX = b".standfast-"
+_NEVER_COPIED = (".standfast-*", ".*.sw[a-px]", "4913", ".#*", ".certbot.lock")
+"""Our staged files, the temporary files of vim, nano and Emacs, and certbot's lock."""
+_DATABASE_FILES = frozenset((b"PG_VERSION", b"ibdata1", b"aria_log_control", b"dump.rdb", b"appendonlydir", b"WiredTiger"))
+_SQLITE_MAGIC = b"SQLite format 3\0"
+_KIND_BY_FORMAT = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.FOLDER, stat.S_IFLNK: Kind.LINK}
+_FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_VANISHED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
+
+Contents = Callable[[bytes], Iterable[bytes]]
+"""A function that returns the pieces of the content with a given digest."""
+
+
+class TreeFault(OSError):
+    """The files cannot be read or written. The text is a sentence for the user."""
+
+
+class Tree:
+    """The entries of one declared path on this host. Every failure is an OSError."""
+
+    def __init__(self, declaration: Declaration) -> None:
+        self.path = declaration.path
+        self.parent, self.top = os.path.split(os.fsencode(declaration.path))
+        patterns = "|".join(fnmatch.translate(each) for each in (*_NEVER_COPIED, *declaration.exclude))
+        self._matches_exclusion = re.compile(os.fsencode(patterns)).match
+
+    def full_path(self, name: Name) -> str:
+        return os.path.join(self.parent, name).decode(errors="backslashreplace")
+
+    def is_ours(self, name: Name) -> bool:
+        """Return True if `name` lies within the declared path, and neither it nor one of its folders is excluded."""
+        top, *parts = name.split(b"/")
+        if top != self.top or b"\0" in name or len(parts) > FOLDER_DEPTH_MAX or not {b"", b".", b".."}.isdisjoint(parts):
+            return False
+        below = itertools.accumulate(parts, lambda folder, part: folder + b"/" + part)
+        return not any(map(self._matches_exclusion, itertools.chain(parts, below)))
+
+    def mount_point(self) -> str:
+        path = os.path.realpath(self.path)
+        while not os.path.ismount(path):
+            path = os.path.dirname(path)
+        return path
+
+    @contextlib.contextmanager
+    def folder(self, name: Name) -> Iterator[int]:
+        """Yield a descriptor of the folder `name`, or for b"" of the folder that holds the declared path."""
+        handle = os.open(b"/", _FOLDER_FLAGS)
+        try:
+            for part in filter(None, (self.parent + b"/" + name).split(b"/")):
+                handle, outer = os.open(part, _FOLDER_FLAGS, dir_fd=handle), handle
+                os.close(outer)
+            yield handle
+        finally:
+            os.close(handle)
+
+    def _in_folders(self, names: Iterable[Name], *, must_exist: bool = True) -> Iterator[tuple[int, bytes, Name]]:
+        """Yield the folder's descriptor, the last component and the name. Neighbouring names share one descriptor."""
+        for parent, members in itertools.groupby(names, parent_of):
+            with contextlib.ExitStack() as opened:
+                try:
+                    handle = opened.enter_context(self.folder(parent))
+                except OSError as fault:
+                    if must_exist or fault.errno not in _VANISHED:
+                        raise TreeFault(f"{self.full_path(parent).rstrip('/')}: {fault.strerror}") from None
+                    continue
+                yield from ((handle, name.rpartition(b"/")[2], name) for name in members)
+
+    # ---- reading ---------------------------------------------------------------------------------------------------
+
+    def walk(self, roots: Iterable[Name], on_folder: Callable[[Name, int], None]) -> list[Name]:
+        """Return the names at and below `roots`, each folder before its members. Refuse what cannot be copied.
+
+        `on_folder` gets each folder and its descriptor before that is listed, so that a watch misses nothing.
+        """
+        if (real := os.path.realpath(self.path)) != self.path:
+            raise TreeFault(f"{self.path} leads through a link to {real}; declare that path instead")
+        names: list[Name] = []
+        size = 0
+        for handle, last, root in self._in_folders(_sorted(roots), must_exist=False):
+            for name, status in self._walk_from(handle, last, root, on_folder):
+                names.append(name)
+                size += status.st_size if stat.S_ISREG(status.st_mode) else 0
+                if len(names) > ENTRIES_MAX or size > TREE_BYTES_MAX:
+                    raise TreeFault(TOO_LARGE_CAUSE)
+        return names
+
+    def _walk_from(
+        self, parent: int, last: bytes, name: Name, on_folder: Callable[[Name, int], None]
+    ) -> Iterator[tuple[Name, os.stat_result]]:
+        status = _status(parent, last)
+        if status is None or stat.S_IFMT(status.st_mode) not in _KIND_BY_FORMAT:
+            return
+        if last in _DATABASE_FILES:
+            raise self._database_fault(name)
+        yield name, status
+        if not stat.S_ISDIR(status.st_mode):
+            return
+        if name != self.top and status.st_dev != os.fstat(parent).st_dev:
+            raise TreeFault(f"{self.full_path(name)} is another file system; leave it out with exclude=")
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError), contextlib.ExitStack() as opened:
+            handle = os.open(last, _FOLDER_FLAGS, dir_fd=parent)
+            opened.callback(os.close, handle)
+            on_folder(name, handle)
+            for member in map(os.fsencode, os.listdir(handle)):
+                if self.is_ours(name + b"/" + member):
+                    yield from self._walk_from(handle, member, name + b"/" + member, on_folder)
+
+    def _database_fault(self, name: Name) -> TreeFault:
+        return TreeFault(f"{self.full_path(name)} is a database's data; use its replication or DRBD, or leave it out with exclude=")
+
+    def read(self, names: Iterable[Name], expected: Callable[[Name], Entry | None]) -> dict[Name, Entry]:
+        """Return those of the entries that exist. If an owner has several names, the one in the `expected` entry is used."""
+        found, accounts = {}, _Accounts()
+        for handle, last, name in self._in_folders(_sorted(names), must_exist=False):
+            try:
+                if entry := self._read_entry(handle, last, name, accounts, expected(name)):
+                    found[name] = entry
+            except OSError as fault:
+                if fault.errno not in _VANISHED:
+                    raise TreeFault(f"{self.full_path(name)}: {fault.strerror}" if fault.errno else str(fault)) from None
+        return found
+
+    def _read_entry(self, parent: int, last: bytes, name: Name, accounts: _Accounts, expected: Entry | None) -> Entry | None:
+        status = os.stat(last, dir_fd=parent, follow_symlinks=False)
+        kind, content, size = _KIND_BY_FORMAT.get(stat.S_IFMT(status.st_mode)), b"", 0
+        if kind is None:
+            return None
+        if kind is Kind.LINK:
+            content = os.readlink(last, dir_fd=parent)
+        elif kind is Kind.FILE:
+            digest = hashlib.sha256()
+            with _opened_file(parent, last) as handle:
+                status = os.fstat(handle)  # The owner and the mode must be those of the file that is read.
+                for piece in _pieces(handle):
+                    if not size and piece.startswith(_SQLITE_MAGIC):
+                        raise self._database_fault(name)
+                    digest.update(piece)
+                    size += len(piece)
+            content = digest.digest()
+        return Entry(kind, stat.S_IMODE(status.st_mode), *accounts.names(status, expected), content, size, status.st_mtime_ns)
+
+    def contents(self, names: Iterable[Name]) -> Iterator[tuple[Name, Iterator[bytes]]]:
+        """Yield the pieces of each file that still exists."""
+        for parent, last, name in self._in_folders(_sorted(names), must_exist=False):
+            with contextlib.suppress(FileNotFoundError), _opened_file(parent, last) as handle:
+                yield name, _pieces(handle)
+
+    # ---- writing ---------------------------------------------------------------------------------------------------
+
+    def install(self, replacements: Mapping[Name, Replacement], contents: Contents, *, is_durable: bool = True) -> None:
+        """Make the replacements. All files are written under hidden names first, and are then renamed in one go.
+
+        Raise TreeFault if an entry is not the one that was to be replaced. After any failure, call `undo`.
+        """
+        new = {name: each.after for name, each in replacements.items() if each.after}
+        accounts = _Accounts()
+        ids = {name: accounts.ids(entry) for name, entry in new.items()}
+        signatures = self._signatures(replacements)
+        found = self.read(signatures.keys() | {n for n, r in replacements.items() if r.before}, lambda n: replacements[n].before)
+        self._refuse_edited(name for name, each in replacements.items() if not is_same(found.get(name), each.before))
+
+        retyped = {name for name in new if name in found and is_folder(found[name]) != is_folder(new[name])}
+        doomed = retyped | (found.keys() - new.keys())
+        if retyped:
+            self._remove(doomed)
+            signatures, doomed = {name: each for name, each in signatures.items() if name not in doomed}, set()
+        for parent, last, name in self._in_folders(_sorted(name for name in new if is_folder(new[name]))):
+            _make_folder(parent, last, new[name], ids[name])
+        files = _sorted(name for name in new if not is_folder(new[name]))
+        syncs_singly = is_durable and len(replacements) <= FILES_SYNCED_SINGLY_MAX
+        for parent, _, name in self._in_folders(files):
+            _stage(parent, _staged_name(name), new[name], ids[name], contents, is_synced=syncs_singly)
+        if is_durable and not syncs_singly:
+            self._sync_file_system()
+
+        latest = self._signatures({*files, *doomed})
+        self._refuse_edited(name for name in (*files, *doomed) if latest.get(name) != signatures.get(name))
+        for parent, last, name in self._in_folders(files):
+            os.rename(_staged_name(name), last, src_dir_fd=parent, dst_dir_fd=parent)
+        self._remove(doomed)
+        if syncs_singly:
+            for parent, _, _ in self._in_folders({parent_of(name): name for name in replacements}.values(), must_exist=False):
+                os.fsync(parent)
+        elif is_durable:
+            self._sync_file_system()
+
+    def undo(self, replacements: Mapping[Name, Replacement], contents: Contents) -> None:
+        """Take back as much of an `install` as has happened. An entry that somebody has edited since then stays."""
+        for parent, _, name in self._in_folders(_sorted(replacements), must_exist=False):
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(_staged_name(name), dir_fd=parent)
+        found = self.read(replacements, lambda name: replacements[name].after)
+        back = {}
+        for name, (before, after) in replacements.items():
+            now = found.get(name)
+            is_half_done = (now is None or is_folder(now)) and is_folder(before) != is_folder(after)
+            if not is_same(now, before) and (is_same(now, after) or is_half_done):
+                back[name] = Replacement(now, before)
+        self.install(back, contents)
+
+    def _signatures(self, names: Iterable[Name]) -> dict[Name, tuple[int, ...]]:
+        """Return values that change when an entry does. Writing into a folder does not count."""
+        statuses = ((name, _status(parent, last)) for parent, last, name in self._in_folders(_sorted(names), must_exist=False))
+        return {
+            name: (each.st_ino,) if stat.S_ISDIR(each.st_mode) else (each.st_ino, each.st_size, each.st_ctime_ns)
+            for name, each in statuses
+            if each is not None
+        }
+
+    def _refuse_edited(self, names: Iterable[Name]) -> None:
+        for name in names:
+            raise TreeFault(f"{self.full_path(name)} was edited meanwhile")
+
+    def _remove(self, names: Iterable[Name]) -> None:
+        for parent, last, _ in self._in_folders(reversed(_sorted(names))):
+            try:
+                os.unlink(last, dir_fd=parent)
+            except IsADirectoryError:
+                try:
+                    os.rmdir(last, dir_fd=parent)
+                except OSError as fault:
+                    if fault.errno != errno.ENOTEMPTY:  # A folder stays if it holds files that are excluded or new.
+                        raise
+
+    def _sync_file_system(self) -> None:
+        with self.folder(self.top if os.path.isdir(self.path) else b"") as handle:
+            system_calls.call_libc("syncfs", handle)
+
+
+class _Accounts:
+    """Translates between the names and the numbers of users and groups, and asks the system only once for each."""
+
+    def __init__(self) -> None:
+        self._ids: dict[tuple[str, str], tuple[int, int]] = {}
+        self._names: dict[tuple[int, int], tuple[str, str]] = {}
+
+    def ids(self, entry: Entry) -> tuple[int, int]:
+        names = entry.owner, entry.group
+        if names not in self._ids:
+            self._ids[names] = _id_of(entry.owner, pwd.getpwnam, "user"), _id_of(entry.group, grp.getgrnam, "group")
+        return self._ids[names]
+
+    def names(self, status: os.stat_result, expected: Entry | None) -> tuple[str, str]:
+        ids = status.st_uid, status.st_gid
+        with contextlib.suppress(TreeFault):
+            if expected is not None and self.ids(expected) == ids:
+                return expected.owner, expected.group
+        if ids not in self._names:
+            self._names[ids] = account_names(status)
+        return self._names[ids]
+
+
+def account_names(status: os.stat_result) -> tuple[str, str]:
+    """Return the names of a file's owner and group. An id without a name is written as a number."""
+    owner, group = str(status.st_uid), str(status.st_gid)
+    with contextlib.suppress(KeyError):
+        owner = pwd.getpwuid(status.st_uid).pw_name
+    with contextlib.suppress(KeyError):
+        group = grp.getgrgid(status.st_gid).gr_name
+    return owner, group
+
+
+def _id_of(name: str, look_up: Callable[[str], pwd.struct_passwd | grp.struct_group], kind: str) -> int:
+    try:
+        return int(name) if name.isdecimal() else int(look_up(name)[2])
+    except (KeyError, ValueError):
+        raise TreeFault(f"this host has no {kind} {name}") from None
+
+
+def _sorted(names: Iterable[Name]) -> list[Name]:
+    """Sort names so that the members of a folder are together, and come after it."""
+    return sorted(names, key=lambda name: name.rpartition(b"/"))
+
+
+def _status(parent: int, last: bytes) -> os.stat_result | None:
+    try:
+        return os.stat(last, dir_fd=parent, follow_symlinks=False)
+    except FileNotFoundError:
+        return None
+
+
+@contextlib.contextmanager
+def _opened_file(parent: int, last: bytes) -> Iterator[int]:
+    handle = os.open(last, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=parent)
+    try:
+        yield handle
+    finally:
+        os.close(handle)
+
+
+def _pieces(handle: int) -> Iterator[bytes]:
+    size = min(os.fstat(handle).st_size, TREE_BYTES_MAX)
+    return (os.read(handle, min(PIECE_BYTES, size - offset)) for offset in range(0, size, PIECE_BYTES))
+
+
+def _staged_name(name: Name) -> bytes:
+    return _STAGED_PREFIX + hashlib.sha256(name).hexdigest()[:24].encode()
+
+
+def _make_folder(parent: int, last: bytes, entry: Entry, ids: tuple[int, int]) -> None:
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(last, 0o700, dir_fd=parent)
+    handle = os.open(last, _FOLDER_FLAGS, dir_fd=parent)
+    try:
+        os.fchown(handle, *ids)
+        os.fchmod(handle, entry.mode)
+    finally:
+        os.close(handle)
+
+
+def _stage(parent: int, staged: bytes, entry: Entry, ids: tuple[int, int], contents: Contents, *, is_synced: bool) -> None:
+    if entry.kind is Kind.LINK:
+        os.symlink(entry.content, staged, dir_fd=parent)
+        os.chown(staged, *ids, dir_fd=parent, follow_symlinks=False)
+        return
+    handle = os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600, dir_fd=parent)
+    try:
+        for piece in contents(entry.content):
+            write_all(handle, piece)
+        os.fchown(handle, *ids)
+        os.fchmod(handle, entry.mode)  # A change of the owner would clear the setuid bit.
+        os.utime(handle, ns=(entry.mtime_ns, entry.mtime_ns))
+        if is_synced:
+            os.fsync(handle)
+    finally:
+        os.close(handle)

@@ -1,0 +1,261 @@
+"""Hosts with the real `Replica`, a disk and a store in memory, and connections that a seed delays and cuts.
+
+The rules are checked from outside, on what the disks and stores hold:
+
+- No saved version disappears. Unless a person orders it, an Install only overwrites or deletes a file that somebody has replaced or deleted on some host.
+- An entry that a host's check rejects leaves no host, and is installed on none.
+- A host that is in maintenance or in standby sends nothing.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+
+from standfast.base.declared_files import Hold, Mode
+from standfast.files import replica_effects as fx
+from standfast.files.replica import Replica
+from standfast.files.versions import Entry, Kind, is_folder, is_same, parent_of
+
+TOP = b"site"
+FOLDER = Entry(Kind.FOLDER, 0o755, "root", "root")
+NAMES = [b"site/" + name for name in (b"a", b"b", b"c", b"d", b"d/e", b"d/f", b"d/f/g", b"h")]
+NOTHING_SAVED = fx.Save(0, "/", {})
+
+
+def file(text: str) -> Entry:
+    return Entry(Kind.FILE, 0o644, "root", "root", text.encode(), len(text))
+
+
+def tree(**texts: str) -> dict:
+    return {TOP: FOLDER} | {b"site/" + name.encode(): file(text) for name, text in texts.items()}
+
+
+class Host:
+    def __init__(self, world, name, disk):
+        self.world, self.name, self.disk = world, name, dict(disk)
+        self.saved, self.kept, self.mode, self.mount = NOTHING_SAVED, set(), Mode.ACTIVE, "/"
+        self.rejects = {fx.Stage.CHECK: b"typo", fx.Stage.RELOAD: b"crash"}
+        self.replica, self.task, self.reloads = None, None, 0
+
+    def boot(self):
+        self.replica, self.task = Replica(self.name, self.world.chance.getrandbits(60) + 1, self.saved), None
+        self.configure()
+        self.scan()
+
+    def configure(self):
+        peers = frozenset(other for other in self.world.hosts if self.world.is_linked(self.name, other))
+        self.step(fx.Configured(self.mode, peers, self.world.source))
+
+    def scan(self):
+        self.step(fx.Scanned((TOP,), dict(self.disk), self.mount))
+
+    def write(self, name, entry):
+        """Replace or delete an entry, with all that is below it."""
+        if b"/" in name and not is_folder(self.disk.get(parent_of(name))):
+            return
+        for each in [each for each in self.disk if each == name or each.startswith(name + b"/")]:
+            self.world.given_up.add(self.disk.pop(each))
+        if entry is not None:
+            self.disk[name] = entry
+
+    def put(self, **texts):
+        for name, text in texts.items():
+            self.write(b"site/" + name.encode(), file(text) if text else None)
+
+    def step(self, event):
+        effects = self.replica.step(event)
+        self.replica.check()
+        for effect in effects:
+            match effect:
+                case fx.Save(lineage, mount, versions, forgotten):
+                    merged = {name: each for name, each in {**self.saved.versions, **versions}.items() if name not in forgotten}
+                    self.kept.update(self.saved.versions[name].entry for name in versions if name in self.saved.versions)
+                    self.saved = fx.Save(lineage, mount, merged)
+                case fx.KeepRivals(_, entries):
+                    self.kept.update(entries.values())
+                case fx.Announce(offer):
+                    self.world.send(self, offer, list(self.world.hosts))
+                case _:
+                    self.task = effect, dict(self.disk)
+        return effects
+
+    def advance(self, skips_turn=False):
+        """End the running task, or scan and begin the next one. Return True if anything happened."""
+        if self.task is None:
+            self.scan()
+            return bool(self.step(fx.Proceed(skips_turn)))
+        (task, seen), self.task = self.task, None
+        if isinstance(task, fx.Verify):
+            self.scan()
+            self.step(fx.TaskDone(self.try_out(seen, task.reloads)))
+        else:
+            self.install(task)
+        return True
+
+    def try_out(self, disk, reloads):
+        for stage in (fx.Stage.CHECK, fx.Stage.RELOAD)[: 1 + reloads]:
+            self.reloads += stage is fx.Stage.RELOAD
+            if any(self.rejects[stage] in entry.content for entry in disk.values()):
+                return stage
+        return None
+
+    def install(self, task):
+        after = {name: entry for name, entry in (self.disk | {n: r.after for n, r in task.replacements.items()}).items() if entry}
+        is_outdated = not all(is_same(self.disk.get(name), each.before) for name, each in task.replacements.items())
+        if is_outdated or not all(is_folder(after.get(parent_of(name))) for name in after if b"/" in name):
+            self.step(fx.TaskDone(fx.Stage.FILES))
+            return
+        failure = self.try_out(after, True) if task.replacements else None
+        if failure is None:
+            for before, new in task.replacements.values():
+                self.kept.add(before)
+                is_ordered = not task.peer or not self.saved.lineage or self.world.is_overruled
+                if before and before.kind is Kind.FILE and not is_ordered:
+                    assert before in self.world.given_up, f"{self.name} lost {before} to {new}"
+            self.disk = after
+        self.step(fx.TaskDone(failure))
+
+    @property
+    def holds(self):
+        return {problem.hold for problem in self.replica.problems}
+
+
+class World:
+    def __init__(self, disks, seed=0, source=""):
+        self.chance, self.source = random.Random(seed), source
+        self.hosts = {f"n{number}": Host(self, f"n{number}", disk) for number, disk in enumerate(disks, 1)}
+        self.queues = {}
+        self.given_up = set()
+        self.is_overruled = False
+        for host in self.hosts.values():
+            host.boot()
+        self.heal()
+
+    def is_linked(self, one, other):
+        return (one, other) in self.queues
+
+    def send(self, host, offer, receivers):
+        assert host.mode is Mode.ACTIVE or not offer.versions
+        assert not offer.lineage or not any(each.entry and b"typo" in each.entry.content for each in offer.versions.values())
+        for other in receivers:
+            if self.is_linked(host.name, other):
+                self.queues[host.name, other].append(offer)
+
+    def link(self, one, other):
+        if one != other and not self.is_linked(one, other):
+            for sender, receiver in ((one, other), (other, one)):
+                self.queues[sender, receiver] = deque()
+                self.hosts[sender].configure()
+                self.send(self.hosts[sender], self.hosts[sender].replica.whole_offer(), [receiver])
+
+    def cut(self, one, other):
+        for sender, receiver in ((one, other), (other, one)):
+            if self.queues.pop((sender, receiver), None) is not None:
+                self.hosts[receiver].step(fx.PeerLost(sender))
+        self.hosts[one].configure()
+        self.hosts[other].configure()
+
+    def isolate(self, name):
+        for other in self.hosts:
+            self.cut(name, other)
+
+    def heal(self):
+        for one in self.hosts:
+            for other in self.hosts:
+                self.link(one, other)
+
+    def deliver(self, sender, receiver):
+        self.hosts[receiver].step(fx.OfferReceived(sender, self.queues[sender, receiver].popleft()))
+
+    def settle(self):
+        for _ in range(200):
+            is_busy = any(self.queues.values())
+            for pair, queue in self.queues.items():
+                while queue:
+                    self.deliver(*pair)
+            if not [host for host in self.hosts.values() if host.advance()] and not is_busy:
+                return
+        raise AssertionError("the hosts never come to rest")
+
+    def order(self, host, order):
+        self.is_overruled |= order is fx.Order.SEND
+        host.step(order)
+
+    def is_equal(self):
+        return all(host.disk == self.hosts["n1"].disk for host in self.hosts.values())
+
+
+def play(seed):
+    """Draw a history. Then the hosts must be equal or say why not, and must become equal when a person has chosen."""
+    chance = random.Random(seed)
+    start = tree(a="a", b="b", c="c")
+    world = World([start] * chance.choice((2, 2, 3, 4)), seed)
+    if chance.random() < 0.8:
+        world.settle()
+    hosts, backups, has_person = list(world.hosts.values()), {}, chance.random() < 0.4
+    for number in range(chance.randrange(20, 250)):
+        host, other = chance.choice(hosts), chance.choice(hosts)
+        draw = chance.random()
+        if draw < 0.15:
+            text = chance.choice(("typo", "crash", *["text"] * 20)) + str(number)
+            host.write(chance.choice(NAMES), chance.choice((None, FOLDER, file(text), file(text), file(text))))
+        elif draw < 0.55:
+            host.advance(skips_turn=chance.random() < 0.1)
+        elif draw < 0.85 and (waiting := [pair for pair, queue in world.queues.items() if queue]):
+            world.deliver(*chance.choice(waiting))
+        elif draw < 0.94:
+            (world.link if chance.random() < 0.8 else world.cut)(host.name, other.name)
+        else:
+            _disturb(world, host, backups, has_person)
+    _judge_the_end(world)
+    return world
+
+
+def _disturb(world, host, backups, has_person):
+    kind = world.chance.choice(("reboot", "backup", "restore", "reinstall", "mode", "retry", "send", "discard"))
+    if kind == "backup":
+        backups[host.name] = dict(host.disk), host.saved
+    elif kind == "mode":
+        host.mode = world.chance.choice((Mode.ACTIVE, *Mode))
+        host.configure()
+    elif kind in ("retry", "send", "discard"):
+        world.order(host, fx.Order[kind.upper()] if has_person else fx.Order.RETRY)
+    else:
+        world.isolate(host.name)
+        if kind == "reinstall":
+            host.disk, host.saved = tree(a="default"), NOTHING_SAVED
+        elif kind == "restore" and host.name in backups:
+            disk, host.saved = backups[host.name]
+            host.disk = dict(disk)
+        host.boot()
+
+
+def _judge_the_end(world):
+    hosts = list(world.hosts.values())
+    for host in hosts:
+        host.mode = Mode.ACTIVE
+        host.configure()
+        host.step(fx.Order.RETRY)
+    world.heal()
+    world.settle()
+    assert world.is_equal() or any(host.holds - {Hold.BEHIND, Hold.AWAITS_PEERS} for host in hosts), "they differ silently"
+
+    for host in hosts:
+        for name, entry in list(host.disk.items()):
+            if b"typo" in entry.content or b"crash" in entry.content:
+                host.write(name, file(f"mended on {host.name}: {name}"))
+    world.settle()
+    chosen = next((host for host in hosts if host.saved.lineage), hosts[0])
+    chosen.put(a="the last word")
+    wanted = dict(chosen.disk)
+    for _ in range(3):
+        for host in hosts:
+            if host is not chosen and host.holds and (host.replica.edits or host.saved.lineage != chosen.saved.lineage):
+                world.order(host, fx.Order.DISCARD)
+        world.order(chosen, fx.Order.SEND)
+        world.settle()
+    if len({host.saved.lineage for host in hosts}) == 1:
+        assert all(host.disk == wanted and not host.holds for host in hosts), [(host.name, host.holds) for host in hosts]
+    else:
+        assert len(hosts) > 2, "a pair with two first copies is mended by one discard"

@@ -1,0 +1,156 @@
+"""The declared files become equal, a mistake stays on its host, and no saved version disappears (rules: files_rig.py)."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.declared_files import Hold, Mode
+from standfast.files import merge, replica
+from standfast.files import replica_effects as fx
+from tests.sim.files_rig import FOLDER, NOTHING_SAVED, TOP, World, file, play, tree
+
+START = tree(a="a", b="b", c="c")
+
+
+def settled(*disks, source=""):
+    world = World(disks or (START, START), source=source)
+    world.settle()
+    return world, *world.hosts.values()
+
+
+@pytest.mark.parametrize("first", [0, *(pytest.param(n, marks=pytest.mark.thorough) for n in range(25, 500, 25))])
+def test_drawn_histories_lose_no_version_and_end_equal(first):
+    for seed in range(first, first + 25):
+        play(seed)
+
+
+def test_the_rules_notice_a_merge_in_which_the_peer_always_wins(monkeypatch):
+    def peer_wins(own, theirs, names):
+        plan = merge.plan_merge(own, theirs, names)
+        files = {name: theirs[name] for name in plan.conflicts if name in (b"site/a", b"site/b", b"site/c") and not plan.tied}
+        return plan._replace(newer=plan.newer | files, conflicts=plan.conflicts - files.keys())
+
+    monkeypatch.setattr(replica, "plan_merge", peer_wins)
+    with pytest.raises(AssertionError, match="lost"):
+        [play(seed) for seed in range(100)]
+
+
+def test_hosts_that_differ_wait_for_a_named_source():
+    world, n1, n2 = settled(tree(a="one"), tree(a="two", b="b"))
+    assert n1.holds == n2.holds == {Hold.NO_SOURCE}
+    assert n1.replica.problems[0].files == ("site/a", "site/b")
+    world.order(n1, fx.Order.SEND)
+    world.settle()
+    assert n2.disk == tree(a="one")
+    assert {file("two"), file("b")} <= n2.kept
+
+
+def test_an_empty_host_gets_the_first_copy_and_never_gives_it():
+    _, n1, _ = settled({}, START)
+    assert n1.disk == START
+    _, n1, n2 = settled({TOP: FOLDER}, START, source="n1")
+    assert (n2.disk, n1.holds) == (START, {Hold.EMPTY_SOURCE})
+
+
+def test_a_reinstalled_source_only_receives():
+    world, n1, n2 = settled(START, {}, source="n1")
+    world.isolate("n1")
+    n1.disk, n1.saved = tree(a="default", z="default"), NOTHING_SAVED
+    n1.boot()
+    world.settle()
+    world.heal()
+    world.settle()
+    assert n1.disk == n2.disk == START
+
+
+@pytest.mark.parametrize("restores_state", [True, False])
+def test_a_restored_host_overwrites_nothing(restores_state):
+    world, n1, n2 = settled()
+    backup = n2.saved
+    n1.put(a="new", d="new")
+    world.settle()
+    world.isolate("n2")
+    n2.disk, n2.saved = dict(START), backup if restores_state else n2.saved
+    n2.boot()
+    world.heal()
+    world.settle()
+    assert n2.holds == (set() if restores_state else {Hold.MAYBE_RESTORED})
+    world.order(n2, fx.Order.DISCARD)
+    world.settle()
+    assert n1.disk == n2.disk == tree(a="new", b="b", c="c", d="new")
+
+
+def test_a_conflict_keeps_both_versions_and_holds_the_rest_of_its_change():
+    world, n1, n2 = settled()
+    world.isolate("n1")
+    n1.put(a="one", b="with a")
+    n2.put(a="two")
+    world.settle()
+    n1.put(c="by itself")
+    world.settle()
+    world.heal()
+    world.settle()
+    assert n1.holds == n2.holds == {Hold.CONFLICT}
+    assert n2.disk == tree(a="two", b="b", c="by itself")
+    assert file("one") in n2.kept
+    assert file("two") in n1.kept
+    world.order(n1, fx.Order.SEND)
+    world.settle()
+    assert world.is_equal()
+    assert not n1.holds | n2.holds
+
+
+def test_the_same_upgrade_on_both_hosts_is_no_conflict():
+    world, n1, n2 = settled()
+    n2.mode = Mode.RECEIVING
+    n2.configure()
+    n2.put(a="upgraded")
+    world.settle()
+    assert (n1.disk, n2.holds) == (START, {Hold.PAUSED})
+    n1.put(a="upgraded")
+    n2.mode = Mode.ACTIVE
+    n2.configure()
+    world.settle()
+    assert not n1.holds | n2.holds
+
+
+@pytest.mark.parametrize(
+    ("disk", "mount", "hold"),
+    [
+        ({}, "/", Hold.MOSTLY_GONE),
+        (tree(a="a"), "/", Hold.MOSTLY_GONE),
+        (tree(a="", b="", c="c"), "/", Hold.MOSTLY_GONE),
+        (tree(a="old", b="b", c="c"), "/srv", Hold.OTHER_FILE_SYSTEM),
+    ],
+)
+def test_a_suspicious_change_waits_for_a_person(disk, mount, hold):
+    world, n1, n2 = settled()
+    n1.disk, n1.mount = disk, mount
+    world.settle()
+    assert (n1.holds, n2.disk) == ({hold}, START)
+    world.order(n1, fx.Order.SEND)
+    world.settle()
+    assert n2.disk == disk
+
+
+def test_a_failed_reload_stops_the_roll_out_until_the_next_change():
+    world, n1, n2, n3 = settled(START, START, START)
+    n2.rejects[fx.Stage.RELOAD] = b"new"
+    n1.put(a="new")
+    world.settle()
+    n2.step(fx.Order.RETRY)
+    world.settle()
+    assert (n2.holds, n2.reloads, n3.holds, n3.disk) == ({Hold.ARRIVAL_RELOAD_FAILED}, 1, {Hold.ROLL_OUT_STOPPED}, START)
+    n1.put(a="better")
+    world.settle()
+    assert world.is_equal()
+
+
+def test_the_oldest_deletions_are_forgotten(monkeypatch):
+    monkeypatch.setattr(replica, "VERSIONS_MAX", 8)
+    world, n1, n2 = settled()
+    for number in range(20):
+        n1.put(**{f"asset{number}": "new", f"asset{number - 1}": ""})
+        world.settle()
+    assert world.is_equal()
+    assert len(n1.saved.versions) == len(n2.saved.versions) == 8
