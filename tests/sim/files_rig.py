@@ -2,7 +2,8 @@
 
 The rules are checked from outside, on what the disks and stores hold:
 
-- No saved version disappears. Unless a person orders it, an Install only overwrites or deletes a file that somebody has replaced or deleted on some host.
+- No saved version disappears. Unless a person orders it, an Install only overwrites or deletes a file that somebody has
+  replaced or deleted on some host.
 - An entry that a host's check rejects leaves no host, and is installed on none.
 - A host that is in maintenance or in standby sends nothing.
 """

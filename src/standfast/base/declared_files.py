@@ -6,7 +6,6 @@ The manager loads this module on every host. The rest of the feature (files/, ru
 
 from __future__ import annotations
 
-import json
 import posixpath
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
@@ -34,7 +33,7 @@ DECLARATIONS_MAX = 32
 ENTRIES_MAX = 20_000
 TREE_BYTES_MAX = 256 << 20
 """The limits for one declared path. Each host holds the list of entries in memory, and keeps a second copy of the content."""
-TOO_LARGE_REMEDY = "keep that much data on DRBD or NFS, or leave a part out with exclude="
+TOO_LARGE_CAUSE = f"it has more than {ENTRIES_MAX:,} entries or {TREE_BYTES_MAX >> 20} MiB; keep that much on DRBD or NFS"
 SETTLE_MS_DEFAULT = 1000
 SETTLE_MS_MAX = 60_000
 
@@ -74,7 +73,7 @@ class Mode(StrEnum):
 
 
 class Hold(StrEnum):
-    """Why a node's copy differs from the others, or may differ. diagnosis/findings/files.py has the sentences."""
+    """Why a node's copy differs from the others, or may differ. diagnosis/file_problems.py has the sentences."""
 
     INVALID = "invalid"
     UNREADABLE = "unreadable"
@@ -102,12 +101,12 @@ class Hold(StrEnum):
 
 
 class Problem(NamedTuple):
-    """A hold, with the other node that it concerns, the first few of the `count` files, and what the system has said."""
+    """A hold, with the other node that it concerns, the first few of the `total` files, and what the system has said."""
 
     hold: Hold
     peer: str = ""
     files: tuple[str, ...] = ()
-    count: int = 0
+    total: int = 0
     cause: str = ""
 
 
@@ -146,16 +145,15 @@ def _refuse_unfit_path(path: str) -> None:
             raise Refused(error("files.database", f"{path} cannot be copied", why, "use crm database init, or DRBD"))
 
 
-def declaration_templates(configuration: Element) -> list[Element]:
-    """Return the templates under a `configuration` element that declare files."""
-    return [each for each in configuration.iterfind("resources/template") if agent_of(each) == FILES_AGENT]
+def read_declarations(configuration: Element, last: str = "") -> dict[str, Declaration | Refused]:
+    """Return each declaration, or the reason why it is invalid, by the id of its template.
 
-
-def read_declarations(configuration: Element) -> dict[str, Declaration | Refused]:
-    """Return each declaration, or the reason why it is invalid, by the id of its template."""
+    Of two that overlap, the later one is invalid. The one with the id `last` counts as the latest.
+    """
+    templates = [each for each in configuration.iterfind("resources/template") if agent_of(each) == FILES_AGENT]
     found: dict[str, Declaration | Refused] = {}
     valid: list[Declaration] = []
-    for template in declaration_templates(configuration):
+    for template in sorted(templates, key=lambda each: each.get("id") == last):
         try:
             declaration = parse_declaration(parameters_of(template))
             _refuse_beside(declaration, valid)
@@ -176,16 +174,24 @@ def _refuse_beside(declaration: Declaration, others: list[Declaration]) -> None:
             raise Refused(error("files.overlap", what, "", "keep one of the two"))
 
 
+def valid_declarations(configuration: Element) -> list[Declaration]:
+    return [each for each in read_declarations(configuration).values() if isinstance(each, Declaration)]
+
+
 def encode_problems(problems_by_path: Mapping[str, Iterable[Problem]]) -> str:
     """Return the value of FILES_ATTRIBUTE."""
+    import json  # Every `crm status` loads this module, and most clusters declare no files.
+
     return json.dumps({path: list(each) for path, each in problems_by_path.items()}, separators=(",", ":"), sort_keys=True)
 
 
 def decode_problems(text: str) -> dict[str, tuple[Problem, ...]]:
     """Return the problems by path in a value of FILES_ATTRIBUTE, or nothing if it cannot be read."""
+    import json
+
     try:
         return {
-            path: tuple(Problem(Hold(hold), peer, tuple(files), count, cause) for hold, peer, files, count, cause, *_ in rows)
+            path: tuple(Problem(Hold(hold), peer, tuple(files), total, cause) for hold, peer, files, total, cause, *_ in rows)
             for path, rows in json.loads(text).items()
         }
     except (ValueError, TypeError, AttributeError):
@@ -201,10 +207,9 @@ def paths_not_current(root: Element, node: str) -> list[str]:
         "status/node_state[@uname=$node]/transient_attributes/*/nvpair[@name=$name]/@value", node=node, name=FILES_ATTRIBUTE
     )
     published = decode_problems("".join(values[:1]))
-    declared = (each for section in root.iterchildren("configuration") for each in read_declarations(section).values())
+    declared = (each for section in root.iterchildren("configuration") for each in valid_declarations(section))
     return [
         each.path
         for each in declared
-        if isinstance(each, Declaration)
-        and (each.path not in published or any(problem.hold is not Hold.PAUSED for problem in published[each.path]))
+        if each.path not in published or any(problem.hold is not Hold.PAUSED for problem in published[each.path])
     ]

@@ -267,6 +267,13 @@ class StartMayBeRetried:
 
 
 @dataclass(frozen=True, slots=True)
+class FilesAwaited:
+    """Reports the start or the end of a wait for the declared files (sharing/file_gate.py). No service starts meanwhile."""
+
+    is_waiting: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class SecretsAwaited:
     """Reports the start or the end of a short wait for secrets from other nodes (sharing/shared_secrets.py).
 

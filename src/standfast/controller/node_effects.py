@@ -15,7 +15,7 @@ from standfast.agents.check.health_checks import CheckResult, CheckTcpService, S
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.operations import AgentExited, KillAgent, RunAgent
+from standfast.base.operations import AgentExited, FilesAwaited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Report
 from standfast.cib.cib_document import Version
 from standfast.clouds.cloud_contract import CloudCall, CloudReply, RecordClaim
@@ -192,7 +192,7 @@ HelperEvent = (
     | SharingEvent
 )
 """Events from agents, the address keeper, health checks, the cloud and remote hosts."""
-DiskEvent = JournalEvent | SetNodeAttribute
+DiskEvent = JournalEvent | SetNodeAttribute | FilesAwaited
 """Events about the local disk. SetNodeAttribute reports whether the disk is full (node_attributes.DISK_FULL_ATTRIBUTE)."""
 HostEvent = WatchdogStatus | FailureProofUpdated | PostponeFenceMonitors | DiskEvent | TerminationRequested
 NodeInput = EngineEvent | EngineLost | ClientRequested | ClientDisconnected | HelperEvent | HostEvent | PlanMade | TimerFired

@@ -31,6 +31,7 @@ from standfast.base.agent_names import (
     is_cluster_glue_plugin,
 )
 from standfast.base.cib_values import is_true
+from standfast.base.declared_files import FILES_AGENT, read_declarations
 from standfast.base.durations import interval_ms, parse_duration_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.posix_regex import compile_posix_regex
@@ -222,7 +223,9 @@ def parameters_of(element: etree._Element) -> dict[str, str]:
 
 
 def _check_object(context: CheckContext, item: ConfigObject, agents: AgentMetadataLookup) -> Iterator[Report]:
-    if item.keyword in ("primitive", "rsc_template"):
+    if item.keyword in ("primitive", "rsc_template") and agent_of(item.element) == FILES_AGENT:
+        yield from _check_declared_files(context, item)
+    elif item.keyword in ("primitive", "rsc_template"):
         yield from _check_primitive(context, item, agents)
     elif item.keyword in grammar_tables.CONTAINER_KEYWORDS:
         yield from check_meta_attributes(item)
@@ -234,6 +237,18 @@ def _check_object(context: CheckContext, item: ConfigObject, agents: AgentMetada
         yield from check_property_or_defaults_set(item)
     elif item.keyword == "role":
         yield from _check_acl_xpath_quotes(item)
+
+
+def _check_declared_files(context: CheckContext, item: ConfigObject) -> Iterator[Report]:
+    # The object is judged last, so that an overlap is reported for it, wherever it stands in the configuration.
+    declared = read_declarations(context.configuration.configuration, last=item.ident).get(item.ident)
+    if declared is None:
+        yield error("files.no-resource", f"{item.ident}: files are declared, and not run", "", "crm script show files")
+    elif isinstance(declared, Refused):
+        yield from (report._replace(what=f"{item.ident}: {report.what}") for report in declared.reports)
+    elif declared.source and declared.source not in context.configuration.node_names():
+        remedy = did_you_mean(declared.source, context.configuration.node_names(), "")
+        yield warning("files.source", f"{item.ident}: there is no node {declared.source}", "a first copy waits for it", remedy)
 
 
 def _check_acl_xpath_quotes(item: ConfigObject) -> Iterator[Report]:

@@ -146,6 +146,8 @@ def _with_derived_values(parameter: ScriptParameter, value: str) -> Value:
         return _node_placeholder_values(value)
     if parameter.type == "check_timeout" and (timeout_s := operation_timeout_s(value)) > OPERATION_TIMEOUT_S:
         return IncludedScriptValues({"operation": f"{timeout_s}s"}, value)
+    if parameter.type == "path":
+        return IncludedScriptValues({"id": re.sub(r"[^A-Za-z0-9_.]+", "-", value).strip("-")}, value)
     if parameter.type == "unit":
         ident = re.sub(r"[^A-Za-z0-9_.-]", "-", value.removesuffix(".service").removesuffix("@-"))
         return IncludedScriptValues({"id": ident if ID.fullmatch(ident) else f"unit-{ident}"}, value)

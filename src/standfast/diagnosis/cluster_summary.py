@@ -9,7 +9,7 @@ from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.compat.status_text_resources import all_primitives, is_disabled, nodes_with_suspended_ip
 from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, said_of
 from standfast.diagnosis.fault_reports import running_operations
-from standfast.diagnosis.findings import network, nodes, replicas, routes
+from standfast.diagnosis.findings import files, network, nodes, replicas, routes
 from standfast.diagnosis.findings.doubts import UNKNOWN, doubtful_services
 from standfast.diagnosis.findings.facts import Facts, format_time_of_day
 from standfast.diagnosis.findings.finding import Finding
@@ -149,6 +149,7 @@ def node_status_notes(facts: Facts) -> list[str]:
         *(finding.state for finding in (*network.isolated_host(facts), *rejoining)),
         *witness_status_lines(facts.engine),
         *_failback_notes(facts.situation),
+        *(each.under_way or each.as_one_line() for each in files.differing_files(facts)),
         *(each.under_way or each.as_one_line() for each in replicas.unusable_replicas(facts)),
         *(f"{route['resource']}: {route['text']}" for route in facts.status.get("routes", ())),
         *(finding.as_one_line() for finding in routes.route_faults(facts) if finding.node),

@@ -48,13 +48,21 @@ _WORDS_BY_HOLD = {
         "compare them with crm files diff {word}, then run crm files discard {word} on the host that is wrong",
     ),
     Hold.MOSTLY_GONE: _Words(_HELD, "most of it is gone or empty: {files}", _SEND_OR_DISCARD),
-    Hold.OTHER_FILE_SYSTEM: _Words(_HELD, "it is no longer on the file system at {cause}", "mount that again, or " + _SEND_OR_DISCARD),
-    Hold.MAYBE_RESTORED: _Words(_HELD, "while the cluster was stopped there, files went or got older content: {files}", _SEND_OR_DISCARD),
+    Hold.OTHER_FILE_SYSTEM: _Words(
+        _HELD, "it is no longer on the file system at {cause}", "mount that again, or " + _SEND_OR_DISCARD
+    ),
+    Hold.MAYBE_RESTORED: _Words(
+        _HELD, "while the cluster was stopped there, files went or got older content: {files}", _SEND_OR_DISCARD
+    ),
     Hold.CHECK_FAILED: _Words(
-        _HELD, "the check fails ({cause}) after the edit of {files}", "on {node}, crm files status shows why; correct the files, or run crm files discard {word}"
+        _HELD,
+        "the check fails ({cause}) after the edit of {files}",
+        "on {node}, crm files status shows why; correct the files, or run crm files discard {word}",
     ),
     Hold.RELOAD_FAILED: _Words(
-        _HELD, "the reload failed ({cause}) after the edit of {files}", "on {node}, crm files status shows why; correct the files, or " + _SEND_OR_DISCARD.removeprefix("on {node}, ")
+        _HELD,
+        "the reload failed ({cause}) after the edit of {files}",
+        "on {node}, crm files status shows why; correct the files, or " + _SEND_OR_DISCARD.removeprefix("on {node}, "),
     ),
     Hold.CONFLICT: _Words(
         "{path} has a conflict between {node} and {peer}",
@@ -62,7 +70,9 @@ _WORDS_BY_HOLD = {
         "compare them with crm files diff {word}, then run crm files send {word} on the host that is right",
     ),
     Hold.ARRIVAL_CHECK_FAILED: _Words(
-        _NOT_TAKEN, "the check fails there ({cause}) with {files}", "on {node}, crm files status shows why; repair that host, or correct the files on {peer}"
+        _NOT_TAKEN,
+        "the check fails there ({cause}) with {files}",
+        "on {node}, crm files status shows why; repair that host, or correct the files on {peer}",
     ),
     Hold.ARRIVAL_RELOAD_FAILED: _Words(
         _NOT_TAKEN,
@@ -79,8 +89,8 @@ _WORDS_BY_HOLD = {
 def describe_problem(path: str, node: str, problem: Problem) -> Finding:
     """Return the finding for a problem that `node` has with the declared `path`."""
     files = ", ".join(posixpath.join(posixpath.dirname(path), name) for name in problem.files) or path
-    if problem.count > len(problem.files):
-        files += f" and {problem.count - len(problem.files):,} more"
+    if problem.total > len(problem.files):
+        files += f" and {problem.total - len(problem.files):,} more"
     peer, cause = problem.peer or "another node", problem.cause or "it offers none"
     if problem.hold in (Hold.CONFLICT, Hold.UNRELATED):
         node, peer = sorted((node, peer))  # Both nodes report these, and equal findings are shown once.

@@ -13,6 +13,7 @@
   (Pacemaker's do_lrm_rsc_op).
 * A stop cancels queued starts, promotes and reloads, and abandons a native start that is still in progress.
 * An operation that needs a secret stays in its queue while secrets are in transit (SecretsAwaited).
+* A start stays in its queue while this node catches up with the declared files (FilesAwaited), except that of a fence device.
 * A monitor that gets no answer is retried (monitor_retries.py).
 * On a cluster node, a start that had to wait in the queue is not run, because the host may have been frozen meanwhile without
   its clock showing it. The start is returned (DelayedStartsDropped) and resubmitted once the cluster has confirmed it
@@ -33,6 +34,7 @@ from standfast.base.operations import (
     AgentClass,
     AgentExited,
     CancelNativeOperation,
+    FilesAwaited,
     KillAgent,
     NativeOperationDone,
     NativeResourceStateChanged,
@@ -153,6 +155,7 @@ class Executor:
         self._started = StartParameterCache(RESOURCES_MAX)
         self._stopped = StoppedResources(RESOURCES_MAX)
         self._secrets = SecretsAwaited()
+        self._awaits_files = False
         self._armed_us: int | None = None
         self._stalled_us = -1
         """When an input last found the timer long overdue. Results may then be waiting behind other inputs."""
@@ -244,8 +247,8 @@ class Executor:
                 self._limit.load_threshold = load_threshold
             case ResourcesLeftRunning(resources):
                 self._stopped.inherit(resources)
-            case SecretsAwaited():
-                self._secrets = event
+            case SecretsAwaited() | FilesAwaited():
+                self._on_wait_changed(event)
             case PostponeFenceMonitors(duration_ms):
                 self._fence_monitors_from_us = self._now_us + duration_ms * US_PER_MS
             case FenceDeviceReleased():
@@ -256,6 +259,12 @@ class Executor:
                 self._on_native_resource_changed(event)
             case TimerFired():
                 self._on_timer(due_resources)
+
+    def _on_wait_changed(self, event: SecretsAwaited | FilesAwaited) -> None:
+        if isinstance(event, SecretsAwaited):
+            self._secrets = event
+        else:
+            self._awaits_files = event.is_waiting
 
     def _enqueue(self, request: OperationRequest) -> None:
         request = self._started.with_agent_used_at_start(request)
@@ -513,7 +522,7 @@ class Executor:
         for queue in self._agenda.ready.values():
             due = (job for job in queue.waiting if job.due_us <= self._now_us)
             job = min(due, key=lambda job: job.sort_key)
-            if not self._secrets.delays(job.request.parameters) and not self._must_wait_for_fencing(job.request):
+            if not self._must_wait(job.request):
                 ready.append((queue, job))
 
         ready.sort(key=lambda pair: (pair[1].request.action != "stop", pair[1].sort_key))
@@ -542,6 +551,10 @@ class Executor:
                     room[recurring] -= 1
 
         return refused
+
+    def _must_wait(self, request: OperationRequest) -> bool:
+        needs_files = self._awaits_files and request.action == "start" and request.agent.standard is not AgentClass.STONITH
+        return needs_files or self._secrets.delays(request.parameters) or self._must_wait_for_fencing(request)
 
     def _must_wait_for_fencing(self, request: OperationRequest) -> bool:
         """Return True if the operation would log in to a fence device whose sessions are all needed for fencing."""

@@ -10,6 +10,7 @@ from standfast.base.operations import (
     AgentClass,
     AgentExited,
     CancelNativeOperation,
+    FilesAwaited,
     KillAgent,
     NativeOperationDone,
     NativeResourceStateChanged,
@@ -133,6 +134,7 @@ ExecutorInput = (
     | SetActionLimits
     | PostponeFenceMonitors
     | FenceDeviceReleased
+    | FilesAwaited
     | SecretsAwaited
     | TimerFired
 )

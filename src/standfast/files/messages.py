@@ -9,6 +9,8 @@ from standfast.files.replica_effects import Offer
 
 PIECE_BYTES = 1 << 20
 """Content is read, stored and sent in pieces of this size, so that a large file takes little memory."""
+COPIED_BYTES_MAX = 32 << 20
+"""The largest file that `crm cluster copy` and `diff` handle without SSH. It travels in one message."""
 
 
 # ---- Declared files ----

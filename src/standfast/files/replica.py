@@ -127,6 +127,8 @@ class Replica:
                 self._on_scanned(event)
             case fx.ScanFailed(cause):
                 self._scan_fault = cause
+                if not self._lineage:
+                    self._unannounced = None
             case fx.OfferReceived(name, offer):
                 self._on_offer(name, offer)
             case fx.PeerLost(name):
@@ -162,10 +164,13 @@ class Replica:
     def has_heard(self, peer: str) -> bool:
         return peer in self._peers
 
-    def may_have_to_install(self) -> bool:
-        """Return True if a peer has offered something that this node has neither taken nor found a reason to refuse."""
-        has_news = any(peer.open_names and peer.offer.lineage for peer in self._peers.values())
-        return has_news and all(problem.hold in (Hold.BEHIND, Hold.AWAITS_PEERS) for problem in self.problems)
+    def expects_changes(self) -> bool:
+        """Return True if the last Proceed has only had to wait for another node's turn, or for the first copy being made."""
+        senders = self.trees_of_peers() if not self._lineage else ()
+        is_waiting = (
+            each.hold is Hold.BEHIND or (each.hold is Hold.AWAITS_PEERS and each.peer in senders) for each in self.problems
+        )
+        return self._settings.mode is not Mode.FROZEN and any(is_waiting)
 
     # ---- events ----------------------------------------------------------------------------------------------------
 
@@ -220,7 +225,7 @@ class Replica:
         elif task.edits != self.edits or self._scan_fault:
             pass  # The check may have seen other files than these, so it is repeated.
         elif done.failed_at is not None:
-            self._own_failure = _problem(_HOLD_OF_OWN_CHANGE[done.failed_at], self.edits, cause=done.cause)
+            self._own_failure = problem_with(_HOLD_OF_OWN_CHANGE[done.failed_at], self.edits, cause=done.cause)
         elif self._lineage or not any(peer.offer.lineage for peer in self._peers.values()):
             self._commit_edits(overrules_peers=task.overrules_peers)
 
@@ -232,11 +237,11 @@ class Replica:
             for name, entry in on_disk.items():
                 self._set_entry_on_disk(name, entry)
         elif peer:
-            self._refusals[task.changes] = _problem(_HOLD_OF_ARRIVAL[done.failed_at], replacements, peer, done.cause)
+            self._refusals[task.changes] = problem_with(_HOLD_OF_ARRIVAL[done.failed_at], replacements, peer, done.cause)
             if len(self._refusals) > REFUSALS_MAX:
                 del self._refusals[next(iter(self._refusals))]
         else:
-            self._own_failure = _problem(_HOLD_OF_OWN_CHANGE[done.failed_at], self.edits, cause=done.cause)
+            self._own_failure = problem_with(_HOLD_OF_OWN_CHANGE[done.failed_at], self.edits, cause=done.cause)
 
     # ---- the next task ---------------------------------------------------------------------------------------------
 
@@ -273,11 +278,11 @@ class Replica:
 
     def _problems_while_frozen(self) -> Iterator[Problem]:
         if self.edits and self._lineage:
-            yield _problem(Hold.PAUSED, self.edits)
+            yield problem_with(Hold.PAUSED, self.edits)
         for name, peer in self._sending_peers():
             merge = plan_merge(self.versions, peer.versions, peer.open_names)
             if names := {*merge.newer, *merge.conflicts, *merge.tied}:
-                yield _problem(Hold.BEHIND, names, name)
+                yield problem_with(Hold.BEHIND, names, name)
 
     def _reason_to_doubt_edits(self) -> Problem | None:
         """Return why the edits must wait for a person."""
@@ -287,8 +292,8 @@ class Replica:
         lost = sum(map(_has_content, saved)) - sum(map(_has_content, self.edits.values()))
         is_top_gone = any(entry is None and b"/" not in name for name, entry in self.edits.items())
         if is_top_gone or (lost > 0 and 2 * lost > sum(_has_content(each.entry) for each in self.versions.values())):
-            return _problem(Hold.MOSTLY_GONE, [name for name, entry in self.edits.items() if not _has_content(entry)])
-        return _problem(Hold.MAYBE_RESTORED, self._doubted) if self._doubted else None
+            return problem_with(Hold.MOSTLY_GONE, [name for name, entry in self.edits.items() if not _has_content(entry)])
+        return problem_with(Hold.MAYBE_RESTORED, self._doubted) if self._doubted else None
 
     def _begin_verify(self, *, overrules_peers: bool) -> None:
         self._task = _Verifying(dict(self.edits), overrules_peers)
@@ -329,7 +334,7 @@ class Replica:
         elif source and candidates and source not in candidates:
             yield Problem(Hold.EMPTY_SOURCE, source)
         elif not source and (rivals := [name for name in candidates if _differences(trees[name], trees[candidates[0]])]):
-            yield _problem(Hold.NO_SOURCE, _differences(trees[rivals[0]], trees[candidates[0]]), rivals[0], candidates[0])
+            yield problem_with(Hold.NO_SOURCE, _differences(trees[rivals[0]], trees[candidates[0]]), rivals[0], candidates[0])
         elif candidates and self._node == (source or candidates[0]):
             if self._own_failure:
                 yield self._own_failure
@@ -375,7 +380,7 @@ class Replica:
             if peer.offer.lineage == self._lineage:
                 yield from self._receive_from(name, peer, skips_turn=skips_turn)
             elif peer.offer.lineage:
-                yield _problem(Hold.UNRELATED, _differences(peer.tree(), self.tree_on_disk()), name)
+                yield problem_with(Hold.UNRELATED, _differences(peer.tree(), self.tree_on_disk()), name)
 
     def _receive_from(self, name: str, peer: _Peer, *, skips_turn: bool) -> Iterator[Problem]:
         merge = plan_merge(self.versions, peer.versions, peer.open_names)
@@ -387,11 +392,11 @@ class Replica:
         else:
             peer.open_names.update(agreed)
         if self._settings.mode is not Mode.ACTIVE and (kept := self._unsent_names(peer)):
-            yield _problem(Hold.PAUSED, kept, name)
+            yield problem_with(Hold.PAUSED, kept, name)
         if merge.conflicts:
             self._declined |= changes_in(self.versions, peer.versions, merge.conflicts | merge.tied)
             self._keep_rivals(name, peer, merge.conflicts | merge.tied)
-            yield _problem(Hold.CONFLICT, merge.conflicts, name)
+            yield problem_with(Hold.CONFLICT, merge.conflicts, name)
         if not merge.newer:
             return
         changes = changes_in(self.versions, peer.versions, merge.newer)
@@ -400,12 +405,12 @@ class Replica:
             yield self._refusals[changes]
         elif harmed := [other for other, each in self._peers.items() if changes and changes <= each.offer.harmful]:
             self._declined |= changes
-            yield _problem(Hold.ROLL_OUT_STOPPED, merge.newer, harmed[0])
+            yield problem_with(Hold.ROLL_OUT_STOPPED, merge.newer, harmed[0])
         else:
             if self._task is None and (skips_turn or self._is_turn_for(merge.newer, changes)):
                 entries = {each: version.entry for each, version in merge.newer.items()}
                 self._begin_install(entries, merge.newer, self._lineage, name, changes)
-            yield _problem(Hold.BEHIND, merge.newer, name)
+            yield problem_with(Hold.BEHIND, merge.newer, name)
 
     def _unsent_names(self, peer: _Peer) -> list[Name]:
         theirs = ((name, mine, peer.versions.get(name, NO_VERSION)) for name, mine in self.versions.items())
@@ -496,6 +501,7 @@ def _has_content(entry: Entry | None) -> bool:
     return entry is not None and (entry.kind is Kind.LINK or entry.size > 0)
 
 
-def _problem(hold: Hold, names: Collection[Name], peer: str = "", cause: str = "") -> Problem:
+def problem_with(hold: Hold, names: Collection[Name], peer: str = "", cause: str = "") -> Problem:
+    """Return a problem that names the first few of the files."""
     shown = tuple(name.decode(errors="backslashreplace") for name in sorted(names)[:NAMED_FILES_MAX])
     return Problem(hold, peer, shown, len(names), cause)

@@ -1,8 +1,8 @@
 """Connections from node to node for data that must stay out of the total order: declared files, logs and reports.
 
 The channel is TLS 1.3 over TCP, on the addresses and port numbers of the cluster's links. Each node derives the same certificate
-authority from the cluster's key, and issues its own certificate, so there is nothing to distribute or to renew. The session's keys
-come from an ephemeral exchange, so the cluster's key does not decrypt a recording.
+authority from the cluster's key, and issues its own certificate, so there is nothing to distribute or to renew. The keys of a
+session come from an ephemeral exchange, so the cluster's key does not decrypt a recording.
 
 A witness has the cluster's key too. As on the links, a node is therefore only accepted from its own address.
 """
@@ -138,7 +138,7 @@ class ChannelEndpoint:
         return channel
 
     async def connect(self, peer: NodeId) -> Channel:
-        """Connect to a node over the first link that works. Otherwise raise an OSError whose text says why the first has failed."""
+        """Connect to a node over the first link that works. Otherwise raise an OSError that says why the first failed."""
         faults = []
         own = self._addresses.get(self._local, {})
         for link, address in self._addresses.get(peer, {}).items():
@@ -215,7 +215,12 @@ def _certificate(name: str, key: ec.EllipticCurvePrivateKey, authority_key: ec.E
     """Return the certificate for a node's `name`, or for "" that of the authority. It is valid whatever the clocks say."""
     issuer, subject = (x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, each or "Standfast")]) for each in ("", name))
     builder = x509.CertificateBuilder(
-        issuer, subject, key.public_key(), x509.random_serial_number(), datetime(1970, 1, 1, tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
+        issuer,
+        subject,
+        key.public_key(),
+        x509.random_serial_number(),
+        datetime(1970, 1, 1, tzinfo=UTC),
+        datetime.max.replace(tzinfo=UTC),
     ).add_extension(x509.BasicConstraints(ca=not name, path_length=None), critical=True)
     if name:
         builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)

@@ -35,6 +35,11 @@ def memfd_create(name: str) -> int:
     return _checked(_LIBC.memfd_create(name.encode(), _MFD_CLOEXEC))
 
 
+def call_libc(function: str, *arguments: int | bytes | None) -> int:
+    """Call a function of the C library for which Python has no wrapper, such as mount(2). Raise OSError on failure."""
+    return _checked(getattr(_LIBC, function)(*arguments))
+
+
 def spawn_in_new_session(command: Sequence[str], output: int = subprocess.DEVNULL) -> int:
     """Start a daemon that outlives this process, and return its pid. Its stdout and stderr go to the descriptor `output`."""
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)

@@ -11,6 +11,7 @@ from dataclasses import replace
 from standfast.base.cib_values import parse_int
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus
 from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE
+from standfast.base.declared_files import FILES_ATTRIBUTE
 from standfast.base.node_attributes import ALERT_FAULTS_ATTRIBUTE, DISK_FULL_ATTRIBUTE
 from standfast.base.secret_values import SECRET_MASK, masked_node_attribute
 from standfast.scheduler.actions.action_table import find_actions
@@ -142,12 +143,14 @@ def _expected_ping_values(cluster: Cluster, node: Node) -> tuple[tuple[str, str]
 def _is_attribute_shown(attribute: str) -> bool:
     """Return True if status commands show this node attribute. Most names that start with "#" are internal."""
     return not attribute.startswith("#") or attribute.startswith(
-        ("#health", "#feature-set", DISK_FULL_ATTRIBUTE, ALERT_FAULTS_ATTRIBUTE, DARK_LINKS_ATTRIBUTE)
+        ("#health", "#feature-set", DISK_FULL_ATTRIBUTE, ALERT_FAULTS_ATTRIBUTE, DARK_LINKS_ATTRIBUTE, FILES_ATTRIBUTE)
     )
 
 
 def _shown_value(attribute: str, value: str) -> str:
     """Return the value for the status, which monitoring clients read too. An alert agent's output may hold any secret."""
+    if attribute == FILES_ATTRIBUTE:
+        return value  # A file name such as token=1 is no secret, and masking would break the JSON.
     return SECRET_MASK if attribute == ALERT_FAULTS_ATTRIBUTE else masked_node_attribute(attribute, value)
 
 

@@ -41,6 +41,7 @@ LEVELS = {
     "template": ("standfast.shell.levels.configure_parts", "TemplateLevel"),
     "assist": ("standfast.shell.levels.configure_parts", "AssistLevel"),
     "script": ("standfast.shell.levels.script", "ScriptLevel"),
+    "files": ("standfast.shell.levels.files", "FilesLevel"),
     "database": ("standfast.shell.levels.database", "DatabaseLevel"),
     "site": ("standfast.shell.levels.cluster", "SiteLevel"),
     "options": ("standfast.shell.levels.options", "OptionsLevel"),

@@ -78,6 +78,7 @@ def run_manager(startup: StartupConfig, helpers: ManagerHelpers) -> int:
         passes_on_membership=startup.config.own.engine != "embedded",
         proof_command=_failover_rehearsal_command(startup.paths),
         cib_copy=cib_copy,
+        config_file=startup.paths.config,
     )
 
     async def serve() -> ExitManager:

@@ -15,6 +15,7 @@ from standfast.diagnosis.findings import (
     alerts,
     configuration,
     doubts,
+    files,
     forecasts,
     given_up_data,
     links,
@@ -53,6 +54,7 @@ CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
     replicas.unusable_replicas,
     routes.route_faults,
     configuration.merge_conflicts,
+    files.differing_files,
     alerts.undelivered_alerts,
     forecasts.takeover_obstacles,
 )

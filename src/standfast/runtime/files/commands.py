@@ -13,8 +13,8 @@ from typing import NamedTuple
 from standfast.agents.user_commands import limited_shell_call
 from standfast.files.replica_effects import Replacement, Stage
 from standfast.files.versions import Name
+from standfast.host.file_tree import Contents, Tree
 from standfast.host.system_calls import call_libc, memfd_create
-from standfast.runtime.files.tree import Contents, Tree
 
 COMMAND_TIMEOUT_MS = 60_000
 OUTPUT_BYTES_MAX = 4096

@@ -20,11 +20,11 @@ from standfast.files import replica_effects as fx
 from standfast.files.messages import Offered
 from standfast.files.replica import Replica, exceeds_limits, problem_with
 from standfast.files.versions import Entry, Name, is_folder, is_same
+from standfast.host.file_tree import Tree, TreeFault
 from standfast.runtime.files import commands
 from standfast.runtime.files.commands import CommandFailed
 from standfast.runtime.files.store import Store, store_file
 from standfast.runtime.files.subscription import PEER_WAIT_S, Subscription
-from standfast.runtime.files.tree import Tree, TreeFault
 from standfast.runtime.files.watcher import Watcher
 from standfast.runtime.node_start import NodePaths
 
@@ -59,7 +59,9 @@ class DeclaredPath:
         self.tree = Tree(declaration)
         self._wake = asyncio.Event()
         with contextlib.ExitStack() as opened:
-            self.store = opened.enter_context(contextlib.closing(Store(store_file(surroundings.paths.state_dir, declaration.path))))
+            self.store = opened.enter_context(
+                contextlib.closing(Store(store_file(surroundings.paths.state_dir, declaration.path)))
+            )
             saved = self.store.load()
             self._undo_install()
             self._watcher = Watcher(self.tree, declaration.settle_ms / 1000, self._wake.set)
@@ -70,15 +72,11 @@ class DeclaredPath:
         self.problems: tuple[Problem, ...] | None = None
         """None until the first round has ended."""
         self.failure_output = ""
-        self._is_caught_up = self._is_closing = self._needs_whole_scan = False
+        self.is_caught_up = self._is_closing = self._needs_whole_scan = False
         self._turn = asyncio.Lock()
         self._retries = 0
         self._retry_at_s: float | None = None
         self._turn_ends_s: float | None = None
-
-    @property
-    def is_caught_up(self) -> bool:
-        return self._is_caught_up
 
     def step(self, event: fx.Configured | fx.OfferReceived | fx.PeerLost) -> None:
         if isinstance(event, fx.OfferReceived):
@@ -86,7 +84,7 @@ class DeclaredPath:
             ours = {name: version for name, version in event.offer.versions.items() if self.tree.is_ours(name)}
             event = event._replace(offer=msgspec.structs.replace(event.offer, versions=ours))
         self.replica.step(event)
-        self._is_caught_up = False
+        self.is_caught_up = False
         self._wake.set()
 
     def close(self) -> None:
@@ -178,7 +176,7 @@ class DeclaredPath:
             self._retry_at_s = now_s + RETRY_DELAYS_S[min(self._retries, len(RETRY_DELAYS_S) - 1)]
         if not self._is_being_edited:
             timers += filter(None, (self._turn_ends_s, self._retry_at_s))
-        self._is_caught_up = not is_waiting and (self._is_being_edited or not self._wake.is_set())
+        self.is_caught_up = not is_waiting and (self._is_being_edited or not self._wake.is_set())
         self.problems = tuple(problems)
         self._around.on_news(None)
         return min(timers, default=None)
@@ -235,7 +233,9 @@ class DeclaredPath:
             done = await self._run_task(task)
             await self._perform(self.replica.step(done))
             if isinstance(task, fx.Install):
-                self._watcher.dirty.update(name for name, each in task.replacements.items() if is_folder(each.before) and not each.after)
+                self._watcher.dirty.update(
+                    name for name, each in task.replacements.items() if is_folder(each.before) and not each.after
+                )
                 self._watcher.read_events()
                 self._scan()
             if not self.replica.edits and not self._needs_whole_scan:
@@ -256,21 +256,16 @@ class DeclaredPath:
         return fx.TaskDone()
 
     async def _verify(self, task: fx.Verify) -> None:
+        """Run the check and the reload. The scan after each lets the replica notice an edit that was made meanwhile."""
         checked = dict(self.replica.edits)
-
-        def is_unchanged() -> bool:
-            self._watcher.read_events()
-            self._scan()
-            return self.replica.edits == checked
-
-        try:
-            await self._check()
-            if task.reloads and self.declaration.reload and is_unchanged():
-                await self._reload()
-            elif task.reloads and self.declaration.reload:
+        for run in (self._check, self._reload) if task.reloads else (self._check,):
+            try:
+                await run()
+            finally:
+                self._watcher.read_events()
+                self._scan()
+            if self.replica.edits != checked:
                 return
-        finally:
-            is_unchanged()
 
     async def _install(self, task: fx.Install) -> None:
         replacements = task.replacements
@@ -295,7 +290,7 @@ class DeclaredPath:
                     await self._reload()
             raise
         changed = problem_with(Hold.BEHIND, replacements)
-        what = f"{self.declaration.path}: {changed.count} {'entry' if changed.count == 1 else 'entries'} {reason}"
+        what = f"{self.declaration.path}: {changed.total} {'entry' if changed.total == 1 else 'entries'} {reason}"
         self._around.on_news(notice("files.installed", what, ", ".join(changed.files)))
 
     def _undo_install(self) -> None:

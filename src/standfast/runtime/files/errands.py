@@ -18,11 +18,11 @@ from standfast.files import messages
 from standfast.files.messages import COPIED_BYTES_MAX, PIECE_BYTES, Answer
 from standfast.files.versions import Entry, Kind
 from standfast.host.atomic_file import write_file
+from standfast.host.file_tree import TreeFault
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
 from standfast.host.node_channel import Channel
 from standfast.runtime.files.declared_path import DISK_FAULTS, DeclaredPath, describe
 from standfast.runtime.files.local_requests import name_within
-from standfast.runtime.files.tree import TreeFault
 from standfast.runtime.node_start import NodePaths
 
 ERRAND_TIMEOUT_S = 600.0
@@ -49,7 +49,16 @@ async def _send_output_of(channel: Channel, paths: NodePaths, module: str, *word
     folders = {"STANDFAST_RUN_DIR": str(paths.run_dir), "STANDFAST_STATE_DIR": str(paths.state_dir)}
     nothing, pipe = asyncio.subprocess.DEVNULL, asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-c", _RUN_MAIN, module, *words, stdin=nothing, stdout=pipe, stderr=pipe, env=os.environ | folders, cwd="/"
+        sys.executable,
+        "-c",
+        _RUN_MAIN,
+        module,
+        *words,
+        stdin=nothing,
+        stdout=pipe,
+        stderr=pipe,
+        env=os.environ | folders,
+        cwd="/",
     )
     assert process.stdout is not None
     assert process.stderr is not None
@@ -63,7 +72,9 @@ async def _send_output_of(channel: Channel, paths: NodePaths, module: str, *word
             process.kill()
 
 
-async def _answer_about_file(errand: messages.ReadFile | messages.WriteFile, declared: Iterable[DeclaredPath], paths: NodePaths) -> Answer:
+async def _answer_about_file(
+    errand: messages.ReadFile | messages.WriteFile, declared: Iterable[DeclaredPath], paths: NodePaths
+) -> Answer:
     holder = next((each for each in declared if is_within(errand.path, each.declaration.path)), None)
     if holder is not None and not holder.tree.is_ours(name_within(holder, errand.path)):
         holder = None

@@ -115,7 +115,8 @@ def _differing(one: Mapping[Name, Entry], other: Mapping[Name, Entry]) -> list[N
 def _compare(path: DeclaredPath, *sides: tuple[str, Mapping[Name, Entry]]) -> Iterator[str]:
     (old_label, old), (new_label, new) = sides
     for count, name in enumerate(_differing(old, new)):
-        yield f"{path.tree.full_path(name)}\n  {old_label}: {_describe(old.get(name))}\n  {new_label}: {_describe(new.get(name))}\n"
+        yield f"{path.tree.full_path(name)}\n"
+        yield from (f"  {label}: {_describe(tree.get(name))}\n" for label, tree in sides)
         if count < COMPARED_FILES_MAX:
             before, after = (_lines(tree.get(name), path.store.pieces) for tree in (old, new))
             if before is not None and after is not None:

@@ -19,7 +19,7 @@ import msgspec
 from standfast.base.declared_files import TREE_BYTES_MAX
 from standfast.files.replica_effects import Replacement, Save
 from standfast.files.versions import Entry, Kind, Name, Version, is_same
-from standfast.runtime.files.tree import TreeFault
+from standfast.host.file_tree import TreeFault
 
 FORMAT = 1
 KEPT_BYTES_MAX = TREE_BYTES_MAX
@@ -31,7 +31,7 @@ FREE_BYTES_MIN = 64 << 20
 """No content is stored on a disk with less room, because the cluster's journal is on it too."""
 TIDY_AFTER_BYTES = 16 << 20
 
-_SCHEMA = f"""
+_SCHEMA = """
 BEGIN;
 CREATE TABLE state (lineage INTEGER NOT NULL, mount BLOB NOT NULL);
 INSERT INTO state VALUES (0, x'2f');
@@ -42,11 +42,15 @@ CREATE TABLE kept (batch INTEGER NOT NULL, at_s INTEGER NOT NULL, reason TEXT NO
 CREATE INDEX kept_by_name ON kept (name);
 CREATE INDEX kept_by_batch ON kept (batch);
 CREATE TABLE installing (name BLOB NOT NULL, replacement BLOB NOT NULL);
-PRAGMA user_version = {FORMAT};
+PRAGMA user_version = 1;
 COMMIT;
 """
 _ENCODE = msgspec.msgpack.Encoder().encode
-_VERSION, _ENTRY, _REPLACEMENT = (msgspec.msgpack.Decoder(Version), msgspec.msgpack.Decoder(Entry), msgspec.msgpack.Decoder(Replacement))
+_VERSION, _ENTRY, _REPLACEMENT = (
+    msgspec.msgpack.Decoder(Version),
+    msgspec.msgpack.Decoder(Entry),
+    msgspec.msgpack.Decoder(Replacement),
+)
 
 
 class Kept(NamedTuple):
@@ -167,7 +171,9 @@ class Store:
                 needed.add(entry.content)
             else:
                 dropped.append((row,))
-        unused = [row for row in self._db.execute("SELECT digest FROM contents UNION SELECT digest FROM pieces") if row[0] not in needed]
+        unused = [
+            row for row in self._db.execute("SELECT digest FROM contents UNION SELECT digest FROM pieces") if row[0] not in needed
+        ]
         self._digests.difference_update(digest for (digest,) in unused)
         with self._db:
             self._db.executemany("DELETE FROM kept WHERE rowid = ?", dropped)

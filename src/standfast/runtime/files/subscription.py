@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from standfast.base.declared_files import TREE_BYTES_MAX
 from standfast.files import messages
 from standfast.files.messages import PIECE_BYTES, Offered, Pieces, Subscribe, Want
+from standfast.host.file_tree import TreeFault
 from standfast.host.node_channel import Channel
 from standfast.runtime.files.store import ContentWriter, Store
-from standfast.runtime.files.tree import TreeFault
 
 PEER_WAIT_S = 5.0
 """How long a peer may be unreachable before that is a problem, and starts no longer wait for it. Its worker may be starting."""

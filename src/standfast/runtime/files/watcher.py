@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable
 
 from standfast.files.versions import Name, parent_of
+from standfast.host.file_tree import Tree, TreeFault
 from standfast.host.system_calls import call_libc
-from standfast.runtime.files.tree import Tree, TreeFault
 
 OPEN_FILE_QUIET_S = 10.0
 """A file that is still open for writing counts as complete after this long without a write."""

@@ -103,7 +103,9 @@ class Worker:
 
     def _configure(self, path: DeclaredPath) -> None:
         settings = self._settings
-        path.step(fx.Configured(settings.mode, frozenset(settings.peers.values()), path.declaration.source, settings.has_other_nodes))
+        path.step(
+            fx.Configured(settings.mode, frozenset(settings.peers.values()), path.declaration.source, settings.has_other_nodes)
+        )
 
     async def _keep_path(self, declaration: Declaration) -> None:
         while declaration in self._running:

@@ -69,7 +69,10 @@ class FileWorkerConnection:
         self._reviewed = state
         if (epoch := (cib.version.admin_epoch, cib.version.epoch, is_synced)) != self._declared_at:
             configuration = cib.root.find("configuration")
-            self._declared_at, self._declared = epoch, {} if configuration is None else declared_files.read_declarations(configuration)
+            self._declared_at, self._declared = (
+                epoch,
+                {} if configuration is None else declared_files.read_declarations(configuration),
+            )
         requests = {pair.get("value") for pair in cib.root.iterfind(_CHANNEL_REQUESTS)}
         if requests - self._requests:
             self._open_channel_for_a_while()
@@ -104,7 +107,13 @@ class FileWorkerConnection:
         has_other_nodes = bool(peers) or len(cib_queries.configured_nodes(self._controller.cib.root)) > 1
         declarations = tuple(each for each in self._declared.values() if isinstance(each, Declaration))
         settings = WorkerSettings(
-            last.number if last else 0, managers.local, managers.name(managers.local), peers, has_other_nodes, self._mode(), declarations
+            last.number if last else 0,
+            managers.local,
+            managers.name(managers.local),
+            peers,
+            has_other_nodes,
+            self._mode(),
+            declarations,
         )
         if settings != last:
             self._settings = settings._replace(number=settings.number + 1)
@@ -184,9 +193,13 @@ class FileWorkerConnection:
         while self._is_needed:
             began_s = time.monotonic()
             if fault := await self._run_worker():
-                self._log(error("files.worker", "the process that copies the declared files has failed", fault, "it is started again"))
+                self._log(
+                    error("files.worker", "the process that copies the declared files has failed", fault, "it is started again")
+                )
                 failure = (Problem(Hold.UNREADABLE, cause="the process that copies the files has failed"),)
-                self._on_news(WorkerNews(0, {each.path: failure for each in self._declared.values() if isinstance(each, Declaration)}))
+                self._on_news(
+                    WorkerNews(0, {each.path: failure for each in self._declared.values() if isinstance(each, Declaration)})
+                )
                 self._gate.open()
                 self._follow_gate()
                 deaths = 1 if time.monotonic() - began_s > CHILD_UPTIME_TO_RESET_BACKOFF_S else deaths + 1

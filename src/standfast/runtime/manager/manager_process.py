@@ -31,7 +31,7 @@ from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Refused, Report, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.client.local_files import is_disk_full
+from standfast.client.local_files import CONFIG_FILE, is_disk_full
 from standfast.clouds.cloud_contract import RecordClaim
 from standfast.controller import node_effects as fx
 from standfast.controller.node import node_commands
@@ -67,6 +67,7 @@ from standfast.runtime.manager import scheduler_process as planning
 from standfast.runtime.manager.cib_file_copy import CibFileCopy
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
 from standfast.runtime.manager.engine_connection import KEEPER_HANGS_CODE
+from standfast.runtime.manager.file_worker_connection import FileWorkerConnection
 from standfast.runtime.manager.finished_claims import record_claim
 from standfast.runtime.manager.journal_writer import JournalWriter
 from standfast.runtime.manager.observer_runner import ObserverRunner, read_clocks
@@ -74,6 +75,7 @@ from standfast.runtime.manager.record_history import HistoryRecorder
 from standfast.runtime.manager.resource_log_requests import ResourceLogServer
 from standfast.runtime.manager.roll_turns import RollTurns
 from standfast.runtime.manager.secret_access import SecretAccess
+from standfast.runtime.node_start import NodePaths
 from standfast.runtime.remote_tls import RemoteConnections
 from standfast.runtime.tickle.client_tickler import ClientTickler
 from standfast.sharing.sharing_effects import AccessSecrets, ScanConnections, TickleConnections
@@ -119,6 +121,7 @@ class ManagerProcessRunner:
         passes_on_membership: bool,
         proof_command: Sequence[str],
         cib_copy: CibFileCopy | None = None,
+        config_file: Path = Path(CONFIG_FILE),
     ) -> None:
         """Set up the manager process from its parts.
 
@@ -162,6 +165,8 @@ class ManagerProcessRunner:
         self._backups = DedicatedThread("backups")
         self._secrets = SecretAccess(SecretLedger(state_dir), self._handle_manager_event)
         self._tickler = ClientTickler(self._handle_manager_event, on_report)
+        paths = NodePaths(config_file, run_dir, state_dir)
+        self._files = FileWorkerConnection(node.controller, paths, self._handle_manager_event, on_report)
         self._late_renewals = 0
         self._leaves_cluster_at_exit = False
         self._wire = PacketCaptureService()
@@ -186,6 +191,7 @@ class ManagerProcessRunner:
         self._remote = RemoteConnections(self._loop, self._handle_manager_event)
         self._perform_manager_effects(self._node.start(read_clocks()))
         self._observers.feed(ManagerStarted(kernel_boot_id()), *self._node.observations)
+        self._files.review()
 
         tasks = [
             asyncio.create_task(
@@ -227,6 +233,7 @@ class ManagerProcessRunner:
             await self._processes.stop()
             self._services.close()
             await self._cloud.close()
+            await self._files.close()
             self._remote.close()
             self._resource_logs.close()
             self._observers.close()
@@ -259,6 +266,7 @@ class ManagerProcessRunner:
             self._log(error("manager.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
         self._observers.feed(*observations)
+        self._files.review()
 
     def _perform_manager_effects(self, effects: tuple[fx.NodeEffect, ...]) -> None:
         for effect in effects:

@@ -33,6 +33,7 @@ from standfast.shell.editing.declared_text import read_declared_statements, with
 from standfast.shell.editing.new_databases import ScriptedDatabase, new_databases, protect_new_databases, refuse_start_over_data
 from standfast.shell.editing.ordered_deletion import resources_to_stop, stopped_in_order
 from standfast.shell.editing.running_rename import agents_paused, finish_rename, prepare_commit
+from standfast.shell.hosts.declared_file_checks import report_first_copy
 from standfast.shell.simulate_command import new_errors_that_disable_resources
 
 EXIT_WOULD_CHANGE = 2
@@ -157,6 +158,7 @@ def carry_out(
         is_done = session.change(undo_stop)
     commit_checks.warn_of_running_orphans(session, removed)
     commit_checks.report_changed_patience(session, present, edit.base)
+    report_first_copy(session, present, edit.base)
     return is_done
 
 

@@ -20,6 +20,7 @@ from standfast.host.sbd_host import is_watcher_running
 from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.changed_address_checks import changed_address_problems
+from standfast.shell.hosts.declared_file_checks import unfit_files
 from standfast.shell.hosts.own_networks import primary_ipv4_addresses_beside
 from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_on_corosync, is_two_node, read_cluster_config
 
@@ -80,7 +81,7 @@ def problems_after_change(
     if any(report.severity is Severity.ERROR for report in found):
         known = frozenset(faults(before, only_ids))
         found = tuple(report._replace(severity=Severity.WARNING) if report in known else report for report in found)
-    return (*found, *_probable_slips(before, after, is_declared=is_declared))
+    return (*found, *unfit_files(before, after), *_probable_slips(before, after, is_declared=is_declared))
 
 
 def _probable_slips(before: Configuration, after: Configuration, *, is_declared: bool) -> Iterator[Report]:

@@ -1,7 +1,7 @@
 """Runs commands and copies files on other nodes over ssh, and replaces corosync.conf on all members atomically.
 
 ssh uses the keys and host names of the user who runs `crm`, unless ssh_logins.py names another. It never asks for a
-password, and a slow node does not delay the others.
+password, and a slow node does not delay the others. If ssh fails, a few fixed errands take the cluster's own channel instead.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import stat
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.exit_codes import EXIT_IO, EXIT_TIMEOUT
 from standfast.base.report import Refused, Report, Severity, error
@@ -25,6 +25,9 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.ssh_logins import SSH_OPTIONS, SshLogin, find_login
 from standfast.shell.preferences import Preferences
 from standfast.shell.running_cluster import RunningCluster
+
+if TYPE_CHECKING:
+    from standfast.files.messages import Errand
 
 NODE_COMMAND_TIMEOUT_S = 600
 PARALLEL_NODES_MAX = 16
@@ -67,6 +70,40 @@ def run_command_on_nodes(nodes: Sequence[str], local_node: str, command: str, ty
     )
 
 
+def run_or_send_errand(
+    cluster: RunningCluster, nodes: Sequence[str], local_node: str, command: str, errand: Callable[[], Errand]
+) -> list[NodeResult]:
+    """Run `command` on the nodes. Those that ssh cannot reach get the equivalent errand through the cluster."""
+    return _with_errand_where_ssh_failed(cluster, run_command_on_nodes(nodes, local_node, command), errand)
+
+
+def _with_errand_where_ssh_failed(
+    cluster: RunningCluster, results: Sequence[NodeResult], errand: Callable[[], Errand]
+) -> list[NodeResult]:
+    unreached = [done.node for done in results if done.code == SSH_UNREACHABLE_CODE]
+    if not unreached:
+        return list(results)
+    from standfast.shell.hosts.without_ssh import send_errand  # TLS is slow to import.
+
+    answers = send_errand(cluster, unreached, errand)
+
+    def with_answer(done: NodeResult) -> NodeResult:
+        answer = answers.get(done.node)
+        if answer is None:
+            return done
+        if answer.exit_code is None:
+            return done._replace(err=f"{done.err}; nor through the cluster: {answer.error}")
+        return NodeResult(done.node, answer.exit_code, answer.output, answer.error)
+
+    return [with_answer(done) for done in results]
+
+
+def read_file_on_nodes(cluster: RunningCluster, nodes: Sequence[str], local_node: str, path: str) -> list[NodeResult]:
+    from standfast.files.messages import ReadFile
+
+    return run_or_send_errand(cluster, nodes, local_node, f"cat {shlex.quote(path)}", lambda: ReadFile(path))
+
+
 def copy_file_to_nodes(nodes: Sequence[str], path: str) -> list[NodeResult]:
     """Copy a local file to the same path on each of the nodes."""
     return _run_on_nodes_in_parallel(nodes, lambda node: _copy_file_to_node(node, path))
@@ -75,7 +112,9 @@ def copy_file_to_nodes(nodes: Sequence[str], path: str) -> list[NodeResult]:
 def _copy_file_to_node(node: str, path: str) -> NodeResult:
     login = _login(node)
     if login == SshLogin(node):
-        return _run_process_for_node(node, ("scp", "-p", "-q", *SSH_OPTIONS, "--", path, f"{node}:{path}"))
+        done = _run_process_for_node(node, ("scp", "-p", "-q", *SSH_OPTIONS, "--", path, f"{node}:{path}"))
+        # Before OpenSSH 9, scp has the same exit code for a lost connection as for a file that it cannot write.
+        return done._replace(code=SSH_UNREACHABLE_CODE) if done.code and "lost connection" in done.err else done
     # scp would read and write the file as the two users, who may do neither.
     try:
         with open(path, "rb") as file:
@@ -112,14 +151,21 @@ def copy_file(session: CommandContext, path: str, node_names: Sequence[str]) -> 
     if not os.path.isfile(path):
         raise Refused(error("shell.file", f"there is no file {path} here"))
     nodes, _ = selected_nodes_and_local_name(session.cluster, node_names, without_local=True)
-    return print_node_results(session, copy_file_to_nodes(nodes, os.path.abspath(path)))
+    path = os.path.abspath(path)
+
+    def errand() -> Errand:
+        from standfast.shell.hosts.without_ssh import errand_to_copy
+
+        return errand_to_copy(path)
+
+    return print_node_results(session, _with_errand_where_ssh_failed(session.cluster, copy_file_to_nodes(nodes, path), errand))
 
 
 def print_file_differences(session: CommandContext, path: str, words: Sequence[str]) -> bool:
     """Print how a file on the other nodes differs from this host's copy. With --checksum, print each copy's SHA-256."""
     names = [word for word in words if word != "--checksum"]
     nodes, local = selected_nodes_and_local_name(session.cluster, names)
-    found = run_command_on_nodes((*nodes, *([local] if local and local not in nodes else [])), local, f"cat {shlex.quote(path)}")
+    found = read_file_on_nodes(session.cluster, (*nodes, *([local] if local and local not in nodes else [])), local, path)
     files = {done.node: done.out for done in sorted(found, key=lambda done: done.node != local) if not done.code}
     compare_file_copies(session, path, files, wants_checksum=len(names) < len(words))
     return print_node_results(session, [done for done in found if done.code])

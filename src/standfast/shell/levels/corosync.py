@@ -291,13 +291,13 @@ class CorosyncLevel(Level):
 
     @command("push [NODE...]", "copy corosync.conf of this host to all other nodes, or to some", completes=("node",))
     def do_push(self, call: CommandCall) -> bool:
-        """Copy this host's corosync.conf to other nodes with scp. It takes effect there after `reload`."""
+        """Copy this host's corosync.conf to other nodes. It takes effect there after `reload`."""
         return other_nodes.copy_file(self.session, CONFIG_FILE, call.words)
 
     @command("pull NODE", "copy corosync.conf from another node", completes=("node",), takes=exactly_one("a node"))
     def do_pull(self, call: CommandCall) -> bool:
         nodes, local = selected_nodes_and_local_name(self.cluster, call.words)
-        (done,) = run_command_on_nodes(nodes, local, f"cat {shlex.quote(CONFIG_FILE)}")
+        (done,) = other_nodes.read_file_on_nodes(self.cluster, nodes, local, CONFIG_FILE)
         return (
             other_nodes.print_node_results(self.session, [done])
             if done.code

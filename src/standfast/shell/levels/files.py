@@ -6,7 +6,7 @@ import os
 import textwrap
 from typing import Any
 
-from standfast.base.declared_files import Declaration, Hold, Problem, read_declarations
+from standfast.base.declared_files import Hold, Problem, read_declarations, valid_declarations
 from standfast.base.exit_codes import EXIT_DISCONNECTED
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
@@ -31,15 +31,15 @@ class FilesLevel(Level):
     @command("status", "show whether the declared files are the same on all nodes")
     def do_status(self, _call: CommandCall) -> bool:
         """Return False unless they are. As root, also print the output of a check or reload that has failed on this host."""
-        declared = read_declarations(self.cluster.configuration().configuration)
-        if not declared:
+        configuration = self.cluster.configuration().configuration
+        if not read_declarations(configuration):
             self.output.info("no files are declared: see crm script show files")
             return True
         facts = Facts(self.cluster.status())
         published = published_problems(facts)
         members = [node for node in facts.situation.nodes if node.kind == "member"]
         is_equal = True
-        for path in (each.path for each in declared.values() if isinstance(each, Declaration)):
+        for path in (each.path for each in valid_declarations(configuration)):
             states = {}
             for node in members:
                 problems = published.get(node.name, {}).get(path)
@@ -66,13 +66,17 @@ class FilesLevel(Level):
     @command("send PATH", "make this host's files those of all hosts", completes=("file",), takes=exactly_one("a declared path"))
     def do_send(self, call: CommandCall) -> bool:
         """Name the source of the first copy, settle conflicts, or release a held change. The check still has to pass."""
-        return self._give_order("files.send", call.words[0], "The other hosts take this host's files, and keep what that replaces.")
+        return self._give_order(
+            "files.send", call.words[0], "The other hosts take this host's files, and keep what that replaces."
+        )
 
     @command(
         "discard PATH", "undo the edits that have not left this host", completes=("file",), takes=exactly_one("a declared path")
     )
     def do_discard(self, call: CommandCall) -> bool:
-        return self._give_order("files.discard", call.words[0], "No edit is left on this host. crm files versions has those undone.")
+        return self._give_order(
+            "files.discard", call.words[0], "No edit is left on this host. crm files versions has those undone."
+        )
 
     @command(_VERSIONS_USAGE, "list replaced versions, compare one with today's files, or bring it back", completes=("file",))
     def do_versions(self, call: CommandCall) -> bool:
@@ -90,7 +94,7 @@ class FilesLevel(Level):
 
     def _give_order(self, verb: str, given: str, success: str) -> bool:
         path = os.path.abspath(given)
-        declared = [each.path for each in read_declarations(self.cluster.configuration().configuration).values() if isinstance(each, Declaration)]
+        declared = [each.path for each in valid_declarations(self.cluster.configuration().configuration)]
         if path not in declared:
             remedy = f"name one of: {' '.join(map(quoted, declared))}" if declared else "crm script show files"
             raise Refused(error("files.undeclared", f"{path} is not a declared path", "this acts on all of one", remedy))
@@ -120,4 +124,6 @@ def _ask_worker(verb: str, path: str = "/", **fields: object) -> Any:
         if refused.exit_code != EXIT_DISCONNECTED:
             raise
         what = "this host keeps no files equal at the moment"
-        raise Refused(error("files.not-running", what, "none are declared, or the cluster is stopped here", "crm files status")) from None
+        raise Refused(
+            error("files.not-running", what, "none are declared, or the cluster is stopped here", "crm files status")
+        ) from None

@@ -209,7 +209,7 @@ class HistoryLevel(Level):
             call, "node", lambda entry, name: entry.node == name or _entry_mentions_name(entry, name)
         )
 
-    @command("log [NODE...] [--since TIME]", "lines of the log, of this node or of others (by ssh)", completes=("node",))
+    @command("log [NODE...] [--since TIME]", "lines of the log, of this node or of others", completes=("node",))
     def do_log(self, call: CommandCall) -> bool:
         """Print the last 50 log lines, or all lines since TIME, of this node or the named nodes."""
         from standfast.shell.hosts.node_services import read_cluster_log_since
@@ -219,11 +219,12 @@ class HistoryLevel(Level):
             lines = read_cluster_log_since(since_us // US_PER_S, int(self.session.now_s()))
             self.output.write("\n".join(lines if since_us else lines[-LOG_LINES_SHOWN_BY_DEFAULT:]))
             return True
-        from standfast.shell.hosts.other_nodes import run_command_on_nodes, selected_nodes_and_local_name
+        from standfast.files.messages import ReadLog
+        from standfast.shell.hosts.other_nodes import run_or_send_errand, selected_nodes_and_local_name
 
         nodes, local = selected_nodes_and_local_name(self.cluster, words)
         flag = f" --since {since_us // US_PER_S}" if since_us else ""
-        done = run_command_on_nodes(nodes, local, f"crm history log{flag}")
+        done = run_or_send_errand(self.cluster, nodes, local, f"crm history log{flag}", lambda: ReadLog(since_us // US_PER_S))
         self.output.write("".join(item.out.decode(errors="replace") for item in done))
         for item in done:
             if item.code:

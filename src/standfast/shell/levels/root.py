@@ -42,6 +42,7 @@ class RootLevel(Level):
         ("cibstatus", "what if: a node lost, an operation failed"),
         ("script", "ready-made configurations: a failover IP, a web server, a database"),
         ("database", "a database with replicas: set it up, copy it to a host, switch over"),
+        ("files", "files that are the same on all nodes: status, conflicts, earlier versions"),
         ("template", "ready-made configurations to fill in"),
         ("assist", "rearrange several objects at once"),
         ("site", "tickets for multi-site clusters"),

@@ -38,4 +38,3 @@ actions:
         {{#source}}source={{source}}{{/source}}
         {{#exclude}}exclude={{exclude}}{{/exclude}}
         {{#settle}}settle={{settle}}{{/settle}}
-  - check_files: "{{path}}"

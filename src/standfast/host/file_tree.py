@@ -133,7 +133,9 @@ class Tree:
                     yield from self._walk_from(handle, member, name + b"/" + member, on_folder)
 
     def _database_fault(self, name: Name) -> TreeFault:
-        return TreeFault(f"{self.full_path(name)} is a database's data; use its replication or DRBD, or leave it out with exclude=")
+        return TreeFault(
+            f"{self.full_path(name)} is a database's data; use its replication or DRBD, or leave it out with exclude="
+        )
 
     def read(self, names: Iterable[Name], expected: Callable[[Name], Entry | None]) -> dict[Name, Entry]:
         """Return those of the entries that exist. If an owner has several names, the one in the `expected` entry is used."""

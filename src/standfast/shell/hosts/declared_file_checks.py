@@ -1,0 +1,59 @@
+"""Looks at the files that a commit declares: before it on this host's disk, and after it at the first copy."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator
+
+from standfast.base.declared_files import Declaration, Hold, valid_declarations
+from standfast.base.report import Report, error, warning
+from standfast.client.local_files import selected_cib_file
+from standfast.crm_language.configuration import Configuration
+from standfast.shell.command_context import CommandContext
+
+FIRST_COPY_WAIT_S = 10.0
+POLL_INTERVAL_S = 0.2
+
+
+def _new_declarations(before: Configuration, after: Configuration) -> list[Declaration]:
+    if selected_cib_file():
+        return []
+    old = valid_declarations(before.configuration)
+    return [each for each in valid_declarations(after.configuration) if each not in old]
+
+
+def unfit_files(before: Configuration, after: Configuration) -> Iterator[Report]:
+    """Yield an error for each newly declared path that is too large on this host, or holds what must not be copied."""
+    for declaration in _new_declarations(before, after) if os.geteuid() == 0 else ():
+        from standfast.host.file_tree import Tree
+
+        tree = Tree(declaration)
+        try:
+            tree.read(tree.walk((tree.top,), lambda _name, _handle: None), lambda _name: None)
+        except OSError as fault:
+            yield error("files.unfit", f"{declaration.path} cannot be kept equal", str(fault))
+
+
+def report_first_copy(session: CommandContext, before: Configuration, after: Configuration) -> None:
+    """Wait briefly for the first copy of newly declared paths, and say what holds it back."""
+    paths = [each.path for each in _new_declarations(before, after)]
+    if not paths:
+        return
+    from standfast.diagnosis.file_problems import describe_problem
+    from standfast.diagnosis.findings.facts import Facts
+    from standfast.diagnosis.findings.files import published_problems
+
+    deadline_s = time.monotonic() + FIRST_COPY_WAIT_S
+    while True:
+        facts = Facts(session.cluster.status())
+        published = published_problems(facts)
+        online = [node.name for node in facts.situation.nodes if node.online and node.kind == "member"]
+        found = [(path, node, each) for path in paths for node in online for each in published.get(node, {}).get(path, ())]
+        lasting = [each for each in found if each[2].hold not in (Hold.BEHIND, Hold.AWAITS_PEERS) or len(online) == 1]
+        is_done = not found and all(path in published.get(node, {}) for path in paths for node in online)
+        if is_done or lasting or time.monotonic() >= deadline_s:
+            break
+        time.sleep(POLL_INTERVAL_S)
+    for finding in dict.fromkeys(describe_problem(*each) for each in lasting or found):
+        session.output.say(warning(finding.code, finding.state, finding.detail, finding.advice.sentence()), "configure")
