@@ -1,0 +1,156 @@
+"""Declared files are read and written faithfully and never through a link, and the store keeps what was replaced."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from standfast.base.declared_files import Declaration
+from standfast.files.replica_effects import Replacement, Save
+from standfast.files.versions import Change, Entry, Kind, Version
+from standfast.host import file_tree
+from standfast.host.file_tree import Tree, TreeFault
+from standfast.runtime.files import store as store_module
+from standfast.runtime.files.store import Store
+
+
+@pytest.fixture
+def store(tmp_path):
+    with contextlib.closing(Store(tmp_path / "store")) as opened:
+        yield opened
+
+
+def site(folder: Path, files: dict[str, str], exclude=()) -> Tree:
+    for name, text in files.items():
+        path = folder / "site" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.symlink_to(text[2:]) if text.startswith("->") else path.write_text(text)
+    return Tree(Declaration(str(folder / "site"), exclude=exclude))
+
+
+def scan(tree, store=None):
+    found = tree.read(tree.walk([tree.top], lambda *_: None), lambda _: None)
+    for name, pieces in tree.contents(name for name in found if store and store.lacks(found[name])):
+        writer = store.writer(found[name].content)
+        for piece in pieces:
+            writer.add(piece)
+    return found
+
+
+def timeless(entries):
+    return {name: (e.kind, e.mode, e.owner, e.content) for name, e in entries.items()}
+
+
+def replacements(old, new):
+    return {name: Replacement(old.get(name), new.get(name)) for name in old | new if timeless(old).get(name) != timeless(new).get(name)}
+
+
+OLD = {"a": "old", "gone/x": "x", "turns-folder": "file", "turns-file/y": "y", "same": "same"}
+NEW = {"a": "new", "new/deep/\udcff b": "", "turns-folder/z": "z" * (3 << 20), "turns-file": "file", "l": "->../x", "same": "same"}
+
+
+def test_an_installed_tree_has_the_contents_modes_links_and_times_of_its_source(tmp_path, store):
+    source, target = site(tmp_path / "1", NEW), site(tmp_path / "2", OLD)
+    os.chmod(tmp_path / "1/site/a", 0o4710)
+    new = scan(source, store)
+    target.install(replacements(scan(target), new), store.pieces)
+    assert timeless(scan(target)) == timeless(new)
+    assert scan(target)[b"site/a"] == new[b"site/a"]
+
+
+@pytest.mark.parametrize("call", ["rename", "unlink", "mkdir", "fchmod"])
+@pytest.mark.parametrize("survives", range(3))
+def test_an_interrupted_installation_is_undone(tmp_path, store, monkeypatch, call, survives):
+    source, target = site(tmp_path / "1", NEW), site(tmp_path / "2", OLD)
+    old = scan(target, store)
+    plan, real, calls = replacements(old, scan(source, store)), getattr(os, call), iter(range(survives))
+
+    def until_the_power_fails(*words, **options):
+        if next(calls, None) is None:
+            raise KeyboardInterrupt
+        return real(*words, **options)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(os, call, until_the_power_fails)
+        with pytest.raises(KeyboardInterrupt):
+            target.install(plan, store.pieces)
+    target.undo(plan, store.pieces)
+    assert timeless(scan(target)) == timeless(old)
+    assert not list((tmp_path / "2").rglob(".standfast-*"))
+
+
+def test_an_edit_during_an_installation_is_not_overwritten(tmp_path, store):
+    source, target = site(tmp_path / "1", {"a": "new", "b": "new"}), site(tmp_path / "2", {"a": "old", "b": "old"})
+    plan = replacements(scan(target, store), scan(source, store))
+
+    def contents(digest):
+        (tmp_path / "2/site/b").write_text("by hand")
+        return store.pieces(digest)
+
+    with pytest.raises(TreeFault, match="edited meanwhile"):
+        target.install(plan, contents)
+    target.undo(plan, store.pieces)
+    assert {each.name: each.read_text() for each in (tmp_path / "2/site").iterdir()} == {"a": "old", "b": "by hand"}
+
+
+def test_nothing_is_read_or_written_through_a_link(tmp_path, store):
+    (outside := tmp_path / "outside").mkdir()
+    (outside / "secret").write_text("secret")
+    new = scan(site(tmp_path / "1", {"d/x": "x"}), store)
+    target = site(tmp_path / "2", {"d": f"->{outside}"})
+    assert scan(target).keys() == {b"site", b"site/d"}
+    assert not target.read([b"site/d/secret"], lambda _: None)
+    with pytest.raises(TreeFault):
+        target.install({b"site/d/x": Replacement(None, new[b"site/d/x"])}, store.pieces)
+    assert os.listdir(outside) == ["secret"]
+    with pytest.raises(TreeFault, match="declare that path instead"):
+        scan(Tree(Declaration(str(tmp_path / "2/site/d"))))
+
+
+@pytest.mark.parametrize("name", [b"site/../x", b"/etc/x", b"other", b"site//x", b"site/x.log", b"site/own/key", b"site/.a.swp"])
+def test_a_name_outside_the_path_or_an_excluded_one_is_not_ours(tmp_path, name):
+    assert not site(tmp_path, {}, ("*.log", "own")).is_ours(name)
+
+
+@pytest.mark.parametrize(
+    ("files", "said"),
+    [({"db/PG_VERSION": "15"}, "database"), ({"app.db": "SQLite format 3\0"}, "database"), (dict.fromkeys("abcdef", ""), "DRBD or NFS")],
+)
+def test_a_database_or_too_many_files_are_refused(tmp_path, monkeypatch, files, said):
+    monkeypatch.setattr(file_tree, "ENTRIES_MAX", 5)
+    with pytest.raises(TreeFault, match=said):
+        scan(site(tmp_path, files))
+
+
+def test_an_owner_that_this_host_lacks_stops_the_installation(tmp_path, store):
+    with pytest.raises(TreeFault, match="no user stranger"):
+        site(tmp_path, {}).install({b"site": Replacement(None, Entry(Kind.FOLDER, 0o755, "stranger", "root"))}, store.pieces)
+
+
+def test_the_oldest_replaced_versions_and_their_contents_go_at_the_limit(tmp_path, store, monkeypatch):
+    monkeypatch.setattr(store_module, "KEPT_BYTES_MAX", 25)
+    entries = [scan(site(tmp_path, {"a": str(number) * 10}), store)[b"site/a"] for number in range(5)]
+    for number, entry in enumerate(entries):
+        store.save(Save(7, "/", {b"site/a": Version(entry, {1: number})}))
+    store.tidy([entries[-1]])
+    assert [each.entry for each in store.kept()] == entries[2:4]
+    assert [store.lacks(entry) for entry in entries] == [True, True, False, False, False]
+
+
+def test_a_store_of_format_1_opens_whole_and_a_later_one_is_refused(tmp_path):
+    with contextlib.closing(sqlite3.connect(tmp_path / "store")) as database:
+        database.executescript(Path(__file__).with_name("format-1.sql").read_text())
+    with contextlib.closing(Store(tmp_path / "store")) as store:
+        saved, (kept,) = store.load(), store.kept()
+        version = saved.versions[b"site/a"]
+        assert (saved.lineage, saved.mount, version.seen, version.changes) == (7, "/srv", {5: 2}, (Change(5, 2),))
+        assert (version.entry.mode, version.entry.owner, list(store.pieces(version.entry.content))) == (0o640, "root", [b"new"])
+        assert list(store.pieces(kept.entry.content)) == [b"old"]
+        assert store.unfinished_install() == {b"site/b": Replacement(None, version.entry)}
+        store._db.execute("PRAGMA user_version = 2")
+    with pytest.raises(TreeFault, match="later release"):
+        Store(tmp_path / "store")
