@@ -64,6 +64,7 @@ MENU = {
         "docs/nodes.md",
         "docs/backup.md",
         "docs/secrets.md",
+        "docs/files.md",
         "docs/certificates.md",
         "docs/monitoring.md",
         MESSAGES,

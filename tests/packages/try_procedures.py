@@ -508,7 +508,7 @@ class Procedures:
     # ---- certificates.md ----
 
     def get_certificates(self) -> str:
-        """certificates.md: each node gets and renews a certificate, while nginx keeps running"""
+        """certificates.md: one certbot gets and renews the pair's certificate, while nginx keeps running"""
         server = self.site.new_host("server", SERVER_ADDRESS)
         server.write("/root/pebble.json", PEBBLE_CONF.encode())
         server.must(f"echo {VIP} www.example.org >> /etc/hosts")
@@ -518,22 +518,24 @@ class Procedures:
             " pebble -config /root/pebble.json"
         )
         wait_until("the certificate authority listens", lambda: server.must("ss -Hltn sport = :14000"), UP_S, 0.2)
-        (block,) = re.findall(r"(?s)```nginx\n(.*?)```", (systems.PACKAGING.parent / "docs/certificates.md").read_text())
+        (block,) = re.findall(r"(?s)```ini\n(.*?)```", (systems.PACKAGING.parent / "docs/certificates.md").read_text())
         for host in self.site.nodes:
             host.write("/etc/letsencrypt/cli.ini", CERTBOT_INI.encode())
-            host.write("/etc/nginx/conf.d/certbot.conf", textwrap.dedent(block).encode())
-            host.must(certificates("systemctl try-reload-or-restart nginx"))
+            host.must("mkdir -p /etc/systemd/system/certbot.service.d")
+            host.write("/etc/systemd/system/certbot.service.d/cluster.conf", textwrap.dedent(block).encode())
+            host.must(certificates("systemctl daemon-reload"))
         holder = self.site.wait_until_served("before the renewal")
         pid = holder.must("systemctl show -p MainPID nginx")
+        holder.must(certificates("certbot certonly --webroot -w /var/www/html -d www.example.org"))
+        holder.must(certificates('crm script run files path=/etc/letsencrypt check="nginx -t" reload=nginx'))
+        holder.must(certificates("crm files send /etc/letsencrypt"))
+        holder.must(certificates("certbot renew --force-renewal"))
         for host in self.site.nodes:
-            host.must(
-                certificates(
-                    "certbot certonly --standalone --http-01-port 8402 -d www.example.org"
-                    " --deploy-hook 'systemctl try-reload-or-restart nginx'"
-                )
-            )
-            host.must(certificates("certbot renew --force-renewal"))
-            host.must("test -s /etc/letsencrypt/archive/www.example.org/cert2.pem")
+            link = "readlink /etc/letsencrypt/live/www.example.org/cert.pem || true"
+            wait_until("it has the new certificate", lambda host=host, link=link: "cert2.pem" in host.must(link), UP_S, 0.2)
+            host.must("systemctl start certbot.service")
+            if ("Skipped" in host.must("journalctl -b -u certbot")) == (host is holder):
+                return "certbot's timer does not renew on the holder alone"
         holder.must("crm doctor")
         return "" if holder.must("systemctl show -p MainPID nginx") == pid else "nginx was restarted"
 

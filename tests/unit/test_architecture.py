@@ -268,9 +268,10 @@ def test_every_package_docstring_says_what_it_owns_and_does_not_own() -> None:
 
 
 def test_only_one_module_replaces_a_file_by_renaming_another() -> None:
-    """The other module listed here moves the files of a removed node out of the way."""
+    """The others listed here install many declared files at once, and move the files of a removed node out of the way."""
     renaming = re.compile(r"\bos\.(?:rename|replace)\(|_path\.(?:rename|replace)\(")
     assert {name(path) for path in files() if renaming.search(path.read_text())} == {
         "host/atomic_file.py",
+        "host/file_tree.py",
         "shell/hosts/cluster_members.py",
     }

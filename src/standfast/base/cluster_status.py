@@ -9,6 +9,9 @@ from __future__ import annotations
 from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
 
+FILES_ATTRIBUTE = "#files"
+"""The node attribute with the problems of each declared path (base/declared_files.py)."""
+
 RESTARTED_MANAGER_ORIGIN = "restarted-manager"
 """Marks a node whose cluster manager has restarted while the node's services kept running.
 

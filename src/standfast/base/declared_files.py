@@ -6,11 +6,13 @@ The manager loads this module on every host. The rest of the feature (files/, ru
 
 from __future__ import annotations
 
+import json
 import posixpath
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from standfast.base.cluster_status import FILES_ATTRIBUTE
 from standfast.base.durations import parse_ms
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Refused, error
@@ -22,8 +24,6 @@ if TYPE_CHECKING:
 FILES_AGENT = ("ocf", "standfast", "files")
 """The agent that marks a template as a declaration. No resource can use it."""
 
-FILES_ATTRIBUTE = "#files"
-"""The node attribute with the problems of each declared path on that node. It names files, and never holds their content."""
 CHANNEL_REQUEST_ATTRIBUTE = "channel-request"
 """A new value of this private attribute on any node makes all nodes listen on the channel for a while (host/node_channel.py)."""
 KEEP_CHANGES_ATTRIBUTE = "files-keep-changes"
@@ -180,15 +180,11 @@ def valid_declarations(configuration: Element) -> list[Declaration]:
 
 def encode_problems(problems_by_path: Mapping[str, Iterable[Problem]]) -> str:
     """Return the value of FILES_ATTRIBUTE."""
-    import json  # Every `crm status` loads this module, and most clusters declare no files.
-
     return json.dumps({path: list(each) for path, each in problems_by_path.items()}, separators=(",", ":"), sort_keys=True)
 
 
 def decode_problems(text: str) -> dict[str, tuple[Problem, ...]]:
     """Return the problems by path in a value of FILES_ATTRIBUTE, or nothing if it cannot be read."""
-    import json
-
     try:
         return {
             path: tuple(Problem(Hold(hold), peer, tuple(files), total, cause) for hold, peer, files, total, cause, *_ in rows)

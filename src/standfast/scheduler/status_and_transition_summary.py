@@ -9,9 +9,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from standfast.base.cib_values import parse_int
-from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus
+from standfast.base.cluster_status import (
+    FILES_ATTRIBUTE,
+    Ban,
+    FailCount,
+    NodeStatus,
+    ObservedClusterState,
+    OperationStatus,
+    ResourceStatus,
+)
 from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE
-from standfast.base.declared_files import FILES_ATTRIBUTE
 from standfast.base.node_attributes import ALERT_FAULTS_ATTRIBUTE, DISK_FULL_ATTRIBUTE
 from standfast.base.secret_values import SECRET_MASK, masked_node_attribute
 from standfast.scheduler.actions.action_table import find_actions

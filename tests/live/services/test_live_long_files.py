@@ -53,7 +53,9 @@ def pair(lab):
 
 def test_changes_arrive_whole_and_mistakes_stay_on_their_host(pair):
     one, two = pair
-    two.type("cd /srv/site; echo 2 > a; mkdir -p d/e; sleep 0.6; ln -s ../a d/e/l; sleep 0.6; echo 2 > b; chmod 600 b; rm c; >x.log")
+    two.type(
+        "cd /srv/site; echo 2 > a; mkdir -p d/e; sleep 0.6; ln -s ../a d/e/l; sleep 0.6; echo 2 > b; chmod 600 b; rm c; >x.log"
+    )
     expect(one, "cd /srv/site; cat /run/reloads; stat -c %a b; readlink d/e/l; ls | xargs", "2 2\n600\n../a\na b d")
     assert one.read("/run/reloads") == "2 2\n"
 

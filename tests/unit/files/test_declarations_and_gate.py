@@ -40,7 +40,12 @@ def test_parameters_are_read_as_people_write_them():
 
 @pytest.mark.parametrize(
     ("published", "is_current"),
-    [({}, False), ({"/srv/a": ()}, True), ({"/srv/a": [Problem(Hold.PAUSED)]}, True), ({"/srv/a": [Problem(Hold.BEHIND)]}, False)],
+    [
+        ({}, False),
+        ({"/srv/a": ()}, True),
+        ({"/srv/a": [Problem(Hold.PAUSED)]}, True),
+        ({"/srv/a": [Problem(Hold.BEHIND)]}, False),
+    ],
 )
 def test_a_node_is_current_only_if_it_says_so(published, is_current):
     root = etree.fromstring("""<cib><configuration><resources><template id="f" class="ocf" provider="standfast" type="files">

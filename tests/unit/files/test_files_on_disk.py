@@ -46,11 +46,22 @@ def timeless(entries):
 
 
 def replacements(old, new):
-    return {name: Replacement(old.get(name), new.get(name)) for name in old | new if timeless(old).get(name) != timeless(new).get(name)}
+    return {
+        name: Replacement(old.get(name), new.get(name))
+        for name in old | new
+        if timeless(old).get(name) != timeless(new).get(name)
+    }
 
 
 OLD = {"a": "old", "gone/x": "x", "turns-folder": "file", "turns-file/y": "y", "same": "same"}
-NEW = {"a": "new", "new/deep/\udcff b": "", "turns-folder/z": "z" * (3 << 20), "turns-file": "file", "l": "->../x", "same": "same"}
+NEW = {
+    "a": "new",
+    "new/deep/\udcff b": "",
+    "turns-folder/z": "z" * (3 << 20),
+    "turns-file": "file",
+    "l": "->../x",
+    "same": "same",
+}
 
 
 def test_an_installed_tree_has_the_contents_modes_links_and_times_of_its_source(tmp_path, store):
@@ -118,7 +129,11 @@ def test_a_name_outside_the_path_or_an_excluded_one_is_not_ours(tmp_path, name):
 
 @pytest.mark.parametrize(
     ("files", "said"),
-    [({"db/PG_VERSION": "15"}, "database"), ({"app.db": "SQLite format 3\0"}, "database"), (dict.fromkeys("abcdef", ""), "DRBD or NFS")],
+    [
+        ({"db/PG_VERSION": "15"}, "database"),
+        ({"app.db": "SQLite format 3\0"}, "database"),
+        (dict.fromkeys("abcdef", ""), "DRBD or NFS"),
+    ],
 )
 def test_a_database_or_too_many_files_are_refused(tmp_path, monkeypatch, files, said):
     monkeypatch.setattr(file_tree, "ENTRIES_MAX", 5)

@@ -16,7 +16,7 @@ from standfast.host.node_channel import ChannelEndpoint
 def endpoint(tmp_path, port, node, key=b"k", hosts=(1, 2, 3), witness=3):
     file = tmp_path / key.decode()
     file.touch(0o600)
-    file.write_bytes(key * 256)
+    file.write_bytes(key + bytes(range(255)))
     nodes = "".join(
         f"node {{\nnodeid: {n}\nname: n{n}\nring0_addr: 127.0.0.{host}\n{'witness: yes' * (n == witness)}\n}}\n"
         for n, host in enumerate(hosts, 1)

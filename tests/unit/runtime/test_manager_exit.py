@@ -62,6 +62,7 @@ def requests_until_exit(journal: SlowJournal, disk_stall_s: float | None) -> lis
             node, folder, folder, *parts, print, None, passes_on_membership=False, proof_command=()
         )
         runner._api.start = mock.AsyncMock()
+        runner._files.review = mock.Mock()
         if disk_stall_s is not None:
             asyncio.get_running_loop().call_later(disk_stall_s, journal.allowed.release, 2)
         await runner.run()

@@ -13,7 +13,8 @@ import msgspec
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base import declared_files
 from standfast.base.cib_values import is_true
-from standfast.base.declared_files import CHANNEL_REQUEST_ATTRIBUTE, FILES_ATTRIBUTE, Declaration, Hold, Mode, Problem
+from standfast.base.cluster_status import FILES_ATTRIBUTE
+from standfast.base.declared_files import CHANNEL_REQUEST_ATTRIBUTE, Declaration, Hold, Mode, Problem
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.base.operations import FilesAwaited

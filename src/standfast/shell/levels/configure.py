@@ -61,6 +61,7 @@ from standfast.shell.editing.configure_session import (
     set_value_at_path,
 )
 from standfast.shell.end_of_maintenance import may_commit_end_maintenance
+from standfast.shell.hosts.declared_file_checks import report_first_copy
 from standfast.shell.keyword_pages import KEYWORD_PAGES, OPTIONS_OF_SET, keyword_page
 from standfast.shell.shell_output import write_file
 
@@ -632,6 +633,7 @@ class ConfigureLevel(Level):
         done = self.session.run_and_wait(lambda: edit.commit(self.cluster, is_forced=is_forced))
         commit_checks.warn_of_running_orphans(self.session, gone)
         commit_checks.report_changed_patience(self.session, before, edit.base)
+        report_first_copy(self.session, before, edit.base)
         return done and not missing
 
     def problems_in_pending_edit(self) -> tuple[Report, ...]:
