@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import os
 import statistics
+import subprocess
 import sys
 import sysconfig
 import time
@@ -126,7 +127,7 @@ def measure(kind: type[Copier], programs: Path, runs: int) -> tuple[float, list[
         one, two = lab.hosts.values()
 
         def python(host: Host, script: str, word: str = "") -> str:
-            return host.run([sys.executable, "-S", "-c", script, word], timeout_s=400).stdout
+            return subprocess.check_output(host.command([sys.executable, "-S", "-c", script, word]), text=True, timeout=400)
 
         python(one, _FILL)
         two.type(f"mkdir {SITE}")

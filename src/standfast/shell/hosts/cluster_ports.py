@@ -29,7 +29,7 @@ _FILE_BY_PROTOCOL = {"udp": OPENED_PORTS_FILE, "tcp": OPENED_PROBE_PORTS_FILE}
 
 
 def open_cluster_ports(output: Output) -> None:
-    """Open the port of each link in corosync.conf, if firewalld runs. A failure is only a warning that names the command."""
+    """Open each link's UDP port, and its TCP port for host/node_channel.py, if firewalld runs. A failure is only a warning."""
     if not firewalld.is_firewalld_running():
         return
     config = read_cluster_config()
@@ -40,7 +40,7 @@ def open_cluster_ports(output: Output) -> None:
         # The hosts that join later are not listed yet. They are most likely in this host's network.
         own_network = [str(each) for each in all_own_networks() if str(each.ip) == own]
         zones = firewalld.zones_for_traffic(own, [*peers, *own_network] or ["0.0.0.0/0"])
-        _open_ports(output, (ZonePort(zone, link.port) for zone in zones))
+        _open_ports(output, (ZonePort(zone, link.port, protocol) for zone in zones for protocol in ("udp", "tcp")))
 
 
 def open_probe_ports(output: Output, configuration: Element) -> None:

@@ -4,7 +4,7 @@
     DEST/NODE/                             corosync.conf, cib.xml, cib.txt, crm_mon.txt, ha-log.txt, journal.log, pengine/, ...
 
 The layout matches the reports of Pacemaker and crmsh. Secrets are masked on the node that holds them, and never leave it.
-Other nodes are queried over ssh, and any that do not answer are listed as missing.
+Other nodes are queried over ssh, or failing that through the cluster. Any that do not answer are listed as missing.
 """
 
 from __future__ import annotations
@@ -309,8 +309,9 @@ def read_cluster_log(period: tuple[int, int], now_s: int) -> str:
 
 
 def _collect_other_nodes(report_dir: Path, local_node: str, options: ParsedOptions, period: tuple[int, int]) -> list[str]:
-    """Collect the other nodes' reports over ssh, and return the names of the nodes that failed."""
-    from standfast.shell.hosts.other_nodes import run_command_on_nodes, selected_nodes_and_local_name
+    """Collect the other nodes' reports, and return the names of the nodes that failed."""
+    from standfast.files.messages import MakeReport
+    from standfast.shell.hosts.other_nodes import run_or_send_errand, selected_nodes_and_local_name
     from standfast.shell.running_cluster import RunningCluster
 
     named = " ".join(options.values("nodes")).replace(",", " ").split()
@@ -329,9 +330,15 @@ def _collect_other_nodes(report_dir: Path, local_node: str, options: ParsedOptio
     quoted_options += " -M" if "no-system-log" in options else ""
     missing = []
     wanted = [node for node in nodes if node not in (local, local_node)]
-    for done in run_command_on_nodes(
-        wanted, local, f"crm_report -S -f {quoted(period[0])} -t {quoted(period[1])}{quoted_options} -"
-    ):
+    command = f"crm_report -S -f {quoted(period[0])} -t {quoted(period[1])}{quoted_options} -"
+
+    def errand() -> MakeReport:
+        if _extra_files(options):
+            what = "without SSH, the extra files are only taken from this host"
+            print_error_reports("crm_report", (warning("report.file", what),))
+        return MakeReport(*period, wanted_too[0][1], has_system_log="no-system-log" not in options)
+
+    for done in run_or_send_errand(RunningCluster(), wanted, local, command, errand):
         try:
             with tarfile.open(fileobj=io.BytesIO(done.out)) as archive:
                 _extract_archive_safely(archive, report_dir)
