@@ -68,7 +68,12 @@ def test_removing_the_only_node_undoes_init_and_closes_the_port_that_it_opened(l
     one.type(f"{crm} cluster remove node-1 --yes")
     assert not one.holds(VIP)
     assert not one.named("sf-engine")
-    changes = [f"{where}--zone=internal --{verb}-port=5405/udp" for verb in ("add", "remove") for where in ("", "--permanent ")]
+    changes = [
+        f"{where}--zone=internal --{verb}-port=5405/{protocol}"
+        for verb in ("add", "remove")
+        for protocol in ("udp", "tcp")
+        for where in ("", "--permanent ")
+    ]
     assert one.read("/tmp/firewall").splitlines() == changes
 
     one.type("crm cluster init --yes")

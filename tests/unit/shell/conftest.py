@@ -29,6 +29,12 @@ def _circumstance(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(FakeManager, "circumstance", CIRCUMSTANCES[getattr(request, "param", "plain")])
 
 
+@pytest.fixture(autouse=True)
+def _no_wait_for_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The fake manager has no file worker, so it never reports a first copy."""
+    monkeypatch.setattr("standfast.shell.hosts.declared_file_checks.FIRST_COPY_WAIT_S", 0)
+
+
 @pytest.fixture
 def without_data_gate(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a plain pair take any script, for the tests of what the scripts make. test_data_gate.py tests the refusals."""

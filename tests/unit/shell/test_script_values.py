@@ -37,6 +37,8 @@ def test_ready_made_script_keeps_each_value_whole_or_refuses_it(name: str) -> No
     script = ScriptFiles(BUILTIN_SCRIPTS_DIR).load(name)
     parameters = dict(parameters_of(script))
     required = {path: EXAMPLE_BY_TYPE.get(each.type, "x") for path, each in parameters.items() if each.is_required}
+    if "path" in required:
+        required["id"] = "x"  # Otherwise the id follows from the path.
 
     def configured(path: str, value: str) -> list[str]:
         steps = expand_script_steps(script, {**required, path: value})
