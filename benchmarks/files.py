@@ -27,6 +27,7 @@ FILES, FILE_BYTES = 10_000, 10_486
 WAIT_S = 1
 """lsyncd's `delay` is a whole number of seconds."""
 SHARE_GOAL = 0.5
+FIRST_COPY_S_MAX = 900
 SITE = "/srv/site"
 PACKAGES = ("csync2", "librsync2", "libsqlite3-0", "lsyncd", "liblua5.3-0", "rsync")
 
@@ -127,14 +128,17 @@ def measure(kind: type[Copier], programs: Path, runs: int) -> tuple[float, list[
         one, two = lab.hosts.values()
 
         def python(host: Host, script: str, word: str = "") -> str:
-            return subprocess.check_output(host.command([sys.executable, "-S", "-c", script, word]), text=True, timeout=400)
+            return subprocess.check_output(host.command([sys.executable, "-S", "-c", script, word]), text=True, timeout=FIRST_COPY_S_MAX)
 
         python(one, _FILL)
         two.type(f"mkdir {SITE}")
         copier.prepare()
         began_s = time.monotonic()
         copier.begin_first_copy()
-        first_copy_s = float(python(two, _AWAIT_ALL)) - began_s
+        try:
+            first_copy_s = float(python(two, _AWAIT_ALL)) - began_s
+        except subprocess.TimeoutExpired:
+            sys.exit(f"{kind.__name__} has not finished:\n" + "".join(log.read_text() for log in lab.folder.glob("*.log")))
         changes_s = []
         for run in range(runs):
             time.sleep(3)  # The program finishes its earlier work.
