@@ -128,7 +128,9 @@ def measure(kind: type[Copier], programs: Path, runs: int) -> tuple[float, list[
         one, two = lab.hosts.values()
 
         def python(host: Host, script: str, word: str = "") -> str:
-            return subprocess.check_output(host.command([sys.executable, "-S", "-c", script, word]), text=True, timeout=FIRST_COPY_S_MAX)
+            return subprocess.check_output(
+                host.command([sys.executable, "-S", "-c", script, word]), text=True, timeout=FIRST_COPY_S_MAX
+            )
 
         python(one, _FILL)
         two.type(f"mkdir {SITE}")

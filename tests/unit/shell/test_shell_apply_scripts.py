@@ -31,6 +31,7 @@ NODES = "nodes='test-node-1 test-node-2'"
 WORDS_BY_SCRIPT = {
     "apache": "id=x",
     "database": f"id=x ip=172.16.0.7/24 {DISK}",
+    "files": "path=/srv/no-such-site check='nginx -t' reload=nginx",
     "filesystem": f"id=x {DISK}",
     "followed-ip": "id=x check='killall -0 haproxy' strict=yes",
     "galera": f"id=x {NODES}",

@@ -69,8 +69,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 # ---- scripts -------------------------------------------------------------------------------------------------------------
 
 
-SCRIPTS = sorted({path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")} - {"service", "health"})
-"""The script `service` is tested in test_first_service.py, and `health` configures nothing."""
+SCRIPTS = sorted({path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")} - {"service", "health", "files"})
+"""The script `service` is tested in test_first_service.py, and `health` and `files` make no resource."""
 
 
 @pytest.mark.slow

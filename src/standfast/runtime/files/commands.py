@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import stat
 import subprocess
 from collections.abc import Mapping
@@ -11,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from standfast.agents.user_commands import limited_shell_call
+from standfast.base.quoting import quoted
 from standfast.files.replica_effects import Replacement, Stage
 from standfast.files.versions import Name
 from standfast.host.file_tree import Contents, Tree
@@ -59,18 +59,18 @@ def reload(unit_or_command: str) -> None:
     if " " in unit_or_command or "/" in unit_or_command:
         _run(unit_or_command).require_success(Stage.RELOAD)
         return
-    unit = shlex.quote(unit_or_command)
+    unit = unit_or_command
     if not _unit_states(unit).isdisjoint(("active", "activating", "reloading")):
-        result = _run(f"systemctl reload -- {unit}")
+        result = _run(f"systemctl reload -- {quoted(unit)}")
         states = _unit_states(unit)
         if "failed" in states:
-            raise CommandFailed(Stage.RELOAD, f"{unit_or_command} has died", result.output)
+            raise CommandFailed(Stage.RELOAD, f"{unit} has died", result.output)
         if states.isdisjoint(("inactive", "deactivating")):  # If the cluster stops the unit, that cancels the reload.
             result.require_success(Stage.RELOAD)
 
 
 def _unit_states(unit: str) -> set[str]:
-    result = _run(f"systemctl show --property=LoadState,ActiveState --value -- {unit}")
+    result = _run(f"systemctl show --property=LoadState,ActiveState --value -- {quoted(unit)}")
     result.require_success(Stage.RELOAD)
     if "not-found" in result.output:
         raise CommandFailed(Stage.RELOAD, f"there is no unit {unit}")
