@@ -29,7 +29,7 @@ WAIT_S = 1
 SHARE_GOAL = 0.5
 FIRST_COPY_S_MAX = 900
 SITE = "/srv/site"
-PACKAGES = ("csync2", "librsync2", "libsqlite3-0", "lsyncd", "liblua5.3-0", "rsync")
+PACKAGES = ("csync2", "librsync2", "libb2-1", "libgomp1", "libsqlite3-0", "lsyncd", "liblua5.3-0", "rsync")
 
 _FILL = f"""import os
 for n in range({FILES}):

@@ -26,7 +26,7 @@ FILES_SYNCED_SINGLY_MAX = 64
 FOLDER_DEPTH_MAX = 100
 
 _STAGED_PREFIX = b".standfast-"
-_NEVER_COPIED = (".standfast-*", ".*.sw[a-px]", "4913", ".#*", ".certbot.lock")
+_NEVER_COPIED = (".standfast-*", ".*.sw[a-px]", ".#*", ".certbot.lock")
 """Our staged files, the temporary files of vim, nano and Emacs, and certbot's lock."""
 _DATABASE_FILES = frozenset((b"PG_VERSION", b"ibdata1", b"aria_log_control", b"dump.rdb", b"appendonlydir", b"WiredTiger"))
 _SQLITE_MAGIC = b"SQLite format 3\0"

@@ -124,6 +124,19 @@ def test_a_host_that_was_away_catches_up_before_it_serves_and_a_split_loses_noth
     holds_for("the idle worker sleeps", 3, lambda: one.type(wakeups) == before)
 
 
+def test_a_closed_port_is_named_and_keeps_no_service_down(pair):
+    one, two = pair
+    one.type("crm configure primitive web ocf:pacemaker:Dummy params state=/run/web; crm configure clone webs web; crm wait")
+    two.type("crm cluster stop")
+    one.type("ip rule add ipproto tcp sport 5405 blackhole; echo new > /srv/site/a")
+    two.type("crm cluster start")
+    expect(two, "ls /run/web && echo started", "started", 15)
+    expect(one, "crm doctor", "TCP port 5405 of 172.16.0.10: no answer")
+    one.type("ip rule del ipproto tcp sport 5405 blackhole")
+    expect(two, "cat /srv/site/a", "new")
+    wait_until_current(one)
+
+
 def test_reports_logs_and_copies_need_no_ssh(lab):
     one, two = lab.hosts.values()
     assert not shell(two, "pgrep -x sf-files; ss -Hltn"), "a host without declared files runs and opens nothing for them"

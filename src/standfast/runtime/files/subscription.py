@@ -17,6 +17,8 @@ from standfast.runtime.files.store import ContentWriter, Store
 
 PEER_WAIT_S = 5.0
 """How long a peer may be unreachable before that is a problem, and starts no longer wait for it. Its worker may be starting."""
+SILENT_PEER_WAIT_S = 30.0
+"""The same for a peer that accepts the connection. It may be reading a large tree."""
 REDIAL_S, LATE_REDIAL_S = 0.1, 3.0
 FETCH_SILENCE_S_MAX = 30.0
 
@@ -51,7 +53,9 @@ class Subscription:
         self._channel: Channel | None = None
         self._fetches: dict[int, _Fetch] = {}
         self._numbers = itertools.count(1)
-        self.awaited_until_s = time.monotonic() + PEER_WAIT_S
+        self._since_s = time.monotonic()
+        self.awaited_until_s = self._since_s + SILENT_PEER_WAIT_S
+        """Until this time, the lack of an offer is no problem."""
         self.fault = ""
         self._task = asyncio.create_task(self._run())
 
@@ -79,12 +83,16 @@ class Subscription:
 
     async def _run(self) -> None:
         while True:
+            # Only a late attempt counts. An earlier one may have failed because this process was busy with its disk.
+            is_late = time.monotonic() >= self._since_s + PEER_WAIT_S and bool(self.fault)
             try:
                 self._channel = await self._connect()
                 self._channel.post(Subscribe())
                 while True:
                     self._on_message(await self._channel.receive(messages.NEWS))
             except OSError as fault:
+                if is_late and self.fault:
+                    self.awaited_until_s = 0
                 self._end_connection(str(fault))
             await asyncio.sleep(REDIAL_S if time.monotonic() < self.awaited_until_s else LATE_REDIAL_S)
 
@@ -102,7 +110,8 @@ class Subscription:
         if self._channel is not None:
             self._channel.close()
             if not self.fault:
-                self.awaited_until_s = time.monotonic() + PEER_WAIT_S
+                self._since_s = time.monotonic()
+                self.awaited_until_s = self._since_s + SILENT_PEER_WAIT_S
         self._channel, self.fault = None, fault
         for fetch in self._fetches.values():
             if not fetch.done.done():
