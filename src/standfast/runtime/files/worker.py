@@ -23,7 +23,7 @@ from standfast.files import messages
 from standfast.files import replica_effects as fx
 from standfast.host.atomic_file import write_all
 from standfast.host.node_channel import Channel, ChannelEndpoint
-from standfast.runtime.agents.agent_processes import reset_process_priority
+from standfast.host.process_priority import reset_process_priority
 from standfast.runtime.api_server import Caller, JsonLineServer
 from standfast.runtime.files import local_requests
 from standfast.runtime.files.declared_path import DISK_FAULTS, DeclaredPath, Surroundings, describe
