@@ -9,7 +9,7 @@ from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
 from standfast.engine.quorum.qnetd_messages import HIGHEST_NODE_TIE_BREAKER, HeuristicsResult, QnetdRingId, TieBreaker
 from standfast.engine.quorum.qnetd_messages import LOWEST_NODE_TIE_BREAKER as LOWEST_NODE
-from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership, TlsMode
+from standfast.engine.quorum.qnetd_session import ClientIdentity, HandshakeStage, Membership, TlsMode
 from standfast.sim.simulated_device import SimulatedQnetd
 
 A, B = NodeId(1), NodeId(2)
@@ -121,6 +121,19 @@ def test_client_that_requires_tls_disconnects_from_a_server_without_it() -> None
     node.step(TOGETHER)
     assert "it does not encrypt" in node.reports[0].why
     assert "Disconnect" in node.did
+
+
+def test_client_that_has_used_tls_never_falls_back_to_a_server_without_it() -> None:
+    node = Node(tls="on")
+    node.is_heard = False
+    node.step(TOGETHER)
+    node.client._session.stage = HandshakeStage.ENCRYPTING  # The simulated server has no TLS.
+    node.step(qnetd.TlsEstablished())
+    node.is_heard = True
+    node.step(qnetd.ConnectionLost("it has closed the connection"))
+    node.wait(5_000)
+    assert "it does not encrypt" in node.reports[-1].why
+    assert not any(vote.until_us > node.now_us for vote in node.votes)
 
 
 def test_client_reports_a_protocol_error_if_the_server_is_not_a_qnetd() -> None:

@@ -33,6 +33,8 @@ the server's end of a connection during the decision, the loser may keep its add
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
@@ -255,6 +257,8 @@ class QnetdClient:
                 assert self._session is not None
                 assert self._view is not None
                 self._session.on_tls_established(self._now_us, self._view)
+                # Otherwise, whoever can end the connection could answer the next one without a certificate, and vote.
+                self._identity = replace(self._identity, tls="required")
             case BytesReceived(data):
                 self._on_data(data)
             case ConnectionLost(reason, remedy):

@@ -226,7 +226,9 @@ class Session:
     def _on_preinit_reply(self, now_us: int, server_tls: TlsSupport, view: Membership) -> None:
         wanted = self._identity.tls
         if server_tls is TlsSupport.UNSUPPORTED and wanted == "required":
-            raise SessionFailed("it does not encrypt, and quorum.device.net.tls is required", "start corosync-qnetd with -s on")
+            raise SessionFailed(
+                "it does not encrypt, and TLS is required or was in use before", "start corosync-qnetd with -s on"
+            )
         if server_tls is TlsSupport.REQUIRED and wanted == "off":
             raise SessionFailed(
                 "it demands TLS, and quorum.device.net.tls is off", SERVER_ERROR_REMEDIES[ServerError.TLS_REQUIRED]
