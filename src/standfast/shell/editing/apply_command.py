@@ -30,6 +30,7 @@ from standfast.shell.editing.configuration_files import APPLY_USAGE, empty_file_
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.editing.data_gate import refuse_data_risks
 from standfast.shell.editing.declared_text import read_declared_statements, with_initial_address, with_statements
+from standfast.shell.editing.fence_passwords import hide_stored_passwords, store_new_passwords
 from standfast.shell.editing.new_databases import ScriptedDatabase, new_databases, protect_new_databases, refuse_start_over_data
 from standfast.shell.editing.ordered_deletion import resources_to_stop, stopped_in_order
 from standfast.shell.editing.running_rename import agents_paused, finish_rename, prepare_commit
@@ -70,6 +71,7 @@ def apply_file(session: CommandContext, words: Sequence[str]) -> bool:
         declared, warnings = with_initial_address(declared, given.value("vip"), present)
         session.output.print_reports(warnings)
     declared = with_statements(declared, statements, present, session.options.script_folders)
+    hide_stored_passwords(session, present, (each.element for each in declared.definitions))
     return apply_declared(session, declared, is_check="check" in given, is_agreed="yes" in given, is_forced=is_forced)
 
 
@@ -87,7 +89,7 @@ def apply_declared(
     if not is_confirmed(session, plan, is_agreed=is_agreed or is_forced):
         session.output.info("nothing was changed")
         return False
-    return carry_out(session, declared, plan)
+    return carry_out(session, declared, plan, lambda wanted: store_new_passwords(session, plan.present, wanted))
 
 
 def is_confirmed(session: CommandContext, plan: Plan, *, is_agreed: bool, flag: str = "--yes") -> bool:

@@ -60,6 +60,7 @@ from standfast.shell.editing.configure_session import (
     save_edits_for_recovery,
     set_value_at_path,
 )
+from standfast.shell.editing.fence_passwords import store_new_passwords
 from standfast.shell.end_of_maintenance import may_commit_end_maintenance
 from standfast.shell.hosts.declared_file_checks import report_first_copy
 from standfast.shell.keyword_pages import KEYWORD_PAGES, OPTIONS_OF_SET, keyword_page
@@ -630,6 +631,7 @@ class ConfigureLevel(Level):
         gone = removed_resources(edit.base, edit.now)
         before = edit.base
         commit_checks.settle_what_clones_need(self.session, edit)
+        store_new_passwords(self.session, edit.base, edit.now)
         done = self.session.run_and_wait(lambda: edit.commit(self.cluster, is_forced=is_forced))
         commit_checks.warn_of_running_orphans(self.session, gone)
         commit_checks.report_changed_patience(self.session, before, edit.base)
