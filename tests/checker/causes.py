@@ -386,6 +386,33 @@ def missed_by_forced_quorum(facts: Facts, node: str) -> Times:
     return union(found)
 
 
+def departure(facts: Facts, node: str) -> Times:
+    """Return when the node was away after its manager had left the cluster on purpose."""
+    away = facts.times(Fault.DEAD, node=node, subject="manager")
+    return away.touching(instants(facts.times(Fault.SHUTDOWN, node=node).ends).extended(INSTANT_S))
+
+
+def seen_departure(facts: Facts, node: str, peer: str) -> Times:
+    """Return when the manager of `peer` knew what the node had left running, because it had been there when that node left."""
+    shutdowns = facts.times(Fault.SHUTDOWN, node=node)
+    unseen = (
+        ~facts.together(peer) | facts.cut(node, peer) | facts.times(Seen.KILLED_IN_SHUTDOWN, Seen.STOP_WITHOUT_MANAGER, node=node)
+    )
+    seen = shutdowns.touching(instants(shutdowns.begins) & facts.together(node, peer).after(JOIN_S)) - shutdowns.touching(unseen)
+    return between(seen.ends, facts.times(Fault.DEAD, node=peer, subject="manager").begins) & departure(facts, node)
+
+
+def left_running(facts: Facts, roles: frozenset[Role], node: str) -> Times:
+    """Return when a peer had left the cluster while it had one of these roles, and no fencing or probe could make it safe."""
+    configuration, found = facts.configuration, []
+    unprobed = configuration.routed_addresses | configuration.announced_addresses
+    held = [role for role in roles if configuration.roles[role] and (role.resource in unprobed or not facts.is_address(role))]
+    for peer in (each for each in facts.workers if each != node and not configuration.has_fencing):
+        left = instants(departure(facts, peer).begins) & union(facts.active(role, peer) for role in held)
+        found.append(between(left.begins, facts.together(node, peer).begins))
+    return union(found)
+
+
 def left_in_maintenance(facts: Facts, role: Role, node: str) -> Times:
     """Return when the node knew that the role still ran on a peer, which had shut down beside it while in maintenance."""
     found = []

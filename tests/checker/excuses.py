@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import pairwise, permutations, product
 
-from tests.checker.causes import THIRD_VOTE_HOLD_S, failing_fencings, lost, may_act
+from tests.checker.causes import THIRD_VOTE_HOLD_S, failing_fencings, lost, may_act, seen_departure
 from tests.checker.configuration import Role
 from tests.checker.deadlines import DAEMON_S, MANAGER_RESTART_S, MARGIN_S, RECOVERY_S, REPAIR_S, TAKEOVER_S, failover_s, until_due
 from tests.checker.facts import (
@@ -368,18 +368,10 @@ def split_in_maintenance(facts: Facts, claim: Claim) -> Times:
         else:
             (peer,) = set(claim.nodes) - {node}
             unmanaged = union(facts.maybe(f"maintenance {owner}", node) for owner in ("cluster", node, claim.role.resource))
-            missed = unmanaged & _taken_for_dead(facts, claim, _missed(facts, node, peer) | _departed(facts, node))
-            if claim.role.resource in facts.configuration.routed_addresses | facts.configuration.announced_addresses:
-                missed |= unmanaged & _unfenced(facts, claim, _departed(facts, node))  # No probe finds such an address.
+            missed = unmanaged & _taken_for_dead(facts, claim, _missed(facts, node, peer) - seen_departure(facts, node, peer))
             stranded = between(missed.begins, unmanaged.ends)
             found.append(_until_rejoined(facts, claim, stranded) & _struck_copy(facts, claim, node, missed))
     return union(found)
-
-
-def _departed(facts: Facts, node: str) -> Times:
-    """Return when the node was away after a clean shutdown. Its peers wait for no timeout then."""
-    away = facts.times(Fault.DEAD, node=node, subject="manager")
-    return away.touching(instants(facts.times(Fault.SHUTDOWN, node=node).ends).extended(INSTANT_S))
 
 
 def _exclusive(facts: Facts, roles: frozenset[Role]) -> frozenset[Role]:

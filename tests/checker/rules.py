@@ -14,6 +14,7 @@ from tests.checker.causes import (
     causes_to_fence,
     causes_to_stop,
     left_in_maintenance,
+    left_running,
     may_act,
     outranked,
     wins_fencing_race,
@@ -295,7 +296,7 @@ def _cannot_act(facts: Facts, roles: frozenset[Role], node: str) -> Gaps:
         "no quorum": ~union(facts.may_have_quorum(*members) for members in facts.partitions if node in members),
         CONTESTED: ~quorate,
         "waiting for all nodes": waiting,
-        "maintenance": facts.maybe_unmanaged(roles, node),
+        "maintenance": facts.maybe_unmanaged(roles, node) | left_running(facts, roles, node),
     }
 
 

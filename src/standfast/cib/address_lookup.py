@@ -68,7 +68,7 @@ def resources_running_on(root: Element, node_id: int | str) -> Iterator[str]:
             yield history.get("id", "")
 
 
-def resources_promoted_on(root: Element, node_id: int) -> Iterator[str]:
+def resources_promoted_on(root: Element, node_id: int | str) -> Iterator[str]:
     """Yield the ids of the resources that the CIB's status shows promoted on the node."""
     for history in root.xpath("status/node_state[@id=$id]/lrm/lrm_resources/lrm_resource", id=str(node_id)):
         last = _last_finished_entry(history)

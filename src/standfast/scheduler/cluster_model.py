@@ -186,6 +186,7 @@ class Resource:
     waits_for_peer: bool = False
     needed_nodes: tuple[Node, ...] = ()  # Rejoined nodes that are not avoided, because the resource would work only there.
     old_data_nodes: tuple[Node, ...] = ()  # Where a service must not start, or a clone have its primary (old_data.py).
+    left_running_on: Node | None = None  # The offline node that may still have this service or primary (left_running.py).
     exclusive_probes: bool = False
     unassigned: bool = True
     assigning: bool = False

@@ -150,14 +150,13 @@ def _describe(
     cluster: Cluster, members: list[Resource], nodes: frozenset[NodeId], reader: ParameterReader, *, has_primary: bool
 ) -> ResourceWithData:
     first = members[0]
-    choice = first.meta.get(OLD_DATA)
     monitors = (op for rsc in members for op in rsc.ops_xml if op.get("name") == "monitor")
     parameters = reader.parameters_of(first.xml)
     return ResourceWithData(
         primitives=tuple(rsc.xml_id for rsc in members),
         has_primary=has_primary,
         nodes=nodes,
-        waits=None if choice is None else choice.lower() != "start",  # A misspelt `wait` must not start on old data.
+        waits=_chosen_wait(first),
         agent=first.agent[2],
         is_managed=first.managed,
         monitor_ms=max((interval_ms(op.get("interval") or "0") for op in monitors), default=0),
@@ -177,10 +176,10 @@ def ban_nodes_with_old_data(cluster: Cluster) -> None:
         for rsc in (top,) if top.promotable else primitives(top):
             rsc.old_data_nodes = _nodes_with_old_data(cluster, rsc)
             if rsc.old_data_nodes and not top.promotable:
-                _ban(cluster, rsc, rsc.old_data_nodes, "its data may be old")
+                ban_from_nodes(cluster, rsc, rsc.old_data_nodes, OLD_DATA, "its data may be old")
         # A demotion would not do: the instance would miss the notification about its successor, and follow nobody.
         if is_outvoted(cluster, top):
-            _ban(cluster, top, cluster.nodes, "the nodes that have quorum may promote another primary")
+            ban_from_nodes(cluster, top, cluster.nodes, OLD_DATA, "the nodes that have quorum may promote another primary")
 
 
 def is_outvoted(cluster: Cluster, rsc: Resource) -> bool:
@@ -191,8 +190,19 @@ def is_outvoted(cluster: Cluster, rsc: Resource) -> bool:
     return copies is not None and copies.needs_quorum
 
 
-def _ban(cluster: Cluster, rsc: Resource, nodes: Iterable[Node], reason: str) -> None:
-    ban = LocationScores(OLD_DATA, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, -INFINITY) for node in nodes], reason)
+def is_guarded(cluster: Cluster, rsc: Resource) -> bool:
+    """Return True if the primitive `rsc` may have data, and old-data=wait is in force for it."""
+    waits = _chosen_wait(rsc)
+    return not rsc.uses_builtin_ipaddr2 and (cluster.option("lone-boot") == "serve" if waits is None else waits)
+
+
+def _chosen_wait(rsc: Resource) -> bool | None:
+    choice = rsc.meta.get(OLD_DATA)
+    return None if choice is None else choice.lower() != "start"  # A misspelt `wait` must not start on old data.
+
+
+def ban_from_nodes(cluster: Cluster, rsc: Resource, nodes: Iterable[Node], source: str, reason: str) -> None:
+    ban = LocationScores(source, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, -INFINITY) for node in nodes], reason)
     rsc.variant_methods().apply_location(cluster, rsc, ban)
 
 

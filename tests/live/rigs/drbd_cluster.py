@@ -18,7 +18,7 @@ primitive disk ocf:linbit:drbd params drbd_resource=r0 \\
   op monitor interval=3s role=Promoted timeout=20s op monitor interval=4s role=Unpromoted timeout=20s \\
   op start timeout=240s interval=0s op stop timeout=100s interval=0s \\
   op promote timeout=90s interval=0s op demote timeout=90s interval=0s op notify timeout=90s interval=0s
-clone disk-clone disk meta promotable=true notify=true clone-max=2 interleave=true old-data=wait split-brain=lose-writes
+clone disk-clone disk meta promotable=true notify=true clone-max=2 interleave=true old-data=wait
 primitive disk-ip IPaddr2 params ip={ADDRESS} cidr_netmask=24 op monitor interval=10s
 location disk-not-on-witness disk-clone -inf: {NAMES[2]}
 colocation disk-ip-with-primary inf: disk-ip disk-clone:Promoted

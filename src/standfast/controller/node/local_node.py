@@ -47,6 +47,7 @@ from standfast.controller.manager_messages import (
     StopNode,
 )
 from standfast.controller.node import node_commands
+from standfast.controller.node.left_running import DEPARTURE_MARKS_US_MAX, has_marked_departure, marks_for_departure
 from standfast.controller.node.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.node.remote_watchdogs import RemoteWatchdogs
 from standfast.controller.outgoing_messages import OutgoingMessages
@@ -135,6 +136,7 @@ class LocalNode:
 
         self._phase = _Phase.RUNNING
         self._asked_to_stop_s = 0
+        self._is_marking_departure = False
 
     @property
     def is_stopped(self) -> bool:
@@ -487,6 +489,8 @@ class LocalNode:
             self._out.propose(due)
         if is_mine:
             self.attributes.on_local_cib_change_applied(root)
+        if self._is_marking_departure and has_marked_departure(root, self.identity.id):
+            self._out.add(SetTimer(self._out.now.us, ControllerTimer.SHUTDOWN_ESCALATION))
         is_lost = outcome.has_status_changes and self.attributes.has_change_marked_this_node_offline(root, change)
         # Restore this node's deleted status, unless the cluster deleted it because it considers this node absent.
         if is_lost and self.identity.id in self.managers.present_node_ids:
@@ -572,7 +576,9 @@ class LocalNode:
 
     def on_shutdown_overdue(self) -> None:
         """Leave without the coordinator's command. The other nodes treat that as the loss of this node."""
-        if self.is_stopping:
+        if self._is_marking_departure:
+            self._leave_now()
+        elif self.is_stopping:
             what = "stopping although resources may still run here"
             remedy = "check for their processes before they start elsewhere"
             self._out.log(warning("controller.stopped-regardless", what, "shutdown-escalation has passed", remedy))
@@ -594,6 +600,19 @@ class LocalNode:
         return (status_records.delete_transient_attribute(self.identity.id, "shutdown"),)
 
     def _leave_cluster(self) -> None:
+        """Leave the cluster, but first let the other nodes know what still runs here. A manager's exit drops unsent messages."""
+        if self._is_marking_departure:
+            return
+        busy = (each.resource for each in self._pending.own if each.action != "monitor")
+        marks = marks_for_departure(self._replica.cib.root, self.managers.settings, self.identity.id, busy)
+        if marks and self._replica.is_synced and len(self.managers.members) > 1:
+            self._is_marking_departure = True
+            self._out.propose(marks)
+            self._out.add(SetTimer(self._out.now.us + DEPARTURE_MARKS_US_MAX, ControllerTimer.SHUTDOWN_ESCALATION))
+        else:
+            self._leave_now()
+
+    def _leave_now(self) -> None:
         """Release the failover IPs, leave the cluster and stop the manager."""
         self._release_addresses("this node leaves the cluster")
         self._out.flush()

@@ -36,6 +36,7 @@ from standfast.diagnosis.explain.explanation import (
     RemedyWithPrediction,
     failure_text,
 )
+from standfast.diagnosis.explain.left_running_advice import left_running_causes
 from standfast.diagnosis.explain.old_data_advice import old_data_causes
 from standfast.scheduler.actions.action_table import find_actions
 from standfast.scheduler.cluster_model import Cluster, Op, Resource, Variant, primitives, self_and_ancestors, walk_resources
@@ -308,6 +309,7 @@ _CAUSE_FINDERS: tuple[Callable[[ExplainContext, Resource], list[Cause]], ...] = 
     _target_role_cause,
     _blocked_recovery_cause,
     _no_quorum_cause,
+    left_running_causes,
     old_data_causes,
     _blocked_start_causes,
 )

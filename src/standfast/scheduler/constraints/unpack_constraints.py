@@ -10,6 +10,7 @@ from standfast.scheduler.constraints.resource_references import (
     report_constraint_error,
 )
 from standfast.scheduler.constraints.ticket_constraints import unpack_ticket
+from standfast.scheduler.left_running import hold_resources_left_running
 from standfast.scheduler.old_data import ban_nodes_with_old_data
 
 CONSTRAINT_UNPACKERS = {
@@ -39,3 +40,4 @@ def unpack_constraints(cluster: Cluster) -> None:
             unpack(cluster, constraint)
     cluster.notes.current_subject = None
     ban_nodes_with_old_data(cluster)
+    hold_resources_left_running(cluster)

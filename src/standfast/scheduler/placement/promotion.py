@@ -143,7 +143,7 @@ def _set_promotion_priority(
     if role in (Role.STARTED, Role.UNKNOWN):
         score, default = promotion_score(instance, chosen, instance_cache)
         instance.priority = -1 if default else score
-    if role in (Role.UNPROMOTED, Role.STOPPED) or chosen in clone.old_data_nodes:
+    if role in (Role.UNPROMOTED, Role.STOPPED) or chosen in clone.old_data_nodes or clone.left_running_on is not None:
         instance.priority = -INFINITY
     for location in (*reversed(instance.locations), *reversed(clone.locations)):
         points = next((p for n, p in location.scores if n is chosen), None)
