@@ -74,12 +74,6 @@ def _may_record(facts: Facts, node: str) -> Times:
     return quorate - facts.engines.unwell(node) - facts.times(Fault.HUNG, Fault.DEAD, node=node, subject="manager")
 
 
-def _dead_unnoticed(facts: Facts, role: Role, node: str) -> Times:
-    """Return when the node had lost power while it had the role, and its peers had to assume that it still served."""
-    deaths = instants(facts.times(Fault.POWER_OFF, node=node).begins) & facts.active(role, node).extended(INSTANT_S)
-    return deaths.extended(facts.configuration.timeout_s)
-
-
 @remembered
 def _behind(facts: Facts, role: Role, node: str) -> Times:
     """Return the times from each moment at which a peer had the role without this node, until the node had caught up."""
@@ -90,7 +84,6 @@ def _behind(facts: Facts, role: Role, node: str) -> Times:
     )
     if role.is_primary:
         missed |= facts.times(Fault.LOST_DISK, node=node)
-        missed |= facts.stops(Role(role.resource), node) & union(_dead_unnoticed(facts, role, peer) for peer in peers)
         following = union(facts.together(node, peer) & facts.ready(role, peer) for peer in peers) & has_copy
         caught_up = following.after(MONITOR_S + MARGIN_S, facts.at_work())
     else:

@@ -101,6 +101,7 @@ def lost_node(facts: Facts, role: Role, node: str) -> Times:
         taken_over = union(facts.active(each, peer) for each in exclusive for peer in facts.workers if peer != node)
         trouble = facts.members.unwell(node) | facts.unreachable(node) | facts.times(Fault.PACKET_LOSS)
         away = away.touching(taken_over | trouble.extended(facts.configuration.timeout_s))
+    away -= facts.members.settled_overlap(node)
     if any(overrules_policy(facts, each) for each in _moves_with(facts, role)):
         away |= lost(facts.by_majority.members, node, 0 if has_address else facts.configuration.service_silence_s)
     return _until_acted_on(facts, role, node, away)

@@ -264,15 +264,29 @@ class Facts:
     @cached_property
     def partitions(self) -> dict[tuple[str, ...], Times]:
         """For each set of nodes, when it had quorum and no other node could have taken the place of a member."""
+        return {members: times and times - self._overlapping(members) for members, times in self._unchallenged.items()}
+
+    def _overlapping(self, members: tuple[str, ...]) -> Times:
+        """Return when another majority shared only some of these nodes. From five nodes on, it may share a single one."""
+        rivals = (each for each in combinations(self.nodes, len(members)) if len(set(each) - set(members)) > 1)
+        return union(self.may_have_quorum(*each) for each in rivals)
+
+    def settled_overlap(self, node: str) -> Times:
+        """Return when two overlapping majorities gave the node no reason to stop: it was in both, or they had chosen a side."""
+        own = {members: times for members, times in self._unchallenged.items() if node in members and times}
+        shared = union(own[one] & own[other] for one, other in combinations(own, 2) if len(set(one) & set(other)) == 1)
+        contested = union(own.values()) - self.in_quorum(node)
+        return contested & (shared | contested.after(self.configuration.timeout_s + JOIN_S))
+
+    @cached_property
+    def _unchallenged(self) -> dict[tuple[str, ...], Times]:
+        """For each set of nodes, when it had quorum and no single outsider could have taken the place of a member."""
         found = {}
         for members in (each for size in range(len(self.nodes)) for each in combinations(self.nodes, size + 1)):
             times = self.may_have_quorum(*members)
             for outsider in set(self.nodes) - set(members) if times else ():
                 for others in combinations(members, len(members) - 1):
                     times -= self._rival(outsider, others, members)
-            for rivals in combinations(self.nodes, len(members)) if times else ():
-                if len(set(rivals) - set(members)) > 1:  # From five nodes on, two majorities may share a single node.
-                    times -= self.may_have_quorum(*rivals)
             found[members] = times
         return found
 

@@ -6,8 +6,10 @@ import pytest
 
 from standfast.base.ids import NodeId
 from standfast.sim.seeded_random import SeededRandom
+from tests.checker.trace import Seen
 from tests.repeats import repeats
 from tests.sim.old_data_rig import BOOT_MS, FAILOVER_MS, LAX_POLICIES, OTHER_DATABASE, PLAIN_PAIRS, A, B, DataPair
+from tests.sim.runs.written_day import trace_without_findings
 from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 
 pytestmark = pytest.mark.slow
@@ -143,6 +145,25 @@ def test_outvoted_primary_acknowledges_nothing_alone_and_stops_before_its_succes
     pair.play(f"rejoin {A}", *([f"qnetd mend {A}"] if "qnetd" in setup else []))
     assert primaries_seen(pair, FAILOVER_MS) == {(B,)}
     assert pair.copies(B).is_current(DATABASE, "n1")
+
+
+@pytest.mark.parametrize(
+    ("cluster", "death_s", "takes_over"),
+    [
+        ("witness=yes", 19, True),
+        ("witness=yes", 20.3, False),
+        ("two_node=yes fencing=yes delay=base", 19, True),
+        ("two_node=yes", 19, False),
+    ],
+)
+def test_replica_that_is_stopped_after_the_unnoticed_death_of_its_primary_has_missed_nothing(
+    cluster: str, death_s: float, *, takes_over: bool
+) -> None:
+    """The coordinator drops its own replica at 20 s, while the primary's node is still a member. A plain pair cannot know."""
+    trace = trace_without_findings(f"""nodes=2 {cluster} setup=init resources=vip+db clients=0
+        at {int(death_s * 1000)}ms power 2; at 20s standby 1 1 on until 21s standby 1 1 off; safety 45s""")
+    promoted = [call.node for call in trace.entries(Seen.CALL, subject="db") if call.action == "promote"]
+    assert promoted == (["n2", "n1"] if takes_over else ["n2"])
 
 
 @pytest.mark.thorough

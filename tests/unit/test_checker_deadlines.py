@@ -20,11 +20,8 @@ def test_cluster_may_act_on_a_slow_command_just_before_its_answer(stop_s: float,
     assert has_outage("trio app", history, "app") == is_reported
 
 
-@pytest.mark.parametrize(
-    ("stop", "is_reported"), [("55 stop n2 db; 55.2 start n2 db", False), ("56 stop n2 db; 56.2 start n2 db", True), ("", True)]
-)
-def test_replica_that_is_stopped_before_the_primarys_death_is_known_may_wait(stop: str, *, is_reported: bool) -> None:
-    assert has_outage("witness serves_after_lone_boot db", f"50- off n1; {stop}", "the primary of db") == is_reported
+def test_replica_that_is_stopped_before_the_primarys_death_is_known_must_take_over() -> None:
+    assert has_outage("witness serves_after_lone_boot db", "50- off n1; 55 stop n2 db; 55.2 start n2 db", "the primary of db")
 
 
 @pytest.mark.parametrize(

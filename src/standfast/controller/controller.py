@@ -286,12 +286,14 @@ class Controller:
         match event:
             case BroadcastDelivered(view, seq, sender, payload):
                 self._keeper_policy.confirmation.on_message_delivered(seq)
+                self._role.data.drops.on_message_delivered(sender, seq)
                 self._on_message_delivered(view.seq, seq, sender, payload)
             case MessagesBecameStable(view, seq):
                 self._out.answers.on_messages_received_by_all(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
                 self._node.orders.on_messages_received_by_all(seq)
                 self._keeper_policy.confirmation.on_messages_stable(seq)
                 self._node.rejoining.on_messages_stable(seq)
+                self._role.data.drops.on_messages_stable(seq)
                 if self._out.answers.is_awaiting_save_confirmations:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():

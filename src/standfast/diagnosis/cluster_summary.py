@@ -47,6 +47,8 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
 def _describe_outage(status: StatusReply, situation: ObservedClusterState, findings: Sequence[Finding]) -> str:
     """Say which services are down or may be, or return "" if all are known to be as the administrator wants them."""
     here, found = str(status["local_node"]), unavailable_services(situation)
+    if waiting := [each.state for each in findings if each.awaits_operator]:
+        return waiting[0]
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""
         return said_of(down, NOWHERE) + place

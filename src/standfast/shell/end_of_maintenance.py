@@ -66,12 +66,12 @@ def _ids_in_maintenance(root: Element) -> set[str]:
     return {ident for pair in pairs if is_true(pair.get("value", "")) for ident in pair.xpath("../../@id")}
 
 
-def _confirm(session: CommandContext, node: str, what: str, question: str, command: str) -> bool:
+def _confirm(session: CommandContext, node: str, what: str, question: str, quoted_command: str) -> bool:
     """Ask the question. Raise Refused if there is no terminal."""
     output = session.output
     output.write(f"{what}. If {node} was cut off, its resources now start elsewhere, and run twice unless it is off or fenced.")
     output.write(f"If the cluster was stopped there, they wait for its return, a fencing, or crm node clearstate {quoted(node)}.")
-    remedy = f"first run crm cluster start on {node}; or, if you know that it is off: crm -F {command}"
+    remedy = f"first run crm cluster start on {node}; or, if you know that it is off: crm -F {quoted_command}"
     if output.require_confirmation(question, "shell", remedy, f"{node} is offline, and there is no terminal to confirm this"):
         return True
     output.info(f"nothing was changed; first run this on {node}: crm cluster start")

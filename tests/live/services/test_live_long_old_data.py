@@ -75,6 +75,8 @@ def test_replica_waits_for_a_silent_primary_once_the_witness_was_removed(lab: La
     for command in ("crm status", "crm doctor"):
         said = " ".join(replica.type(command, check=False).split())
         assert f"to lose for good whatever was written without {replica.name}: crm node accept-old-data {replica.name}" in said
+    assert f"the replica waits for {primary.name}" in replica.type("crm doctor", check=False).splitlines()[0]
+    assert f"the replica waits for {primary.name}" in replica.type("script -qc 'crm status' /dev/null").splitlines()[0]
     assert "it may have the newest data of db" in replica.type(f"crm cluster remove {primary.name} --yes 2>&1", check=False)
     assert not primary_of(replica)
     print(replica.type(f"crm -w node accept-old-data {replica.name} --yes"))

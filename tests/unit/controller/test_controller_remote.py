@@ -94,6 +94,25 @@ def test_services_leave_a_lost_remote_host_without_fencing_and_return_when_it_is
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_back", [True, False])
+def test_guarded_service_of_a_lost_remote_host_waits_for_it_or_for_the_word_that_it_is_off(*, is_back: bool) -> None:
+    rig = with_far(start_s=8)
+    rig.shell.define("property lone-boot=serve")
+    rig.part(RemoteHost).cut_far()
+    rig.run(16)
+    assert rig.where()["web"] == "Stopped"
+    said = " ".join(rig.shell.crm("n1", "doctor")[2].split())
+    assert "web may still run on far, whose connection was lost" in said
+    assert "crm node clearstate far" in said
+    if is_back:
+        rig.part(RemoteHost).is_reachable = True
+    else:
+        rig.shell.force("node clearstate far")
+    rig.run(12)
+    assert rig.where()["web"] in (("far",) if is_back else ("n1", "n2"))
+
+
+@pytest.mark.slow
 def test_operation_interrupted_by_a_broken_remote_connection_is_not_counted_as_a_failure() -> None:
     rig = with_far()
     rig.part(RemoteHost).far.takes_us = 2_000_000

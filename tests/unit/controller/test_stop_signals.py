@@ -124,5 +124,6 @@ def test_node_with_a_failed_resource_stop_exits_on_a_second_stop_signal() -> Non
     signal(rig, holder, apart_s=3)
     assert rig.host(holder).stopped is None
     signal(rig, holder)
+    rig.run(0.1)
     assert rig.host(holder).stopped is not None
     assert any("dummy may still run here" in line for line in rig.host(holder).told)

@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from standfast.base.data_record import DATA_RECORD_CODEC, Copies, DataRecord, Stamp
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -27,6 +29,7 @@ from standfast.controller.coordinator.absences import Standing, absences
 from standfast.controller.coordinator.awaited_results import primitive_id
 from standfast.controller.coordinator.copy_evidence import Instance, does_replica_follow, instance_on, is_unheard_by_primary
 from standfast.controller.coordinator.current_copies import REMOTE_NODES, CopyState, Knowledge, MissingNodes, Partition, States
+from standfast.controller.coordinator.unheard_drops import UnheardDrops
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
@@ -101,6 +104,7 @@ class DataRecorder:
         self._started: set[_Copy] = set()
         """The replicas that this coordinator has started since their node joined."""
         self._lagging_since_us: dict[_Copy, int] = {}
+        self.drops = UnheardDrops()
 
     # ---- What this partition knows ----
 
@@ -111,6 +115,7 @@ class DataRecorder:
         self._joined_us |= dict.fromkeys(view.joined, self._out.now.us)
         self._started = {(name, node) for name, node in self._started if node in view.members and node not in view.joined}
         self._lagging_since_us.clear()
+        self.drops.on_view_installed(view.members)
 
     def on_contact_lost(self) -> None:
         """Record that this manager was without quorum, without its engine or stalled. Other nodes may have served meanwhile."""
@@ -305,12 +310,31 @@ class DataRecorder:
             partition = partition._replace(newcomers=frozenset())
         copies, served = dict(knowledge.copies), set()
         for resource, states in self._states_of_copies(partition, ordered or {}):
-            if found := current_copies.next_copies(resource, copies.pop(resource.id, None), states, partition):
+            before = self._with_drops_taken_back(resource, copies.pop(resource.id, None), partition)
+            if found := current_copies.next_copies(resource, before, states, partition):
                 copies[resource.id] = found
+                self._note_drops(before, found, partition)
             if CopyState.SERVING in states.values():
                 served.add(resource.id)
         self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed, served=served))
         return self._named(Knowledge(copies), partition)
+
+    def _note_drops(self, before: Copies | None, after: Copies, partition: Partition) -> None:
+        """Remember the members whose stopped replicas are dropped, in favour of a primary on another node than this one."""
+        if before is not None and before.primary == after.primary and after.primary in partition.members - {self._managers.local}:
+            for node in partition.members.intersection(before.current).difference(after.current):
+                if (after.resource, node) not in self._lagging_since_us:
+                    self.drops.on_dropped(after.resource, node, after.primary)
+
+    def _with_drops_taken_back(self, resource: ResourceWithData, copies: Copies | None, partition: Partition) -> Copies | None:
+        """Return `copies` with the replicas that were dropped after their lost primary was last heard, once it cannot serve."""
+        if copies is None or not copies.primary or copies.primary in partition.members:
+            return copies
+        absent = absences(self._managers, self._replica, self._out.now.us)
+        is_down = any(each.name == self._managers.name(copies.primary) and each.standing is Standing.DOWN for each in absent)
+        if not (partition.has_arbiter or (resource.is_fenced_first and is_down)):
+            return copies
+        return replace(copies, current=tuple(sorted({*copies.current, *self.drops.take_back(resource.id, copies.primary)})))
 
     def _send(self, record: DataRecord) -> None:
         """Send `record` if it is new, or if the witness has joined without it."""

@@ -25,6 +25,7 @@ from standfast.diagnosis.findings import (
     outages,
     replicas,
     routes,
+    silent_primary,
     witness,
 )
 from standfast.diagnosis.findings.facts import Facts
@@ -79,6 +80,7 @@ def find_problems(facts: Facts) -> list[Finding]:
     for cause in partition_causes(facts.status, facts.engine):
         found = network.with_partition_cause_first(facts, cause, found)
     found = without_symptoms(network.with_cut_off_first(facts, found), found)
+    found = silent_primary.with_waiting_replicas_first(facts, found)
     lasting = [each for each in found if each.is_outage and not each.under_way]
     return [each if each.is_outage else _as_part_of_an_outage(each, lasting) for each in found]
 
@@ -98,7 +100,7 @@ def find_outages(facts: Facts) -> list[Finding]:
     found = [*outages.service_outages(facts), *routes.route_outages(facts), *outages.lapses(facts), *doubts.doubts(facts)]
     for cause in partition_causes(facts.status, EngineFacts()):
         found = network.with_partition_cause_first(facts, cause, found)
-    return found
+    return silent_primary.with_waiting_replicas_first(facts, found)
 
 
 def without_symptoms(findings: Iterable[Finding], causes: Sequence[Finding]) -> list[Finding]:

@@ -39,6 +39,7 @@ class Finding(NamedTuple):
     - `involves` names the resources whose failures are part of an outage.
     - `part_of` is the advice for the outage that this finding belongs to. `crm doctor` shows the two as one problem.
     - `under_way` says what the cluster is doing to end an outage by itself. Such an outage is no alarm.
+    - `awaits_operator` is True if a replica waits for a silent primary. The first line of the status then says so.
     """
 
     code: str
@@ -55,6 +56,7 @@ class Finding(NamedTuple):
     involves: frozenset[str] = frozenset()
     part_of: Advice | None = None
     under_way: str = ""
+    awaits_operator: bool = False
 
     @property
     def is_outage(self) -> bool:
