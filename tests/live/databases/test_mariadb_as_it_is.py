@@ -16,7 +16,7 @@ import pytest
 from standfast.base.report import Refused
 from standfast.host.database_sessions import Session, mariadb_administrator, mariadb_session
 from standfast.host.mariadb_client import parse_gtids
-from standfast.shell.databases import mariadb_copy
+from standfast.shell.databases import mariadb_copy, mariadb_server
 from standfast.shell.databases.mariadb_host import MariadbHost
 from standfast.shell.databases.mariadb_server import Instance, MariadbServer, find_instance
 from standfast.shell.databases.undo import Undo
@@ -99,6 +99,16 @@ def test_setting_that_others_may_rely_on_is_refused_by_name(instance: Instance, 
                 server_of(instance).survey(LOGIN)
         finally:
             ask(f"SET GLOBAL {name} = {usual}")
+
+
+def test_servers_that_share_their_settings_file_are_not_mistaken_for_each_other(
+    instance: Instance, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own = instance.process()
+    sibling = own._replace(pid=0, arguments=(*own.arguments, "--defaults-group-suffix=.second"))
+    monkeypatch.setattr(mariadb_server, "running_servers", lambda: iter([sibling, own]))
+    with pytest.raises(Refused, match="runs with --defaults-group-suffix"):
+        instance.stop()
 
 
 def test_replication_user_reads_no_table_and_replicates_only_with_a_certificate(

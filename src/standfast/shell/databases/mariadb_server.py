@@ -39,6 +39,7 @@ REMOTE_PRIVILEGES = "REPLICATION SLAVE, SLAVE MONITOR"
 _OWN_FILE_HEAD = "# Written by `crm database`, for this host only. The cluster starts and stops this server.\n[mysqld]\n"
 _FOLDERS_OF_DATA = ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path")
 _OPTIONS_OF_THE_AGENT = ("defaults-file", "pid-file", "socket", "datadir", "log-error", "user", "wsrep-start-position")
+_OTHER_WAYS_TO_SETTINGS = ("defaults-group-suffix", "defaults-extra-file", "no-defaults")
 _INCLUDE_PATTERN = re.compile(r"(?m)^\s*!include(dir)?\s+(.*\S)")
 
 
@@ -50,7 +51,15 @@ class Instance(NamedTuple):
     user: str = "mysql"
 
     def process(self) -> ServerProcess | None:
-        return next((each for each in running_servers() if _config_of(each) == self.config), None)
+        """Return the running server. Raise Refused if that is not clear, because the wrong one must never be stopped."""
+        found = [each for each in running_servers() if _config_of(each) == self.config]
+        options = {name for each in found for name in _parse_options(each.arguments)}.intersection(_OTHER_WAYS_TO_SETTINGS)
+        if options or len(found) > 1:
+            what = f"a MariaDB server runs with --{min(options)}" if options else f"several MariaDB servers read {self.config}"
+            raise refusal(
+                what, "the cluster tells servers apart by their settings file", "give each its own, with --defaults-file"
+            )
+        return found[0] if found else None
 
     def options(self) -> dict[str, str]:
         """Return the options that the settings files give the server. Raise Refused if the files cannot be read."""
@@ -177,12 +186,15 @@ def find_instance(given: Mapping[str, str], taken: Sequence[Path]) -> Instance:
 
 
 def port_of(process: ServerProcess) -> str:
-    return _port(Instance(process.program, _config_of(process)))
+    return _parse_options(process.arguments).get("port") or _port_in_files(Instance(process.program, _config_of(process)))
+
+
+def _port_in_files(instance: Instance) -> str:
+    return instance.options().get("port", "3306")
 
 
 def _port(instance: Instance) -> str:
-    process = instance.process()
-    return (instance.options() | _parse_options(process.arguments if process else ())).get("port", "3306")
+    return port_of(process) if (process := instance.process()) else _port_in_files(instance)
 
 
 class MariadbServer:
@@ -283,12 +295,6 @@ class MariadbServer:
         ):
             raise refusal(
                 f"{link} points to a DATA DIRECTORY elsewhere", "a copy would lack it", "move it into the data directory"
-            )
-        if unknown := _parse_options(self._arguments).keys() & {"defaults-group-suffix", "defaults-extra-file", "no-defaults"}:
-            raise refusal(
-                f"the server runs with --{min(unknown)}",
-                "the cluster cannot start it so",
-                "give it one file, with --defaults-file",
             )
         if not login.may_exist and ask("SELECT 1 FROM mysql.user WHERE user = %s", login.user):
             raise refusal(f"the user {login.user} exists", "a new password would lock it out", "leave user= out")

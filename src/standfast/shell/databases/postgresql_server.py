@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from standfast.base.database_records import PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
 from standfast.base.exit_codes import EXIT_USAGE
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.host.database_sessions import Session, postgresql_session
 from standfast.host.database_settings import (
@@ -99,7 +100,8 @@ class Instance(NamedTuple):
         else:
             self.control("start", "-l", str(self.data / "startup.log"), "-o", f"--config-file={self.config}")
         if self.process() is None:  # Debian's unit reports success in any case.
-            raise Refused(error("database.start", "PostgreSQL has not started", "", f"see its log, or: journalctl -u {unit}"))
+            remedy = f"journalctl -u {quoted(unit)}" if unit else "see its log"
+            raise Refused(error("database.start", "PostgreSQL has not started", "", remedy))
 
     def stop(self) -> None:
         if (process := self.process()) is not None:
