@@ -13,7 +13,7 @@ Invariant: `undo_stop` after `begin_stop` or `begin_rename` restores every state
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from lxml import etree
@@ -90,12 +90,19 @@ def _restore_maintenance_mode(configuration: Configuration, earlier: str) -> Non
         pair.set("value", earlier)
 
 
-def begin_stop(configuration: Configuration, stopping: Sequence[str], node: str) -> None:
-    """Change `configuration` so that the primitives in `stopping` stop and nothing else does. `node` runs the command."""
+def begin_stop(configuration: Configuration, stopping: Sequence[str], node: str, staying: Iterable[tuple[str, str]] = ()) -> None:
+    """Change `configuration` so that the primitives in `stopping` stop and nothing else does. `node` runs the command.
+
+    `staying` pairs resources with their present nodes. Without stickiness, they would move to even out the nodes' load.
+    """
     assert unfinished_apply(configuration) is None
     names = frozenset(stopping)
     constraints, groups = _constraint_xml_by_id(configuration), _group_by_member(configuration)
     untie_from_remaining_resources(configuration, names)
+    for name, place in staying:
+        etree.SubElement(
+            configuration.section("constraints"), "rsc_location", id=f"apply-keeps-{name}", rsc=name, node=place, score="1"
+        )
     untied, regrouped = _constraint_xml_by_id(configuration), _group_by_member(configuration)
     undo = _Undo(
         _set_target_roles(configuration, names),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -25,6 +27,7 @@ PAIR = "property no-quorum-policy=ignore"
 NODES = ("n1", "n2")
 SERVICES = ("a", "b", "c", "d")
 CHANGES_IN_A_DAY = 8
+_STEP = r"  \w+ (starts|stops|moves|is restarted|is deleted, and)"
 
 
 @pytest.fixture(autouse=True)
@@ -122,6 +125,24 @@ def test_cluster_does_what_the_preview_has_named(seed: int) -> None:
         except Refused:
             continue
     assert commits
+
+
+@pytest.mark.parametrize("seed", [0, 1, 10, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(11, 40))])
+def test_cluster_does_what_apply_has_printed(seed: int, tmp_path: Path) -> None:
+    draw = Random(seed)
+    cluster, file = draw_cluster(draw), tmp_path / "cluster.crm"
+    for _ in range(3):
+        names = draw.sample([*SERVICES, "e", "f"], 4)
+        lines = [service(name, f"params colour={draw.choice(['red', 'red', 'blue'])}") for name in names]
+        lines += [f"group grp {names[0]} {names[1]}"] * draw.randrange(2)
+        lines += [draw_constraint(draw, f"tie{number}", names[1:]) for number in range(draw.randrange(2))]
+        file.write_text("\n".join([PAIR, "property stonith-enabled=false", *lines, ""]))
+        cluster.part(Services).history.clear()
+        said = cluster.shell.force(f"configure apply {file}")
+        cluster.run(3)
+        named = {line.split()[0] for line in said.partition("If this change is made:")[2].splitlines() if re.match(_STEP, line)}
+        calls = (call for call in cluster.part(Services).history if call.action in ("start", "stop"))
+        assert {call.resource.partition(":")[0] for call in calls} == named, said
 
 
 @pytest.mark.parametrize("rc", [1, 2, 5, 6])
