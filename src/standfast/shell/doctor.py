@@ -13,16 +13,19 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from lxml.etree import _Element as Element
+
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.ids import US_PER_S
 from standfast.base.quoting import quoted
-from standfast.base.report import Refused, Report, Severity
+from standfast.base.report import Refused, Report, Severity, warning
 from standfast.base.secret_versions import SecretParameterId
+from standfast.cib.element_lookup import option_value_in_section
 from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
 from standfast.client.local_files import CONFIG_FILE
-from standfast.compat.status_text_resources import is_disabled
+from standfast.compat.status_text_resources import all_primitives, is_disabled
 from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role, services_in_maintenance
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import names_or_count, said_of
@@ -65,7 +68,17 @@ _COMMAND = re.compile(rf"(?<![\w/.-])(?:{_PROGRAMS}) .*?(?=[,;.)`] |$)")
 """Matches a command within a sentence, up to the end of its clause."""
 _NO_BREAK_SPACE = "\N{NO-BREAK SPACE}"
 HINTS_MAX = 3
-_CODES_OF_HINTS = (UNPROTECTED_CODE, LONE_BOOT_CODE, OLD_DATA_CODE, BOOT_CODE, UNSUPERVISED_CODE, UNMONITORED_CODE, RENTED_CODE)
+STOPPED_BY_DEFAULT_CODE = "doctor.stopped-by-default"
+_CODES_OF_HINTS = (
+    STOPPED_BY_DEFAULT_CODE,
+    UNPROTECTED_CODE,
+    LONE_BOOT_CODE,
+    OLD_DATA_CODE,
+    BOOT_CODE,
+    UNSUPERVISED_CODE,
+    UNMONITORED_CODE,
+    RENTED_CODE,
+)
 """The warnings that are shown in full, because `crm verify` does not show them."""
 
 
@@ -137,6 +150,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
     stopped = [_stopped_resource(each, situation) for each in resources_with_restricting_target_role(situation)]
+    notes += _stopped_by_default(configuration.root) if stopped else []
     if found:
         summary = _summarize_findings(found)
     else:
@@ -148,6 +162,14 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     return Diagnosis(
         code, summary, found, stopped, notes, strays, silence, unused_secrets(session, configuration.root), under_way
     )
+
+
+def _stopped_by_default(root: Element) -> list[Report]:
+    """Return a hint if nobody has stopped the resources one by one, which `crm resource start` would only work around."""
+    if (option_value_in_section(root, "rsc_defaults", "target-role") or "").lower() != "stopped":
+        return []
+    what, why = "resources are stopped by default", "rsc_defaults has target-role=Stopped"
+    return [warning(STOPPED_BY_DEFAULT_CODE, what, why, "crm configure rsc_defaults target-role=Started")]
 
 
 def _stopped_resource(resource: ResourceStatus, situation: ObservedClusterState) -> StoppedResource:
@@ -163,7 +185,10 @@ def _summarize_calm_cluster(situation: ObservedClusterState, stopped: Sequence[S
     if names := services_in_maintenance(situation):
         unwatched += f", but {said_of(names, 'is in maintenance')}"
     runs = f"all {'monitored ' * bool(unwatched)}services are running" if situation.resources else "no services are configured"
-    runs += " except those that an administrator has stopped" * bool(stopped)
+    if stopped and not any(leaf.nodes for leaf in all_primitives(situation.resources)):
+        runs = "an administrator has stopped all services"
+    elif stopped:
+        runs += " except those that an administrator has stopped"
     online = sum(node.online for node in situation.nodes)
     return f"{runs}, and {online} {'node is' if online == 1 else 'nodes are'} online{unwatched}"
 

@@ -144,7 +144,11 @@ def _render_node_log(log: NodeLog) -> Html:
         content = element("ul", *(element("li", line) for line in log.lines), class_="log")
     else:
         content = side_note(log.fault or "No recent line names this resource.")
-    return join_html([element("h3", log.node), content])
+    outputs = (
+        element("details", element("summary", f"All that the failed {title} has printed"), element("pre", "\n".join(lines)))
+        for title, lines in log.outputs
+    )
+    return join_html([element("h3", log.node), *outputs, content])
 
 
 def _render_explanation(explanation: Explanation) -> Html:

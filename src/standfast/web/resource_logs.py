@@ -24,6 +24,8 @@ class NodeLog:
     node: str
     lines: tuple[str, ...]
     fault: str = ""
+    outputs: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """What the last failed operations there have printed, each with a title such as "start of db"."""
 
 
 async def fetch_resource_logs(manager: UserConnection, view: ClusterView, resource: str) -> list[NodeLog]:
@@ -31,16 +33,21 @@ async def fetch_resource_logs(manager: UserConnection, view: ClusterView, resour
 
     Return no logs if access rules keep the user from reading them.
     """
-    failed = [each.finding.node for each in view.troubles if each.finding.resource.partition(":")[0] == resource]
+    own = {resource, *(part for service in view.services if service.id == resource for part in service.parts)}
+    # A failure on several nodes names none of them.
+    found = (each.finding for each in view.troubles if each.finding.resource.partition(":")[0] in own)
+    failed = [node for each in found for node in ([each.node] if each.node else [node.name for node in view.nodes])]
     running = [node for service in view.services if service.id == resource for node in service.nodes]
     nodes = list(dict.fromkeys(filter(None, (*failed, *running, view.here))))[:NODES_QUERIED_FOR_LOGS_MAX]
-    logs = await asyncio.gather(*(_fetch_node_log(manager, resource, node) for node in nodes))
+    logs = await asyncio.gather(*(_fetch_node_log(manager, resource, node, has_failed=bool(failed)) for node in nodes))
     return [log for log in logs if log is not None]
 
 
-async def _fetch_node_log(manager: UserConnection, resource: str, node: str) -> NodeLog | None:
+async def _fetch_node_log(manager: UserConnection, resource: str, node: str, *, has_failed: bool) -> NodeLog | None:
     try:
         reply = await manager.call("resource.log", resource=resource, node=node)
+        kept = await manager.call("resource.log", resource=resource, node=node, output=True) if has_failed else {}
     except Refused as refused:
         return None if refused.exit_code == EXIT_INSUFFICIENT_PRIVILEGES else NodeLog(node, (), refused.reports[0].as_one_line())
-    return NodeLog(node, tuple(reply["lines"]))
+    outputs = ((f"{each['operation']} of {each['resource']}", tuple(each["lines"])) for each in kept.get("outputs", ()))
+    return NodeLog(node, tuple(reply["lines"]), outputs=tuple((title, lines) for title, lines in outputs if lines))

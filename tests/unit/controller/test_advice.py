@@ -396,3 +396,11 @@ def test_members_behind_a_stopped_one_are_named_with_the_commands_that_bring_the
     cluster.shell.type(*said.partition("(and with it web): ")[2].splitlines()[0].split("; "))
     cluster.run(2)
     assert cluster.part(Services).nodes_of("web")
+
+
+def test_default_that_stops_every_resource_is_named() -> None:
+    cluster = crm_cluster(PAIR, service("web"), "rsc_defaults target-role=Stopped", nodes=2)
+    said = cluster.shell.crm("n1", "doctor")[2]
+    assert "an administrator has stopped all services" in said
+    cluster.shell.type(said.partition("target-role=Stopped.\n")[2].splitlines()[0])
+    assert cluster.part(Services).nodes_of("web")

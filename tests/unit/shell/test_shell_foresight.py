@@ -191,7 +191,7 @@ def test_what_if_configure_predicts_the_effect_of_a_configuration_file(cib_file:
     _, out, _ = on_file().run("what-if", "configure", str(text))
     assert out.splitlines()[:3] == [
         f"Suppose the configuration of {text} is loaded (update):",
-        "web stops on node1 and stays down (due to node availability)",
+        "web stops on node1 and stays down",
         "  node1 is banned (-INFINITY) by away; node2 is banned (-INFINITY) by away2; as a result, web is not running.",
     ]
     good, out, _ = on_file().run("what-if", "node", "node9", "down", "-o", "json")

@@ -60,6 +60,7 @@ class StoredCluster:
         self.entries: list[ApiMessage] = []
         self.on_their_way: list[str] = []
         self.logs: dict[str, list[str]] = {node: [] for node in NODES}
+        self.outputs: list[ApiMessage] = []
         self.denied: set[str] = set()
         self.user = ""  # Access rules apply to this user.
         self.requests: list[ApiMessage] = []
@@ -108,7 +109,7 @@ class StoredCluster:
             case "resource.log":
                 if request["node"] not in self.logs:
                     raise Refused(error("manager.log-unreadable", f"the log of {request['node']} cannot be read"))
-                return success(request, node=request["node"], lines=self.logs[request["node"]])
+                return success(request, node=request["node"], lines=self.logs[request["node"]], outputs=self.outputs)
             case "events":
                 self.followers.append((caller.connection, request))
                 return success(request, event={"kind": "hello"}, end=False)

@@ -92,15 +92,15 @@ def test_outdated_form_does_not_undo_the_change_of_somebody_else(page: PageRig, 
 
 
 def test_members_of_a_group_and_the_size_of_a_clone_are_changed_in_their_forms(page: PageRig) -> None:
-    clone = '<clone id="all"><primitive id="each" class="ocf" provider="heartbeat" type="Dummy"/></clone>'
+    clone = '<clone id="both"><primitive id="each" class="ocf" provider="heartbeat" type="Dummy"/></clone>'
     page.call(page.cluster.change, "//resources", clone)
     assert 'href="/edit/shop"' in page.ask("GET", "/resource/shop")[2]
     assert commit(page, page.ask("GET", "/edit/shop")[2], members="web nothing")[0] == 409
     assert commit(page, page.ask("GET", "/edit/shop")[2], members="web db")[0] == 200
     assert page.cluster.draft.root().xpath("//group/primitive/@id") == ["web", "db"]
-    assert "each stops on" in text_of(page.submit(page.ask("GET", "/edit/all")[2], **{"meta:clone-max": "1"})[1])
+    assert "each stops on" in text_of(page.submit(page.ask("GET", "/edit/both")[2], **{"meta:clone-max": "1"})[1])
     member = text_of(page.ask("GET", "/resource/each")[2])
-    assert ("Started on node-1, node-2 · part of all" in member, "Move each" in member) == (True, False)
+    assert ("Started on node-1, node-2 · part of both" in member, "Move each" in member) == (True, False)
 
 
 def test_form_adds_an_operation_and_leaves_a_secret_alone(rig: PageRig) -> None:

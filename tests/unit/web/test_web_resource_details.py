@@ -6,7 +6,10 @@ import re
 import time
 
 import pytest
+from lxml import etree
 
+from standfast.scheduler.injected_events import inject_operation
+from standfast.scheduler.plan import unpack
 from standfast.web.cluster_view import HISTORY_ENTRIES_MAX
 from tests.unit.web.page_rig import PageRig, entry, events
 
@@ -133,3 +136,12 @@ def test_pages_of_resources_and_nodes_follow_the_cluster(page: PageRig, path: st
     assert shown not in "".join(next(updates).values())
     page.call(page.cluster.lose, "node-1")
     assert any(shown in "".join(each.values()) for each in updates)
+
+
+def test_page_of_a_group_with_a_failed_member_offers_a_cleanup_and_shows_the_output(page: PageRig) -> None:
+    root = page.cluster.draft.root()
+    inject_operation(root, unpack(root, int(time.time())), "db_start_0@node-2=1", int(time.time()))
+    page.cluster.draft.replace(etree.tostring(root))
+    page.cluster.outputs = [{"resource": "db", "operation": "start", "ended_s": 1, "lines": ["FATAL <disk> is full"]}]
+    assert "Clean up failures of shop" in section_text(page, "/resource/shop", "actions")
+    assert "failed start of db has printed FATAL &lt;disk&gt; is full" in section_text(page, "/resource/shop", "log")

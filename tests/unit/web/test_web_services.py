@@ -67,6 +67,7 @@ def test_resource_can_be_stopped_and_started_from_the_service_list(page: PageRig
     html = page.ask("GET", f"/preview?action={action}&resource=ha-vip")[2]
     assert f"crm resource {action} ha-vip" in words(html)
     assert forecast in words(html)
+    assert "node availability" not in html
     assert ("This stays until it is started: crm resource start ha-vip" in words(html)) == (action == "stop")
     assert page.submit(html)[0] == 200
     assert ("Stopped by an administrator" in services(page)) == (action == "stop")

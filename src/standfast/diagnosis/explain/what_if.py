@@ -28,7 +28,7 @@ from standfast.diagnosis.explain.explain_resource import (
 from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.scheduler import injected_events
-from standfast.scheduler.cluster_model import Cluster, Node, Resource, op_key, walk_resources
+from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, op_key, walk_resources
 from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG, ROLE_TEXT, Role, is_true
 from standfast.scheduler.plan import compute_plan
 from standfast.scheduler.plan_result import Action, ActionKind, Change, Plan
@@ -38,7 +38,7 @@ SIMULATED_TRANSITIONS_MAX = 6
 NODE_EVENTS = ("down", "leaves", "standby", "online", "maintenance", "ready")
 FAILABLE_OPERATIONS = ("monitor", "start", "stop", "promote", "demote")
 _WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
-_EMPTY_REASONS = ("", "node availability")
+_EMPTY_REASONS = ("", "due to node availability")
 """The scheduler gives the second for any stop without a new place, even for one that an administrator has asked for."""
 _PHRASE_BY_CHANGE_VERB = {
     "Restart": "is restarted",
@@ -344,6 +344,13 @@ def has_watchdog_fencing(root: etree._Element, node: str) -> bool:
 def deleted_primitives(before: etree._Element, after: etree._Element) -> tuple[str, ...]:
     """Return the ids of the primitives that are configured in the CIB `before`, but not in the CIB `after`."""
     return tuple(sorted(primitives_by_id(before).keys() - primitives_by_id(after).keys()))
+
+
+def places_without_stickiness(scheduler_input: SchedulerInput) -> dict[str, str]:
+    """Return the node of each running primitive that would move to even out the load. Clones and bundles are left out."""
+    primitives = (each for each in walk_resources(scheduler_input.unpack().resources) if not (each.children or each.removed))
+    plain = (each for each in primitives if each.outermost_parent().variant <= Variant.GROUP)
+    return {each.id: each.active_nodes[0].name for each in plain if each.active_nodes and not each.stickiness}
 
 
 def primitives_by_id(root: etree._Element) -> dict[str, etree._Element]:

@@ -12,7 +12,7 @@ from standfast.crm_language.configuration_changes import merge
 from standfast.crm_language.declaration_plan import abridged_list
 from standfast.crm_language.unfinished_apply import begin_stop, undo_stop, unfinished_apply
 from standfast.crm_language.untie_resources import stoppable_before_deletion
-from standfast.scheduler.cluster_model import Resource, Variant, walk_resources
+from standfast.diagnosis.explain.what_if import places_without_stickiness
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.why_and_what_if import current_scheduler_input
@@ -44,7 +44,7 @@ def stopped_in_order(session: CommandContext, stopping: Sequence[str]) -> Iterat
         yield
         return
     node = session.cluster.status()["local_node"]
-    staying = _places_to_keep(session, stopping)
+    staying = [each for each in places_without_stickiness(current_scheduler_input(session)).items() if each[0] not in stopping]
 
     def stop(configuration: Configuration) -> None:
         undo_stop(configuration)
@@ -67,18 +67,6 @@ def stopped_in_order(session: CommandContext, stopping: Sequence[str]) -> Iterat
         why = "resources are stopped before they are deleted, and the rest of the text is not applied yet"
         remedy = "crm doctor; then apply this text to finish, or the earlier one to go back"
         raise Refused(error("crm.running", f"{abridged_list(left)} did not stop", why, remedy))
-
-
-def _places_to_keep(session: CommandContext, stopping: Collection[str]) -> list[tuple[str, str]]:
-    """Return the remaining primitives without stickiness, each with its node. No plan names a move during the stop."""
-    primitives = (each for each in walk_resources(current_scheduler_input(session).unpack().resources) if not each.children)
-    loose = (each for each in primitives if not each.stickiness and _is_plain(each))
-    return [(each.id, each.active_nodes[0].name) for each in loose if each.active_nodes and each.id not in stopping]
-
-
-def _is_plain(primitive: Resource) -> bool:
-    """Return True if a constraint can name the primitive, which rules out clones, bundles and resources that are gone."""
-    return not primitive.removed and primitive.outermost_parent().variant in (Variant.PRIMITIVE, Variant.GROUP)
 
 
 def commit_after_ordered_stop(
