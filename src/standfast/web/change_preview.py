@@ -193,8 +193,10 @@ class RecordedOutput(Output):
 
     def require_confirmation(self, question: str, subject: str, remedy: str, what: str = "") -> bool:  # noqa: ARG002
         # Commands print the risk just before they ask.
-        has_risk = bool(self.reports) and self.reports[-1].code == "shell.output"
-        self.say(warning(f"{subject}.risk", self.reports.pop().what if has_risk else f"{question}?"))
+        risks: list[str] = []
+        while self.reports and self.reports[-1].code == "shell.output":
+            risks.insert(0, self.reports.pop().what)
+        self.say(warning(f"{subject}.risk", " ".join(risks) or f"{question}?"))
         return True
 
     def refusal(self) -> Refused:

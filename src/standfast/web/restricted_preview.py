@@ -48,4 +48,5 @@ def _step(change: Mapping[str, Any]) -> ResourceForecast:
     predicate = wording.format(node=node, source=places.get("source", node), dest=node)
     if change["blocked"]:
         predicate = f"is blocked: its {change['verb'].lower()} cannot run"
-    return ResourceForecast(change["subject"], (), (), f"{change['subject']} {predicate}", predicate, predicate)
+    name = change["subject"].partition(":")[0]  # Other forecasts name no clone's instances either.
+    return ResourceForecast(name, (), (), f"{name} {predicate}", predicate, predicate)

@@ -201,12 +201,13 @@ def test_move_that_cannot_happen_yet_is_previewed_with_the_reason() -> None:
     assert "db" in reason
 
 
-def test_end_of_a_maintenance_is_previewed_with_the_risk_of_running_twice() -> None:
+@pytest.mark.parametrize(("begin", "end"), [("maintenance on", "release-all"), ("node maintenance n2", "release-node")])
+def test_end_of_a_maintenance_is_previewed_with_the_risk_of_running_twice(begin: str, end: str) -> None:
     cluster = crm_cluster(PAIR, service("db", on="n2"), nodes=2)
-    cluster.shell.force("maintenance on")
+    cluster.shell.force(begin)
     cluster.lose("n2")
     cluster.run(5)
-    reports = preview(cluster, changes.command_change(Action("release-all"))).reports
+    reports = preview(cluster, changes.command_change(Action(end, node="n2"))).reports
     assert any("run twice unless n2 is off or fenced" in each.what for each in reports if each.severity == "warning")
 
 
