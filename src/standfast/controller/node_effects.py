@@ -5,6 +5,9 @@ The order of effects matters. A journal write (`WriteJournalData`) comes before 
 requests to the address keeper and signs of life (`Alive`) never wait for the disk.
 """
 
+# The messages of the scheduler process belong to the effects and events, so this module offers them too.
+# ruff: noqa: PLC0414
+
 from __future__ import annotations
 
 from typing import Any
@@ -17,13 +20,18 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.operations import AgentExited, FilesAwaited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Report
-from standfast.cib.cib_document import Version
 from standfast.clouds.cloud_contract import CloudCall, CloudReply, RecordClaim
+from standfast.controller.scheduler_messages import AskPlan as AskPlan
+from standfast.controller.scheduler_messages import Document as Document
+from standfast.controller.scheduler_messages import Follow as Follow
+from standfast.controller.scheduler_messages import PlanMade as PlanMade
+from standfast.controller.scheduler_messages import PreparePlans as PreparePlans
+from standfast.controller.scheduler_messages import SchedulerRequest as SchedulerRequest
+from standfast.controller.scheduler_messages import ToolPlanId as ToolPlanId
 from standfast.engine.engine_contract import ClientEvent, ClientRequest
 from standfast.executor.executor_effects import PostponeFenceMonitors, RunSystemdJob, WatchInheritedProcess
 from standfast.remote.remote_effects import ConnectionEffect, ConnectionEvent, ManagerRepliedToTool, RemoteWatcherEvent
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
-from standfast.scheduler.plan_result import Action, Plan
 from standfast.sharing.sharing_effects import SharingEvent, SharingRequest
 
 
@@ -48,12 +56,6 @@ class RemoteTool(Struct, frozen=True):
 
 ClientId = int | RemoteTool
 """The number of a connection to the local API, or a tool on a remote node."""
-
-
-class ToolPlanId(Struct, frozen=True):
-    """Identifies a plan that a tool has asked for, and that is therefore never carried out."""
-
-    number: int
 
 
 # ---- Events ----
@@ -115,28 +117,6 @@ class FailureProofUpdated(Struct, frozen=True):
 
     proof: dict[str, Any]
     is_news: bool = False
-
-
-class PlanMade(Struct, frozen=True):
-    """Event: the scheduler has answered the AskPlan request that has the same `number`.
-
-    If planning failed, `fault` says why. `lost` is True if the scheduler has no copy of the CIB.
-
-    A request with `only_situation` asks for the cluster status instead of a plan. `situation` then holds that status as JSON,
-    which the manager forwards unchanged.
-    """
-
-    number: int | ToolPlanId
-    plan: Plan | None
-    fault: Report | None = None
-    lost: bool = False
-    only_situation: bool = False
-    situation: bytes = b""
-    address_starts: tuple[Action, ...] | None = None
-    """The failover IP starts that would run immediately if a currently silent node were declared down.
-
-    Only the reply to an AskPlan with `after_change` sets this field. Such a reply contains no plan.
-    """
 
 
 class DiskFailed(Struct, frozen=True):
@@ -282,53 +262,6 @@ class AnswerFromHost(Struct, frozen=True):
     query: HistoryQuery | TrafficQuery | LogQuery | FiguresQuery
 
 
-class Document(Struct, frozen=True):
-    """Send the whole CIB to the scheduler process. After that, only the changes are sent (see the effect `Follow`)."""
-
-    xml: bytes
-
-
-class Follow(Struct, frozen=True):
-    """Send a CIB change to the scheduler process, to keep its copy of the CIB up to date. `change` is empty if only the
-    version number changed.
-    """
-
-    before: Version
-    after: Version
-    change: bytes
-
-
-class PreparePlans(Struct, frozen=True):
-    """Ask the scheduler to precompute, while it is idle, a plan for each of these CIB changes that may happen later."""
-
-    changes: tuple[bytes, ...]
-
-
-class AskPlan(Struct, frozen=True):
-    """Ask the scheduler for a plan at time `wall_s`, for its own copy of the CIB or for `xml`.
-
-    - `keep` marks a plan that will be executed. It is saved to disk, and returned without scores and reasons.
-    - `only_situation` requests only the cluster status, because planning takes three times as long.
-    - `came_with` is set after partitions merge. It maps each node name to the size of its former partition
-      (scheduler/duplicates_after_split_brain.py).
-    - `after_change` is one of the changes in the last PreparePlans. It requests only the starts of failover IPs that would
-      follow that change at once. The answer is empty if the plan has not been precomputed.
-    - `clock_offsets_s` accompanies `came_with`. It lists the nodes whose wall clocks differ from this node's, and how many
-      seconds each is ahead.
-    - `cut_off_nodes` accompanies `came_with`. It names the nodes that no client could reach during the split.
-    """
-
-    number: int | ToolPlanId
-    wall_s: int
-    xml: bytes | None = None
-    keep: bool = False
-    only_situation: bool = False
-    came_with: dict[str, int] | None = None
-    after_change: bytes = b""
-    clock_offsets_s: dict[str, int] | None = None
-    cut_off_nodes: tuple[str, ...] = ()
-
-
 class ExitManager(Struct, frozen=True):
     """Exit the manager process with `exit_code`. `report` gives the reason. With `resets_host`, reboot the host at once."""
 
@@ -338,7 +271,6 @@ class ExitManager(Struct, frozen=True):
 
 
 ProcessEffect = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
-SchedulerRequest = Document | Follow | PreparePlans | AskPlan
 OutboundRequest = CloudCall | RecordClaim | CheckTcpService | ConnectionEffect | ForwardToolRequestToManager | SharingRequest
 NodeEffect = (
     ToEngine

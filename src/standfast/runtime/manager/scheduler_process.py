@@ -30,7 +30,7 @@ from lxml import etree
 from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import error
-from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans, SchedulerRequest
+from standfast.controller.scheduler_messages import AskPlan, Document, Follow, PlanMade, PreparePlans, SchedulerRequest
 from standfast.host.process_priority import raise_process_priority
 from standfast.host.process_status import read_process
 from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
