@@ -22,7 +22,9 @@ MENDS = {
         Case("redis"), "started-at-boot", "cannot-start"
     ),
     "standfast.diagnosis.explain.remedies.Advisor._recovery_of": Day(EVERYWHERE, "move", "cannot-start"),
-    "standfast.diagnosis.explain.suggested_changes.make_all_data_current": Day(Case("redis"), "move", "host-dies"),
+    "standfast.diagnosis.explain.suggested_changes.make_all_data_current": Day(
+        Case("redis", cluster="witness"), "move", "host-dies"
+    ),
     "standfast.diagnosis.findings.nodes.is_being_fenced": Day(Case(SCRIPTS[0]), "fencing", "host-dies"),
 }
 """The functions without which a day breaks a rule."""

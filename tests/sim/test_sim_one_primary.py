@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from standfast.base.ids import NodeId
+from standfast.controller.coordinator import data_recorder
 from standfast.sim.seeded_random import SeededRandom
 from tests.checker.trace import Seen
 from tests.repeats import repeats
 from tests.sim.old_data_rig import BOOT_MS, FAILOVER_MS, LAX_POLICIES, OTHER_DATABASE, PLAIN_PAIRS, A, B, DataPair
-from tests.sim.runs.written_day import trace_without_findings
+from tests.sim.runs.written_day import play_day, trace_without_findings
 from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 
 pytestmark = pytest.mark.slow
@@ -113,6 +116,25 @@ def test_each_side_of_a_split_keeps_only_its_own_database() -> None:
     for step in (CUT, "mend"):
         pair.play(step, FAILOVER_MS)
         assert (pair.primaries(), pair.primaries(OTHER_DATABASE)) == ([A], [B])
+
+
+def test_merge_says_why_it_demotes_a_running_primary() -> None:
+    pair = DataPair("two_node")
+    pair.play(CUT, FAILOVER_MS)
+    pair.accept_old_data(B)
+    pair.play(2000, f"standby {B} {B} on", 2000)
+    with mock.patch.object(data_recorder, "warning", wraps=data_recorder.warning) as warning:
+        pair.play("mend", FAILOVER_MS)
+    said = [call.args[1:3] for call in warning.call_args_list]
+    assert said == [("db must not stay the primary on n1", "an operator has accepted the data of n2, and given up that of n1")]
+    assert pair.primaries() == []
+
+
+def test_rebooted_host_that_reaches_no_client_does_not_fence_its_unseen_peer() -> None:
+    """From seed 27140350. Once its link is back, it may fence that peer, which it still cannot hear."""
+    run = play_day("""nodes=2 two_node=yes resources=vip+db clients=1 fencing=yes delay=base boots_alone=yes parts=second-switch
+        at 6s isolate 1; at 20s carrier 2 off until 60s carrier 2 on; at 60001ms isolate 1; safety 100s""")
+    assert min(run.world.recorder.trace.times(Seen.FENCING, node="n1").begins) > 60
 
 
 def test_owner_may_prefer_a_failover_to_the_writes_of_a_cut_off_primary() -> None:

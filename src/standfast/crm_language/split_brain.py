@@ -52,12 +52,14 @@ def manual_failover_warning(root: Element) -> Report | None:
 def two_primaries_warning(root: Element) -> Report | None:
     """Return a warning if no-quorum-policy keeps a cut-off primary running, and no fencing stops it.
 
+    That concerns only a primary without old-data=wait, as in a cluster from Pacemaker. The others obey the vote anyway.
     Call this only for a cluster with three or more voters. In a plain pair, the advised policy would not help.
     """
     policy = option_value(root, "no-quorum-policy")
     if policy not in QUORUM_POLICIES_THAT_KEEP_RESOURCES or option_value(root, "fencing-enabled") == "true":
         return None
-    names = [each.id for each in resources_with_primary(root, LocalTime(0))]
+    guarded = {each.id for each in guarded_resources(root, LocalTime(0))}
+    names = [each.id for each in resources_with_primary(root, LocalTime(0)) if each.id not in guarded]
     if not names:
         return None
     what = f"a split would leave two primaries of {', '.join(names)}, and what one of them acknowledges is lost"

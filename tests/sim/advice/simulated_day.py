@@ -98,7 +98,7 @@ class SimulatedDay(Scene):
         self._begin_event()
         if self._day.leftover in HARMLESS_LEFTOVERS and event in PLANNED_EVENTS:
             owner.watch_planned_change((0.05, 0.9, 1.1, 1.2, 6))
-        elif self._day.leftover in HARMLESS_LEFTOVERS and event == "host-dies":
+        elif self._day.leftover in HARMLESS_LEFTOVERS and event == "host-dies" and not self._day.case.has_manual_failover:
             owner.watch_recovery((2, 1.1, 1.1, 1.1, 1.1, 10), lost=f"n{self._holder}")
         else:
             self._cluster.run(NOTICED_S)

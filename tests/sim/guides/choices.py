@@ -94,6 +94,11 @@ class Case(NamedTuple):
         return ",".join((script, *(word for word in words if not word.startswith(("dir", "fstype"))), *self[1:]))
 
     @property
+    def has_manual_failover(self) -> bool:
+        """True if the replica waits for a silent primary. Galera has no single primary."""
+        return self.cluster == "pair" and self.is_promoted and not self.script.startswith("galera")
+
+    @property
     def is_promoted(self) -> bool:
         return self.script.split()[0] in _PROMOTING_SCRIPTS
 

@@ -108,7 +108,7 @@ class Story:
         if fault == "hangs" and holder in cluster.nodes_running(FIRST_SERVICE):
             cluster.hung.add(holder)
         if fault == "host-dies":
-            if self.case.cluster == "pair" and self.case.is_promoted and not self._is_cloned:
+            if self.case.has_manual_failover:
                 self._outdated = set(world.members) - {holder}  # Nothing tells the replica that its primary has stopped.
             world.power_off(holder)
         if fault == "all-reboot":

@@ -58,6 +58,7 @@ def test_policy_that_lets_a_primary_outlast_a_lost_vote_is_named(nodes: int, pol
         pytest.param(cib(3, "stop", clone()), id="the loser stops"),
         pytest.param(cib(3, "demote", clone()), id="the loser demotes"),
         pytest.param(cib(3, "freeze", clone(), fencing="true"), id="the loser is fenced"),
+        pytest.param(cib(3, "ignore", clone(old_data="wait")), id="a guarded primary obeys the vote anyway"),
         pytest.param(cib(3, "ignore", ADDRESS), id="as imported from keepalived"),
         pytest.param(cib(3, "ignore", clone(primaries=3)), id="Galera has a vote of its own"),
     ],

@@ -241,7 +241,7 @@ def test_init_with_a_wrong_parameter_changes_nothing(host: Host, words: tuple[st
     ("conf", "policy", "warning"),
     [
         pytest.param(PAIR, "stop", "there is no third vote", id="plain pair"),
-        pytest.param(conf_with_witness(), "ignore", "two primaries of pg", id="witness that is ignored"),
+        pytest.param(conf_with_witness(), "ignore", "no-quorum-policy is ignore", id="other services ignore the witness"),
         pytest.param(conf_with_witness(), "stop", "", id="as in the guide"),
     ],
 )

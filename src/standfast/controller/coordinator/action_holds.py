@@ -12,6 +12,7 @@ from itertools import islice
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.assumptions import BLIP_US_MAX
+from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE, parse_dark_links
 from standfast.base.holds import HeldAction, Hold, HoldReason
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import notice
@@ -88,7 +89,8 @@ class ActionHolds:
         current, now_us = self._current_nodes(action), self._out.now.us
         is_for_primary = current is not None and action.operation == "promote"
         nodes = absences(self._managers, self._replica, now_us, self._being_fenced(), current, is_for_primary=is_for_primary)
-        return self._hold_for_cloud(action) or self._hold_for_isolation(works, nodes) or self._hold_for_node(action, works, nodes)
+        own_fault = self._hold_for_isolation(works, nodes) or self._hold_for_dark_links(action, works, nodes)
+        return self._hold_for_cloud(action) or own_fault or self._hold_for_node(action, works, nodes)
 
     def must_wait(self, work: Work) -> bool:
         """Return True if a missing node rules out `work`, which is no action of a plan."""
@@ -111,6 +113,22 @@ class ActionHolds:
         lost = ", ".join(node.name for node in nodes if node.standing in (Standing.STOPPING, Standing.MAY_SERVE))
         recheck_us = report.rejoin_until_us if now_us < report.rejoin_until_us else None
         return Hold(HoldReason.HOST_IS_ISOLATED, lost, recheck_us) if lost else None
+
+    def _hold_for_dark_links(self, action: Action, works: tuple[Work, ...], nodes: tuple[Absence, ...]) -> Hold | None:
+        """Hold the fencing of a peer that a lone host has not seen since its boot, while no client can reach that host.
+
+        The peer may be serving, and this host could not replace it.
+        """
+        managers = self._managers
+        is_unseen = any(node.name == action.node and node.standing is Standing.UNSEEN for node in nodes)
+        if works[0] is not Work.FENCING or not is_unseen or len(managers.members) > 1:
+            return None
+        links = parse_dark_links(
+            cib_queries.transient_attribute(self._replica.cib.root, managers.local, DARK_LINKS_ATTRIBUTE) or ""
+        )
+        if not links or not {name for link in links for name in link.resources}.issuperset(managers.settings.addresses):
+            return None
+        return Hold(HoldReason.FENCER_IS_ISOLATED, ", ".join(link.state for link in links), is_indefinite=True)
 
     def _hold_for_node(self, action: Action, works: tuple[Work, ...], nodes: tuple[Absence, ...]) -> Hold | None:
         """Return the first of the table's waits that is not over, with all nodes that it is for."""

@@ -105,6 +105,8 @@ class DataRecorder:
         """The replicas that this coordinator has started since their node joined."""
         self._lagging_since_us: dict[_Copy, int] = {}
         self.drops = UnheardDrops()
+        self._replaced_primaries: set[_Copy] = set()
+        """The primaries that were reported as running on old data, since the last change of the view."""
 
     # ---- What this partition knows ----
 
@@ -116,6 +118,7 @@ class DataRecorder:
         self._started = {(name, node) for name, node in self._started if node in view.members and node not in view.joined}
         self._lagging_since_us.clear()
         self.drops.on_view_installed(view.members)
+        self._replaced_primaries.clear()
 
     def on_contact_lost(self) -> None:
         """Record that this manager was without quorum, without its engine or stalled. Other nodes may have served meanwhile."""
@@ -314,10 +317,23 @@ class DataRecorder:
             if found := current_copies.next_copies(resource, before, states, partition):
                 copies[resource.id] = found
                 self._note_drops(before, found, partition)
+                self._report_replaced_primaries(resource, found, states)
             if CopyState.SERVING in states.values():
                 served.add(resource.id)
         self._send(current_copies.next_record(self._record, copies, partition, self._resources.listed, served=served))
         return self._named(Knowledge(copies), partition)
+
+    def _report_replaced_primaries(self, resource: ResourceWithData, copies: Copies, states: States) -> None:
+        """Say why a running primary is about to be demoted, if its node is not current. A merge can bring that news."""
+        serving = (node for node, state in states.items() if state is CopyState.SERVING and node != REMOTE_NODES)
+        for node in (each for each in serving if resource.has_primary and each not in copies.current):
+            if (resource.id, node) not in self._replaced_primaries:
+                self._replaced_primaries.add((resource.id, node))
+                name, newer = self._managers.name(node), ", ".join(map(self._managers.name, copies.current))
+                what, why = f"{resource.id} must not stay the primary on {name}", f"{newer} has served without it"
+                if node in copies.given_up:
+                    why = f"an operator has accepted the data of {newer}, and given up that of {name}"
+                self._out.log(warning("controller.primary-replaced", what, why, "crm doctor", resource.id))
 
     def _note_drops(self, before: Copies | None, after: Copies, partition: Partition) -> None:
         """Remember the members whose stopped replicas are dropped, in favour of a primary on another node than this one."""

@@ -54,7 +54,7 @@ def _waiting_cause(cluster: Cluster, rsc: Resource, old: list[Node], code: str) 
 
     if copies.silent and copies.is_failover_manual:
         what = f"{_names(old)} waits for {_names(awaited)}, which is silent and may still be taking writes"
-        remedy = f"bring {awaited[0].name} back; or make sure that it is off, and then, {override_with_price(old[0])}"
+        remedy = f"start {awaited[0].name}, or repair the network; or, only if it is off, {override_with_price(old[0])}"
         return Cause(code, f"{what} (no third vote or fencing can tell)", source=OLD_DATA, remedy=remedy)
 
     what = f"{_names(old)} has missed what {_names(awaited)} served"
