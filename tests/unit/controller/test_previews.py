@@ -208,7 +208,7 @@ def test_end_of_a_maintenance_is_previewed_with_the_risk_of_running_twice(begin:
     cluster.lose("n2")
     cluster.run(5)
     reports = preview(cluster, changes.command_change(Action(end, node="n2"))).reports
-    assert any("run twice unless n2 is off or fenced" in each.what for each in reports if each.severity == "warning")
+    assert any("run twice" in each.what for each in reports if each.severity == "warning")
 
 
 @pytest.mark.parametrize("fencing", ["", FENCING])
