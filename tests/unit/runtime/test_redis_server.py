@@ -114,6 +114,15 @@ def test_first_start_beside_a_primary_sets_the_hosts_own_data_aside(server):
     assert [file.parent.name[:4] for file in redis.folder.rglob("*.*")] == ["old-"]
 
 
+def test_replica_whose_settings_are_not_found_is_not_doubted_for_ever(tmp_path):
+    tool = tmp_path / "crm_attribute"
+    tool.write_text(f'#!/bin/sh\nprintf "%s\\n" "$*" > {tmp_path}/call\n')
+    tool.chmod(0o755)
+    environment = {"OCF_RESOURCE_INSTANCE": "db", "HA_SBIN_DIR": str(tmp_path), "OCF_RESKEY_config": str(tmp_path / "missing")}
+    assert redis_link.main("/bin/true", "monitor", environment) == 0
+    assert (tmp_path / "call").read_text() == "-n db-follows -l reboot -D\n"
+
+
 @pytest.mark.parametrize(
     ("replicas", "heard"),
     [

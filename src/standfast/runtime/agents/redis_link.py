@@ -96,7 +96,13 @@ def _protect(environment: Mapping[str, str]) -> str:
 
 
 def _publish_replication(environment: Mapping[str, str], *, is_monitor: bool) -> None:
-    info = RedisServer(agent_parameters(environment)).ask("info", "replication")
+    try:
+        server = RedisServer(agent_parameters(environment))
+    except FileNotFoundError:
+        if is_monitor:  # The agent has found its settings elsewhere. Without them, nothing is known against the replica.
+            _crm_attribute(environment, REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX, "-l", "reboot", "-D")
+        return
+    info = server.ask("info", "replication")
     if "role:" not in info:
         return
     _publish(environment, REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX, str(int(is_up_to_date(info))))

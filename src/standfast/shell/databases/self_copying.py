@@ -19,6 +19,7 @@ from standfast.base.database_records import awaited_copy_constraint_id, rebuild_
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Severity, error
 from standfast.compat.status_text_resources import all_primitives
+from standfast.crm_language.split_brain import split_brain_warning
 from standfast.crm_language.statement_parser import parse_text
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.findings.under_way import PROMOTED_ROLE_NAMES
@@ -32,6 +33,7 @@ from standfast.shell.editing import new_databases, run_script
 from standfast.shell.editing.new_databases import ScriptedDatabase
 from standfast.shell.hosts.node_services import has_systemd
 from standfast.shell.levels.configure import ConfigureLevel
+from standfast.shell.levels.corosync import has_third_vote, is_two_node
 from standfast.shell.readiness_command import rerun_readiness_tests_if_cheap
 
 if TYPE_CHECKING:
@@ -88,6 +90,8 @@ def set_up_source(session: CommandContext, kind: str, given: Mapping[str, str], 
                 "restart the server under the cluster's control; it no longer starts at boot",
                 f"keep {english_list(others)} waiting for a copy",
             ]
+            if risk := split_brain_warning(level.edit.now.root, is_two_node=is_two_node(), has_third_vote=has_third_vote()):
+                session.output.say(risk)
             if not _is_confirmed(session, f"To make the data on {local} that of {database.id}:", steps, is_agreed=is_agreed):
                 return False
             if not database.protection:
@@ -274,8 +278,11 @@ def _server_released(host: SelfCopyingHost) -> Iterator[None]:
     if host.is_running() and not was_active:
         what = "a server that neither the cluster nor its systemd unit has started is running here"
         raise Refused(error("database.running", what, "", "shut it down, so that it saves its data, and run this again"))
+    if was_active and not host.is_running():
+        what, why = f"the server of the unit {unit} does not answer", "a stop might lose data that it has not saved"
+        raise Refused(error("database.running", what, why, f"make it save its data, then run: systemctl stop {quoted(unit)}"))
     try:
-        if host.is_running():
+        if was_active:
             host.before_stop()
         if unit:
             run(["systemctl", "disable", "--now", unit])
