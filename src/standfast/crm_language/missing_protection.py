@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from lxml import etree
 
 from standfast.base.cib_values import is_true
+from standfast.base.database_records import is_scripted_mariadb
 from standfast.base.durations import parse_duration_ms
 from standfast.base.quoting import quoted, shell_quote_and_join
 from standfast.base.report import Report, warning
@@ -104,6 +105,8 @@ def _warn_if_clone_lacks_notify(clone: etree._Element) -> Iterator[Report]:
 def _check_replica_lag_settings(
     configuration: Configuration, item: ConfigObject, element: etree._Element, parameters: Mapping[str, str]
 ) -> Iterator[Report]:
+    if is_scripted_mariadb("mysql", item.ident, parameters):
+        return  # Standfast itself decides which of these servers may take over.
     wanted = {"max_slave_lag": "1", "reader_attribute": f"{item.ident}-follows", "test_table": "mysql.user"}
     if configuration.configuration.find("constraints//expression[@attribute='readable']") is not None:
         # Do not advise setting `reader_attribute`: a constraint relies on its default value, `readable`.

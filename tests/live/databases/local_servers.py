@@ -40,7 +40,7 @@ def postgresql() -> Iterator[postgresql_server.Instance]:
         subprocess.run(initdb, check=True, capture_output=True, cwd="/", **process_options("postgres"))
         with instance.config.open("a") as config:
             config.write(f"listen_addresses = ''\nunix_socket_directories = '{folder}'\nport = 5499\nshared_buffers = 8MB\n")
-        instance.start()
+        instance.start(instance.launch())
         try:
             yield instance
         finally:

@@ -89,6 +89,15 @@ def test_server_whose_files_have_an_error_is_refused_before_any_restart(instance
         rules.write_text(before)
 
 
+def test_server_that_was_started_by_hand_is_restarted_with_the_same_options(instance: Instance) -> None:
+    instance.stop()
+    instance.start(instance.launch()._replace(arguments=("-c", "work_mem=7MB")))
+    server = server_of(instance)
+    server.stop()
+    server.start()
+    assert "set work_mem = 7168" in [each.action for each in server.survey(LOGIN).corrections]
+
+
 def test_role_of_the_administrator_does_not_get_a_new_password(instance: Instance) -> None:
     with pytest.raises(Refused, match="the role postgres exists"):
         server_of(instance).survey(LOGIN._replace(user="postgres", may_exist=False))
@@ -125,7 +134,7 @@ def test_copy_onto_a_mount_point_with_a_tablespace_is_exact_and_keeps_the_old_da
             instance.stop()
             old_data, old_tablespace = folders.exchange("postgres")
             host.finish_copy(description, old_data)
-        instance.start()
+        instance.start(instance.launch())
         with postgresql_session(given, "postgres") as ask:
             assert ask(CHECKSUMS) == expected
         assert (old_data / "PG_VERSION").exists()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import getpass
 import shutil
+import signal
 from collections.abc import Callable, Generator
 from copy import deepcopy
 from pathlib import Path
@@ -272,6 +273,15 @@ def test_apply_of_the_scripts_line_keeps_what_init_has_learned_from_the_server(h
     assert "pg-awaits-copy-on-test-node-2" in manager.constraints()
 
 
+def test_init_of_mariadb_is_not_taken_for_a_hand_written_resource_without_a_lag_check(host: Host) -> None:
+    host.secret_parameter, host.found = "replication_passwd", host.found._replace(parameters={})
+    shell, manager = empty_cluster()
+    manager.rate(ONE, "1000", "")
+    is_good, _, said = shell.run("database", "init", "mariadb", *SCRIPT[1:], "--yes")
+    assert is_good, said
+    assert "eligible" not in said
+
+
 def test_init_does_not_restart_a_server_that_needs_no_restart(host: Host) -> None:
     host.found = host.found._replace(needs_restart=False)
     shell, manager = empty_cluster()
@@ -291,6 +301,15 @@ def test_init_that_fails_or_is_interrupted_leaves_the_server_running_as_it_was(
         assert not shell.run("database", "init", *SCRIPT)[0]
     assert (host.settings.read_text(), manager.primitives()) == ("own", {})
     assert host.steps[-1] == ("settings" if step == "settings" else "start with own")
+
+
+def test_signal_during_the_restart_takes_effect_only_when_the_server_runs(host: Host) -> None:
+    stop, signals = host.stop, [signal.SIGTERM]
+    host.stop = lambda: (stop(), signals and signal.raise_signal(signals.pop()))
+    shell, manager = empty_cluster()
+    with contextlib.suppress(KeyboardInterrupt):
+        shell.run("database", "init", *SCRIPT)
+    assert (host.steps, manager.primitives()) == (["settings", "stop", "start with corrected", "stop", "start with own"], {})
 
 
 def test_init_that_the_cluster_does_not_take_over_is_taken_out_of_the_configuration(

@@ -47,7 +47,7 @@ from standfast.shell.databases.host_names import addresses_of
 from standfast.shell.databases.host_preparation import own_addresses, require_root
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.server_host import LocalServer, Login, Survey
-from standfast.shell.databases.undo import Undo, all_or_nothing
+from standfast.shell.databases.undo import Undo, all_or_nothing, uninterrupted
 from standfast.shell.editing import configuration_attributes as attributes
 from standfast.shell.editing import run_script
 from standfast.shell.editing.node_attributes import NodeAttributes
@@ -125,7 +125,8 @@ class Adoption:
         if not self._server.is_running():
             self._session.output.progress("Starting the server, to ask it about itself")
             undo.add(self._server.stop)
-            self._server.start()
+            with uninterrupted():
+                self._server.start()
         return self._server.survey(self._login)
 
     def changes(self, survey: Survey) -> list[str]:
@@ -196,8 +197,9 @@ class Adoption:
         server.hand_over(undo)
 
     def _restart(self) -> None:
-        self._server.stop()
-        self._server.start()
+        with uninterrupted():
+            self._server.stop()
+            self._server.start()
 
     def await_takeover(self) -> None:
         status = wait_for_status(self._session, self._database, lambda now: now.primary == self._local, COMMAND_TIMEOUT_S)

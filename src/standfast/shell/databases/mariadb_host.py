@@ -30,7 +30,7 @@ from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, program_failed
 from standfast.shell.databases.server_description import NEW_PROGRAM, Description, Health
 from standfast.shell.databases.server_host import CopyProgress
 from standfast.shell.databases.settings_files import OWN_FILE_NAME, Settings, read_files
-from standfast.shell.databases.undo import Undo
+from standfast.shell.databases.undo import Undo, uninterrupted
 
 _FILES_THAT_MAY_DIFFER = ("ssl_ca", "ssl_cert", "ssl_key", "ssl_crl")
 _FILES_THAT_MUST_MATCH = ("init_file", "ft_stopword_file", "file_key_management_filename", "file_key_management_filekey")
@@ -184,7 +184,8 @@ class MariadbHost:
         if (process := self.instance.process()) is not None:
             unit = process.unit()
             undo.add(lambda: self.instance.start(unit, process.arguments))
-            self.instance.stop()
+            with uninterrupted():
+                self.instance.stop()
 
     def copy_warnings(self, primary: Description) -> list[str]:
         if primary.has_backup_tool and mariadb_copy.has_backup_tool():

@@ -111,7 +111,7 @@ class Instance(NamedTuple):
 
     def start(self, unit: str, arguments: Sequence[str] = ()) -> None:
         if unit:
-            run(["systemctl", "start", "--", unit])
+            server_process.control_unit("start", unit)
             return
         for name in ("socket", "pid-file"):
             if (path := self.options().get(name)) and not Path(path).parent.exists():
@@ -128,7 +128,7 @@ class Instance(NamedTuple):
         if (process := self.process()) is None:
             return
         if unit := process.unit():
-            run(["systemctl", "stop", "--", unit])
+            server_process.control_unit("stop", unit)
         else:
             os.kill(process.pid, signal.SIGTERM)
             server_process.wait_until("MariaDB has not stopped", process.has_ended)

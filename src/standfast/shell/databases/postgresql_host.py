@@ -8,6 +8,7 @@ import shutil
 import subprocess
 from collections import deque
 from collections.abc import Generator, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from standfast.base.database_records import PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
@@ -32,7 +33,7 @@ from standfast.shell.databases.programs import QUOTED_LINES_MAX, program_failed,
 from standfast.shell.databases.server_description import NEW_PROGRAM, Description, Health
 from standfast.shell.databases.server_host import CopyProgress
 from standfast.shell.databases.settings_files import Settings, read_files
-from standfast.shell.databases.undo import Undo
+from standfast.shell.databases.undo import Undo, uninterrupted
 
 _PROGRESS_PATTERN = re.compile(r"\s*(\d+)/(\d+) kB")
 _INCLUDE_PATTERN = re.compile(r"""(?im)^\s*include(_dir|_if_exists)?\s*=?\s*['"]?([^'"\s#]+)""")
@@ -174,8 +175,9 @@ class PostgresqlHost:
         local.keep_from_starting_at_boot(undo)
         server_process.reload_systemd()
         if local.process() is not None:
-            undo.add(local.start)
-            local.stop()
+            undo.add(partial(local.start, local.launch()))
+            with uninterrupted():
+                local.stop()
 
     def copy_warnings(self, _primary: Description) -> list[str]:
         return []

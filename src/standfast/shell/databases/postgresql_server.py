@@ -9,6 +9,7 @@ import hmac
 import os
 import pwd
 import re
+import shlex
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
@@ -38,6 +39,8 @@ from standfast.shell.databases.settings_files import remember_file, replace_file
 from standfast.shell.databases.undo import Undo
 
 DEBIAN_CONFIG_FOLDER = Path("/etc/postgresql")
+DEBIAN_LOG_FOLDER = Path("/var/log/postgresql")
+DEBIAN_SOCKET_FOLDER = Path("/var/run/postgresql")
 VERSION_MIN = 13
 """The first version with wal_keep_size, and with a client that can insist on channel binding."""
 RECOVERY_TIMEOUT_S = 86_400.0
@@ -53,6 +56,14 @@ _REWIND_FUNCTIONS = (
 )
 """pg_rewind needs these. They read only the data directory, which the replication user can copy anyway."""
 _SCRAM_ITERATIONS = 4096
+
+
+class Launch(NamedTuple):
+    """A way to start a server: by `unit`, or else by pg_ctl with the server's `arguments` and its `log`."""
+
+    unit: str
+    arguments: tuple[str, ...]
+    log: Path | None
 
 
 class Instance(NamedTuple):
@@ -92,13 +103,26 @@ class Instance(NamedTuple):
             replace_file(self.config.with_name("start.conf"), b"manual\n", undo)
         server_process.disable_unit(self.unit(), undo)
 
-    def start(self) -> None:
-        if unit := self.unit():
-            run(["systemctl", "start", "--", unit])
-        elif self.is_debian_cluster:
-            run(["pg_ctlcluster", "--skip-systemctl-redirect", *self.config.parent.parts[-2:], "start"])
+    def launch(self) -> Launch:
+        """Return how the running server was started, or else how its package would start it."""
+        if (process := self.process()) is None:
+            return Launch(self.unit(), (), None)
+        return Launch(process.unit(), process.arguments, process.log())
+
+    def start(self, launch: Launch) -> None:
+        if unit := launch.unit:
+            server_process.control_unit("start", unit)
         else:
-            self.control("start", "-l", str(self.data / "startup.log"), "-o", f"--config-file={self.config}")
+            # The server has changed its directory since it was given a relative -D.
+            options = [
+                word
+                for word, before in zip(launch.arguments, ("", *launch.arguments), strict=False)
+                if "-D" not in (word, before)
+            ]
+            log = launch.log or (DEBIAN_LOG_FOLDER / "cluster.log" if self.is_debian_cluster else self.data / "startup.log")
+            if self.is_debian_cluster and not DEBIAN_SOCKET_FOLDER.exists():
+                run(["install", "-d", "-m2775", "-o", self.user, DEBIAN_SOCKET_FOLDER])
+            self.control("start", "-l", str(log), "-o", shlex.join([f"--config-file={self.config}", *options]))
         if self.process() is None:  # Debian's unit reports success in any case.
             remedy = f"journalctl -u {quoted(unit)}" if unit else "see its log"
             raise Refused(error("database.start", "PostgreSQL has not started", "", remedy))
@@ -106,7 +130,7 @@ class Instance(NamedTuple):
     def stop(self) -> None:
         if (process := self.process()) is not None:
             if unit := process.unit():
-                run(["systemctl", "stop", "--", unit])
+                server_process.control_unit("stop", unit)
             else:
                 self.control("stop", "--mode=fast")
 
@@ -194,6 +218,7 @@ class PostgresqlServer:
     ) -> None:
         self._is_in_cluster = is_in_cluster
         self._instance, self._own, self._in_use = instance, own, in_use
+        self._launch = instance.launch()  # A restart must find the server as it was, although its process is gone then.
         self._is_synchronous = own["rep_mode"] == "sync"
         self._parameters: dict[str, str] = {}
 
@@ -201,7 +226,7 @@ class PostgresqlServer:
         return self._instance.process() is not None
 
     def start(self) -> None:
-        self._instance.start()
+        self._instance.start(self._launch)
 
     def stop(self) -> None:
         self._instance.stop()
@@ -309,7 +334,7 @@ class PostgresqlServer:
 
     def _paths(self, now: Mapping[str, str], database_id: str) -> dict[str, str]:
         """Return the agent's paths. The first server of a host has the script's folder and log, and a further one its own."""
-        home, logs = Path(pwd.getpwnam(self._instance.user).pw_dir), Path("/var/log/postgresql")
+        home, logs = Path(pwd.getpwnam(self._instance.user).pw_dir), DEBIAN_LOG_FOLDER
         logs = logs if logs.is_dir() else home
         usual = {"tmpdir": home / "tmp", "logfile": logs / "cluster.log"}
         further = {"tmpdir": home / f"tmp-{database_id}", "logfile": logs / f"cluster-{database_id}.log"}

@@ -49,6 +49,13 @@ class ServerProcess(NamedTuple):
     def has_ended(self) -> bool:
         return not Path(f"/proc/{self.pid}/exe").exists()
 
+    def log(self) -> Path | None:
+        """Return the file to which the server's messages are redirected, if there is one."""
+        with contextlib.suppress(OSError):
+            if (path := Path(f"/proc/{self.pid}/fd/2").readlink()).is_file():
+                return path
+        return None
+
     def unit(self) -> str:
         """Return the systemd unit that has this server as its main process, or ""."""
         names = re.findall(r"/([^/\n]+\.service)\b", Path(f"/proc/{self.pid}/cgroup").read_text()) if has_systemd() else []
@@ -67,6 +74,11 @@ def running_servers(program_names: Collection[str]) -> Iterator[ServerProcess]:
                 arguments = tuple(os.fsdecode((folder / "cmdline").read_bytes()).rstrip("\0").split("\0")[1:])
                 path = Path(program.removesuffix(" (deleted)"))
                 yield ServerProcess(process.pid, path, arguments, Path(data), (folder / "task").owner(), str(path) != program)
+
+
+def control_unit(verb: str, unit: str) -> None:
+    """Start or stop a unit. Ctrl-C at the terminal does not reach systemctl, which would end before systemd's job."""
+    run(["systemctl", verb, "--", unit], start_new_session=True)
 
 
 def existing_unit(name: str) -> str:

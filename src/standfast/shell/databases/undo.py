@@ -51,3 +51,17 @@ def all_or_nothing(say: Callable[[Report], None]) -> Iterator[Undo]:
             signal.signal(number, handler)
         for report in warnings:
             say(report)
+
+
+@contextlib.contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Let a signal take effect only after the block. A server that is still starting or stopping cannot be put back."""
+    received: list[int] = []
+    handlers = {number: signal.signal(number, lambda number, _frame: received.append(number)) for number in _ENDING_SIGNALS}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+    if received:
+        signal.raise_signal(received[0])
