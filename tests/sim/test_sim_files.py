@@ -52,6 +52,16 @@ def test_an_empty_host_gets_the_first_copy_and_never_gives_it():
     assert (n2.disk, n1.holds) == (START, {Hold.EMPTY_SOURCE})
 
 
+@pytest.mark.parametrize(("source", "disk"), [("n1", START), ("", tree(a="other"))])
+def test_a_node_in_standby_gets_the_first_copy_only_from_a_named_source(source, disk):
+    world = World((START, tree(a="other")), source=source)
+    world.isolate("n2")
+    world.hosts["n2"].mode = Mode.RECEIVING
+    world.heal()
+    world.settle()
+    assert world.hosts["n2"].disk == disk
+
+
 def test_a_reinstalled_source_only_receives():
     world, n1, n2 = settled(START, {}, source="n1")
     world.isolate("n1")

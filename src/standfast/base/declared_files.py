@@ -37,7 +37,7 @@ TOO_LARGE_CAUSE = f"it has more than {ENTRIES_MAX:,} entries or {TREE_BYTES_MAX 
 SETTLE_MS_DEFAULT = 1000
 SETTLE_MS_MAX = 60_000
 
-_PARAMETERS = ("path", "check", "reload", "source", "exclude", "settle")
+_PARAMETERS = ("path", "check", "reload", "source", "exclude", "settle", "nodes")
 _PATHS_OF_ONE_HOST = (
     "/boot", "/dev", "/proc", "/run", "/sys", "/var/run", "/var/log", "/var/lib/dpkg", "/var/lib/rpm", "/var/lib/systemd",
     "/var/lib/docker", "/var/lib/containers", "/var/lib/standfast", "/var/lib/pacemaker", "/var/lib/corosync", "/etc/corosync",
@@ -62,6 +62,10 @@ class Declaration(NamedTuple):
     source: str = ""
     exclude: tuple[str, ...] = ()
     settle_ms: int = SETTLE_MS_DEFAULT
+    nodes: tuple[str, ...] = ()
+
+    def is_for(self, node: str) -> bool:
+        return not self.nodes or node in self.nodes
 
 
 class Mode(StrEnum):
@@ -130,7 +134,12 @@ def parse_declaration(parameters: Mapping[str, str]) -> Declaration:
         raise Refused(error("files.parameter", f"settle={parameters['settle']} is not a time between 1ms and 60s"))
     exclude = tuple(each.removeprefix(path + "/").strip("/") for each in parameters.get("exclude", "").split())
     check, reload, source = (parameters.get(name, "").strip() for name in ("check", "reload", "source"))
-    return Declaration(path, check, reload, source, exclude, settle_ms)
+    declaration = Declaration(
+        path, check, reload, source, exclude, settle_ms, tuple(parameters.get("nodes", "").replace(",", " ").split())
+    )
+    if source and not declaration.is_for(source):
+        raise Refused(error("files.parameter", f"source={source} is not one of the nodes"))
+    return declaration
 
 
 def _refuse_unfit_path(path: str) -> None:
@@ -203,7 +212,9 @@ def paths_not_current(root: Element, node: str) -> list[str]:
         "status/node_state[@uname=$node]/transient_attributes/*/nvpair[@name=$name]/@value", node=node, name=FILES_ATTRIBUTE
     )
     published = decode_problems("".join(values[:1]))
-    declared = (each for section in root.iterchildren("configuration") for each in valid_declarations(section))
+    declared = (
+        each for section in root.iterchildren("configuration") for each in valid_declarations(section) if each.is_for(node)
+    )
     return [
         each.path
         for each in declared

@@ -246,9 +246,10 @@ def _check_declared_files(context: CheckContext, item: ConfigObject) -> Iterator
         yield error("files.no-resource", f"{item.ident}: files are declared, and not run", "", "crm script show files")
     elif isinstance(declared, Refused):
         yield from (report._replace(what=f"{item.ident}: {report.what}") for report in declared.reports)
-    elif declared.source and declared.source not in context.configuration.node_names():
-        remedy = did_you_mean(declared.source, context.configuration.node_names(), "")
-        yield warning("files.source", f"{item.ident}: there is no node {declared.source}", "a first copy waits for it", remedy)
+    else:
+        known = context.configuration.node_names()
+        for name in dict.fromkeys(each for each in (declared.source, *declared.nodes) if each and each not in known):
+            yield warning("files.node", f"{item.ident}: there is no node {name}", "", did_you_mean(name, known, ""))
 
 
 def _check_acl_xpath_quotes(item: ConfigObject) -> Iterator[Report]:

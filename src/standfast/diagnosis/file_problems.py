@@ -32,7 +32,9 @@ _WORDS_BY_HOLD = {
     ),
     Hold.BEHIND: _Words("{node} is catching up with {path} on {peer}", "", "wait, or end the maintenance of {node}"),
     Hold.AWAITS_PEERS: _Words(
-        "{path} has had no first copy on {node}", "it waits for {peer}", "bring all nodes online, and check the name in source="
+        "{path} has had no first copy on {node}",
+        "it waits for {peer}",
+        "bring all nodes online, or run crm files send {word} on the host that is right",
     ),
     Hold.NO_SOURCE: _Words(
         "{path} is not copied yet, because {cause} and {peer} differ",

@@ -322,13 +322,14 @@ class Replica:
             return
         trees = self.trees_of_peers() | {self._node: self.tree_on_disk()}
         candidates = sorted(name for name, tree in trees.items() if not all(map(is_folder, tree.values())))
-        unheard = sorted(self._settings.peers - trees.keys())
         source = self._settings.source
+        # A node that sends nothing says that it has no first copy, but does not show whether its files differ.
+        unheard = sorted(self._settings.peers - (self._peers.keys() if source else trees.keys()))
         if self._settings.mode is not Mode.ACTIVE:
             yield Problem(Hold.AWAITS_PEERS, self._node)
         elif order is fx.Order.SEND:
             self._begin_verify(overrules_peers=False)
-        elif unheard or (len(trees) == 1 and self._settings.has_other_nodes) or (source and source not in trees):
+        elif unheard or (not self._peers and self._settings.has_other_nodes) or (source and source not in trees):
             # An absent node may have the first copy, and this one may have been reinstalled.
             yield Problem(Hold.AWAITS_PEERS, unheard[0] if unheard else source if source != self._node else "")
         elif source and candidates and source not in candidates:

@@ -26,10 +26,14 @@ def wait_until_current(host):
     expect(host, "crm files status && echo equal", "one: current\n  two: current\nequal")
 
 
-@pytest.fixture
-def lab():
+@pytest.fixture(autouse=True)
+def _needs_hosts():
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
+
+
+@pytest.fixture
+def lab():
     with Lab(["one", "two"]) as made:
         one, two = made.hosts.values()
         two.type("crm cluster join", stdin=one.type("crm cluster init --vip 172.16.0.100/24 --yes").split()[-1])
@@ -122,6 +126,26 @@ def test_a_host_that_was_away_catches_up_before_it_serves_and_a_split_loses_noth
     wakeups = f"grep -h ^voluntary /proc/{one.type('pgrep -x sf-files').strip()}/status"
     before = one.type(wakeups)
     holds_for("the idle worker sleeps", 3, lambda: one.type(wakeups) == before)
+
+
+def test_three_nodes_share_one_file_and_two_of_them_a_folder():
+    with Lab(["one", "two", "three"]) as lab:
+        one, two, three = lab.hosts.values()
+        two.type("crm cluster join", stdin=one.type("crm cluster init --yes").split()[-1])
+        three.type("crm cluster join", stdin=one.type("crm cluster invite").split()[-1])
+        for host in (one, two, three):
+            host.type(f"echo {host.name} | tee /srv/site.conf /srv/beside")
+        one.type("mkdir /srv/site; echo one > /srv/site/a; crm script run files path=/srv/site nodes='one two'")
+        one.type("crm script run files path=/srv/site.conf source=two check='! grep typo /srv/site.conf'")
+        expect(one, "crm files status && echo equal", "equal")
+        three.type("cd /srv; echo saved > new; mv new site.conf")
+        for host in (one, two):
+            expect(host, "cd /srv; cat site/a site.conf beside | xargs", f"one saved {host.name}")
+        assert shell(three, "ls /srv | grep site") == "site.conf"
+
+        one.type("kill -KILL $(pgrep -x sf-files)")
+        one.type("echo restarted > /srv/site.conf")
+        expect(three, "cat /srv/site.conf", "restarted")
 
 
 def test_a_closed_port_is_named_and_keeps_no_service_down(pair):

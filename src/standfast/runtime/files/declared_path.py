@@ -158,7 +158,7 @@ class DeclaredPath:
         elif watcher.dirty:
             timers.append(now_s)
         for name, subscription in self._around.subscriptions.items():
-            if self.replica.has_heard(name):
+            if self.replica.has_heard(name) or not self.declaration.is_for(name):
                 continue
             problems = [each for each in problems if (each.hold, each.peer) != (Hold.AWAITS_PEERS, name)]
             if now_s < subscription.awaited_until_s:

@@ -102,10 +102,9 @@ class Worker:
         self._send_news(None)
 
     def _configure(self, path: DeclaredPath) -> None:
-        settings = self._settings
-        path.step(
-            fx.Configured(settings.mode, frozenset(settings.peers.values()), path.declaration.source, settings.has_other_nodes)
-        )
+        settings, declaration = self._settings, path.declaration
+        peers = frozenset(filter(declaration.is_for, settings.peers.values()))
+        path.step(fx.Configured(settings.mode, peers, declaration.source, settings.has_other_nodes))
 
     async def _keep_path(self, declaration: Declaration) -> None:
         while declaration in self._running:
@@ -168,7 +167,7 @@ class Worker:
         if offered is None:
             for path in self._declared.values():
                 path.step(fx.PeerLost(peer))
-        elif offered.path in self._declared:
+        elif offered.path in self._declared and self._declared[offered.path].declaration.is_for(peer):
             self._declared[offered.path].step(fx.OfferReceived(peer, offered.offer))
 
     def _announce(self, offered: messages.Offered) -> None:

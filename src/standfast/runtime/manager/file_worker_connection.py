@@ -106,7 +106,8 @@ class FileWorkerConnection:
         managers, last = self._controller.managers, self._settings
         peers = {node: managers.name(node) for node in managers.members if node != managers.local}
         has_other_nodes = bool(peers) or len(cib_queries.configured_nodes(self._controller.cib.root)) > 1
-        declarations = tuple(each for each in self._declared.values() if isinstance(each, Declaration))
+        valid = (each for each in self._declared.values() if isinstance(each, Declaration))
+        declarations = tuple(each for each in valid if each.is_for(managers.name(managers.local)))
         settings = WorkerSettings(
             last.number if last else 0,
             managers.local,

@@ -37,8 +37,8 @@ def unfit_files(before: Configuration, after: Configuration) -> Iterator[Report]
 
 def report_first_copy(session: CommandContext, before: Configuration, after: Configuration) -> None:
     """Wait briefly for the first copy of newly declared paths, and say what holds it back."""
-    paths = [each.path for each in _new_declarations(before, after)]
-    if not paths:
+    declarations = _new_declarations(before, after)
+    if not declarations:
         return
     from standfast.diagnosis.file_problems import describe_problem
     from standfast.diagnosis.findings.facts import Facts
@@ -49,9 +49,10 @@ def report_first_copy(session: CommandContext, before: Configuration, after: Con
         facts = Facts(session.cluster.status())
         published = published_problems(facts)
         online = [node.name for node in facts.situation.nodes if node.online and node.kind == "member"]
-        found = [(path, node, each) for path in paths for node in online for each in published.get(node, {}).get(path, ())]
+        copies = [(each.path, node) for each in declarations for node in online if each.is_for(node)]
+        found = [(path, node, each) for path, node in copies for each in published.get(node, {}).get(path, ())]
         lasting = [each for each in found if each[2].hold not in (Hold.BEHIND, Hold.AWAITS_PEERS) or len(online) == 1]
-        is_done = not found and all(path in published.get(node, {}) for path in paths for node in online)
+        is_done = not found and all(path in published.get(node, {}) for path, node in copies)
         if is_done or lasting or time.monotonic() >= deadline_s:
             break
         time.sleep(POLL_INTERVAL_S)

@@ -39,9 +39,9 @@ class FilesLevel(Level):
         published = published_problems(facts)
         members = [node for node in facts.situation.nodes if node.kind == "member"]
         is_equal = True
-        for path in (each.path for each in valid_declarations(configuration)):
-            states = {}
-            for node in members:
+        for declaration in valid_declarations(configuration):
+            path, states = declaration.path, {}
+            for node in (each for each in members if declaration.is_for(each.name)):
                 problems = published.get(node.name, {}).get(path)
                 holds = ", ".join(dict.fromkeys(each.hold for each in problems or ()))
                 states[node.name] = "offline" if not node.online else "not known yet" if problems is None else holds or "current"

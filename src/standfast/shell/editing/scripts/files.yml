@@ -23,6 +23,9 @@ parameters:
   - name: exclude
     shortdesc: patterns of names that each host keeps for itself
     example: "*.log conf.d/local.conf"
+  - name: nodes
+    shortdesc: the nodes that have the files, if not all do
+    example: node1 node2
   - name: settle
     type: duration
     shortdesc: the pause after which edits count as ended (1s)
@@ -38,3 +41,4 @@ actions:
         {{#source}}source={{source}}{{/source}}
         {{#exclude}}exclude={{exclude}}{{/exclude}}
         {{#settle}}settle={{settle}}{{/settle}}
+        {{#nodes}}nodes={{nodes:words}}{{/nodes}}
