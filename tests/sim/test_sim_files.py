@@ -156,6 +156,15 @@ def test_a_failed_reload_stops_the_roll_out_until_the_next_change():
     assert world.is_equal()
 
 
+def test_edits_that_only_together_exceed_the_limit_are_noticed(monkeypatch):
+    monkeypatch.setattr(replica, "ENTRIES_MAX", 5)
+    _, n1, _ = settled()
+    for name, is_too_much in (("d", False), ("e", True)):
+        n1.put(**{name: "new"})
+        n1.scan()
+        assert n1.replica.exceeds_limits() == is_too_much
+
+
 def test_the_oldest_deletions_are_forgotten(monkeypatch):
     monkeypatch.setattr(replica, "VERSIONS_MAX", 8)
     world, n1, n2 = settled()

@@ -39,6 +39,8 @@ def plan_merge(own: Mapping[Name, Version], theirs: Mapping[Name, Version], name
     merge = Merge({}, {}, set(), set())
     for name in names:
         mine, other = own.get(name, NO_VERSION), theirs[name]
+        if mine == other:
+            continue
         is_known, is_newer = has_seen(mine, other), has_seen(other, mine)
         if is_same(mine.entry, other.entry):
             if not is_known:

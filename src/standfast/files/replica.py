@@ -161,6 +161,17 @@ class Replica:
     def trees_of_peers(self) -> dict[str, dict[Name, Entry]]:
         return {name: peer.tree() for name, peer in self._peers.items() if peer.offer.is_sending}
 
+    def exceeds_limits(self) -> bool:
+        """Return True if the edits make the tree too large."""
+        saved = [self.versions.get(name, NO_VERSION).entry for name in self.edits]
+        count, size = _count_and_size(self.edits.values())
+        saved_count, saved_size = _count_and_size(saved)
+        if count <= saved_count and size <= saved_size:
+            return False
+        entries = [version.entry for version in self.versions.values()]
+        all_count, all_size = _count_and_size(entries)
+        return all_count + count - saved_count > ENTRIES_MAX or all_size + size - saved_size > TREE_BYTES_MAX
+
     def has_heard(self, peer: str) -> bool:
         return peer in self._peers
 
@@ -486,8 +497,9 @@ class Replica:
         self._announced = self._offer(())
 
 
-def exceeds_limits(entries: Collection[Entry]) -> bool:
-    return len(entries) > ENTRIES_MAX or sum(entry.size for entry in entries) > TREE_BYTES_MAX
+def _count_and_size(entries: Iterable[Entry | None]) -> tuple[int, int]:
+    sizes = [entry.size for entry in entries if entry is not None]
+    return len(sizes), sum(sizes)
 
 
 def _tree_of(versions: Mapping[Name, Version]) -> dict[Name, Entry]:

@@ -36,6 +36,8 @@ _VANISHED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 
 Contents = Callable[[bytes], Iterable[bytes]]
 """A function that returns the pieces of the content with a given digest."""
+OnFile = Callable[[bytes, Iterable[bytes]], None]
+"""A function that gets the digest and the pieces of a file. The pieces differ from the digest if the file changes meanwhile."""
 
 
 class TreeFault(OSError):
@@ -61,6 +63,11 @@ class Tree:
             return False
         below = itertools.accumulate(parts, lambda folder, part: folder + b"/" + part)
         return not any(map(self._matches_exclusion, itertools.chain(parts, below)))
+
+    def _is_member_ours(self, folder: Name, member: bytes) -> bool:
+        """Do the work of `is_ours` for a member that was listed in one of our folders."""
+        below = (folder + b"/" + member).partition(b"/")[2]
+        return folder.count(b"/") < FOLDER_DEPTH_MAX and not (self._matches_exclusion(member) or self._matches_exclusion(below))
 
     def mount_point(self) -> str:
         path = os.path.realpath(self.path)
@@ -129,7 +136,7 @@ class Tree:
             opened.callback(os.close, handle)
             on_folder(name, handle)
             for member in map(os.fsencode, os.listdir(handle)):
-                if self.is_ours(name + b"/" + member):
+                if self._is_member_ours(name, member):
                     yield from self._walk_from(handle, member, name + b"/" + member, on_folder)
 
     def _database_fault(self, name: Name) -> TreeFault:
@@ -137,19 +144,23 @@ class Tree:
             f"{self.full_path(name)} is a database's data; use its replication or DRBD, or leave it out with exclude="
         )
 
-    def read(self, names: Iterable[Name], expected: Callable[[Name], Entry | None]) -> dict[Name, Entry]:
+    def read(
+        self, names: Iterable[Name], expected: Callable[[Name], Entry | None], on_file: OnFile | None = None
+    ) -> dict[Name, Entry]:
         """Return those of the entries that exist. If an owner has several names, the one in the `expected` entry is used."""
         found, accounts = {}, _Accounts()
         for handle, last, name in self._in_folders(_sorted(names), must_exist=False):
             try:
-                if entry := self._read_entry(handle, last, name, accounts, expected(name)):
+                if entry := self._read_entry(handle, last, name, accounts, expected(name), on_file):
                     found[name] = entry
             except OSError as fault:
                 if fault.errno not in _VANISHED:
                     raise TreeFault(f"{self.full_path(name)}: {fault.strerror}" if fault.errno else str(fault)) from None
         return found
 
-    def _read_entry(self, parent: int, last: bytes, name: Name, accounts: _Accounts, expected: Entry | None) -> Entry | None:
+    def _read_entry(
+        self, parent: int, last: bytes, name: Name, accounts: _Accounts, expected: Entry | None, on_file: OnFile | None
+    ) -> Entry | None:
         status = os.stat(last, dir_fd=parent, follow_symlinks=False)
         kind, content, size = _KIND_BY_FORMAT.get(stat.S_IFMT(status.st_mode)), b"", 0
         if kind is None:
@@ -157,7 +168,7 @@ class Tree:
         if kind is Kind.LINK:
             content = os.readlink(last, dir_fd=parent)
         elif kind is Kind.FILE:
-            digest = hashlib.sha256()
+            digest, piece = hashlib.sha256(), b""
             with _opened_file(parent, last) as handle:
                 status = os.fstat(handle)  # The owner and the mode must be those of the file that is read.
                 for piece in _pieces(handle):
@@ -165,14 +176,10 @@ class Tree:
                         raise self._database_fault(name)
                     digest.update(piece)
                     size += len(piece)
-            content = digest.digest()
+                content = digest.digest()
+                if on_file is not None and size:
+                    on_file(content, (piece,) if size == len(piece) else _pieces(handle))
         return Entry(kind, stat.S_IMODE(status.st_mode), *accounts.names(status, expected), content, size, status.st_mtime_ns)
-
-    def contents(self, names: Iterable[Name]) -> Iterator[tuple[Name, Iterator[bytes]]]:
-        """Yield the pieces of each file that still exists."""
-        for parent, last, name in self._in_folders(_sorted(names), must_exist=False):
-            with contextlib.suppress(FileNotFoundError), _opened_file(parent, last) as handle:
-                yield name, _pieces(handle)
 
     # ---- writing ---------------------------------------------------------------------------------------------------
 
@@ -319,7 +326,7 @@ def _opened_file(parent: int, last: bytes) -> Iterator[int]:
 
 def _pieces(handle: int) -> Iterator[bytes]:
     size = min(os.fstat(handle).st_size, TREE_BYTES_MAX)
-    return (os.read(handle, min(PIECE_BYTES, size - offset)) for offset in range(0, size, PIECE_BYTES))
+    return (os.pread(handle, min(PIECE_BYTES, size - offset), offset) for offset in range(0, size, PIECE_BYTES))
 
 
 def _staged_name(name: Name) -> bytes:

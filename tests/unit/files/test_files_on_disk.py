@@ -33,12 +33,7 @@ def site(folder: Path, files: dict[str, str], exclude=()) -> Tree:
 
 
 def scan(tree, store=None):
-    found = tree.read(tree.walk([tree.top], lambda *_: None), lambda _: None)
-    for name, pieces in tree.contents(name for name in found if store and store.lacks(found[name])):
-        writer = store.writer(found[name].content)
-        for piece in pieces:
-            writer.add(piece)
-    return found
+    return tree.read(tree.walk([tree.top], lambda *_: None), lambda _: None, store and store.add)
 
 
 def timeless(entries):

@@ -18,7 +18,7 @@ from standfast.base.declared_files import TOO_LARGE_CAUSE, Declaration, Hold, Pr
 from standfast.base.report import Report, notice
 from standfast.files import replica_effects as fx
 from standfast.files.messages import Offered
-from standfast.files.replica import Replica, exceeds_limits, problem_with
+from standfast.files.replica import Replica, problem_with
 from standfast.files.versions import Entry, Name, is_folder, is_same
 from standfast.host.file_tree import Tree, TreeFault
 from standfast.runtime.files import commands
@@ -191,14 +191,9 @@ class DeclaredPath:
             names = tree.walk(roots, self._watcher.watch)
             if tree.top in roots:
                 self._watch_parent()
-            found = tree.read(names, replica.entry_on_disk)
-            for name, pieces in tree.contents(name for name, entry in found.items() if self.store.lacks(entry)):
-                if self.store.lacks(found[name]):
-                    writer = self.store.writer(found[name].content)
-                    for piece in pieces:
-                        writer.add(piece)
+            found = tree.read(names, replica.entry_on_disk, self.store.add)
             replica.step(fx.Scanned(roots, found, tree.mount_point()))
-            if replica.edits and exceeds_limits(replica.tree_on_disk().values()):
+            if replica.exceeds_limits():
                 raise TreeFault(TOO_LARGE_CAUSE)
             self._needs_whole_scan = False
         except OSError as fault:

@@ -117,8 +117,5 @@ async def _write_declared_file(holder: DeclaredPath, errand: messages.WriteFile)
     digest, size = hashlib.sha256(errand.content).digest(), len(errand.content)
     entry = Entry(Kind.FILE, stat.S_IMODE(errand.mode), errand.owner, errand.group, digest, size, time.time_ns())
     async with holder.between_tasks():
-        if holder.store.lacks(entry):
-            writer = holder.store.writer(digest)
-            for offset in range(0, size, PIECE_BYTES):
-                writer.add(errand.content[offset : offset + PIECE_BYTES])
+        holder.store.add(digest, (errand.content[offset : offset + PIECE_BYTES] for offset in range(0, size, PIECE_BYTES)))
         holder.write({name_within(holder, errand.path): entry}, "replaced by crm cluster copy")

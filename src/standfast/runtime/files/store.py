@@ -17,6 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from standfast.base.declared_files import TREE_BYTES_MAX
+from standfast.files.messages import PIECE_BYTES
 from standfast.files.replica_effects import Replacement, Save
 from standfast.files.versions import Entry, Kind, Name, Version, is_same
 from standfast.host.file_tree import TreeFault
@@ -79,7 +80,13 @@ class Store:
         # The thread that previews a change reads contents too.
         self._db = sqlite3.connect(file, check_same_thread=False)
         try:
-            for setting in ("locking_mode=EXCLUSIVE", "journal_mode=WAL", "synchronous=FULL", "journal_size_limit=4194304"):
+            for setting in (
+                "page_size=16384",
+                "locking_mode=EXCLUSIVE",
+                "journal_mode=WAL",
+                "synchronous=FULL",
+                "journal_size_limit=4194304",
+            ):
                 self._db.execute(f"PRAGMA {setting}")
             (found,) = self._db.execute("PRAGMA user_version").fetchone()
             if found == 0:
@@ -189,13 +196,27 @@ class Store:
 
     def pieces(self, digest: bytes) -> Iterator[bytes]:
         """Yield a content piece by piece. Raise TreeFault at the end if it is missing or damaged."""
-        number, hashed = 0, hashlib.sha256()
-        while row := self._db.execute("SELECT data FROM pieces WHERE digest = ? AND number = ?", (digest, number)).fetchone():
-            hashed.update(row[0])
-            yield row[0]
-            number += 1
+        hashed = hashlib.sha256()
+        for piece in self.unverified_pieces(digest):
+            hashed.update(piece)
+            yield piece
         if hashed.digest() != digest:
             raise TreeFault(f"a content is missing from {self._file}")
+
+    def unverified_pieces(self, digest: bytes) -> Iterator[bytes]:
+        """Yield what is stored of a content. No statement stays open, so the caller may pause between the pieces."""
+        number = 0
+        while row := self._db.execute("SELECT data FROM pieces WHERE digest = ? AND number = ?", (digest, number)).fetchone():
+            yield row[0]
+            if len(row[0]) < PIECE_BYTES:
+                return
+            number += 1
+
+    def add(self, digest: bytes, pieces: Iterable[bytes]) -> None:
+        if digest not in self._digests:
+            writer = self.writer(digest)
+            for piece in pieces:
+                writer.add(piece)
 
     def writer(self, digest: bytes) -> ContentWriter:
         """Begin to store a content. It becomes durable with the next transaction."""

@@ -136,6 +136,6 @@ async def serve_contents(channel: Channel, store_of: Callable[[str], Store | Non
 def _pieces_of(store: Store | None, digests: list[bytes]) -> Iterator[tuple[bytes, bytes]]:
     for digest in digests:
         try:
-            yield from ((digest, piece) for piece in (store.pieces(digest) if store else ()))
-        except (TreeFault, sqlite3.Error):
-            continue  # The subscriber notices what is missing.
+            yield from ((digest, piece) for piece in (store.unverified_pieces(digest) if store else ()))
+        except sqlite3.Error:
+            continue  # The subscriber verifies the content, and notices what is missing.

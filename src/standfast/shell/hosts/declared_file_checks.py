@@ -30,7 +30,7 @@ def unfit_files(before: Configuration, after: Configuration) -> Iterator[Report]
 
         tree = Tree(declaration)
         try:
-            tree.read(tree.walk((tree.top,), lambda _name, _handle: None), lambda _name: None)
+            tree.walk((tree.top,), lambda _name, _handle: None)
         except OSError as fault:
             yield error("files.unfit", f"{declaration.path} cannot be kept equal", str(fault))
 
