@@ -169,6 +169,7 @@ def main() -> int:
         programs.rmdir()
         parser.error(f"apt-get download {' '.join(PACKAGES)} has failed")
 
+    os.setpriority(os.PRIO_PROCESS, 0, 0)  # Standfast copies at this priority whatever its caller has, so the others must too.
     table = Table("", "first copy", "a change: median", "beyond the wait", "longest", "load")
     beyond_s = {}
     for name in options.stack or kinds:

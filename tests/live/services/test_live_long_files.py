@@ -148,6 +148,30 @@ def test_three_nodes_share_one_file_and_two_of_them_a_folder():
         expect(three, "cat /srv/site.conf", "restarted")
 
 
+def test_ten_thousand_files_disturb_no_heartbeat_and_a_power_cut_leaves_no_half_of_them(lab):
+    one, two = lab.hosts.values()
+    one.type("mkdir /srv/site; cd /srv/site; head -c 100M /dev/urandom | split -d -a 5 -b 10486")
+    views = "grep -c engine.view /var/log/corosync/corosync.log"
+    before = one.type(views)
+    one.type("crm script run files path=/srv/site reload='test ! -e /run/hangs || sleep 50'")
+    digest = "cd /srv/site && ls -A | wc -l && cat * | md5sum"
+    expect(two, "ls /srv/site | wc -l", "10000", 90)
+    wait_until_current(one)
+    assert two.type(digest) == (old := one.type(digest))
+    assert old.startswith("10000")
+    assert one.type(views) == before
+
+    two.type("touch /run/hangs")
+    one.type("cd /srv/site; for file in x0000?; do echo new > $file; done")
+    expect(two, "grep -x new /srv/site/x00009", "new")
+    lab.cut_power("two")
+    lab.cut_power("one")
+    lab.restore_power("two")
+    two.type("rm /run/hangs; crm cluster start", check=False)
+    wait_until("the address is served", two.holds, 60, 0.05)
+    assert two.type(digest) == old, "a change whose reload has never succeeded is taken back before the host serves"
+
+
 def test_a_closed_port_is_named_and_keeps_no_service_down(pair):
     one, two = pair
     one.type("crm configure primitive web ocf:pacemaker:Dummy params state=/run/web; crm configure clone webs web; crm wait")
