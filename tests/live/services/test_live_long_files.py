@@ -136,7 +136,8 @@ def test_three_nodes_share_one_file_and_two_of_them_a_folder():
         for host in (one, two, three):
             host.type(f"echo {host.name} | tee /srv/site.conf /srv/beside")
         one.type("mkdir /srv/site; echo one > /srv/site/a; crm script run files path=/srv/site nodes='one two'")
-        one.type("crm script run files path=/srv/site.conf source=two check='! grep typo /srv/site.conf'")
+        said = one.type("crm script run files path=/srv/site.conf source=two check='! grep typo /srv/site.conf'")
+        assert "/srv/site.conf is the same on one" in said
         expect(one, "crm files status && echo equal", "equal")
         three.type("cd /srv; echo saved > new; mv new site.conf")
         for host in (one, two):

@@ -36,10 +36,11 @@ def unfit_files(before: Configuration, after: Configuration) -> Iterator[Report]
 
 
 def report_first_copy(session: CommandContext, before: Configuration, after: Configuration) -> None:
-    """Wait briefly for the first copy of newly declared paths, and say what holds it back."""
+    """Wait briefly for the first copy of newly declared paths, and say that it is made or what holds it back."""
     declarations = _new_declarations(before, after)
     if not declarations:
         return
+    from standfast.diagnosis.explain.english_grammar import english_list
     from standfast.diagnosis.file_problems import describe_problem
     from standfast.diagnosis.findings.facts import Facts
     from standfast.diagnosis.findings.files import published_problems
@@ -58,3 +59,10 @@ def report_first_copy(session: CommandContext, before: Configuration, after: Con
         time.sleep(POLL_INTERVAL_S)
     for finding in dict.fromkeys(describe_problem(*each) for each in lasting or found):
         session.output.say(warning(finding.code, finding.state, finding.detail, finding.advice.sentence()), "configure")
+    for each in declarations:
+        nodes = [node for path, node in copies if path == each.path]
+        states = [published.get(node, {}).get(each.path) for node in nodes]
+        if nodes and all(problems == () for problems in states):
+            session.output.write(f"{each.path} is the same on {english_list(nodes)}, and is kept so from now on.")
+        else:
+            session.output.write(f"{each.path} is declared. crm files status shows when the hosts agree.")
