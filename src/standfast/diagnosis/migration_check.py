@@ -6,8 +6,7 @@ afterwards, and a NOTICE names something that works.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 
 from lxml.etree import _Element as Element
 
@@ -35,10 +34,6 @@ from standfast.scheduler.verify_configuration import verify_cib
 LISTED_NAMES_MAX = 8
 """A finding names at most this many resources or changes, so that it stays readable."""
 
-LAST_RELEASE = (0, 9, 0)
-"""The only release to which a cluster can be downgraded."""
-
-_PACKAGE_VERSION_PATTERN = re.compile(r"[_-](\d+)\.(\d+)\.(\d+)([~.]dev)?")
 _KEEP_COROSYNC_REMEDY = "keep Corosync: add `standfast { engine: corosync }` to corosync.conf on every node (docs/engines.md)"
 _LAST_NODE_IS_RESET = "the last node of the old cluster loses quorum, and its watchdog would reset it"
 
@@ -111,20 +106,6 @@ def check_downgrade(facts: MigrationCheckInput, *, is_running: bool) -> list[Rep
     if _is_fenced_by_watchdog_alone(facts):
         return [error("downgrade.running", "the cluster fences by watchdog alone", _LAST_NODE_IS_RESET, remedy)]
     return [*_sbd_findings(facts), *_cluster_state_findings(facts), *_history_findings(facts, is_carried_over=True)]
-
-
-def check_settings_for_older_release(_facts: MigrationCheckInput, package_names: Sequence[str]) -> list[Report]:
-    """Return a finding for each package that is older than the last release."""
-    return [report for name in package_names for report in _too_old_package(name)]
-
-
-def _too_old_package(name: str) -> Iterator[Report]:
-    if found := _PACKAGE_VERSION_PATTERN.search(name):
-        *numbers, is_prerelease = found.groups()
-        if (*map(int, numbers), not is_prerelease) < (*LAST_RELEASE, True):
-            last = ".".join(map(str, LAST_RELEASE))
-            remedy = f"downgrade to {last}, and then use that release's command"
-            yield error("downgrade.release", f"{name} is too old", f"a downgrade goes only to {last}", remedy)
 
 
 def _as_blocking_finding(report: Report) -> Report:

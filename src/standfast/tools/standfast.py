@@ -45,7 +45,7 @@ Commands of standfast:
   import FILE [FILE]   convert a keepalived.conf to crm syntax; no daemon is touched
   install-units        install the systemd units and the users, after an installation with pip
   migrate              move a running cluster from Pacemaker, or back; --check only examines this node
-  downgrade PACKAGE... return a cluster to an older release; --check only examines this node
+  downgrade PACKAGE... return a cluster to the last release; --check only examines this node
   uninstall            remove what `./run install` installed on this host; the configuration stays
   complete LINE        print the completions for a command line (used by shell completion)
   version              print the version

@@ -18,7 +18,6 @@ from standfast.diagnosis.migration_check import (
     check_downgrade,
     check_migration_to_pacemaker,
     check_migration_to_standfast,
-    check_settings_for_older_release,
 )
 from standfast.engine.view_numbers import encode_view_number_file
 from standfast.tools.migrate import command, downgrade, move, stacks
@@ -361,20 +360,6 @@ def test_pending_operation_is_seen_whether_crmd_holds_a_word_or_a_time(crmd: str
 
 def downgrade_blockers(found: MigrationCheckInput, *, is_running: bool) -> list[str]:
     return [report.remedy for report in check_downgrade(found, is_running=is_running) if report.severity is Severity.ERROR]
-
-
-@pytest.mark.parametrize(
-    ("package", "is_refused"),
-    [
-        ("standfast-engine_0.8.0_all.deb", True),
-        ("standfast_0.9.0~dev0+git20261201.ge956a59f_amd64.deb", True),
-        ("standfast-0.9.0-1.x86_64.rpm", False),
-        ("standfast_0.10.0~dev0+git20270104.g4f480d04_amd64.deb", False),
-    ],
-)
-def test_downgrade_goes_no_further_than_the_last_release(package: str, *, is_refused: bool) -> None:
-    reports = check_settings_for_older_release(facts(running_cib()), [package])
-    assert [(report.severity, report.what) for report in reports] == [(Severity.ERROR, f"{package} is too old")] * is_refused
 
 
 @pytest.mark.parametrize("found", [facts(running_cib(second="offline")), replace(facts(running_cib()), sbd=SbdSettings())])

@@ -22,7 +22,8 @@ from standfast.cli.option_parser import ParsedOptions, option, parse_options
 from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.local_files import STATE_DIR
 from standfast.config.cluster_config import ClusterConfig
-from standfast.diagnosis.migration_check import check_downgrade, check_settings_for_older_release
+from standfast.diagnosis.downgrade_check import check_new_features, check_package_versions
+from standfast.diagnosis.migration_check import check_downgrade
 from standfast.diagnosis.migration_state import CheckedPlan, is_cib_empty
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE
 from standfast.engine.embedded.lone_run import LONE_RUN_FILE
@@ -113,10 +114,10 @@ def _run_downgrade_command(argv: Sequence[str]) -> int:
     cib = this_release.cib() if is_running else _stored_cib()
     # If the node has restarted after an interrupted downgrade, its CIB is empty, and the saved one was checked before.
     is_resuming = UNFINISHED_MIGRATION_CIB_PATH.exists() and is_cib_empty(cib)
-    findings = []
+    findings = [*check_package_versions([os.path.basename(path) for path in files])]
     if not is_resuming:
         facts = command.gather_check_input(cib, config, files)
-        findings += check_settings_for_older_release(facts, [os.path.basename(path) for path in files])
+        findings += check_new_features(cib)
         findings += check_downgrade(facts, is_running=is_running)
     packages = command.packages_to_install(OlderRelease(config), config, files)
     findings += command.package_findings(OlderRelease(config), config, packages, is_downgrade=True)
@@ -166,10 +167,10 @@ def _install_older_release(install_command: str) -> None:
 
 
 def reset_engine_state(folder: Path) -> None:
-    """Remove from the engine's stored state what an older release would refuse, or would fail to keep up to date.
+    """Remove the protocol level, which the older release would refuse, from the engine's stored state.
 
-    The view number stays, because none may be used twice. The record of a lone run must go: an older release would never
-    erase it, so after the next upgrade this host would believe that its data is the newest. So must a witness's note.
+    The view number stays, because none may be used twice. The record of a lone run and a witness's note go, because they vouch
+    for the data record in a journal, which a running node does not keep. Without them, a host only waits for its peer.
     """
     view_numbers = folder / VIEW_NUMBER_FILE
     stored = read_file(view_numbers, VIEW_NUMBER_FILE_BYTES_MAX)
