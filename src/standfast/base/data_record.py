@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from standfast.base.byte_reader import Malformed, Reader, Writer
+from standfast.base.database_copy import Copy
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.side_messages import PiggybackedMessageCodec
 
@@ -36,6 +37,28 @@ class Stamp(Struct, frozen=True, order=True, array_like=True):
     changes: _StampNumber = 0
 
 
+class WriterFacts(Struct, frozen=True, array_like=True):
+    """What makes the entry of a built-in database exact: its current nodes hold every acknowledged write.
+
+    - `node` is the only node that may acknowledge writes. Its copy is on its disk in full.
+    - `serial` grows with each change of the entry.
+    - `run` is the run of its server that the replica has followed (base/database_reports.py).
+    - `replica_run` is set if the other current node loses writes in a restart. It is current only during that run.
+    - `floor` is a copy that every current node contains, unless it was restored or installed anew.
+    - `superseded` lists the former writers whose successor had all that they had acknowledged, each with its last `serial`.
+    - `paused_jobs` are the scheduled jobs that a successor must leave switched off.
+    """
+
+    node: NodeId
+    serial: _StampNumber
+    run: str = ""
+    replica_run: str = ""
+    floor: Copy | None = None
+    superseded: Annotated[tuple[tuple[NodeId, int], ...], Meta(max_length=NODES_MAX)] = ()
+    is_synchronous: bool = True
+    paused_jobs: tuple[int, ...] = ()
+
+
 class Copies(Struct, frozen=True, array_like=True):
     """Which nodes have all that the primitive `resource` has served.
 
@@ -44,6 +67,7 @@ class Copies(Struct, frozen=True, array_like=True):
     - `given_up` lists the nodes whose newer data an operator has given up. A node leaves that list when it is current again.
     - `identity` finds the entry after the resource has got another id (base/service_identity.py).
     - `stamp` is that of the last record that changed or confirmed this entry.
+    - `writer` exists from protocol level 8 on. An earlier release ignores it, and drops it with its next record.
     """
 
     resource: str
@@ -52,6 +76,18 @@ class Copies(Struct, frozen=True, array_like=True):
     given_up: _Nodes = ()
     identity: str = ""
     stamp: Stamp = Stamp()
+    writer: WriterFacts | None = None
+
+    def merged_with(self, other: Copies) -> Copies:
+        """Return the newer of the two entries. A tie goes to this one.
+
+        A superseded writer may have carried on unheard, as after a forced quorum. It then has writes that must not be rewound.
+        """
+        newer, older = (other, self) if other.stamp > self.stamp else (self, other)
+        if newer.writer is None or (unheard := older.writer) is None:
+            return newer
+        proven = tuple((node, last) for node, last in newer.writer.superseded if node != unheard.node or unheard.serial <= last)
+        return replace(newer, writer=replace(newer.writer, superseded=proven))
 
 
 class WitnessNote(Struct, frozen=True):
@@ -84,7 +120,7 @@ class DataRecord(Struct, frozen=True):
         """
         newer, older = (other, self) if other.stamp > self.stamp else (self, other)
         in_older = {each.resource: each for each in older.copies}
-        copies = tuple(max(each, in_older.get(each.resource, each), key=lambda entry: entry.stamp) for each in newer.copies)
+        copies = tuple(each.merged_with(in_older.get(each.resource, each)) for each in newer.copies)
         if copies == newer.copies:
             return newer
         return replace(newer, complete=tuple(node for node in newer.complete if node in older.complete), copies=copies)

@@ -1,7 +1,7 @@
 """What the cluster records about the servers of a replicated database, and which databases Standfast knows how to look after.
 
-The node attribute ID-data-status is that of the agent ocf:heartbeat:pgsql. Standfast keeps the same record for MariaDB
-(runtime/agents/mariadb_roles.py). Only the primary writes it, and the attribute is permanent, so a write needs quorum.
+The node attribute ID-data-status is that of the agent ocf:heartbeat:pgsql. For a built-in database (agents/database/), it is
+only derived from the cluster's record.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ LATEST = "LATEST"
 """The data status of the last primary."""
 IN_SYNC = "STREAMING|SYNC"
 """The data status of the replica that has received every acknowledged write."""
+FOLLOWS = "STREAMING|ASYNC"
+"""The data status of a replica that its primary does not await."""
 DISCONNECTED = "DISCONNECT"
 """The data status of a server that may lack acknowledged writes."""
 
@@ -74,18 +76,32 @@ def is_replicated_postgresql(agent_type: str, parameters: Mapping[str, str]) -> 
 
 def promotable_pgsql_statuses(parameters: Mapping[str, str]) -> tuple[str, ...]:
     """Return the data statuses with which the pgsql agent lets a server become the primary. A new server has none."""
-    return ("", LATEST, IN_SYNC, *(["STREAMING|ASYNC"] if parameters.get("rep_mode") == "async" else []))
+    return ("", LATEST, IN_SYNC, *([FOLLOWS] if parameters.get("rep_mode") == "async" else []))
 
 
 def is_scripted_mariadb(agent_type: str, resource_id: str, parameters: Mapping[str, str]) -> bool:
     """Return True for a server that `crm script run mariadb` has configured, in any release.
 
-    Other resources of the mysql agent may run MySQL, or lack the settings that replication by GTID needs. `parameters` may
-    include the meta attributes as an agent gets them.
+    Other resources of the mysql agent may run MySQL, or lack the settings that replication by GTID needs.
     """
     marks = {"binary": "/usr/sbin/mariadbd", "reader_attribute": f"{resource_id}-follows"}
-    is_marked = parameters.get(f"CRM_meta_{REPLICATION}") == BUILT_IN
-    return agent_type == "mysql" and (is_marked or marks.items() <= parameters.items())
+    return agent_type == "mysql" and marks.items() <= parameters.items()
+
+
+def is_scripted_postgresql(agent_type: str, parameters: Mapping[str, str]) -> bool:
+    """Return True for a server that `crm script run postgresql` has configured before that script set the mark."""
+    marks = {"tmpdir": "/var/lib/postgresql/tmp", "logfile": "/var/log/postgresql/cluster.log", "restart_on_promote": "false"}
+    return is_replicated_postgresql(agent_type, parameters) and marks.items() <= parameters.items()
+
+
+def has_built_in_replication(agent_type: str, resource_id: str, parameters: Mapping[str, str], meta: Mapping[str, str]) -> bool:
+    """Return True if Standfast runs the servers itself, in place of the agent.
+
+    The parameters decide while the mark is missing, because the coordinator of an earlier release does not write it.
+    """
+    if REPLICATION in meta:
+        return meta[REPLICATION] == BUILT_IN and (agent_type == "mysql" or is_replicated_postgresql(agent_type, parameters))
+    return is_scripted_postgresql(agent_type, parameters) or is_scripted_mariadb(agent_type, resource_id, parameters)
 
 
 def rebuild_command(resource_id: str) -> str:

@@ -19,6 +19,7 @@ class Timer(Enum):
     CLOUD = auto()
     CONNECTION_SCAN = auto()
     CONNECTION_UPDATE = auto()
+    DATABASES = auto()
     ENGINE_GRACE = auto()
     EXECUTOR = auto()
     FENCING = auto()

@@ -47,6 +47,8 @@ _CHECK_FAILURE_INFIX = "` fails: "
 _NOTIFY_FAILURE_PREFIX = "the script `"
 _NOTIFY_FAILURE_INFIX = "` failed: "
 
+NEEDS_COPY_REASON = "this host has no usable copy of the database"
+"""Begins the reason of a built-in database's start that only `crm database rebuild` can cure."""
 _PGSQL_LOCK_PREFIX = "My data may be inconsistent. You have to remove "
 
 _WRONG_REMOTE_AUTHKEY_RC = 2
@@ -135,6 +137,10 @@ def parse(text: str | None) -> ExitReason:
 def from_message(text: str, codes: tuple[str, ...] | None) -> ExitReason:
     """Return the exit reason in a message. A later release may send unknown `codes`. Without any, read them from `text`."""
     return parse(text) if codes is None else ExitReason(text, tuple(code for code in ReasonCode if code in codes))
+
+
+def is_lack_of_copy(text: str | None) -> bool:
+    return text is not None and text.startswith(NEEDS_COPY_REASON)
 
 
 def is_refusal_of_former_primary(text: str | None) -> bool:

@@ -164,6 +164,7 @@ PRIMITIVE_META: Mapping[str, Option] = {
     "requires": _choice("the condition under which the resource may start", "", "nothing quorum fencing unfencing"),
     "lone-boot": _choice("wait: the clone has data, and a host that boots alone does not start it", "serve", "wait serve"),
     "old-data": _choice("wait: a node that has missed data does not serve; the default with lone-boot=serve", "", "wait start"),
+    "replication": _choice("built-in: Standfast runs this PostgreSQL or MariaDB, in place of its agent", "", "built-in agent"),
     "replication-key": _choice("lrm://: a database replicates with TLS, by the secret of this name", "", "lrm:// unprotected"),
     "split-brain": _choice(
         "the risk that you accept in a split. With lose-writes, a pair without a third vote or fencing replaces a silent primary",

@@ -16,7 +16,7 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import is_true
-from standfast.base.database_records import BUILT_IN, REPLICATION, is_scripted_mariadb
+from standfast.base.database_records import BUILT_IN, REPLICATION, has_built_in_replication
 from standfast.base.primitive_settings import agent_of, meta_attributes_of, parameters_of
 from standfast.base.report import Report, notice
 from standfast.cib.change_format import Operation, OpKind
@@ -54,7 +54,7 @@ def unmet_needs(configuration: Element) -> Iterator[Need]:
         agent = agent_of(primitive)[2]
         if agent == _PAF_AGENT:
             need = Need(primitive, "demote-on-dark-link", "false", "cannot promote a replica that is cut off")
-        elif is_scripted_mariadb(agent, primitive.get("id", ""), parameters_of(primitive)):
+        elif has_built_in_replication(agent, primitive.get("id", ""), parameters_of(primitive), {}):
             need = Need(primitive, REPLICATION, BUILT_IN, "has the parameters of a script whose replication Standfast controls")
         elif serves_alone and _DATA_STORES.search(agent) and is_in_unpromoted_clone(primitive):
             need = Need(primitive, "lone-boot", "wait", "has data, which the peer of a host that boots alone may have changed")

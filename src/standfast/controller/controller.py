@@ -20,6 +20,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from standfast.agents.check.health_checks import SetNodeAttribute
+from standfast.agents.database.contract import Publication
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.byte_reader import Malformed
 from standfast.base.cluster_events import CibChanged, TransitionChanged, ViewChanged
@@ -43,6 +44,7 @@ from standfast.controller.coordinator.new_witness import NewWitness
 from standfast.controller.coordinator.waits import Work
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.node.attribute_updates import Dampener
+from standfast.controller.node.database_link import DatabaseLink
 from standfast.controller.node.keeper_policy import KeeperPolicy
 from standfast.controller.node.local_node import LocalNode
 from standfast.controller.observers.observer_effects import ChangeApplied
@@ -79,7 +81,7 @@ from standfast.scheduler.settings import SettingsCache
 _AgentEvent = Result | DelayedStartsDropped | SetNodeAttribute | StartMayBeRetried | FencingJobFinished | RequestFencingApproval
 _CloudEvent = SetPermanentAttributes | GateChanged
 _RemoteNodeEvent = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
-Input = node_effects.NodeInput | _AgentEvent | _CloudEvent | _RemoteNodeEvent
+Input = node_effects.NodeInput | _AgentEvent | _CloudEvent | _RemoteNodeEvent | Publication
 
 
 class Controller:
@@ -107,6 +109,7 @@ class Controller:
         self._keeper_policy = KeeperPolicy(managers, replica, out)
         self._dampener = Dampener(managers, replica, out)
         self._tools = ToolRequestDispatcher(self._node, self._role, replica, out, VERBS)
+        self.databases = DatabaseLink(managers, replica, out, self._role.data.guarded, self._tools.agent_changes.may_serve_alone)
         self._repeated = OverwrittenChangeReplay(identity.name, managers, replica, out, self._step_cib_replica)
         self._unapplied_messages: dict[tuple[NodeId, int], tuple[ManagerMessage, int]] = {}
         """Delivered messages whose CIB change is not applied yet: (sender, message number) -> (message, delivery sequence)."""
@@ -203,6 +206,8 @@ class Controller:
             self._new_witness.review()
             self._role.data.review()
             self._role.review_holds()
+        if not self._node.is_stopped:
+            self.databases.review()
         return self._out.take_effects()
 
     def _review_doubt(self) -> None:
@@ -243,6 +248,8 @@ class Controller:
                 self._role.on_plan_made(event)
             case FencingJobFinished(ran):
                 self._role.fencing.on_local_job_finished(ran)
+            case Publication():
+                self.databases.publish(event)
             case GateChanged():
                 pass  # Every step ends with a review of the held actions.
             case TimerFired(ControllerTimer() as timer):
@@ -294,6 +301,8 @@ class Controller:
                 self._keeper_policy.confirmation.on_messages_stable(seq)
                 self._node.rejoining.on_messages_stable(seq)
                 self._role.data.drops.on_messages_stable(seq)
+                if self.managers.view is not None and view == self.managers.view.id:
+                    self.databases.on_messages_stable(seq)
                 if self._out.answers.is_awaiting_save_confirmations:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
@@ -442,6 +451,7 @@ class Controller:
         if sender == self.managers.local:
             self._node.orders.on_own_message_delivered(seq, message.number)
             self._node.rejoining.on_own_message_delivered(seq)
+            self.databases.on_own_message_delivered(seq, message.number)
         if self._drop_message_if_stale(view, sender, message):
             return
         if self.is_cib_synced and not message.change:

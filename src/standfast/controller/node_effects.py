@@ -15,6 +15,7 @@ from typing import Any
 from msgspec import Struct
 
 from standfast.agents.check.health_checks import CheckResult, CheckTcpService, SetNodeAttribute
+from standfast.agents.database.contract import DriverAnswered, DriveServer, ReleaseDriver
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S, NodeId
@@ -165,6 +166,7 @@ HelperEvent = (
     | KeeperAnswer
     | KeeperConnected
     | CheckResult
+    | DriverAnswered
     | CloudReply
     | ConnectionEvent
     | ManagerRepliedToTool
@@ -284,5 +286,7 @@ NodeEffect = (
     | LogReport
     | ExitManager
     | ProcessEffect
+    | DriveServer
+    | ReleaseDriver
     | OutboundRequest
 )

@@ -14,16 +14,19 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from enum import Enum, auto
 from types import UnionType
 from typing import Any, cast
 
 from standfast.agents.check.asked_checks import AskedChecks
 from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetNodeAttribute
+from standfast.agents.database.contract import DriverAnswered, Publication
+from standfast.agents.database.databases import Databases
 from standfast.agents.ip.ip_effects import ClusterLinkState, KeeperRequest, RestartAddressAnnouncements
 from standfast.agents.local_resources import LocalResources
 from standfast.agents.notify.notify_agent import LocalResourceChanged, NotifyAgent
-from standfast.base.agent_names import HEALTH_CHECK_AGENT, NOTIFY_AGENT, REMOTE_CONNECTION_AGENT
+from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.cluster_events import OperationStarted
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import ControllerTimer, Timer, TimerFired
@@ -34,6 +37,7 @@ from standfast.base.operations import (
     CancelNativeOperation,
     NativeOperationDone,
     NativeResourceStateChanged,
+    OperationRequest,
     OpStatus,
     RunAgent,
     RunNativeOperation,
@@ -107,6 +111,7 @@ class Part(Enum):
     EXECUTOR = auto()
     FENCING = auto()
     HEALTH_CHECKS = auto()
+    DATABASES = auto()
     NOTIFY = auto()
     REMOTE = auto()
     CLOUD = auto()
@@ -118,6 +123,7 @@ class Part(Enum):
 _PART_BY_TIMER = {
     Timer.EXECUTOR: Part.EXECUTOR,
     Timer.FENCING: Part.FENCING,
+    Timer.DATABASES: Part.DATABASES,
     Timer.NOTIFY: Part.NOTIFY,
     Timer.REMOTE: Part.REMOTE,
     Timer.CLOUD: Part.CLOUD,
@@ -139,6 +145,7 @@ _INPUT_TYPES_BY_PART: dict[Part, type | UnionType] = {
     Part.EXECUTOR: ex.ExecutorInput,
     Part.FENCING: fence.RunnerInput,
     Part.HEALTH_CHECKS: CheckInput,
+    Part.DATABASES: DriverAnswered,
     Part.REMOTE: remote.RemoteInput,
     Part.CLOUD: openstack.CloudInput,
     Part.ROUTES: ProviderReplied,
@@ -156,6 +163,7 @@ _INTERNAL_EFFECTS = (
     | fence.RunnerInput
     | fence.RequestFencingApproval
     | SetNodeAttribute
+    | Publication
     | remote.RemoteInput
     | remote.RemoteNodeEvent
     | remote.RemoteWatcherEvent
@@ -205,6 +213,8 @@ class ManagerStartupSettings:
     finished_claims: frozenset[str] = frozenset()
     newest_level: int = NEWEST_PROTOCOL_LEVEL
     """The highest protocol level that this node supports. Simulations lower it to imitate an older release."""
+    has_database_drivers: bool = True
+    """False in a simulation that imitates the agents of all resources, and no database server."""
 
 
 class ManagerEventRouter:
@@ -255,6 +265,8 @@ class ManagerEventRouter:
         self._checks = HealthChecks(base_environment(agents), self._resources.holds_address)
         self._asked_checks = AskedChecks(self._resources, self._checked_services, self._peer_attributes)
         self._services_by_epoch: dict[tuple[int, int], dict[str, CheckedService]] = {}
+        link = self.controller.databases
+        self.databases = Databases(settings.name, link.surroundings, link.is_built_in)
         self._notify = NotifyAgent(base_environment(agents), self._resources, self._peer_attributes)
         self.remote = RemoteConnectionResources(
             agents, self.controller.was_fenced, self.controller.is_banned_by_failed_start, self.controller.is_unmanaged_here
@@ -335,6 +347,7 @@ class ManagerEventRouter:
         self.executor.check()
         self.fencing.check()
         self._checks.check()
+        self.databases.check()
         self._notify.check()
         self._secrets.check()
         self.connections.lists.check()
@@ -380,7 +393,9 @@ class ManagerEventRouter:
     def _step_part(self, part: Part, now: Now, event: Any) -> Iterable[object]:
         match part:
             case Part.EXECUTOR:
-                return self.executor.step(now.us, now.wall_s, event)
+                return self.executor.step(now.us, now.wall_s, self._with_database_as_native(event))
+            case Part.DATABASES:
+                return self.databases.step(now.us, event)
             case Part.FENCING:
                 return self.fencing.step(now.us, event)
             case Part.HEALTH_CHECKS:
@@ -405,7 +420,12 @@ class ManagerEventRouter:
                 effects = self.controller.step(now, event)
                 # The wait for a secret that moves must begin before this step's operations reach the executor.
                 secrets = self._secrets.review(now.us, self.controller.cib if self.controller.is_cib_synced else None)
-                return *secrets, *effects, *self._routes.review(now.us, self.controller)
+                return *secrets, *effects, *self._routes.review(now.us, self.controller), *self.databases.review(now.us)
+
+    def _with_database_as_native(self, event: Any) -> Any:
+        """Each node decides this for itself, because the coordinator may have an earlier release."""
+        is_ours = isinstance(event, OperationRequest) and self.settings.has_database_drivers and self.databases.handles(event)
+        return replace(event, native=True) if is_ours else event
 
     def _step_openstack(self, now: Now, event: openstack.CloudInput) -> Iterator[object]:
         """Step OpenStack's part, and translate its effects for the parts that know no cloud by name."""
@@ -453,7 +473,9 @@ class ManagerEventRouter:
             case AgentExited(run):
                 return _PART_BY_RUN_OWNER[run.owner]
             case RunNativeOperation(_, request):
-                return _PART_BY_NATIVE_AGENT[request.agent.parts]
+                return _PART_BY_NATIVE_AGENT.get(request.agent.parts, Part.DATABASES)
+            case CancelNativeOperation(number) if self.databases.is_run_in_progress(number):
+                return Part.DATABASES
             case CancelNativeOperation(number):
                 return Part.HEALTH_CHECKS if self._checks.is_run_in_progress(number) else Part.REMOTE
         return next((part for part, inputs in _INPUT_TYPES_BY_PART.items() if isinstance(event, inputs)), Part.CONTROLLER)
@@ -473,7 +495,9 @@ class ManagerEventRouter:
                 events.extend((ex.FenceDeviceReleased(), effect))
             case ToClient(event):
                 events.append(EngineEvent(event))
-            case RunNativeOperation(_, operation) if operation.agent.parts in _PART_BY_NATIVE_AGENT:
+            case RunNativeOperation(_, operation) if operation.agent.parts != FAILOVER_IP:
+                events.append(effect)
+            case CancelNativeOperation(run) if self.databases.is_run_in_progress(run):
                 events.append(effect)
             case CancelNativeOperation(run) if self._checks.is_run_in_progress(run) or self.remote.is_operation_pending(run):
                 events.append(effect)

@@ -15,6 +15,7 @@ from lxml.etree import _Element as Element
 from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT
 from standfast.base.cib_values import INFINITY
 from standfast.base.configuration_reader import WallTime
+from standfast.base.database_records import REPLICATION, has_built_in_replication
 from standfast.base.drbd_scores import DRBD_AGENT, lowest_score_of_mirror
 from standfast.base.durations import interval_ms
 from standfast.base.ids import NodeId
@@ -59,6 +60,7 @@ class ResourceWithData(NamedTuple):
     - `following_score` is the lowest promotion score with which the agent marks a replica that follows its primary.
     - `is_fenced_first` is True if the resource is recovered from a lost node only after that node was fenced.
     - `accepts_split_brain` is True with `split-brain=lose-writes`.
+    - `is_built_in` is True if Standfast runs the servers itself (agents/database/). `is_synchronous` is their mode.
     """
 
     primitives: tuple[str, ...]
@@ -72,6 +74,8 @@ class ResourceWithData(NamedTuple):
     following_score: int = 0
     is_fenced_first: bool = False
     accepts_split_brain: bool = False
+    is_built_in: bool = False
+    is_synchronous: bool = True
 
     @property
     def id(self) -> str:
@@ -81,7 +85,7 @@ class ResourceWithData(NamedTuple):
 def guarded_resources(root: Element, now: WallTime) -> tuple[ResourceWithData, ...]:
     """Return the resources of the CIB `root` for which old-data=wait is in force. It is the default with lone-boot=serve."""
     # Most clusters can be answered without unpacking their resources.
-    is_chosen = root.xpath("boolean(configuration//nvpair[@name='lone-boot' or @name=$name])", name=OLD_DATA)
+    is_chosen = root.xpath("boolean(configuration//nvpair[@name='lone-boot' or @name=$a or @name=$b])", a=OLD_DATA, b=REPLICATION)
     if not is_chosen or not root.xpath(_MAY_HAVE_SERVICES_PATH, address=FAILOVER_IP[2]):
         return ()
     cluster = _unpack_configuration(root, now)
@@ -152,11 +156,12 @@ def _describe(
     first = members[0]
     monitors = (op for rsc in members for op in rsc.ops_xml if op.get("name") == "monitor")
     parameters = reader.parameters_of(first.xml)
+    is_built_in = has_primary and has_built_in_replication(first.agent[2], first.xml_id, parameters, first.meta)
     return ResourceWithData(
         primitives=tuple(rsc.xml_id for rsc in members),
         has_primary=has_primary,
         nodes=nodes,
-        waits=_chosen_wait(first),
+        waits=is_built_in or _chosen_wait(first),
         agent=first.agent[2],
         is_managed=first.managed,
         monitor_ms=max((interval_ms(op.get("interval") or "0") for op in monitors), default=0),
@@ -164,6 +169,8 @@ def _describe(
         following_score=lowest_score_of_mirror(parameters, len(nodes)) if first.agent == DRBD_AGENT else 0,
         is_fenced_first=cluster.fencing_enabled and first.needs_fencing,
         accepts_split_brain=first.meta.get(SPLIT_BRAIN, "").lower() == LOSE_WRITES,
+        is_built_in=is_built_in,
+        is_synchronous=parameters.get("rep_mode") != "async",
     )
 
 

@@ -57,5 +57,5 @@ def _accept(session: CommandContext, name: str, waiting: Sequence[WaitingResourc
         attribute = resource.id + DATA_STATUS_SUFFIX
         permanent.put(resource.awaited, attribute, DISCONNECTED)
         permanent.put([name], attribute, LATEST)
-        if resource.is_locked:  # With these records, the next start removes the lock (runtime/agents/former_primary.py).
+        if resource.is_locked:
             session.cluster.call("resource.cleanup", resource=resource.id, node=name)

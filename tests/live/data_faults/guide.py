@@ -112,10 +112,6 @@ class Guide:
         blocks = _blocks(self._section.partition("\n### Leave the script")[2])
         return [Typed(hosts if paragraph.endswith("each host:") else hosts[:1], lines) for paragraph, lines in blocks]
 
-    def unlock(self) -> str:
-        """Return the commands for the host with the latest data if no host is promoted, or "" if the page has none."""
-        return _block_with(self._section, r"^rm \S+PGSQL.lock")
-
     def switchover(self, to: str) -> str:
         """Return the commands that make the host `to` the primary, and leave no pin."""
         if SWITCHOVER in self._page:

@@ -10,7 +10,6 @@ from xml.etree import ElementTree
 from standfast.diagnosis.findings.under_way import QUIET_S_MAX
 from tests.live.data_faults.cluster import Cluster
 from tests.live.data_faults.guide import REBUILD
-from tests.live.data_faults.machines import Machine
 
 PATIENCE_S = 15.0
 """How long the owner watches a problem before asking doctor. By then, each of the scripts' monitors has run."""
@@ -108,14 +107,6 @@ class Owner:
         if rebuild and not self.owed and (REBUILD in advice or not is_first_try):
             replica.type(rebuild)
             self.rebuilds += 1
-        elif not primary and not is_first_try and cluster.guide.unlock() and (latest := self._latest()):
-            latest.type(cluster.guide.unlock())
         else:
             cluster.console().type("\n".join([*self.owed, "crm resource cleanup"]))
             self.owed = []
-
-    def _latest(self) -> Machine | None:
-        """Return the host whose data PostgreSQL's agent calls LATEST."""
-        status = self._status()
-        marked = "node_attributes/node[@name='{}']/attribute[@value='LATEST']"
-        return next((host for host in self._cluster.servers if status.find(marked.format(host.name)) is not None), None)

@@ -67,7 +67,7 @@ def test_daemons_do_not_import_modules_they_do_not_need(process: str, unused: tu
     [
         ("engine", {"agents", "cib", "clouds", "engine", "joining", "openstack"}, 1544, 37),
         ("keeper", {"agents", "engine", "processes"}, 920, 12),
-        ("manager", PACKAGES_OF_MANAGER, 3745, 22),
+        ("manager", PACKAGES_OF_MANAGER, 4127, 22),
         ("agents", {"agents", "executor"}, 605, 12),
         ("planner", PACKAGES_OF_MANAGER, 1591, 15),
     ],
@@ -97,6 +97,7 @@ def imports_inside_functions(file: str) -> set[tuple[str, str]]:
 
 HARMLESS_LATE_IMPORTERS = {
     "connect_to_cluster_layer": "it runs once at the start, and a supervisor has imported its modules",
+    "_new_database_machine": "a host without a database must not load it, and any other does at its first probe",
     "collect_from_sets": "neither the engine nor the keeper evaluates rules",
     "interval_ms": "neither the engine nor the keeper reads the intervals of operations",
 }

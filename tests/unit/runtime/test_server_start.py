@@ -42,17 +42,6 @@ def test_postgresql_with_a_typo_fails_with_the_new_lines_of_its_log(tmp_path: Pa
     assert output_in_reason(reason) == ("FATAL: the file contains errors",)
 
 
-@pytest.mark.parametrize(("code", "lines"), [(1, ("[ERROR] unknown variable 'x=1'",)), (0, ()), (6, ())])
-def test_mariadb_log_replaces_only_a_generic_reason(
-    tmp_path: Path, capfd: pytest.CaptureFixture[str], code: int, lines: tuple[str, ...]
-) -> None:
-    log = tmp_path / "log"
-    said = "2027-01-04  3:00:00 0 [ERROR] unknown variable 'x=1'\n2027-01-04  3:00:00 0 [Note] Shutdown complete"
-    agent = program(tmp_path / "mysql", f'echo "{said}" > {log}; exit {code}')
-    assert server_start.start_mariadb(agent, environment_of(log=log)) == code
-    assert output_in_reason(exit_reason(capfd.readouterr().err.encode())) == lines
-
-
 @pytest.mark.parametrize(("servers", "code"), [((), 1), (("redis-server",), 0)])
 def test_redis_agent_is_ended_only_if_it_waits_for_a_dead_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], servers: tuple[str, ...], code: int

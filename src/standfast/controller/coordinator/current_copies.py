@@ -131,7 +131,7 @@ def recorded_copies(record: DataRecord, resources: Sequence[ResourceWithData]) -
     for resource in resources:
         entries = [by_id[resource.id]] if resource.id in by_id else left_by_identity[resource.identity]
         if len(entries) == 1:
-            found[resource.id] = Copies(resource.id, entries[0].current, entries[0].primary, entries[0].given_up)
+            found[resource.id] = replace(entries[0], resource=resource.id, identity="", stamp=Stamp())
     return found
 
 

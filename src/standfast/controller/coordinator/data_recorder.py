@@ -9,8 +9,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from standfast.base.data_record import DATA_RECORD_CODEC, Copies, DataRecord, Stamp
+from standfast.base.database_reports import Request, read_reports
 from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.releases import EXACT_RECORD_LEVEL
 from standfast.base.report import notice, warning
 from standfast.cib.address_lookup import resources_running_on
 from standfast.cib.change_format import Operation, OpKind
@@ -24,7 +26,7 @@ from standfast.cib.data_copies import (
 )
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
-from standfast.controller.coordinator import current_copies
+from standfast.controller.coordinator import current_copies, exact_copies
 from standfast.controller.coordinator.absences import Standing, absences
 from standfast.controller.coordinator.awaited_results import primitive_id
 from standfast.controller.coordinator.copy_evidence import Instance, does_replica_follow, instance_on, is_unheard_by_primary
@@ -150,6 +152,9 @@ class DataRecorder:
         copies = outlook.knowledge.copies.get(resource.id)
         return self._silent_nodes(resource, copies, outlook.partition) or (None if copies is None else copies.current)
 
+    def guarded(self) -> tuple[ResourceWithData, ...]:
+        return self._resources.listed
+
     def _silent_nodes(self, resource: ResourceWithData, copies: Copies | None, partition: Partition) -> tuple[NodeId, ...]:
         """Return the missing nodes that may have the primary of `resource`, and that nothing would stop."""
         managers, root, present = self._managers, self._replica.cib.root, self._managers.present_node_ids
@@ -274,7 +279,7 @@ class DataRecorder:
         is_busy = self._is_in_use and any(self._unfinished_work())
         if (*inputs, is_busy) == self._reviewed and (self._next_review_us is None or now_us < self._next_review_us):
             return
-        if is_busy and now_us < self._review_not_before_us:
+        if is_busy and now_us < self._review_not_before_us and not self._is_any_request_open:
             self._review_at(self._review_not_before_us)
             return
         self._reviewed, self._next_review_us = (*inputs, is_busy), None
@@ -313,10 +318,10 @@ class DataRecorder:
             partition = partition._replace(newcomers=frozenset())
         copies, served = dict(knowledge.copies), set()
         for resource, states in self._states_of_copies(partition, ordered or {}):
-            before = self._with_drops_taken_back(resource, copies.pop(resource.id, None), partition)
-            if found := current_copies.next_copies(resource, before, states, partition):
+            is_promoted = (ordered or {}).items() & {((resource.id, node), CopyState.SERVING) for node in partition.members}
+            promoted = next((node for (_, node), _ in is_promoted), None)
+            if found := self._next_copies(resource, copies.pop(resource.id, None), states, partition, promoted):
                 copies[resource.id] = found
-                self._note_drops(before, found, partition)
                 self._report_replaced_primaries(resource, found, states)
             if CopyState.SERVING in states.values():
                 served.add(resource.id)
@@ -335,6 +340,14 @@ class DataRecorder:
                     why = f"an operator has accepted the data of {newer}, and given up that of {name}"
                 self._out.log(warning("controller.primary-replaced", what, why, "crm doctor", resource.id))
 
+    def _guessed_copies(
+        self, resource: ResourceWithData, copies: Copies | None, states: States, partition: Partition
+    ) -> Copies | None:
+        before = self._with_drops_taken_back(resource, copies, partition)
+        if found := current_copies.next_copies(resource, before, states, partition):
+            self._note_drops(before, found, partition)
+        return found
+
     def _note_drops(self, before: Copies | None, after: Copies, partition: Partition) -> None:
         """Remember the members whose stopped replicas are dropped, in favour of a primary on another node than this one."""
         if before is not None and before.primary == after.primary and after.primary in partition.members - {self._managers.local}:
@@ -351,6 +364,35 @@ class DataRecorder:
         if not (partition.has_arbiter or (resource.is_fenced_first and is_down)):
             return copies
         return replace(copies, current=tuple(sorted({*copies.current, *self.drops.take_back(resource.id, copies.primary)})))
+
+    def _next_copies(
+        self, resource: ResourceWithData, copies: Copies | None, states: States, partition: Partition, promoted: NodeId | None
+    ) -> Copies | None:
+        """Return the next entry of `resource`. `promoted` is the node whose promotion is just being ordered."""
+        if not (resource.is_built_in and self._managers.decodable_protocol_level >= EXACT_RECORD_LEVEL):
+            return self._guessed_copies(resource, copies, states, partition)
+        if copies is None or copies.writer is None:
+            copies = self._guessed_copies(resource, copies, states, partition)
+        elif promoted is not None:
+            copies = replace(copies, primary=promoted)
+        known = copies or Copies(resource.id, tuple(sorted(resource.nodes)))
+        ids = {name: node for node, name in cib_queries.configured_nodes(self._replica.cib.root)}
+        granted = (
+            exact_copies.with_request_granted(known, node, request, ids, self._record.stamp, is_exclusive=partition.is_exclusive)
+            for node, request in self._requests(resource)
+        )
+        return next(filter(None, granted), copies)
+
+    def _requests(self, resource: ResourceWithData) -> Iterator[tuple[NodeId, Request]]:
+        reports = read_reports(self._replica.cib.root, resource.id)
+        for node in self._managers.present_node_ids:
+            if (report := reports.get(self._managers.name(node))) is not None and report.request is not None:
+                yield node, report.request
+
+    @property
+    def _is_any_request_open(self) -> bool:
+        """Return True if a database waits for the record. Its clients may be waiting too."""
+        return any(next(self._requests(each), None) for each in self._resources.listed if each.is_built_in)
 
     def _send(self, record: DataRecord) -> None:
         """Send `record` if it is new, or if the witness has joined without it."""
@@ -377,7 +419,7 @@ class DataRecorder:
             known = before.get(resource.id)
             silent = self._silent_nodes(resource, known, partition)
             if resource.id in names and (entry := current_copies.with_old_data_accepted(resource, known, states, node, silent)):
-                accepted[resource.id] = entry
+                accepted[resource.id] = exact_copies.with_writer_appointed(entry, known, self._record.stamp)
         if accepted:
             copies = {**before, **accepted}
             what = f"{', '.join(accepted)} may use the data on {self._managers.name(node)}, although it may be old"

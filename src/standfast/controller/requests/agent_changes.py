@@ -182,6 +182,10 @@ class AgentChanges:
         is_probing = any(each.resource == resource and each.action == "monitor" for each in self._pending.own)
         return instance is Instance.PROMOTED or (instance is Instance.UNPROBED and not is_probing)
 
+    def may_serve_alone(self) -> bool:
+        """Return True if no other partition can promote a replica of a primary that runs in this one."""
+        return self._obstacle(is_guarded=True) is None
+
     def _obstacle_for(self, resource: str) -> _Obstacle | None:
         copies = self._recorded_copies(resource)
         return self._obstacle(is_guarded=copies is not None and bool(copies.primary))

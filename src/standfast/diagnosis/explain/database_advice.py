@@ -17,7 +17,7 @@ from standfast.base.database_records import (
     promotable_pgsql_statuses,
     rebuild_command,
 )
-from standfast.base.exit_reasons import is_refusal_of_former_primary
+from standfast.base.exit_reasons import is_lack_of_copy, is_refusal_of_former_primary
 from standfast.base.primitive_settings import parameters_of
 from standfast.base.quoting import quoted
 from standfast.diagnosis.explain.english_grammar import english_list
@@ -36,8 +36,10 @@ def can_be_rebuilt(primitive: Element) -> bool:
 
 
 def advice_for_locked_server(failure: FailedOperation) -> Advice | None:
-    """Return the advice if the pgsql agent has refused to start a former primary, which no cleanup changes."""
+    """Return the advice if a server has not started because of its data, which no cleanup changes."""
     rsc, node = failure.rsc, failure.node
+    if is_lack_of_copy(failure.entry.exit_reason):
+        return Advice(f"log in to {node.name}, and copy the primary's data", (rebuild_command(rsc.xml_id),))
     if not is_refusal_of_former_primary(failure.entry.exit_reason):
         return None
     others = [(each, place) for each in primitives(rsc.outermost_parent()) for place in each.active_nodes if place is not node]

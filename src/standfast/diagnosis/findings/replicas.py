@@ -6,11 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from standfast.base.cluster_status import ResourceStatus
 from standfast.base.database_records import UNVERIFIED_SUFFIX, awaited_copy_constraint_id, rebuild_command
+from standfast.base.database_reports import read_reports
 from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.base.quoting import quoted
 from standfast.compat.status_text_resources import all_primitives
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import DRBD_HANDLER_ID_PREFIX, Advice
+from standfast.diagnosis.findings.database_servers import reason_of_unusable_replica, troubled_servers
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.under_way import replicas_catching_up
@@ -25,13 +27,15 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each promoted resource whose replicas could not take over if its host failed.
 
     Most agents mark such a replica with a negative promotion score, because it has just started or its data has diverged.
-    Lag is reported in a separate node attribute, for Redis and for the script `mariadb`.
+    Lag is reported in a separate node attribute, for Redis and for the built-in databases.
     """
     attributes = {node.name: dict(node.attributes) for node in facts.situation.nodes}
     for clone in facts.situation.resources:
         if clone.kind != "clone" or all(each.role != "Promoted" for each in clone.children):
             continue
         name = _id_without_instance_number(clone.children[0])
+        reports = {} if facts.cib is None else read_reports(facts.cib, name)
+        yield from troubled_servers(name, clone.id, reports)
         for ban in facts.situation.bans:
             if ban.id == awaited_copy_constraint_id(name, ban.node):
                 advice = Advice(f"log in to {ban.node}", (rebuild_command(name),))
@@ -45,12 +49,16 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
         behind = sorted(node for each, node in waiting if _is_behind(each, attributes.get(node, {})))
         catching_up = replicas_catching_up(facts, name)
         if waiting and all(_is_distrusted(each, attributes.get(node, {})) for each, node in waiting):
-            yield _no_replica_in_sync(facts, clone.id, name, sorted(node for _, node in waiting))._replace(under_way=catching_up)
+            nodes = sorted(node for _, node in waiting)
+            finding = _no_replica_in_sync(facts, clone.id, name, nodes)._replace(under_way=catching_up)
+            cause, advice = reason_of_unusable_replica(name, nodes, reports) or (finding.cause, finding.advice)
+            yield finding._replace(cause=cause, advice=advice)
         elif behind:
             state = f"{english_list(behind)} lacks data of {clone.id}: replication lags or has stopped"
             remedy = REDIS_LINK_REMEDY if clone.children[0].agent.endswith(":redis") else REPLICATION_LAG_REMEDY
-            advice = _rebuild_advice(facts, name, behind) or Advice(remedy)
-            yield Finding("replica.behind", state, advice, resource=clone.id, under_way=catching_up)
+            usual = "", _rebuild_advice(facts, name, behind) or Advice(remedy)
+            cause, advice = reason_of_unusable_replica(name, behind, reports) or usual
+            yield Finding("replica.behind", state, advice, cause, resource=clone.id, under_way=catching_up)
         elif waiting and (marked := [node for node in attributes if name + UNVERIFIED_SUFFIX in attributes[node]]):
             yield _unverified_replicas(clone.id, name, sorted(node for _, node in waiting), marked[0])
 

@@ -1,32 +1,31 @@
 """Works around the distribution's agents for replicated databases, by choosing the program that runs an operation.
 
 The helpers run as `python -m MODULE AGENT ACTION`, with the agent's environment, and call the agent for all that it does right.
+The scripts `postgresql` and `mariadb` need none of this, because Standfast runs their servers itself (agents/database/).
 """
 
 from __future__ import annotations
 
 import os
-import shlex
 import sys
 from collections.abc import Mapping
 from dataclasses import replace
 
-from standfast.base.database_records import is_replicated_postgresql, is_scripted_mariadb
+from standfast.base.database_records import is_replicated_postgresql
 from standfast.base.operations import RunAgent
-from standfast.runtime.agents import former_primary, mariadb_roles, postgresql_sync, server_start
+from standfast.runtime.agents import postgresql_sync, server_start
 from standfast.runtime.agents.helper_environment import (
     agent_parameters,
     has_replication_key,
     notification,
-    other_notified_nodes,
-    resource_id,
 )
 
 _AGENT_FOLDER_SUFFIX = "/resource.d/heartbeat"
 _HELPED_AGENTS = ("galera", "mysql", "pgsql", "redis")
 _REDIS_HELPER = (sys.executable, "-m", f"{__package__}.redis_link")
 _GALERA_HELPER = (sys.executable, "-m", f"{__package__}.galera_start")
-"""These two modules are not imported here, because they would cost every manager memory."""
+_PGSQL_HELPER = (sys.executable, "-m", f"{__package__}.pgsql_promotion")
+"""These modules are not imported here, because they would cost every manager memory."""
 _BASH = "/bin/bash"
 _NOTHING = ("/bin/true",)
 """This replaces a notification that would do nothing. During a switchover, the clients wait for each notification."""
@@ -57,9 +56,7 @@ def with_database_workarounds(effect: RunAgent) -> RunAgent:
 def _helper_command(agent_type: str, action: str, environment: Mapping[str, str]) -> tuple[str, ...]:
     parameters = agent_parameters(environment)
     if is_replicated_postgresql(agent_type, parameters):
-        if action == "notify" and (shortcut := _quick_pgsql_notification(environment)):
-            return shortcut
-        return (sys.executable, "-m", former_primary.__name__) if former_primary.is_needed(action, environment) else ()
+        return _PGSQL_HELPER if action == "promote" else ()
     if "CRM_meta_promoted_max" not in parameters and "CRM_meta_master_max" not in parameters:
         return ()
     is_promotion_planned = bool(parameters.get("CRM_meta_notify_promote_uname", "").strip())
@@ -67,9 +64,6 @@ def _helper_command(agent_type: str, action: str, environment: Mapping[str, str]
         return _NOTHING  # The agent would pause the old primary for 2 s more. It connects the replicas after the promotion.
     if agent_type == "redis" and _needs_redis_helper(action, parameters):
         return _REDIS_HELPER
-    if is_scripted_mariadb(agent_type, resource_id(environment), parameters) and action in mariadb_roles.ACTIONS:
-        is_ignored = action == "notify" and notification(parameters) not in mariadb_roles.NOTIFICATIONS
-        return _NOTHING if is_ignored else (sys.executable, "-m", mariadb_roles.__name__)
     # The mysql agent expects `local` to clear a variable, which dash does not do. It then keeps a replication position that it
     # has just deleted from the server, and the replica follows nobody.
     return (_BASH,) if agent_type == "mysql" and os.access(_BASH, os.X_OK) else ()
@@ -84,21 +78,3 @@ def _needs_galera_helper(action: str, parameters: Mapping[str, str]) -> bool:
     """Return True for the actions in which the agent chooses the server that begins a new Galera cluster."""
     is_waiting = action == "monitor" and parameters.get("CRM_meta_role") in ("Unpromoted", "Slave")
     return has_replication_key(parameters) and (action == "start" or is_waiting)
-
-
-def _quick_pgsql_notification(environment: Mapping[str, str]) -> tuple[str, ...]:
-    """Return a command that replaces a notification to one of two PostgreSQL servers, or () if the agent is needed.
-
-    The clients wait for these notifications, and the agent starts over a hundred processes before it does anything.
-    """
-    parameters = agent_parameters(environment)
-    if len(parameters.get("node_list", "").split()) != 2:
-        return ()
-    kind = notification(parameters)
-    if kind == "pre-promote" or (kind == "post-demote" and parameters.get("CRM_meta_notify_promote_uname", "").strip()):
-        return _NOTHING  # The agent would only record and compare the positions of several replicas.
-    if kind != "post-promote":
-        return ()
-    names = ["xlog-loc", *(["master-baseline"] if other_notified_nodes(parameters, "promote") else [])]
-    delete = [f"{environment.get('HA_SBIN_DIR', '/usr/sbin')}/crm_attribute", "-l", "reboot", "-D", "-n"]
-    return ("/bin/sh", "-c", " && ".join(shlex.join([*delete, f"{resource_id(environment)}-{name}"]) for name in names))

@@ -1,6 +1,6 @@
 """Ends the start of a database as soon as its server has died, and gives the server's last lines as the reason.
 
-The agents pgsql and redis wait for a dead server until the operation's timeout. None of the three agents says what the server
+The agents pgsql and redis wait for a dead server until the operation's timeout. Neither says what the server
 has complained about.
 """
 
@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from standfast.base.agent_output import reason_with_server_output
-from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS, PGSQL_PARAMETER_DEFAULTS, REDIS_PARAMETER_DEFAULTS
+from standfast.base.database_records import PGSQL_PARAMETER_DEFAULTS, REDIS_PARAMETER_DEFAULTS
 from standfast.base.secret_values import masked_text
 from standfast.host.process_status import living_processes
 from standfast.runtime.agents.helper_environment import PARAMETER_PREFIX, agent_parameters
@@ -38,29 +38,23 @@ _ROUTINE = ("[Note]", "* ")
 _NO_SUCH_SETTING = "standfast-checks-the-file"
 
 
-def waiting_pg_ctl(pg_ctl: str, wait_s: int = PG_CTL_PATIENCE_S) -> str:
+def _waiting_pg_ctl(pg_ctl: str) -> str:
     """Return a command for the agent's parameter `pgctl`. It waits although the agent passes -W, because the last option wins."""
-    return f"""sh -c '"$0" "$@" -w -t {wait_s}' {pg_ctl}"""
+    return f"""sh -c '"$0" "$@" -w -t {PG_CTL_PATIENCE_S}' {pg_ctl}"""
 
 
 def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     """Run the agent's start, and return its exit code. A pg_ctl that waits fails as soon as the server has ended."""
     parameters = PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
-    log = _NewLines(parameters.get("logfile", ""))
-    code = _run_start(agent, {**environment, PARAMETER_PREFIX + "pgctl": waiting_pg_ctl(parameters["pgctl"])})
+    log = NewLines(parameters.get("logfile", ""))
+    code = _run_start(agent, {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(parameters["pgctl"])})
     return _explained(code, "PostgreSQL", log.read, environment)
-
-
-def start_mariadb(agent: str, environment: Mapping[str, str]) -> int:
-    """Run the agent's start, and return its exit code."""
-    log = _NewLines((MYSQL_PARAMETER_DEFAULTS | agent_parameters(environment))["log"])
-    return _explained(_run_start(agent, environment), "MariaDB", log.read, environment)
 
 
 def start_redis(agent: str, environment: Mapping[str, str]) -> int:
     """Run the agent's start, and return its exit code."""
     parameters = REDIS_PARAMETER_DEFAULTS | agent_parameters(environment)
-    log = _NewLines(_redis_log_path(parameters["config"]))
+    log = NewLines(_redis_log_path(parameters["config"]))
     code = _run_start(agent, environment, lambda pid: _waits_for_dead_redis(pid, parameters["bin"]))
     return _explained(code, "Redis", lambda: _errors_in_redis_settings(parameters) or log.read(), environment)
 
@@ -100,7 +94,7 @@ def _explained(code: int, server: str, complaints: Callable[[], list[str]], envi
     return code
 
 
-class _NewLines:
+class NewLines:
     """The lines that a log file gains from now on."""
 
     def __init__(self, path: str) -> None:

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from standfast.agents.check.health_checks import CheckTcpService, SetNodeAttribute
+from standfast.agents.database.contract import DriveServer, ReleaseDriver
 from standfast.agents.ip.ip_effects import LateLeaseRenewalCount
 from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.effects import SetTimer, TimerFired, TimerName
@@ -58,6 +59,7 @@ from standfast.runtime.agents.operation_processes import OperationProcesses
 from standfast.runtime.agents.service_checks import ServiceHealthChecker
 from standfast.runtime.api_server import Caller, JsonLineServer
 from standfast.runtime.cloud_worker_connection import CloudWorkerConnection
+from standfast.runtime.databases.driver_connections import DriverConnections
 from standfast.runtime.dedicated_thread import DedicatedThread
 from standfast.runtime.host_watchdog import HostReset
 from standfast.runtime.journal_file import JOURNAL_FILE_NAME, JournalFile, read_file
@@ -187,6 +189,7 @@ class ManagerProcessRunner:
             has_quorum=lambda: self._node.controller.has_quorum,
         )
         self._services = ServiceHealthChecker(self._handle_manager_event)
+        self._databases = DriverConnections(self._run_dir, self._handle_manager_event)
         self._cloud = CloudWorkerConnection(self._loop, self._handle_manager_event, self._log)
         self._remote = RemoteConnections(self._loop, self._handle_manager_event)
         self._perform_manager_effects(self._node.start(read_clocks()))
@@ -232,6 +235,7 @@ class ManagerProcessRunner:
             await self._api.stop()
             await self._processes.stop()
             self._services.close()
+            await self._databases.close()
             await self._cloud.close()
             await self._files.close()
             self._remote.close()
@@ -306,9 +310,11 @@ class ManagerProcessRunner:
         else:
             self._journal.run_after_writes_synced(effect, partial(self._cluster_layer.say, effect.request))
 
-    def _send_outbound_request(self, request: fx.OutboundRequest | fx.AnswerFromHost) -> None:
+    def _send_outbound_request(self, request: fx.OutboundRequest | fx.AnswerFromHost | DriveServer | ReleaseDriver) -> None:
         if isinstance(request, CheckTcpService):
             self._services.start_check(request)
+        elif isinstance(request, DriveServer | ReleaseDriver):
+            self._databases.perform(request)
         elif isinstance(request, fx.AnswerFromHost):
             self._loop.call_soon(self._answer_from_host, request)  # If a query fails, the manager must still go on.
         elif isinstance(request, AccessSecrets):

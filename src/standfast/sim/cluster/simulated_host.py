@@ -13,6 +13,7 @@ from functools import partial
 from typing import Generic, Protocol, TypeVar
 
 from standfast.agents.check.health_checks import CheckResult, CheckTcpService
+from standfast.agents.database.contract import DriveServer
 from standfast.agents.ip import ip_effects as ip
 from standfast.agents.ip.keeper_stand_in import KeeperStandIn
 from standfast.base.api_message import ApiMessage
@@ -351,6 +352,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.disk = SimulatedDisk(SeededRandom(world.seed, f"journal {host.id}"))
         self.agents = SimulatedAgents(world.at, self._on_agent_exited)
         self.units: dict[str, str] = {}
+        self.database_driver: Callable[[DriveServer], None] | None = None
+        """Without a driver, a built-in database is imitated like the resource of any other agent."""
         self.secrets: SecretStore = SimulatedSecrets()
         self.tcp_connections: dict[str, frozenset[bytes]] = {}
         self.tickled: dict[str, frozenset[bytes]] = {}
@@ -403,6 +406,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             left_operations=self.agents.running_operations(),
             finished_claims=self.finished_claims,
             newest_level=level,
+            has_database_drivers=self.database_driver is not None,
         )
         self.node = self._new_event_router(settings, ReplicatedCib(self.id, session, recovered))
         self._on_process_started()
@@ -546,6 +550,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         match request:
             case CheckTcpService(run):  # Service health checks always succeed in the simulation.
                 self.handle_or_queue_event(CheckResult(run, is_good=True))
+            case DriveServer() if self.database_driver is not None:
+                self.database_driver(request)
             case RecordClaim(ip, is_finished):
                 self.finished_claims = self.finished_claims | {ip} if is_finished else self.finished_claims - {ip}
             case AccessSecrets():

@@ -30,7 +30,7 @@ include:
     parameters:
       - name: id
         value: "{{id}}-ip"
-# With replication=built-in, Standfast controls the replication itself. A node with an earlier release recognises this script's
+# With replication=built-in, Standfast runs the servers itself. A node with an earlier release recognises this script's
 # servers by binary, max_slave_lag and reader_attribute.
 # The timeout of a start allows for the recovery after a crash.
 # mariadbd, not mysqld_safe: that would start a dead server again unseen, and its replica would follow it only after a minute.

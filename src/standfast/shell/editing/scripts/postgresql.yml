@@ -51,6 +51,7 @@ actions:
         socketdir=/var/run/postgresql tmpdir=/var/lib/postgresql/tmp logfile=/var/log/postgresql/cluster.log{{#port}} pgport={{port}}{{/port}}
         rep_mode={{mode}} node_list="{{nodes:words}}" master_ip={{virtual-ip:ip}} restart_on_promote=false{{#user}} repuser={{user}}{{/user}}
         primary_conninfo_opt="keepalives_idle=60 keepalives_interval=5 keepalives_count=5{{#password}} password={{password}}{{/password}}"
+        meta replication=built-in
         op start timeout=120s interval=0s on-fail=restart
         op stop timeout=120s interval=0s on-fail=block
         op promote timeout=120s interval=0s on-fail=restart

@@ -1,0 +1,45 @@
+"""python -m tests.sim.databases FIRST[-LAST] [--planted]: plays drawn days. A single seed also prints its story."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+from tests.sim.databases.database_cluster import WriteLost
+from tests.sim.databases.days import draw_day, play_day
+from tests.sim.databases.planted import BUGS, planted
+
+
+def failure_of(seed: int) -> str:
+    try:
+        play_day(seed)
+    except AssertionError as failure:
+        return f"seed {seed} {draw_day(seed)[:3]}: {'LOST' if isinstance(failure, WriteLost) else 'FAILED'}: {str(failure)[:400]}"
+    return ""
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("seeds")
+    parser.add_argument("--planted", action="store_true", help="say for each planted bug which seed finds it first")
+    arguments = parser.parse_args()
+    first, _, last = arguments.seeds.partition("-")
+    seeds, failures = range(int(first), int(last or first) + 1), 0
+    if arguments.planted:
+        for name in BUGS:
+            with planted(name):
+                found = next(filter(None, map(failure_of, seeds)), "")
+            failures += not found
+            print(f"{name}: {found[:120] or 'NOT FOUND'}", flush=True)
+    elif not last:
+        play_day(seeds[0], tells=True)
+    else:
+        for failure in filter(None, map(failure_of, seeds)):
+            failures += 1
+            print(failure, flush=True)
+        print(f"{len(seeds)} days, {failures} failed")
+    return int(bool(failures))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,140 @@
+"""Draws a bad day for a database from a seed, and plays it. No acknowledged write may be lost, and the day must end well."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import NamedTuple
+
+from standfast.base.database_reports import State
+from standfast.base.ids import NodeId
+from tests.sim.databases.database_cluster import DATABASE, SETUPS, DatabaseCluster
+
+PAUSES_MS = (0, 20, 60, 150, 400, 1000, 1700, 2500, 4000, 7000)
+RECOVERY_MS = 100_000
+"""This covers a server that hangs without a replica, which gets a minute."""
+
+# P is the primary of the moment, R another server, and X any of them. K is a small number, and a list is one incident.
+INCIDENTS: tuple[tuple[str | int, ...], ...] = (
+    ("power X",),
+    ("power P", 5000, "start P"),
+    ("power R", 3000, "power P", "start R", 6000),
+    ("power P", "power R", 200, "start R", 8000),
+    ("start X",),
+    ("stop X",),
+    ("isolate X",),
+    ("isolate P", 6000),
+    ("cut P R",),
+    ("cut P R", 1700, "power P"),
+    ("mend", "rejoin X"),
+    ("freeze P", 5000, "thaw P"),
+    ("kill-manager X",),
+    ("kill-engine X",),
+    ("kill-manager-after X K",),
+    ("power-after X K",),
+    ("pause X manager", 2500, "resume X"),
+    ("disk X slow",),
+    ("prefer X R INFINITY",),
+    ("prefer X R INFINITY", "power-after R K"),
+    ("prefer X R INFINITY", "power-after P K"),
+    ("standby X P on", 2000, "standby X P off"),
+    ("maintenance X cluster true",),
+    ("server P kill",),
+    ("server R kill",),
+    ("server R kill", "power-after P K"),
+    ("server P freeze", 14_000),
+    ("server R freeze",),
+    ("server P full", 6000),
+    ("server X cut",),
+    ("server R cut", 3000, "server R mend", "power-after P K"),
+    ("server R cut", 3000, "server R mend", "kill-manager-after P K"),
+    ("server R cut", 2500, "server R mend", 1100, "server R cut", 400, "power P"),
+    ("server X mend",),
+    ("server R lag",),
+    ("server R lag", 1000, "power P", "server R kill", 4000),
+    ("server R lag", 1000, "power P", 3000, "server R mend"),
+    ("server X slow-start 60",),
+)
+OPENINGS: tuple[tuple[str | int, ...], ...] = (
+    (),
+    (),
+    (),
+    (),
+    ("server P back-up", 1500, "maintenance P cluster true", 500, "server P restore", 2500, "maintenance P cluster false", 3000),
+    ("server P back-up", 1000, "server R kill", 5000, "server P swap older"),
+    ("server P swap another",),
+    ("server R swap another",),
+)
+"""What befalls a copy while the pair is whole. With a second fault at that time, no cluster could keep every write."""
+
+
+class Day(NamedTuple):
+    kind: str
+    setup: str
+    old_level: int
+    incidents: tuple[tuple[str | int, ...], ...]
+
+
+def draw_day(seed: int) -> Day:
+    chance = Random(seed)
+    kind, setup = chance.choice(("pgsql", "mysql")), chance.choice(("witness", *SETUPS))
+    old_level = 7 if chance.random() < 0.15 else 0
+    incidents = [(*chance.choice(INCIDENTS), chance.choice(PAUSES_MS)) for _ in range(chance.randint(2, 6))]
+    if old_level:
+        for node in chance.sample(range(1, SETUPS[setup].host_count + 1), 2):
+            incidents.insert(chance.randrange(len(incidents)), (f"upgrade {node}", chance.choice(PAUSES_MS)))
+    elif opening := chance.choice(OPENINGS):
+        incidents.insert(0, (*opening, 5000))
+    return Day(kind, setup, old_level, tuple(incidents))
+
+
+def play_day(seed: int, *, tells: bool = False) -> DatabaseCluster:
+    """Raise WriteLost, or another AssertionError if the day does not end with a primary and its replicas."""
+    day, chance = draw_day(seed), Random(-seed)
+    cluster = DatabaseCluster(day.kind, day.setup, seed=seed, old_level=day.old_level)
+    if tells:
+        print(day)
+        cluster.world.heard.append(lambda at_us, node, text: print(f"{at_us / 1e6:8.3f} n{node} {text}"))
+    nodes = list(cluster.servers)
+    for incident in day.incidents:
+        primary = cluster.primary or chance.choice(nodes)
+        others = [node for node in nodes if node != primary]
+        in_sync = [node for node in others if (report := cluster.reports().get(f"n{node}")) and report.state is State.IN_SYNC]
+        cast = {"P": primary, "R": chance.choice(in_sync or others), "X": chance.choice(nodes), "K": chance.randrange(60)}
+        for step in incident:
+            step = step if isinstance(step, int) else " ".join(str(cast.get(word, word)) for word in step.split())  # noqa: PLW2901
+            if tells and isinstance(step, str):
+                print(f"{cluster.world.now_us / 1e6:8.3f} ==== {step}")
+            cluster.play(step)
+    _repair(cluster)
+    assert all(cluster.acknowledged <= server.values() for server in cluster.servers.values() if server.is_primary)
+    return cluster
+
+
+def _repair(cluster: DatabaseCluster) -> None:
+    """Bring everything back, and do what an owner does: clean up, and rebuild a copy that cannot follow. Accept no old data."""
+    world = cluster.world
+    cluster.play("mend")
+    for node, machine in world.machines.items():
+        machine.interruption = None
+        cluster.play(f"rejoin {node}", f"disk {node} none", f"start {node}")
+    for node in cluster.servers:
+        cluster.play(f"server {node} mend")
+    for _ in range(RECOVERY_MS // 5000):
+        for node in world.hosts:  # A fencing that was under way may have switched a host off.
+            cluster.play(f"start {node}")
+        cluster.play(2000)
+        if cluster.is_whole:
+            return
+        cluster.play("maintenance 1 cluster false", "prefer 1 1 0", *(f"standby 1 {node} off" for node in cluster.servers))
+        cluster.play(3000)
+        if cluster.is_whole:
+            return
+        for node in _copies_that_cannot_follow(cluster) if cluster.takes_writes else ():
+            cluster.play(f"server {node} rebuild")
+    raise AssertionError(f"{DATABASE} is not whole again: {cluster.reports()}")
+
+
+def _copies_that_cannot_follow(cluster: DatabaseCluster) -> list[NodeId]:
+    reports = cluster.reports()
+    found = ((node, reports.get(server.name)) for node, server in cluster.servers.items())
+    return [node for node, report in found if report is not None and (report.state is State.DIVERGED or report.lag_s)]

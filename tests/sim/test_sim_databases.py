@@ -1,0 +1,156 @@
+"""The database machine in whole simulated clusters. Every test also fails if an acknowledged write is lost at any moment."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.database_reports import State, Trouble
+from tests.sim.databases.database_cluster import DatabaseCluster
+from tests.sim.databases.days import play_day
+from tests.sim.databases.planted import BUGS, planted
+
+pytestmark = pytest.mark.slow
+both = pytest.mark.parametrize("kind", ["pgsql", "mysql"])
+
+
+def served_by(cluster: DatabaseCluster, node: int, timeout_ms: int) -> None:
+    cluster.play(150)
+    cluster.wait_until(lambda: cluster.takes_writes and cluster.primary == node, timeout_ms)
+
+
+def assert_no_writes_for(cluster: DatabaseCluster, duration_ms: int) -> None:
+    cluster.play(200)
+    before = len(cluster.acknowledged)
+    cluster.play(duration_ms)
+    assert len(cluster.acknowledged) == before
+
+
+@both
+def test_lost_primary_is_replaced_and_rejoins_by_itself(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"server {old} cut", 200, f"power {old}")
+    served_by(cluster, new, 3000)
+    cluster.play(f"server {old} mend", f"start {old}")
+    cluster.wait_until(lambda: cluster.is_whole, 10_000)
+
+
+@both
+@pytest.mark.parametrize(("fault", "within_ms"), [("kill", 2000), ("freeze", 11_000), ("full", 7000)])
+def test_primary_that_cannot_commit_hands_over(kind: str, fault: str, within_ms: int) -> None:
+    cluster = DatabaseCluster(kind)
+    new = cluster.replica
+    cluster.play(f"server {cluster.primary} {fault}")
+    served_by(cluster, new, within_ms)
+
+
+def test_primary_with_a_full_disk_stays_if_its_replica_is_no_better() -> None:
+    cluster = DatabaseCluster("pgsql")
+    primary = cluster.primary
+    run = cluster.servers[primary].run
+    cluster.play(f"server {cluster.replica} full", 1000, f"server {primary} full", 12_000)
+    assert (cluster.primary, cluster.servers[primary].run) == (primary, run)
+    assert cluster.reports()[f"n{primary}"].trouble is Trouble.DISK
+
+
+@both
+def test_writes_go_on_if_the_replica_dies_during_maintenance(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    primary = cluster.primary
+    cluster.play("maintenance 1 cluster true", 500, f"power {cluster.replica}")
+    served_by(cluster, primary, 3000)
+
+
+@both
+def test_machine_starts_no_server_during_maintenance(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    primary = cluster.primary
+    cluster.play("maintenance 1 cluster true", 500, f"server {primary} kill", 5000)
+    assert (cluster.primary, cluster.servers[primary].run) == (None, "")
+
+
+@both
+def test_former_primary_carries_on_if_the_target_of_a_switchover_dies_after_its_promotion(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"prefer {old} {new} INFINITY")
+    cluster.wait_until(lambda: cluster.primary == new, 3000)
+    cluster.play(f"power {new}")
+    served_by(cluster, old, 4000)
+
+
+@both
+def test_replica_from_before_a_restore_is_never_promoted(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    primary, replica = cluster.primary, cluster.replica
+    cluster.play(f"server {primary} back-up", 2000, "maintenance 1 cluster true", 500, f"server {primary} restore", 5000)
+    cluster.play("maintenance 1 cluster false", 1000)
+    assert cluster.reports()[f"n{replica}"].state is State.DIVERGED
+    cluster.play(f"server {replica} kill", 5000, f"power {primary}")
+    assert_no_writes_for(cluster, 4000)
+
+
+@both
+def test_cut_off_primary_waits_and_says_so_until_its_peer_is_fenced(kind: str) -> None:
+    cluster = DatabaseCluster(kind, "fenced pair")
+    primary, replica = cluster.primary, cluster.replica
+    cluster.play("fence-device down", f"isolate {replica}")
+    assert_no_writes_for(cluster, 5000)
+    assert cluster.reports(primary)[f"n{primary}"].are_writes_waiting
+
+
+@both
+def test_outdated_replica_serves_only_after_its_data_is_accepted_and_the_old_primary_is_not_rewound(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"server {new} cut", 4000, f"power {old}")
+    newer = set(cluster.acknowledged)
+    assert_no_writes_for(cluster, 3000)
+    cluster.play(f"accept-old-data {new}")
+    served_by(cluster, new, 3000)
+    cluster.play(f"server {new} mend", f"start {old}", 6000)
+    assert cluster.reports()[f"n{old}"].state is State.DIVERGED
+    assert newer <= cluster.servers[old].values()
+
+
+@both
+def test_upgrade_restarts_no_server_and_ends_with_a_failover_that_works(kind: str) -> None:
+    cluster = DatabaseCluster(kind, old_level=7)
+    primary, replica = cluster.primary, cluster.replica
+    runs = [server.run for server in cluster.servers.values()]
+    cluster.play("upgrade 1", 3000, "upgrade 2", 3000, "upgrade 3", 5000)
+    cluster.wait_until(lambda: cluster.is_whole, 10_000)
+    assert (cluster.primary, [server.run for server in cluster.servers.values()]) == (primary, runs)
+    assert cluster.world.machines[primary].node.controller.databases.surroundings("shop").record.is_exact
+    cluster.play(f"power {primary}")
+    served_by(cluster, replica, 3000)
+
+
+def test_asynchronous_replica_takes_over_and_no_commit_waits_for_it() -> None:
+    cluster = DatabaseCluster("pgsql", mode="async")
+    primary, replica = cluster.primary, cluster.replica
+    assert not cluster.servers[primary].awaited
+    cluster.play(f"standby 1 {primary} on")
+    served_by(cluster, replica, 3000)
+
+
+@both
+def test_pair_that_is_in_sync_changes_nothing_in_the_cib(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    cluster.play(3000)
+    cib = cluster.world.machines[cluster.primary].node.controller.cib
+    version = cib.version
+    cluster.play(6000)
+    assert cib.version == version
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(1, 21))
+def test_drawn_day_loses_no_write_and_ends_well(seed: int) -> None:
+    play_day(seed)
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_planted_bug_still_fits_the_source(name: str) -> None:
+    with planted(name):
+        pass
