@@ -19,6 +19,7 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.base.operations import FilesAwaited
 from standfast.base.report import Refused, Report, error, warning
+from standfast.base.roll_record import read_roll
 from standfast.compat.xml_text import PRIVATE_SET_TAG
 from standfast.controller import cib_queries
 from standfast.controller.controller import Controller
@@ -134,7 +135,9 @@ class FileWorkerConnection:
 
         if is_set("maintenance") or managers.settings.option("maintenance-mode") == "true":
             return Mode.FROZEN
-        return Mode.RECEIVING if is_set("standby") or is_set(declared_files.KEEP_CHANGES_ATTRIBUTE) else Mode.ACTIVE
+        # A host that a roll has patched is online again while the next host still has the old packages.
+        keeps_changes = is_set("standby") or is_set(declared_files.KEEP_CHANGES_ATTRIBUTE) or read_roll(root) is not None
+        return Mode.RECEIVING if keeps_changes else Mode.ACTIVE
 
     def _write_settings(self) -> None:
         if self._input is not None and self._settings is not None and not self._input.is_closing():

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.cluster_status import ObservedClusterState
+from standfast.base.declared_files import Hold, paths_not_current
 from standfast.base.report import Refused, Severity
 from standfast.client.daemon_connection import engine_status
 from standfast.client.readiness_requests import ReadinessRequester
@@ -32,8 +33,10 @@ if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
 
 POLL_INTERVAL_S = 1.0
-_CODES_THAT_ARE_NO_OBSTACLE = (STANDBY_CODE, ROLL_STOPPED_CODE)
-"""A host in standby is there on purpose. Whether the others can do without it is part of `handover_obstacles`."""
+_CODES_THAT_ARE_NO_OBSTACLE = (STANDBY_CODE, ROLL_STOPPED_CODE, f"files.{Hold.PAUSED}")
+"""A host is in standby, and keeps its changed files to itself, on purpose. `handover_obstacles` says if the others can do
+without it.
+"""
 
 
 class ClusterCondition(NamedTuple):
@@ -52,7 +55,7 @@ def read_condition(session: CommandContext) -> ClusterCondition:
     found += [health_checks.finding_of(each) for each in reports if each.severity is Severity.ERROR]
     found = [each for each in found if each.code not in _CODES_THAT_ARE_NO_OBSTACLE]
     situation = Facts(session.cluster.status()).situation
-    obstacles = [*map(_obstacle_of, found), *_replicas_out_of_sync(session)]
+    obstacles = [*map(_obstacle_of, found), *_replicas_out_of_sync(session), *_outdated_files(session, situation)]
     obstacles += [
         Obstacle(f"node.new/{node.name}", f"{node.name} has only just come back") for node in situation.nodes if node.calm_from_s
     ]
@@ -73,6 +76,14 @@ def _replicas_out_of_sync(session: CommandContext) -> Iterator[Obstacle]:
         status = read_status(session, database)
         if status.primary and status.running - {status.primary} and not status.ready_replicas:
             yield Obstacle(f"replica.not-ready/{database.id}", f"no replica of {database.id} is in sync")
+
+
+def _outdated_files(session: CommandContext, situation: ObservedClusterState) -> Iterator[Obstacle]:
+    """Yield an obstacle for each declared path that a node has not reported as current. Just after a boot, it reports nothing."""
+    root = session.cluster.cib()
+    for node in (each.name for each in situation.nodes if each.online and each.kind == "member"):
+        for path in paths_not_current(root, node):
+            yield Obstacle(f"files.not-current/{node}/{''.join(path.split())}", f"{path} is not current on {node}")
 
 
 def run_readiness_tests(session: CommandContext) -> None:
