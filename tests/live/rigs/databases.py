@@ -8,6 +8,7 @@ from __future__ import annotations
 import itertools
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import threading
@@ -25,6 +26,7 @@ TRY_S = "2"
 """How long one attempt of the client may take."""
 UNDER_WAY = 3
 """The most writes that asynchronous replication can lag behind. The client writes serially, so more would be a real loss."""
+TABLE_SQL = "create table app.t (number int);"
 RABBITMQ_SCRIPT = Path(__file__).with_name("withdrawn_rabbitmq_script.yml")
 
 
@@ -174,6 +176,7 @@ class MariaDB(Database):
     process = "mariadbd"
     package = "mariadb-server"
     can_be_rebuilt = True
+    begins_with_table = True
     script = f"mariadb id=mariadb password=secret virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
@@ -182,7 +185,7 @@ class MariaDB(Database):
             host.write("/etc/mysql/mariadb.conf.d/90-replication.cnf", MARIADB_CNF.replace(b"NUMBER", str(number).encode()))
             host.type("install -d -o mysql -g mysql /run/mysqld /var/log/mysql")
             host.type("mysqld_safe --user=mysql >/dev/null 2>&1 & until mysqladmin ping; do sleep 0.1; done")
-            host.type("mysql", stdin=MARIADB_SQL)
+            host.type("mysql", stdin=MARIADB_SQL if self.begins_with_table else MARIADB_SQL.replace(TABLE_SQL, ""))
             host.type("mysqladmin shutdown")
 
     def write(self, number: int) -> list[str]:
@@ -211,17 +214,21 @@ class Galera(MariaDB):
     program = "galera_recovery"
     package = "galera-4 mariadb-server rsync"
     can_be_rebuilt = False
+    begins_with_table = False
     names = live_faults.NAMES
     stack = live_faults.ThreeHosts
     script = f"galera id=galera nodes={','.join(names)} replication=unprotected virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Create the settings, the user and the table on each host, and mark the servers as copies of each other."""
+        """Create the settings and the user on each host. The script refuses servers that have tables."""
         super().prepare(hosts)
         for host in hosts:
             host.write("/etc/mysql/mariadb.conf.d/90-replication.cnf", GALERA_CNF.replace(b"ADDRESS", host.address.encode()))
-            host.write("/var/lib/mysql/grastate.dat", GALERA_STATE)
-            host.type("chown mysql /var/lib/mysql/grastate.dat")
+
+    def write(self, number: int) -> list[str]:
+        """Return the command that stores the number. If the table is missing, the command creates it and fails."""
+        create = shlex.join([*_MYSQL, TABLE_SQL.replace("table", "table if not exists")])
+        return ["sh", "-c", f"{shlex.join(super().write(number))} || {{ {create}; exit 1; }}"]
 
     def is_replicating(self, lab: Lab) -> bool:
         """Return True if all three servers are members, and the server behind the address accepts writes."""
@@ -301,12 +308,11 @@ wsrep_cluster_address = gcomm://test-node-1,test-node-2,test-node-3
 wsrep_sst_method = rsync
 wsrep_node_address = ADDRESS
 """
-GALERA_STATE = b"version: 2.1\nuuid: 6a1f102a-13a3-11e7-b710-b2876418a643\nseqno: 0\nsafe_to_bootstrap: 0\n"
-MARIADB_SQL = """set sql_log_bin = 0;
+MARIADB_SQL = f"""set sql_log_bin = 0;
 create user repl@'%' identified by 'secret';
 grant all on *.* to repl@'%' with grant option;
 create database app;
-create table app.t (number int);
+{TABLE_SQL}
 reset master;
 """
 RABBITMQ_CONF = b"""default_user = client
