@@ -69,6 +69,9 @@ def _replication_key_error(primitive: Element) -> Report:
     remedy = f"crm resource meta {quoted(name)} delete {quoted(REPLICATION_KEY)}"
     if agent_of(primitive)[2] == "redis":
         remedy = f"with the tls-port at the end of redis.conf: crm resource param {quoted(name)} set port PORT; then: {remedy}"
+    elif agent_of(primitive)[2] == "mysql":  # The last release controls the other server through that user.
+        user = parameters_of(primitive).get("replication_user")
+        remedy = f"on the primary, run GRANT ALL PRIVILEGES ON *.* for each account of {user}; then: {remedy}"
     why = f"it would discard the key of {name}. The hosts keep their TLS files, but a new host gets none"
     return _lacks(f"the meta attribute {REPLICATION_KEY}", why, remedy)
 

@@ -59,6 +59,13 @@ def test_new_feature_is_named_and_its_steps_remove_it(statement: str, lacked: st
     assert list(check_new_features(shell.manager.cib.root)) == []
 
 
+def test_mariadb_with_a_replication_key_needs_the_rights_that_the_last_release_uses() -> None:
+    cib = etree.fromstring("<cib><configuration><resources/></configuration></cib>")
+    cib.find(".//resources").append(parse_text(f"{MARIADB} {KEY}")[0].element)
+    (report,) = check_new_features(cib)
+    assert "GRANT ALL PRIVILEGES ON *.* for each account of repl" in report.remedy
+
+
 def test_unfinished_roll_must_end_first() -> None:
     shell = Shell(is_forced=True)
     properties = Roll("r1", RollKind.REBOOT, ("test-node-1",), 1).as_properties()
