@@ -13,6 +13,8 @@ from standfast.host.database_settings import dangers
 from standfast.host.other_user import acting_as
 from standfast.shell.databases import data_folders
 from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.database_status import Database
+from standfast.shell.databases.new_source import present_server
 from standfast.shell.databases.postgresql_host import PostgresqlHost
 from standfast.shell.databases.postgresql_server import Instance, PostgresqlServer, find_instance
 from standfast.shell.databases.undo import Undo
@@ -96,6 +98,15 @@ def test_server_that_was_started_by_hand_is_restarted_with_the_same_options(inst
     server.stop()
     server.start()
     assert "set work_mem = 7168" in [each.action for each in server.survey(LOGIN).corrections]
+
+
+def test_stopped_server_outside_the_packages_folders_is_found_by_its_resources_parameters(instance: Instance) -> None:
+    database, launch = Database("pg", "pg-clone", "pgsql", parameters_of(instance)), instance.launch()
+    instance.stop()
+    try:
+        assert find_instance(present_server(database), []) == instance
+    finally:
+        instance.start(launch)
 
 
 def test_role_of_the_administrator_does_not_get_a_new_password(instance: Instance) -> None:

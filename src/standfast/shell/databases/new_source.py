@@ -7,6 +7,7 @@ that it knew about the old copies. None of them can be promoted before it has be
 from __future__ import annotations
 
 import copy
+import os
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -75,8 +76,7 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
     if status.running or role.lower() != "stopped":
         remedy = f"before you restore or upgrade, run: crm database stop {quoted(database.id)}"
         raise Refused(error("database.running", f"{database.id} has not been stopped", "", remedy))
-    selectors = given or {"data": database.parameters.get("pgdata") or database.parameters.get("datadir", "")}
-    server = local_server(database, selectors, before, local)
+    server = local_server(database, given or present_server(database), before, local)
     session.output.progress(
         f"The data on {local} becomes that of {database.id}. {english_list(others)} will set its own aside, and copy this.\n"
         f"Writes that {local} lacks are given up."
@@ -109,6 +109,14 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
     session.cluster.wait(COMMAND_TIMEOUT_S)
     session.output.write(f"{local} is the primary of {database.id}.")
     return _rebuild_others(session, require_database(session.cluster.configuration(), database.id), others)
+
+
+def present_server(database: Database) -> dict[str, str]:
+    """Return the parameters that choose the server which the resource has run until now, wherever its files are."""
+    given = database.parameters
+    paths = {"data": given.get("pgdata") or given.get("datadir"), "config": given.get("config")}
+    paths["bin"] = os.path.dirname(given.get("pgctl", ""))
+    return {name: path for name, path in paths.items() if path}
 
 
 def _replace_resources(session: CommandContext, wanted: Configuration) -> None:
