@@ -160,7 +160,7 @@ class DatabaseCluster:
     @property
     def is_whole(self) -> bool:
         states = [report.state for report in self.reports().values()]
-        is_following = all(server.is_primary or server._upstream is not None for server in self.servers.values())
+        is_following = sum(server._upstream is None for server in self.servers.values()) == 1
         return self.takes_writes and is_following and State.GUARDED in states and State.IN_SYNC in states
 
     def wait_until(self, condition, timeout_ms: int) -> int:
