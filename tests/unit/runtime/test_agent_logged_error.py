@@ -20,14 +20,14 @@ CHECK = "ocf_run sh -c 'echo bad line 4 >&2; exit 1'"
     [
         (f"ocf_log err first; {CHECK}; ocf_log info cleaning up; exit 5", b"first\nbad line 4"),
         (f"{CHECK}; echo target is busy >&2; exit 1", b"target is busy\nbad line 4"),
-        (f"{CHECK}; ocf_exit_reason busy; exit 1", b"ocf-exit-reason:busy\n"),
+        (f"{CHECK}; ocf_exit_reason busy; exit 1", b"ocf-exit-reason:busy\nbad line 4\nbusy"),
         (f"{CHECK}; exit 7", b""),
         ("ocf_log err '2026/12/26 02:45:13 [emerg] 14#14: bad line 4'; exit 5", b"[emerg] bad line 4"),
         ("exit 1", b""),
         (f'{CHECK}; rm "$HA_LOGFILE"; exit 1', b""),
     ],
 )
-def test_logged_errors_count_as_output_unless_the_agent_gave_an_exit_reason(script: str, said: bytes, tmp_path: Path) -> None:
+def test_logged_errors_count_as_output_of_a_failed_agent(script: str, said: bytes, tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text("Jan 01 00:00:00  nginx(shop)[1]:    ERROR: of an earlier run\n")
     environment = {"PATH": "/usr/bin:/bin", "OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": "shop", "HA_LOGFILE": str(log)}

@@ -70,4 +70,4 @@ def test_meta_attribute_makes_the_replication_key_a_secret_that_is_in_use():
     root = etree.fromstring(f"""<cib><configuration><resources><clone id="c"><primitive id="db" class="ocf" type="redis">
         <meta_attributes id="m"><nvpair id="n" name="{REPLICATION_KEY}" value="lrm://"/></meta_attributes>
         </primitive></clone></resources></configuration></cib>""")
-    assert list(secret_uses(root)) == [("db", REPLICATION_KEY)]
+    assert list(secret_uses(root)) == [("db", REPLICATION_KEY), ("db", "password")]

@@ -20,6 +20,7 @@ from standfast.host.database_sessions import Session, mariadb_administrator, mar
 from standfast.host.database_settings import Correction, mariadb_corrections, mariadb_settings
 from standfast.host.login_sessions import PAM_FILE, rules_without_session
 from standfast.host.replication_tls import install_tls_files, tls_files
+from standfast.host.system_calls import spawn_in_new_session
 from standfast.shell.databases import server_process
 from standfast.shell.databases.programs import run
 from standfast.shell.databases.server_host import Login, Survey, refusal, require_no_corrections
@@ -118,8 +119,7 @@ class Instance(NamedTuple):
                 run(["install", "-d", "-o", self.user, Path(path).parent])
         rest = [word for word in arguments if not word.startswith("--defaults-file")]
         command = [str(self.program), f"--defaults-file={self.config}", f"--user={self.user}", *rest]
-        quiet = [(os.POSIX_SPAWN_OPEN, handle, os.devnull, os.O_RDWR, 0) for handle in range(3)]
-        pid = os.posix_spawn(command[0], command, os.environ, file_actions=quiet, setsid=True)
+        pid = spawn_in_new_session(command)
         server_process.wait_until("MariaDB has not started", lambda: socket_of(pid) or os.waitpid(pid, os.WNOHANG)[0])
         if not socket_of(pid):
             raise Refused(error("database.start", "MariaDB has not started", "", "see its log"))

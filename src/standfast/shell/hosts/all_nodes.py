@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any
 
@@ -71,8 +72,8 @@ def _restart_one_at_a_time(session: CommandContext, nodes: Sequence[str], local:
             continue
         session.output.progress(f"Waiting until {node} could take over")
         if reason := takeover_gate.wait_until_no_worse(session, node, tolerated, STEP_TIMEOUT_S_DEFAULT):
-            rest = " ".join(map(quoted, nodes[place:]))
-            remedy = f"crm doctor; then crm cluster restart {rest}" if rest else "crm doctor"
+            remaining = shlex.join(("crm", "cluster", "restart", *nodes[place:]))
+            remedy = f"mend what crm doctor finds. To go on: {remaining}" if nodes[place:] else "crm doctor"
             raise Refused(error("cluster.not-fit", f"the cluster has not recovered from the restart of {node}", reason, remedy))
     return True
 
