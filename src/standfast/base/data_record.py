@@ -78,17 +78,6 @@ class Copies(Struct, frozen=True, array_like=True):
     stamp: Stamp = Stamp()
     writer: WriterFacts | None = None
 
-    def merged_with(self, other: Copies) -> Copies:
-        """Return the newer of the two entries. A tie goes to this one.
-
-        A superseded writer may have carried on unheard, as after a forced quorum. It then has writes that must not be rewound.
-        """
-        newer, older = (other, self) if other.stamp > self.stamp else (self, other)
-        if newer.writer is None or (unheard := older.writer) is None:
-            return newer
-        proven = tuple((node, last) for node, last in newer.writer.superseded if node != unheard.node or unheard.serial <= last)
-        return replace(newer, writer=replace(newer.writer, superseded=proven))
-
 
 class WitnessNote(Struct, frozen=True):
     """What a witness keeps of a record: its stamp, and the nodes that were `complete`, which is current for every resource."""
@@ -120,10 +109,25 @@ class DataRecord(Struct, frozen=True):
         """
         newer, older = (other, self) if other.stamp > self.stamp else (self, other)
         in_older = {each.resource: each for each in older.copies}
-        copies = tuple(each.merged_with(in_older.get(each.resource, each)) for each in newer.copies)
+        copies = tuple(_newer_entry(each, newer, in_older.get(each.resource, each), older) for each in newer.copies)
         if copies == newer.copies:
             return newer
         return replace(newer, complete=tuple(node for node in newer.complete if node in older.complete), copies=copies)
+
+
+def _newer_entry(first: Copies, first_record: DataRecord, second: Copies, second_record: DataRecord) -> Copies:
+    """Return the newer of two records' entries for one resource. A tie goes to the first.
+
+    A superseded writer may have carried on without its successor, as after a forced quorum. It then has writes that must not be
+    rewound. A record that was also meant for the successor proves no such thing, because it was never confirmed.
+    """
+    is_second_newer = second.stamp > first.stamp
+    newer, older = (second, first) if is_second_newer else (first, second)
+    members = (first_record if is_second_newer else second_record).members
+    if newer.writer is None or (unheard := older.writer) is None or newer.writer.node in members:
+        return newer
+    proven = tuple((node, last) for node, last in newer.writer.superseded if node != unheard.node or unheard.serial <= last)
+    return replace(newer, writer=replace(newer.writer, superseded=proven))
 
 
 DATA_RECORD_CODEC: PiggybackedMessageCodec[DataRecord] = PiggybackedMessageCodec("data_record", DataRecord)
