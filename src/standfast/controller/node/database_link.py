@@ -43,6 +43,8 @@ from standfast.scheduler.old_data import ResourceWithData
 
 REPUBLISH_US = US_PER_S
 """How soon attributes are written again if the CIB does not show them. A view change can discard the write."""
+_SUFFIXES_OF_PGSQL = ("-status", "-xlog-loc", "-master-baseline", "-receiver-status")
+"""The agent has left these attributes if it ran the server before an upgrade. Nothing would keep them true."""
 
 
 @dataclass(slots=True)
@@ -126,11 +128,13 @@ class DatabaseLink:
             score_name: score,
             name + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX: "" if report is None else str(int(follows)),
         }
+        if self._can_be_exact:
+            wanted |= {name + suffix: "" for suffix in _SUFFIXES_OF_PGSQL}
         stored = cib_queries.transient_attributes(self._replica.cib.root, local)
         is_shown = all(stored.get(key, "") == value for key, value in wanted.items())
         is_recent = self._out.now.us < database.sent_us + REPUBLISH_US
         # A write that is still on its way would overwrite a value that only seems to be in place.
-        before = database.sent if is_recent else stored
+        before = {**stored, **database.sent} if is_recent else stored
         if changed := {key: value or None for key, value in wanted.items() if before.get(key, "") != value}:
             is_eligible = (each[:1] not in ("", "-") for each in (score, before.get(score_name, "")))
             needs_plan = changed.keys() - {REPORT_PREFIX + name} - ({score_name} if all(is_eligible) else set())
