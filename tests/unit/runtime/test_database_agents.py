@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -105,3 +106,21 @@ def test_outdated_pgsql_replica_is_promoted_only_if_an_administrator_has_set_its
     effect = with_database_workarounds(RunAgent(1, (str(agent), "promote"), tuple(environment.items())))
     done = subprocess.run(effect.argv, env=environment, capture_output=True, text=True, check=False)
     assert (done.stderr if done.returncode else done.stdout).strip() == said
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("helper", "action", "role", "code"),
+    [
+        ("former_primary", "monitor", "", 0),
+        ("mariadb_roles", "monitor", "Promoted", 8),
+        ("mariadb_roles", "monitor", "", 0),
+        ("mariadb_roles", "promote", "", 1),
+    ],
+)
+def test_manager_of_level_7_finds_its_servers_healthy_while_the_upgrade_is_unpacked(
+    helper: str, action: str, role: str, code: int
+) -> None:
+    environment = {"OCF_RESKEY_CRM_meta_interval": "5000", "OCF_RESKEY_CRM_meta_role": role}
+    command = [sys.executable, "-m", f"standfast.runtime.agents.{helper}", "/bin/true", action]
+    assert subprocess.run(command, env=environment, capture_output=True, check=False).returncode == code
