@@ -1,4 +1,4 @@
-"""The table of input limits in docs/input-limits.md.
+"""The table of input limits in docs/reference.md.
 
 tests/unit/test_limits.py exceeds each one and expects a refusal. tests/sim/test_sim_limits.py stays just within each one.
 """

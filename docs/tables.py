@@ -10,8 +10,6 @@ import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import limits
-
 from standfast.config.known_keys import LOG_TARGET, OLD_SECTIONS, OLD_TOP_KEYS, SECTIONS, KeyDefinition, KeySupportLevel
 
 DOCS = Path(__file__).resolve().parent
@@ -87,7 +85,6 @@ def options_table() -> Iterator[str]:
 
 
 TABLES: dict[str, Callable[[], Iterator[str]]] = {
-    "limits": limits.limits_table,
     "options-idle": options_table,
 }
 

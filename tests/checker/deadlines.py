@@ -1,4 +1,4 @@
-"""How long a cluster may take to react. These are the times of docs/reliability.md, and agents' time comes on top.
+"""How long a cluster may take to react. These are the times of docs/guarantees.md, and agents' time comes on top.
 
 A fault in a calm cluster is held to the published failover time of its set-up. Only faults that overlap get the generous bound.
 """
@@ -20,7 +20,7 @@ FAST_TIMEOUT_S, FAST_FAILOVER_S = 1.5, 0.5
 """An address of a fast cluster fails over in the second time, until a silence has raised the timeout towards the first."""
 
 TAKEOVER_S = 1.1
-"""Without fencing, a service waits this much longer than the timeout for the old holder to stop (docs/protocol.md)."""
+"""Without fencing, a service waits this much longer than the timeout for the old holder to stop (protocol.md)."""
 
 FAST_FENCING_S = 3.5
 THIRD_VOTE_S = 2.25
@@ -39,7 +39,7 @@ FAST_ANNOUNCED_S, ANNOUNCED_S = 7, 12
 """No probe finds the holder of an address that BGP announces, so a takeover without fencing waits for the old lease."""
 
 MANAGER_RESTART_S = 5
-"""A node stays a member for at least this long without its manager (docs/protocol.md)."""
+"""A node stays a member for at least this long without its manager (protocol.md)."""
 
 REPAIR_S = 2
 """The nodes agree on the membership within this time after a repair."""

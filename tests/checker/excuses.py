@@ -40,7 +40,7 @@ LATE = *UNSERVED, *MISPLACED
 """The harms that consist in not acting in time."""
 WRONG_ROUTE = Harm.MISROUTED, Harm.CONTESTED_ROUTE, Harm.MISDIRECTED, Harm.DRAWN_AWAY
 QUICK_STOP_S = 0.5
-"""docs/protocol.md assumes that a host stops all its services within this time."""
+"""docs/development/protocol.md assumes that a host stops all its services within this time."""
 LEASE_S, EXPIRY_S = 1.5, 1.25
 """The shortest pause that can outlast an address's lease, and how late the kernel may remove the address."""
 DEFAULT_LIFETIME_S = 5

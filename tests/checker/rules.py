@@ -1,4 +1,4 @@
-"""The seven rules of docs/reliability.md, each as claims about every resource and node."""
+"""The seven rules of docs/guarantees.md, each as claims about every resource and node."""
 
 from __future__ import annotations
 

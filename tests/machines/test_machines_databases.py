@@ -27,7 +27,7 @@ BETWEEN_ROWS_S = 0.2
 """The pause between two inserts. A higher rate would use up all CPU time of an emulated host."""
 AFTERMATH_S = 10.0
 NO_WRITE_AFTER_A_PAUSE_S = 5 + 30 + 30 + 35
-"""The longest time without a write if the primary's host is paused: the "frozen host" of docs/limits.md.
+"""The longest time without a write if the primary's host is paused: the "frozen host" of docs/development/rare-limits.md.
 
 The worst pause ends during the successor's promotion, because the address then waits for the old primary's stop too. Emulated
 hosts take 5 s to notice the pause, and up to 30 s to promote. The old primary takes up to 30 s for a monitor that is under way,

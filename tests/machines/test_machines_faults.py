@@ -22,7 +22,7 @@ STALL_S = 3.0
 An emulated host answers late while its daemons start at real-time priority.
 """
 TWO_COPIES_AFTER_A_PAUSE_S = STALL_S + 2.65 + 7
-"""How long a resumed host may run the service beside its successor: the "frozen host" of docs/limits.md, plus the stop.
+"""How long a resumed host may run the service beside its successor: the "frozen host" of rare-limits.md, plus the stop.
 
 Before it stops a unit, the cluster must reload systemd. That takes an emulated host up to 7 s.
 """

@@ -130,7 +130,7 @@ def network() -> Iterator[Network]:
 
 
 def test_address_on_a_vlan_on_a_bond_moves_only_when_both_cards_are_lost(network: Network) -> None:
-    set_up, configure = manual_blocks("bonds-and-vrfs.md", "A VLAN on a bond")
+    set_up, configure = manual_blocks("networks.md", "A VLAN on a bond")
     address = "172.16.91.100"
     for host in pair_of(network.hosts):
         for card in CARDS:
@@ -159,7 +159,7 @@ def test_address_on_a_vlan_on_a_bond_moves_only_when_both_cards_are_lost(network
 
 
 def test_address_in_a_vrf_starts_moves_and_is_probed_in_its_own_table(network: Network) -> None:
-    set_up, configure = manual_blocks("bonds-and-vrfs.md", "A VRF")
+    set_up, configure = manual_blocks("networks.md", "A VRF")
     address = "172.16.92.100"
     network.connect(set_up, vlan=92)
     for host in pair_of(network.hosts):  # The main table has the same address, which is none of the cluster's business.

@@ -1,6 +1,6 @@
 """Migrates a Pacemaker cluster with diskless SBD and a remote node, and then fences that node by its watchdog.
 
-The commands are those of docs/sbd.md and docs/remote-nodes.md. A plain file stands for each watchdog, so only a watcher can reset
+The commands are those of fencing.md and remote-nodes.md. A plain file stands for each watchdog, so only a watcher can reset
 its host. It does so with reboot(2), which ends the systemd of that host's namespaces.
 """
 
@@ -19,7 +19,7 @@ from tests.packages.procedure_site import NAMES, on_each
 from tests.packages.systemd_hosts import UP_S, SystemdHost, SystemdLab, documented, play
 from tests.packages.try_migration import CHECK, MAKE_VIRTUALENV, MOVE
 
-SBD_PAGE, REMOTE_PAGE = "docs/sbd.md", "docs/remote-nodes.md"
+SBD_PAGE, REMOTE_PAGE = "docs/fencing.md", "docs/remote-nodes.md"
 REMOTE = "far"
 RESET_S = 10
 """Twice SBD_WATCHDOG_TIMEOUT."""

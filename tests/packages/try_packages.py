@@ -126,7 +126,7 @@ class Life:
 
     def downgrade(self) -> str:
         """standfast downgrade to the last release, on all nodes: no service starts, no address moves"""
-        line = documented("docs/upgrading.md", "standfast downgrade ./standfast_*.deb ./standfast-engine_*.deb")
+        line = documented("docs/operations.md", "standfast downgrade ./standfast_*.deb ./standfast-engine_*.deb")
         self.hosts[0].must("crm configure property lone-boot=serve")  # `crm cluster init` sets this.
         for host in self.hosts:
             for deb in self.packages["first"].glob("*.deb"):

@@ -46,10 +46,11 @@ QNETD_DEVICE = (
 )
 """The section of third-vote.md, as a replacement for sed."""
 
-backup, nodes, operations, third_vote, secrets, engines, certificates, upgrading = (
-    partial(documented, f"docs/{page}.md")
-    for page in ("backup", "nodes", "operations", "third-vote", "secrets", "engines", "certificates", "upgrading")
+nodes, operations, third_vote, files, engines = (
+    partial(documented, f"docs/{page}.md") for page in ("nodes", "operations", "third-vote", "files", "engines")
 )
+backup = upgrading = operations
+secrets = certificates = files
 first_steps = partial(documented, "docs/getting-started.md")
 
 
@@ -130,10 +131,10 @@ class Procedures:
             host.write("/root/.ssh/authorized_keys", public, 0o600)
             host.must("systemctl enable --now ssh")
 
-    # ---- secrets.md and backup.md ----
+    # ---- files.md and operations.md ----
 
     def keep_secret(self) -> str:
-        """secrets.md: a password moves out of the configuration"""
+        """files.md: a password moves out of the configuration"""
         self.first.must("crm -w configure primitive db ocf:pacemaker:Dummy params passwd=hunter2 op monitor interval=30s")
         self.first.must(secrets("cibsecret stash db passwd"))
         return self._night() or self._lost_secret()
@@ -143,7 +144,7 @@ class Procedures:
         return "" if all("hunter2" in host.read(SECRET_FILE) for host in self.site.nodes) else "the secret is lost"
 
     def restore_after_a_bad_change(self) -> str:
-        """backup.md: the saved file undoes a bad change"""
+        """operations.md: the saved file undoes a bad change"""
         self.first.must(backup("crm configure save /root/cluster.crm"))
         self.first.must("crm -w -F configure delete g-nginx nginx")
         self.first.must(backup("printf 'load replace /root/cluster.crm\\ncommit --plan\\n' | crm configure"), exit_code=1)
@@ -151,7 +152,7 @@ class Procedures:
         return self._night()
 
     def restore_without_a_backup(self) -> str:
-        """backup.md: a file of the coordinator undoes a bad change"""
+        """operations.md: a file of the coordinator undoes a bad change"""
         self.first.must("crm -w node standby test-node-2 && crm -w node online test-node-2")
         name = re.findall(r"Current DC: (\S+)", self.first.must("crm_mon -1"))[0]
         coordinator = next(host for host in self.site.nodes if host.name == name)
@@ -162,7 +163,7 @@ class Procedures:
         return self._night()
 
     def restore_after_the_loss_of_all_hosts(self) -> str:
-        """backup.md: new hosts are restored from the backup"""
+        """operations.md: new hosts are restored from the backup"""
         self._restore_on_new_hosts(self._back_up_and_lose_the_nodes())
         return self._night() or self._lost_secret()
 
@@ -485,10 +486,10 @@ class Procedures:
         cluster_name = re.findall(r"cluster_name: (\S+)", self.first.read(CONF))[0]
         self.first.must(line.replace("CLUSTER_NAME", cluster_name).replace("QNETD_HOST", address))
 
-    # ---- upgrading.md ----
+    # ---- operations.md ----
 
     def upgrade(self, packages: Path) -> str:
-        """upgrading.md: the hosts are upgraded from the last release, one at a time"""
+        """operations.md: the hosts are upgraded from the last release, one at a time"""
         for host in self.site.nodes:
             host.install(packages)
             self.site.wait_until_online()
@@ -496,7 +497,7 @@ class Procedures:
         return self._night()
 
     def downgrade(self, packages: Path) -> str:
-        """upgrading.md: the hosts return to the last release"""
+        """operations.md: the hosts return to the last release"""
         for host in self.site.nodes:
             for deb in packages.glob("*.deb"):
                 shutil.copy(deb, host.root / "root")
@@ -505,10 +506,10 @@ class Procedures:
         )
         return self._night()
 
-    # ---- certificates.md ----
+    # ---- files.md ----
 
     def get_certificates(self) -> str:
-        """certificates.md: one certbot gets and renews the pair's certificate, while nginx keeps running"""
+        """files.md: one certbot gets and renews the pair's certificate, while nginx keeps running"""
         server = self.site.new_host("server", SERVER_ADDRESS)
         server.write("/root/pebble.json", PEBBLE_CONF.encode())
         server.must(f"echo {VIP} www.example.org >> /etc/hosts")
@@ -518,7 +519,7 @@ class Procedures:
             " pebble -config /root/pebble.json"
         )
         wait_until("the certificate authority listens", lambda: server.must("ss -Hltn sport = :14000"), UP_S, 0.2)
-        (block,) = re.findall(r"(?s)```ini\n(.*?)```", (systems.PACKAGING.parent / "docs/certificates.md").read_text())
+        (block,) = re.findall(r"(?s)```ini\n(.*?)```", (systems.PACKAGING.parent / "docs/files.md").read_text())
         for host in self.site.nodes:
             host.write("/etc/letsencrypt/cli.ini", CERTBOT_INI.encode())
             host.must("mkdir -p /etc/systemd/system/certbot.service.d")
@@ -540,7 +541,7 @@ class Procedures:
         return "" if holder.must("systemctl show -p MainPID nginx") == pid else "nginx was restarted"
 
     def recover_from_a_hook(self) -> str:
-        """certificates.md: a cleanup ends the confusion that a hook has caused by stopping and starting nginx"""
+        """files.md: a cleanup ends the confusion that a hook has caused by stopping and starting nginx"""
         holder = self.site.wait_until_served("before the hook")
         copies = self._hosts_with_nginx()
         holder.must("systemctl stop nginx; timeout 8 python3 -m http.server 80; systemctl start nginx")

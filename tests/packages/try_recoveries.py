@@ -37,16 +37,16 @@ class Recoveries(Procedures):
         except TimeoutError as fault:
             raise TimeoutError(f"{fault}\n{host.type('crm doctor', check=False)}") from None
 
-    # ---- backup.md ----
+    # ---- operations.md ----
 
     def restore_beside_the_witness(self) -> str:
-        """backup.md: both nodes are restored, and their witness has survived with its note of them"""
+        """operations.md: both nodes are restored, and their witness has survived with its note of them"""
         self._join_a_witness()
         self._restore_on_new_hosts(self._back_up_and_lose_the_nodes())
         return self._night()
 
     def restore_without_the_witness(self) -> str:
-        """backup.md: the witness is lost with the nodes, and is removed and added again"""
+        """operations.md: the witness is lost with the nodes, and is removed and added again"""
         saved, lost = self._back_up_and_lose_the_nodes(), self.site.voters.pop()
         self.site.cut_power(lost)
         self._restore_on_new_hosts(saved)
@@ -55,7 +55,7 @@ class Recoveries(Procedures):
         return self._night()
 
     def repair_damaged_files(self) -> str:
-        """backup.md: doctor's commands repair a node whose configuration and votes are unreadable"""
+        """operations.md: doctor's commands repair a node whose configuration and votes are unreadable"""
         self.second.must(operations("crm cluster stop"))
         self.second.must(f"cd {STATE_DIR}; for file in journal engine/view-seq engine/quorum; do echo damaged > $file; done")
         self.second.must(operations("crm cluster start"), exit_code=1)
@@ -64,7 +64,7 @@ class Recoveries(Procedures):
         return self._night()
 
     def repair_the_only_journal(self) -> str:
-        """backup.md: doctor's commands bring the configuration back to a cluster's only node"""
+        """operations.md: doctor's commands bring the configuration back to a cluster's only node"""
         self.first.must(f"{operations('crm cluster stop')} && rm {STATE_DIR}/journal")
         self._follow_doctor(self.first)
         return self._night()
@@ -76,10 +76,10 @@ class Recoveries(Procedures):
             raise RuntimeError(f"doctor shows no repair:\n{said}")
         host.must(" && ".join(commands))
 
-    # ---- secrets.md ----
+    # ---- files.md ----
 
     def set_and_move_a_secret(self) -> str:
-        """secrets.md: a secret is set, and outlasts a rename, a deletion that is undone, and the loss of its file"""
+        """files.md: a secret is set, and outlasts a rename, a deletion that is undone, and the loss of its file"""
         self.first.must("crm -w configure primitive fence-a ocf:pacemaker:Dummy op monitor interval=30s")
         self.first.must(f"echo hunter2 | {secrets('cibsecret set fence-a password').replace('password', 'passwd')}")
         self.first.must("crm -w resource stop fence-a && crm configure rename fence-a db && crm -w resource start db")
@@ -92,7 +92,7 @@ class Recoveries(Procedures):
         return self._night() or self._lost_secret()
 
     def delete_a_secret(self) -> str:
-        """secrets.md: the secret of a deleted resource is deleted at once"""
+        """files.md: the secret of a deleted resource is deleted at once"""
         self.first.must(f"crm -w -F configure delete db && {secrets('cibsecret -C delete db passwd')}")
         self.first.must("cibsecret -C delete fence-a passwd")  # The rename has retired a copy under the old id.
         return self._night() or self.second.type("grep -rl hunter2 /var/lib/pacemaker/lrm", check=False)
@@ -230,7 +230,7 @@ class Recoveries(Procedures):
         return self._night()
 
     def sync_a_secret_over_ssh(self) -> str:
-        """secrets.md: with etcd, a node that was off gets a new secret by `cibsecret sync`"""
+        """files.md: with etcd, a node that was off gets a new secret by `cibsecret sync`"""
         self._switch_to_etcd()
         self._let_in_over_ssh(self.site.nodes)
         self.first.must("crm -w configure primitive db ocf:pacemaker:Dummy params passwd=hunter2 op monitor interval=30s")

@@ -1,4 +1,4 @@
-"""Each part may be away for just under its time in docs/protocol.md. If it stays away, the service returns in time.
+"""Each part may be away for just under its time in docs/development/protocol.md. If it stays away, the service returns in time.
 
 The times are written out here, so that a change in the engine's derivation cannot pass unnoticed.
 """
@@ -25,7 +25,7 @@ PAIR = ClusterSettings(nodes=2, two_node=True, resources="vip+svc", clients=1)
 
 
 class Kind(NamedTuple):
-    """A kind of cluster. `takeover_ms` is what docs/reliability.md adds to the timeout for the loss of a host."""
+    """A kind of cluster. `takeover_ms` is what docs/guarantees.md adds to the timeout for the loss of a host."""
 
     settings: ClusterSettings
     timeout_ms: int

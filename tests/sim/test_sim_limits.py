@@ -1,4 +1,4 @@
-"""Input just within each limit of docs/input-limits.md, on three nodes. No daemon crashes, and a failover still works."""
+"""Input just within each limit of docs/reference.md, on three nodes. No daemon crashes, and a failover still works."""
 
 from __future__ import annotations
 

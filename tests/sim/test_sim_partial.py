@@ -1,4 +1,4 @@
-"""Tests that membership does not flap under seeded, lasting partial network faults. See docs/reliability.md."""
+"""Tests that membership does not flap under seeded, lasting partial network faults. See docs/guarantees.md."""
 
 from __future__ import annotations
 

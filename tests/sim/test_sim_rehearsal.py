@@ -207,7 +207,7 @@ def test_rehearse_rejects_a_file_that_is_not_a_cib(text: bytes, files: list[str]
 @pytest.mark.thorough
 def test_documented_rehearsal_example_matches_the_actual_output(files: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     """SIM_ACCEPT=1 rewrites the example."""
-    page = Path(__file__).parents[2] / "docs" / "rehearse.md"
+    page = Path(__file__).parents[2] / "docs" / "troubleshooting.md"
     Path(files[1]).write_text(NODES + CRM)
     section = page.read_text().partition("## Simulate a configuration")[2]
     command, _, shown = section.partition("```console\n")[2].partition("```")[0].partition("\n")

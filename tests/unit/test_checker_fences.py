@@ -134,4 +134,4 @@ def test_excuses_and_causes_are_exactly_the_rows_of_their_specification() -> Non
 def test_each_excuse_that_can_cost_a_service_or_data_is_in_the_manual() -> None:
     costly = Harm.TWO_COPIES, Harm.TWO_HOLDERS, Harm.OUTAGE, Harm.NEEDLESS_STOP, Harm.NEEDLESS_FENCING, Harm.LOST_CHANGE
     names = {name for harm in (*costly, Harm.OLD_DATA) for name in EXCUSES[harm]}
-    assert names <= rows((ROOT / "docs/limits.md").read_text()).keys()
+    assert names <= rows((ROOT / "docs/development/rare-limits.md").read_text()).keys()

@@ -1,4 +1,4 @@
-"""Tests that the example commands in docs/deciding.md print the output shown there."""
+"""Tests that the example commands in docs/troubleshooting.md print the output shown there."""
 
 from __future__ import annotations
 
@@ -13,7 +13,12 @@ import pytest
 from standfast.shell.main import main as crm
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = (ROOT / "docs" / "deciding.md").read_text()
+PAGE = (
+    (ROOT / "docs" / "troubleshooting.md")
+    .read_text()
+    .partition("\n## Why a resource runs where it does\n")[2]
+    .partition("\n## ")[0]
+)
 BLOCKS = re.findall(r"```console\n\$ (.*?)\n(.*?)```", PAGE, re.S)
 
 

@@ -1,4 +1,4 @@
-"""docs/local-api.md describes every verb and field. tests/live/commands/test_live_local_api.py runs its examples."""
+"""docs/development/local-api.md describes every verb and field. tests/live/commands/test_live_local_api.py runs its examples."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from standfast.api.api_protocol import FIELDS_BY_EVENT_KIND
 from standfast.api.request_fields import FIELDS
 
-PAGE = (Path(__file__).parents[2] / "docs" / "local-api.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "development/local-api.md").read_text()
 SECTIONS = dict(re.findall(r"^### ([a-z_.]+)\n(.*?)(?=^#|\Z)", PAGE, re.MULTILINE | re.DOTALL))
 
 

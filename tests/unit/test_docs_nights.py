@@ -16,13 +16,14 @@ import pytest
 from tests.unit.documented_commands import ROOT, commands_on_page, is_typed_in, strings_in
 
 PAGES = (
-    *("backup", "nodes", "operations", "upgrading", "third-vote", "engines", "secrets", "certificates"),
-    *("from-pacemaker", "from-keepalived"),
+    *("nodes", "operations", "third-vote", "engines", "from-pacemaker", "from-keepalived"),
+    *("files: Renew certificates with certbot", "files: Keep passwords out of the configuration"),
 )
+"""The pages that have procedures. A heading after a colon selects one section."""
 MODULE_FAMILIES = (("try_procedures", "try_recoveries"), ("try_migration", "try_rpm"), ("try_keepalived",), ("try_pcs",))
 """The modules of tests/packages that play nights. Those of one family share their steps."""
 
-SECTIONS_WITHOUT_PROCEDURE = ("Your scripts", "Environment and options")
+SECTIONS_WITHOUT_PROCEDURE = ("Your scripts", "Differences from crmsh", "Environment and options")
 NOT_STEPS = {
     *("crm resource why", "crm resource ban", "crm cluster stop --all", "crm_resource --force-start", "crm maintenance action"),
     *("#!/bin/sh -e", "apt-get update", "apt-get -y upgrade", "crm cluster restart --all"),
@@ -85,7 +86,8 @@ def typed_lines() -> list[str]:
 @pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_every_command_of_a_procedure_is_followed_by_a_night(page: str) -> None:
-    sections = re.split(r"(?m)^## ", (ROOT / f"docs/{page}.md").read_text())
+    name, _, heading = page.partition(": ")
+    sections = [text for text in re.split(r"(?m)^## ", (ROOT / f"docs/{name}.md").read_text()) if text.startswith(heading)]
     commands = commands_on_page("".join(text for text in sections if not text.startswith(SECTIONS_WITHOUT_PROCEDURE)))
     untyped = {command.text for command in commands if not is_typed_in(command, typed_lines())}
 

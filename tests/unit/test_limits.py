@@ -1,4 +1,4 @@
-"""Input past each limit in docs/input-limits.md is refused quickly, in little memory, with an error that names the limit."""
+"""Input past each limit in docs/reference.md is refused quickly, in little memory, with an error that names the limit."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ has `"end": true`. A line has at most JSON_LINE_BYTES_MAX bytes.
 
 This module uses only the standard library, so that short-lived tools start quickly.
 
-docs/local-api.md describes each verb with an example. api/request_fields.py declares the fields of each request.
+docs/development/local-api.md describes each verb with an example. api/request_fields.py declares the fields of each request.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Handlers put these values into XML, XPaths, messages to other nodes and the history. They can rely on the type, the size and
 the characters of each field. A field may be missing. Unknown fields are ignored, because a later release may send them.
-docs/local-api.md describes each verb.
+docs/development/local-api.md describes each verb.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Size limits for inputs that several packages read, and the function that reads a stream within such a limit.
 
-The table of limits in docs/input-limits.md is generated from these constants and those of each parser.
+The table of limits in docs/reference.md is generated from these constants and those of each parser.
 """
 
 from __future__ import annotations

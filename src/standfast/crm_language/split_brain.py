@@ -34,7 +34,7 @@ def split_brain_warning(root: Element, *, is_two_node: bool, has_third_vote: boo
     if manual := manual_failover_warning(root):
         return manual._replace(why=f"{manual.why}; in a split, both nodes run all other services")
     vote = "a third vote with no-quorum-policy=stop" if ignores_quorum else "a third vote"
-    fencing = "crm cluster init sbd -s DISK, with a disk that both reach (docs/sbd.md)"
+    fencing = "crm cluster init sbd -s DISK, with a disk that both reach (docs/fencing.md)"
     return warning(SPLIT_BRAIN_CODE, what, why, f"add {vote}: crm cluster invite --witness; or {fencing}")
 
 

@@ -270,7 +270,7 @@ def _is_fenced_by_watchdog_alone(facts: MigrationCheckInput) -> bool:
 def _sbd_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     """Report the risk that SBD resets a host during the migration. Without disks, that blocks the migration."""
     if _is_fenced_by_watchdog_alone(facts):
-        remedy = "turn it off for the move: docs/sbd.md, Migrate a cluster with diskless SBD"
+        remedy = "turn it off for the move: docs/fencing.md, Migrate a cluster with diskless SBD"
         yield error("migrate.diskless-sbd", "the cluster fences by watchdog alone", _LAST_NODE_IS_RESET, remedy)
     elif facts.sbd is not None:
         why = "sbd stops and starts with the cluster, and resets this host if it loses its disks meanwhile"
@@ -360,7 +360,7 @@ def _placement_change_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     if not any(map(migration_state.is_disruptive, changes)):
         yield warning("migrate.placement", "resources will start after the move", listed, "disable those that are to stay down")
         return
-    remedy = "let the cluster settle (crm_resource --wait); if this remains, raise resource-stickiness (docs/deciding.md)"
+    remedy = "let the cluster settle (crm_resource --wait); if this remains, raise resource-stickiness (docs/troubleshooting.md)"
     severity = Severity.WARNING if migration_state.is_in_maintenance(facts.cib) else Severity.ERROR
     yield Report("migrate.placement", severity, "Standfast's scheduler would interrupt resources", listed, remedy)
 

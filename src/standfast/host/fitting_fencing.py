@@ -23,7 +23,7 @@ _AGENT_BY_DMI_PREFIX = {
 def fitting_fencing(dmi_folder: Path = DMI_FOLDER, ipmi_folder: Path = IPMI_CLASS_FOLDER) -> str:
     """Return the way to fence hosts like this one. SBD works on any host, so it is always named."""
     agent = _fitting_agent(dmi_folder, ipmi_folder)
-    return f"a device with {agent} (docs/fencing.md), or {_SBD}" if agent else f"{_SBD} (docs/sbd.md)"
+    return f"a device with {agent} (docs/fencing.md), or {_SBD}" if agent else f"{_SBD} (docs/fencing.md)"
 
 
 def _fitting_agent(dmi_folder: Path, ipmi_folder: Path) -> str:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 _MULTI_SITE_TICKET_HINT = (
-    "crm site ticket grant|revoke TICKET on each site; Debian's booth arbitrates between sites automatically (docs/two-sites.md)"
+    "crm site ticket grant|revoke TICKET on each site; Debian's booth arbitrates between sites automatically (docs/networks.md)"
 )
 _HISTORY_SINCE_HINT = "crm history events --since TIME; the other commands of crm history take --since, too"
 _CRMSH_TEST_OPTION_HINT = "only the tests of crmsh use it"

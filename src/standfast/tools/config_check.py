@@ -161,7 +161,7 @@ def _timeout_lines(times: EngineTimeouts) -> list[str]:
 
 
 def _deadline_table(times: EngineTimeouts, *, is_two_node: bool) -> list[str]:
-    """Return a table of the deadlines in docs/protocol.md, for a cluster without services and for one with services."""
+    """Return a table of the deadlines in protocol.md, for a cluster without services and for one with services."""
     patient = times.with_patience()
     # Neither node of a pair steps down. So nobody waits for a lost one to stop, and it must have stopped by the timeout.
     engine_us = patient.lone_engine_outage_us_max if is_two_node else 0

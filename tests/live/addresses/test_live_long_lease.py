@@ -25,7 +25,7 @@ colocation together inf: six four
 """
 SERVICE = "primitive service Dummy params state=/run/service\n"
 PACEMAKERS_TAKEOVER_S = 9.2
-"""From a frozen holder, as in docs/figures.md."""
+"""From a frozen holder, as in docs/development/figures.md."""
 
 
 @pytest.mark.parametrize(("crm", "lifetime_s"), [(ADDRESSES, 5), (ADDRESSES + SERVICE, 8)], ids=["fast", "patient"])

@@ -1,4 +1,4 @@
-"""Types docs/routed-networks.md on three nodes in three subnets, with real BIRD and BFD."""
+"""Types docs/networks.md on three nodes in three subnets, with real BIRD and BFD."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("bird", path=SYSTEM_PATH), reason="BIRD is not installed"),
 ]
 
-GUIDE = Path(__file__).parents[3] / "docs" / "routed-networks.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "networks.md"
 ADDRESS = "192.0.2.10"
 PATIENCE_S = 60
 ROUTER_CONF = """router id 172.16.0.150;

@@ -21,7 +21,7 @@ pytestmark = [
     pytest.mark.skipif(not is_possible(), reason="network namespaces need root"),
 ]
 
-PAGE = Path(__file__).parents[3] / "docs" / "local-api.md"
+PAGE = Path(__file__).parents[3] / "docs" / "development/local-api.md"
 SETUP = """
 groupadd -f haclient; groupadd -f standfast-watch
 for user in reader stranger; do useradd -G haclient $user; done; useradd -G standfast-watch watcher

@@ -1,4 +1,4 @@
-"""Upgrades and downgrades a database beside a witness with the packages, as docs/upgrading.md says, while clients write."""
+"""Upgrades and downgrades a database beside a witness with the packages, as docs/operations.md says, while clients write."""
 
 from __future__ import annotations
 

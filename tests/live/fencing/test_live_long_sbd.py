@@ -21,7 +21,7 @@ pytestmark = [
 ]
 DEVICE = 'primitive stonith-sbd stonith:fence_sbd params pcmk_delay_base="test-node-1:2s" op monitor interval=3600\n'
 PATIENT_LEASE_OVER_S = 10
-"""A cluster keeps its long wait before fencing for one patient lease after it was made fast (docs/protocol.md)."""
+"""A cluster keeps its long wait before fencing for one patient lease after it was made fast (docs/development/protocol.md)."""
 
 
 @pytest.mark.timed

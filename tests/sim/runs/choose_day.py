@@ -31,7 +31,7 @@ SLOW_MONITOR_SEEDS, SLOW_MONITOR_MS = 400, (1_000, 3_000)
 SERVICES = {"app": ("fs", "app"), "db": ("db",), "clone": ("proxy",), "vm": ("vm",)}
 STOPS = {"app": ("app stop", "fs stop"), "db": ("db demote", "db stop"), "clone": ("proxy stop",), "vm": ("vm stop",)}
 QUICK_STOPS_MS, SLOW_STOP_MS = 420, (500, 4_000)
-"""How long all stops of a host take together if they are as quick as docs/protocol.md assumes, and one of them otherwise."""
+"""How long all stops of a host take together if they are as quick as protocol.md assumes, and one of them otherwise."""
 CALL_OVERHEAD_MS = 40
 FSYNC_MS = (1_000, 5_000)
 COMMON_FAULT_MS = (6_000, 20_000)

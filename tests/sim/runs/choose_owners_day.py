@@ -61,7 +61,7 @@ def _choose_cluster(chance: SeededRandom) -> ClusterSettings:
     network = "" if setup == "import" else chance.choice(NETWORKS)
     if network == "bgp":
         resources = resources.removesuffix("+check")  # The address follows a check of its BGP session.
-        cluster = WITNESSED if cluster.host_count == 2 else cluster  # docs/routed-networks.md asks for three votes.
+        cluster = WITNESSED if cluster.host_count == 2 else cluster  # docs/networks.md asks for three votes.
     first_level = chance.choice(("", "works", "fails", "fails")) if cluster.fencing else ""
     old_level = chance.choice(RELEASE_LEVELS) if chance.happens(200) else 0
     return replace(

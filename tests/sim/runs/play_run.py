@@ -268,7 +268,7 @@ class ClusterRun:
         self._undo_commands()
         self.world.run(REPAIR_US)
         self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
-        # Only a failed start or stop needs a cleanup, and only a lying agent a refresh (docs/limits.md).
+        # Only a failed start or stop needs a cleanup, and only a lying agent a refresh (docs/development/rare-limits.md).
         trace = self.world.recorder.trace
         if any(call.exit_code and call.action != "monitor" for call in trace.entries(Seen.CALL)):
             people.cleanup(by)

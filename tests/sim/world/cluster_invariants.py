@@ -322,7 +322,7 @@ class ClusterInvariants:
     def disk_replaced(self, node: NodeId, *, from_backup: bool = False) -> None:
         """Record that the node's journal is gone, or was replaced by an old one.
 
-        The guarantees assume that a synced write survives (docs/protocol.md). A change that was confirmed earlier may now be on
+        The guarantees assume that a synced write survives (protocol.md). A change that was confirmed earlier may now be on
         too few disks, or on none. S5 still demands it of every agreement in which a node with a remaining copy takes part.
         """
         self._world.recorder.event(Fault.LOST_DISK, node, "restored" if from_backup else "")
@@ -336,7 +336,7 @@ class ClusterInvariants:
     def on_cib_dropped(self, machine: CheckedHost, xml: bytes) -> None:
         """Record that a node has saved its CIB to a file, because another one replaces it.
 
-        That counts as a report only if the node has never shared a configuration, and so cannot merge (docs/backup.md).
+        That counts as a report only if the node has never shared a configuration, and so cannot merge (docs/operations.md).
         """
         if machine.id not in self._nodes_that_met_peers:
             self._world.people.on_configuration_set_aside(parse_xml(xml, "dropped CIB"))

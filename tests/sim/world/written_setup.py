@@ -135,7 +135,7 @@ def _declaration(settings: ClusterSettings) -> Declaration:
 
 
 def _scripts_to_run(settings: ClusterSettings) -> list[tuple[str, dict[str, str]]]:
-    """Return the scripts and their parameters, as docs/getting-started.md and docs/routed-networks.md have them."""
+    """Return the scripts and their parameters, as docs/getting-started.md and docs/networks.md have them."""
     scripts = []
     if settings.has_part("bgp"):
         address = {"ip": ADDRESS, "cidr_netmask": "32", "nic": LOOPBACK}

@@ -236,7 +236,7 @@ def test_specification_shows_every_cell_of_the_table() -> None:
     def words(member) -> str:
         return member.name.lower().replace("_", " ")
 
-    page = (Path(__file__).parents[3] / "docs/protocol.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/development/protocol.md").read_text()
     head, _, *rows = page.partition("<!-- standings -->\n")[2].partition("\n\n")[0].splitlines()
     shown = [[cell.strip() for cell in line.split("|")[1:-1]] for line in (head, *rows)]
     cells = [[words(work), *(", ".join(map(words, WAITS[standing, work])) for standing in Standing)] for work in Work]

@@ -135,7 +135,7 @@ def test_default_engine_timeouts_match_the_documentation() -> None:
 
 
 def test_timeout_table_in_the_protocol_documentation_matches_the_code() -> None:
-    page = (Path(__file__).parents[3] / "docs/protocol.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/development/protocol.md").read_text()
     rows = page.partition("<!-- waits -->\n")[2].partition("\n\n")[0].splitlines()[2:]
     short, long = (config(f"token: {token_ms}\ntoken_coefficient: 0") for token_ms in (3000, 30000))
     files = (config(), short, long, config("token: 30000", "silence_floor_ms: 375"))

@@ -258,7 +258,7 @@ def test_simulated_loss_of_quorum_stops_resources(settled: Path) -> None:
 
 
 def test_crm_simulate_examples_in_the_documentation_run(settled: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = (HERE.parents[2] / "docs" / "deciding.md").read_text()
+    page = (HERE.parents[2] / "docs" / "troubleshooting.md").read_text()
     lines = [
         line.partition("#")[0].split() for line in page.splitlines() if re.match(r"(CIB_file=cib.xml )?crm_simulate -", line)
     ]

@@ -1,7 +1,7 @@
 """Answers one question for the whole controller: what do we know about that node?
 
 `absences` is the only reader of the evidence, which is the view, the managers' announcements, the CIB's status and the engine's
-report. waits.py says what each kind of work makes of the answer. docs/protocol.md shows both.
+report. waits.py says what each kind of work makes of the answer. docs/development/protocol.md shows both.
 """
 
 from __future__ import annotations

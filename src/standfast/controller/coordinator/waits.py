@@ -1,4 +1,4 @@
-"""The table of what each kind of work waits for, in each standing of a node (absences.py). docs/protocol.md shows it.
+"""The table of what each kind of work waits for, in each standing of a node (absences.py). docs/development/protocol.md shows it.
 
 These waits prevent second copies and needless fencings. If one is wrong, change its cell. Do not add a rule beside the table.
 """

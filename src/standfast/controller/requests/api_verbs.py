@@ -1,4 +1,4 @@
-"""Handlers for the verbs of the manager's local API, which docs/local-api.md describes.
+"""Handlers for the verbs of the manager's local API, which docs/development/local-api.md describes.
 
 Each handler validates its arguments and passes the request to the controller. A bad argument raises Refused with a report that
 names the argument. Client input never causes any other exception.

@@ -1,7 +1,7 @@
 """The embedded engine's immutable, validated settings: nodes, addresses, keys, votes and timeouts.
 
 The config package builds them from corosync.conf. `EngineTimeouts` is the one place where the waits of
-docs/protocol.md are derived.
+docs/development/protocol.md are derived.
 """
 
 from __future__ import annotations

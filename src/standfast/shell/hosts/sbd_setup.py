@@ -285,7 +285,7 @@ def sbd_self_fencing_warning(leaving_nodes: Sequence[str]) -> Report | None:
     if 2 * len(lost) <= len(disks):
         return None
     why = f"SBD cannot read {' and '.join(lost)}, and without its disk a host is reset as soon as it has no majority"
-    remedy = "first replace the disk (docs/sbd.md); crm cluster health sbd must report OK"
+    remedy = "first replace the disk (docs/fencing.md); crm cluster health sbd must report OK"
     return warning("sbd.reset-by-stop", f"{names} will be reset", why, remedy)
 
 

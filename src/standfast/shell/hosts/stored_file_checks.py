@@ -1,6 +1,6 @@
 """Finds the damaged files in the state directory that keep this node from starting, and the commands that repair them.
 
-A node replaces most damaged files by itself (docs/backup.md). The files that hold its configuration or its votes are left
+A node replaces most damaged files by itself (docs/operations.md). The files that hold its configuration or its votes are left
 to the administrator. A node that had silently lost their contents could outvote the nodes that still have the correct data.
 """
 

@@ -443,7 +443,7 @@ class ClusterLevel(Level):
 
     @command("upgrade", "show which release each node runs, and which nodes still need the upgrade")
     def do_upgrade(self, _call: CommandCall) -> bool:
-        """Show the progress of a rolling upgrade without changing anything. The procedure is in docs/upgrading.md."""
+        """Show the progress of a rolling upgrade without changing anything. The procedure is in docs/operations.md."""
         from standfast.shell.hosts.all_nodes import show_releases
 
         require_host_in_a_cluster()
