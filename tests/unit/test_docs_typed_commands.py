@@ -32,6 +32,7 @@ CHECKED_WITHOUT_TYPING = {
     "./run package": "`./run package --try` builds the packages in the same way, and then runs tests/packages",
     "./run image": "the stage `image` of `.ci/run long` builds it, and runs it on live hosts",
     "./run install": "tests/packages/try_install.py runs it with a prefix",
+    "crm options set": "tests/texts/crm_call_answers_4.4.0.txt compares its answers with crmsh's",
     "man standfast-messages": "tests/packages checks that the page is installed, and test_docs.py that groff renders it",
 }
 
@@ -40,6 +41,9 @@ CHECKED_WITHOUT_TYPING = {
 def typed_lines() -> list[str]:
     steps = tutorial_steps.read(tutorial_steps.TUTORIAL.read_text())
     transcript = [step.line for step in steps if isinstance(step, tutorial_steps.Command)]
+    # The histories of tests/live/data_faults read their commands from this section, and type them.
+    recipe = (ROOT / "docs/databases.md").read_text().partition("\n## PostgreSQL\n")[2].partition("\n## ")[0]
+    transcript += [command.text for command in commands_on_page(recipe) if not command.may_be_incomplete]
     return [*transcript, *(line for pattern in TYPING_FILES for path in ROOT.glob(pattern) for line in lines_typed_by(path))]
 
 
