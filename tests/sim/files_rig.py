@@ -2,8 +2,9 @@
 
 The rules are checked from outside, on what the disks and stores hold:
 
-- No saved version disappears. Unless a person orders it, an Install only overwrites or deletes a file that somebody has
-  replaced or deleted on some host.
+- No saved version disappears. A peer's version overwrites or deletes a file only if it descends from that file. The rig keeps
+  the descent itself (`World.ancestors`), and never compares version vectors. A person's `send` also descends from what that
+  host had been offered by then. The exceptions are a host's first copy, and a `discard` on that host.
 - An entry that a host's check rejects leaves no host, and is installed on none.
 - A host that is in maintenance or in standby sends nothing.
 """
@@ -11,12 +12,12 @@ The rules are checked from outside, on what the disks and stores hold:
 from __future__ import annotations
 
 import random
-from collections import deque
+from collections import defaultdict, deque
 
 from standfast.base.declared_files import Hold, Mode
 from standfast.files import replica_effects as fx
 from standfast.files.replica import Replica
-from standfast.files.versions import Entry, Kind, is_folder, is_same, parent_of
+from standfast.files.versions import NO_VERSION, Entry, Kind, is_folder, is_same, parent_of
 
 TOP = b"site"
 FOLDER = Entry(Kind.FOLDER, 0o755, "root", "root")
@@ -32,15 +33,20 @@ def tree(**texts: str) -> dict:
     return {TOP: FOLDER} | {b"site/" + name.encode(): file(text) for name, text in texts.items()}
 
 
+def identity(name, version):
+    return name, version.entry, frozenset(version.seen.items())
+
+
 class Host:
     def __init__(self, world, name, disk):
         self.world, self.name, self.disk = world, name, dict(disk)
         self.saved, self.kept, self.mode, self.mount = NOTHING_SAVED, set(), Mode.ACTIVE, "/"
         self.rejects = {fx.Stage.CHECK: b"typo", fx.Stage.RELOAD: b"crash"}
-        self.replica, self.task, self.reloads = None, None, 0
+        self.replica, self.task, self.reloads, self.is_installing = None, None, 0, False
 
     def boot(self):
         self.replica, self.task = Replica(self.name, self.world.chance.getrandbits(60) + 1, self.saved), None
+        self.heard, self.next_order, self.task_order = {}, None, None
         self.configure()
         self.scan()
 
@@ -56,7 +62,7 @@ class Host:
         if b"/" in name and not is_folder(self.disk.get(parent_of(name))):
             return
         for each in [each for each in self.disk if each == name or each.startswith(name + b"/")]:
-            self.world.given_up.add(self.disk.pop(each))
+            del self.disk[each]
         if entry is not None:
             self.disk[name] = entry
 
@@ -65,11 +71,22 @@ class Host:
             self.write(b"site/" + name.encode(), file(text) if text else None)
 
     def step(self, event):
+        match event:
+            case fx.OfferReceived(peer, offer):
+                self.heard[peer] = ({} if offer.is_whole else self.heard[peer]) | offer.versions
+            case fx.PeerLost(peer):
+                self.heard.pop(peer, None)
+            case fx.Order.SEND | fx.Order.DISCARD:
+                self.next_order = event
+            case fx.Proceed():
+                self.task_order, self.next_order = self.next_order, None
         effects = self.replica.step(event)
         self.replica.check()
         for effect in effects:
             match effect:
                 case fx.Save(lineage, mount, versions, forgotten):
+                    for name, version in versions.items():
+                        self.judge(name, version, is_agreement=isinstance(event, fx.Proceed))
                     merged = {name: each for name, each in {**self.saved.versions, **versions}.items() if name not in forgotten}
                     self.kept.update(self.saved.versions[name].entry for name in versions if name in self.saved.versions)
                     self.saved = fx.Save(lineage, mount, merged)
@@ -80,6 +97,25 @@ class Host:
                 case _:
                     self.task = effect, dict(self.disk)
         return effects
+
+    def judge(self, name, version, is_agreement):
+        """Record what a version of this host's own making descends from. One that it has taken must descend from its file."""
+        world, own = self.world, self.saved.versions.get(name, NO_VERSION)
+        if self.is_installing:
+            if own.entry and own.entry.kind is Kind.FILE and own.entry != version.entry:
+                if self.task_order is fx.Order.DISCARD:
+                    world.discarded.add(own.entry)
+                known = world.ancestors[identity(name, version)]
+                assert own.entry in known or own.entry in world.discarded, f"{self.name} lost {own.entry} to {version.entry}"
+            return
+        parents = [each[name] for each in self.heard.values() if name in each]
+        if is_agreement:
+            assert own.entry == version.entry
+            parents = [each for each in parents if each.entry == own.entry]
+        elif self.task_order is not fx.Order.SEND:
+            parents = []
+        for parent in (own, *parents):
+            world.ancestors[identity(name, version)] |= {parent.entry, *world.ancestors[identity(name, parent)]}
 
     def advance(self, skips_turn=False):
         """End the running task, or scan and begin the next one. Return True if anything happened."""
@@ -109,13 +145,14 @@ class Host:
             return
         failure = self.try_out(after, True) if task.replacements else None
         if failure is None:
-            for before, new in task.replacements.values():
+            for name, (before, _) in task.replacements.items():
                 self.kept.add(before)
-                is_ordered = not task.peer or not self.saved.lineage or self.world.is_overruled
-                if before and before.kind is Kind.FILE and not is_ordered:
-                    assert before in self.world.given_up, f"{self.name} lost {before} to {new}"
+                if self.saved.lineage and self.task_order is not fx.Order.DISCARD:
+                    assert before == self.saved.versions.get(name, NO_VERSION).entry, f"{self.name} lost its edit {before}"
             self.disk = after
+        self.is_installing = True
         self.step(fx.TaskDone(failure))
+        self.is_installing = False
 
     @property
     def holds(self):
@@ -127,8 +164,7 @@ class World:
         self.chance, self.source = random.Random(seed), source
         self.hosts = {f"n{number}": Host(self, f"n{number}", disk) for number, disk in enumerate(disks, 1)}
         self.queues = {}
-        self.given_up = set()
-        self.is_overruled = False
+        self.ancestors, self.discarded = defaultdict(set), set()
         for host in self.hosts.values():
             host.boot()
         self.heal()
@@ -180,7 +216,6 @@ class World:
         raise AssertionError("the hosts never come to rest")
 
     def order(self, host, order):
-        self.is_overruled |= order is fx.Order.SEND
         host.step(order)
 
     def is_equal(self):

@@ -7,6 +7,7 @@ import pytest
 from standfast.base.declared_files import Hold, Mode
 from standfast.files import merge, replica
 from standfast.files import replica_effects as fx
+from standfast.files.versions import Version
 from tests.sim.files_rig import FOLDER, NOTHING_SAVED, TOP, World, file, play, tree
 
 START = tree(a="a", b="b", c="c")
@@ -33,6 +34,19 @@ def test_the_rules_notice_a_merge_in_which_the_peer_always_wins(monkeypatch):
     monkeypatch.setattr(replica, "plan_merge", peer_wins)
     with pytest.raises(AssertionError, match="lost"):
         [play(seed) for seed in range(100)]
+
+
+def test_the_rules_notice_a_stale_version_that_comes_back(monkeypatch):
+    world, n1, n2 = settled()
+    stale = {b"site/a": n1.saved.versions[b"site/a"]}
+    n1.put(a="new")
+    world.settle()
+    world.order(n1, fx.Order.SEND)
+    n1.put(a="newer")
+    monkeypatch.setattr(replica, "plan_merge", lambda *_: merge.Merge({}, dict(stale), set(), set()))
+    n2.advance(skips_turn=True)
+    with pytest.raises(AssertionError, match="lost"):
+        n2.advance()
 
 
 def test_hosts_that_differ_wait_for_a_named_source():
@@ -122,6 +136,57 @@ def test_the_same_upgrade_on_both_hosts_is_no_conflict():
     n2.configure()
     world.settle()
     assert not n1.holds | n2.holds
+
+
+def test_edits_made_in_standby_can_be_discarded_although_they_have_passed_the_check():
+    world, n1, n2 = settled()
+    n2.mode = Mode.RECEIVING
+    n2.configure()
+    n2.put(a="upgraded", b="", d="added")
+    world.settle()
+    n2.put(c="typo")
+    world.settle()
+    world.order(n2, fx.Order.DISCARD)
+    world.settle()
+    assert (n2.disk, n2.holds) == (tree(a="upgraded", c="c", d="added"), {Hold.PAUSED})
+    world.order(n2, fx.Order.DISCARD)
+    world.settle()
+    assert (n2.disk, n2.holds) == (START, set())
+    assert {file("upgraded"), file("added"), file("typo")} <= n2.kept
+    n1.put(a="later")
+    world.settle()
+    n2.mode = Mode.ACTIVE
+    n2.configure()
+    world.settle()
+    assert n1.disk == n2.disk == tree(a="later", b="b", c="c")
+
+
+def test_a_change_is_named_while_no_host_sends_as_in_a_roll():
+    world, n1, n2 = settled()
+    for host in (n1, n2):
+        host.mode = Mode.RECEIVING
+        host.configure()
+    n1.put(a="renewed")
+    world.settle()
+    assert ([(each.hold, each.files) for each in n1.replica.problems], n2.holds) == ([(Hold.PAUSED, ("site/a",))], set())
+    for mode in (Mode.ACTIVE, Mode.RECEIVING):
+        for host in (n1, n2):
+            host.mode = mode
+            host.configure()
+        world.settle()
+        assert world.is_equal()
+        assert not n1.holds
+
+
+def test_a_host_gives_up_its_first_copy_by_itself_only_for_equal_files():
+    world = World((tree(a="other"), START, START))
+    for lineage, host in enumerate(world.hosts.values(), 1):
+        world.isolate(host.name)
+        host.saved = fx.Save(lineage, "/", {name: Version(entry, {lineage: 1}) for name, entry in host.disk.items()})
+        host.boot()
+    world.heal()
+    world.settle()
+    assert [host.disk for host in world.hosts.values()] == [tree(a="other"), START, START]
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ from standfast.files.versions import (
     is_same,
     joined,
     parent_of,
+    printable,
     successor,
 )
 
@@ -95,6 +96,8 @@ class Replica:
         self._is_scanned = False
         self._scan_fault = ""
         self._doubted: set[Name] = set()
+        self._withheld: set[Name] = set()
+        """The names that this run has saved since it last sent. They are reported if no peer shows its files, as in a roll."""
         self._own_failure: Problem | None = None
         self._refusals: dict[frozenset[Change], Problem] = {}
         self._declined: frozenset[Change] = frozenset()
@@ -122,6 +125,8 @@ class Replica:
             case fx.Configured():
                 if event.mode is not self._settings.mode:
                     self._unannounced = None
+                if event.mode is Mode.ACTIVE:
+                    self._withheld.clear()
                 self._settings = event
             case fx.Scanned():
                 self._on_scanned(event)
@@ -269,6 +274,8 @@ class Replica:
         elif order is fx.Order.DISCARD and self.edits:
             saved = {name: self.versions.get(name, NO_VERSION).entry for name in self.edits}
             self._begin_install(saved, {}, self._lineage)
+        elif order is fx.Order.DISCARD and (peer := self._peer_that_lacks_kept_changes()):
+            self._go_back_to(peer)
         elif order is fx.Order.SEND:
             self._begin_verify(overrules_peers=True)
         elif self.edits:
@@ -295,6 +302,20 @@ class Replica:
             if names := {*merge.newer, *merge.conflicts, *merge.tied}:
                 yield problem_with(Hold.BEHIND, names, name)
 
+    def _peer_that_lacks_kept_changes(self) -> str:
+        """Return a peer to which this node does not send its changes, or "". They have passed the check, so they are no edits."""
+        peers = self._sending_peers() if self._settings.mode is not Mode.ACTIVE else ()
+        return next((name for name, peer in peers if peer.offer.lineage == self._lineage and self._unsent_names(peer)), "")
+
+    def _go_back_to(self, name: str) -> None:
+        """Take the peer's files with its versions, so that its next change is no conflict."""
+        peer = self._peers[name]
+        tree = peer.tree()
+        versions = {each: peer.versions.get(each, NO_VERSION) for each in _differences(self.tree_on_disk(), tree)}
+        for other in self._peers.values():  # Another peer may have one of the versions that go.
+            other.open_names.update(versions.keys() & other.versions.keys())
+        self._begin_install({each: tree.get(each) for each in versions}, versions, self._lineage, name)
+
     def _reason_to_doubt_edits(self) -> Problem | None:
         """Return why the edits must wait for a person."""
         if self._mount != self._saved_mount:
@@ -320,6 +341,8 @@ class Replica:
         change = Change(self._author, next(self._numbers))
         versions = {name: successor(base, self.entry_on_disk(name), change) for name, base in bases.items()}
         self._save(versions, self._lineage or self._author + change.number)
+        if self._settings.mode is not Mode.ACTIVE:
+            self._withheld.update(versions)
         self.edits.clear()
         self._doubted.clear()
 
@@ -368,9 +391,10 @@ class Replica:
     def _must_start_over(self, order: fx.Order | None) -> bool:
         """Return True if this node gives up its lineage for a peer's: on a person's order, or because that changes no file."""
         others = [peer for _, peer in self._sending_peers() if peer.offer.lineage not in (0, self._lineage)]
-        if others and order is fx.Order.DISCARD:
-            return True
-        return any(peer.offer.lineage < self._lineage and not _differences(peer.tree(), self.tree_on_disk()) for peer in others)
+        if not others or order is fx.Order.DISCARD:
+            return bool(others)
+        taken = others[0]  # A node without a lineage joins the lowest.
+        return taken.offer.lineage < self._lineage and not _differences(taken.tree(), self.tree_on_disk())
 
     def _forget_lineage(self) -> None:
         self.edits = dict(self.tree_on_disk())
@@ -388,6 +412,8 @@ class Replica:
 
     def _receive(self, *, skips_turn: bool) -> Iterator[Problem]:
         self._declined = frozenset()
+        if self._withheld and not self._sending_peers():
+            yield problem_with(Hold.PAUSED, self._withheld)
         for name, peer in self._sending_peers():
             if peer.offer.lineage == self._lineage:
                 yield from self._receive_from(name, peer, skips_turn=skips_turn)
@@ -465,6 +491,7 @@ class Replica:
             self._unannounced = None
         elif self._unannounced is not None:
             self._unannounced.update(versions)
+        self._withheld.difference_update(versions)
         for name, version in versions.items():
             self.versions.pop(name, None)  # The table stays in the order of the last changes.
             self.versions[name] = version
@@ -472,6 +499,7 @@ class Replica:
         forgotten = tuple(itertools.islice(deleted, max(0, len(self.versions) - VERSIONS_MAX)))
         for name in forgotten:
             del self.versions[name]
+            self._withheld.discard(name)
         self._lineage, self._saved_mount = lineage, self._mount
         self._out.append(fx.Save(lineage, self._mount, versions, forgotten))
 
@@ -516,5 +544,5 @@ def _has_content(entry: Entry | None) -> bool:
 
 def problem_with(hold: Hold, names: Collection[Name], peer: str = "", cause: str = "") -> Problem:
     """Return a problem that names the first few of the files."""
-    shown = tuple(name.decode(errors="backslashreplace") for name in sorted(names)[:NAMED_FILES_MAX])
+    shown = tuple(map(printable, sorted(names)[:NAMED_FILES_MAX]))
     return Problem(hold, peer, shown, len(names), cause)

@@ -90,6 +90,11 @@ def parent_of(name: Name) -> Name:
     return name.rpartition(b"/")[0]
 
 
+def printable(name: bytes) -> str:
+    """Return a name for a message. Whoever may create a file chooses its name, and XML cannot hold control characters."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in name.decode(errors="backslashreplace"))
+
+
 def has_seen(version: Version, other: Version) -> bool:
     """Return True if `version` was made in knowledge of `other`, or is `other`."""
     return all(version.seen.get(author, 0) >= number for author, number in other.seen.items())

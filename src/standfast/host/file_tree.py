@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from standfast.base.declared_files import ENTRIES_MAX, TOO_LARGE_CAUSE, TREE_BYTES_MAX, Declaration
 from standfast.files.messages import PIECE_BYTES
 from standfast.files.replica_effects import Replacement
-from standfast.files.versions import Entry, Kind, Name, is_folder, is_same, parent_of
+from standfast.files.versions import Entry, Kind, Name, is_folder, is_same, parent_of, printable
 from standfast.host import system_calls
 from standfast.host.atomic_file import write_all
 
@@ -54,7 +54,7 @@ class Tree:
         self._matches_exclusion = re.compile(os.fsencode(patterns)).match
 
     def full_path(self, name: Name) -> str:
-        return os.path.join(self.parent, name).decode(errors="backslashreplace")
+        return printable(os.path.join(self.parent, name))
 
     def is_ours(self, name: Name) -> bool:
         """Return True if `name` lies within the declared path, and neither it nor one of its folders is excluded."""

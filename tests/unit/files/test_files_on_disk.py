@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import sqlite3
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from standfast.base.declared_files import Declaration
-from standfast.files.replica_effects import Replacement, Save
+from standfast.base.declared_files import Declaration, Hold, Mode
+from standfast.base.report import Refused
+from standfast.files.replica import problem_with
+from standfast.files.replica_effects import Configured, Order, Replacement, Save
 from standfast.files.versions import Change, Entry, Kind, Version
 from standfast.host import file_tree
 from standfast.host.file_tree import Tree, TreeFault
 from standfast.runtime.files import store as store_module
+from standfast.runtime.files.declared_path import DeclaredPath, Surroundings
+from standfast.runtime.files.local_requests import LocalRequest, answer
 from standfast.runtime.files.store import Store
 
 
@@ -134,6 +140,34 @@ def test_a_database_or_too_many_files_are_refused(tmp_path, monkeypatch, files, 
     monkeypatch.setattr(file_tree, "ENTRIES_MAX", 5)
     with pytest.raises(TreeFault, match=said):
         scan(site(tmp_path, files))
+
+
+def test_a_name_is_shown_on_one_line_without_control_characters(tmp_path):
+    name, shown = b"site/a b\n\x1b[2J\xff\xc3\xa4", r"site/a b\n\x1b[2J\xffä"
+    assert problem_with(Hold.CONFLICT, [name]).files == (shown,)
+    assert site(tmp_path, {}).full_path(name) == f"{tmp_path}/{shown}"
+
+
+def test_a_discard_that_can_undo_nothing_says_so_during_a_roll(tmp_path):
+    async def discard():
+        declared = DeclaredPath(Declaration(site(tmp_path, {"a": "a"}).path), around)
+        declared.step(Configured(Mode.ACTIVE, frozenset(), has_other_nodes=False))
+        await declared.obey(Order.SEND)
+        declared.step(Configured(Mode.RECEIVING, frozenset()))
+        (tmp_path / "site/a").write_text("upgraded")
+        await declared.obey(Order.RETRY)
+        try:
+            await answer(LocalRequest("files.discard", declared.tree.path), [declared], Mode.RECEIVING)
+        finally:
+            declared.close()
+            await declared.run()
+
+    (tmp_path / "files").mkdir()
+    paths = SimpleNamespace(state_dir=tmp_path, run_dir=tmp_path)
+    around = Surroundings("n1", paths, {}, lambda _offer: None, lambda _report: None)
+    with pytest.raises(Refused) as refused:
+        asyncio.run(discard())
+    assert "crm files versions" in refused.value.reports[0].remedy
 
 
 def test_an_owner_that_this_host_lacks_stops_the_installation(tmp_path, store):

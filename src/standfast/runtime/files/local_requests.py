@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from standfast.base.declared_files import Mode, is_within
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.files.replica_effects import Order
 from standfast.files.versions import Entry, Kind, Name, is_same, parent_of
@@ -44,6 +45,8 @@ async def answer(request: LocalRequest, declared: Iterable[DeclaredPath], mode: 
         order = Order.SEND if request.verb == "files.send" else Order.DISCARD
         if mode is Mode.FROZEN or (order is Order.SEND and mode is not Mode.ACTIVE):
             raise Refused(error("files.paused", "this host is in maintenance, in standby or in a roll", "", "end that first"))
+        if order is Order.DISCARD and mode is not Mode.ACTIVE:
+            await _refuse_blind_discard(path)
         await path.obey(order)
         return {"problems": path.problems, "output": path.failure_output}
     async with path.between_tasks():
@@ -61,6 +64,15 @@ async def answer(request: LocalRequest, declared: Iterable[DeclaredPath], mode: 
             return {"count": len(entries)}
         now = {each: entry for each in entries if (entry := path.replica.entry_on_disk(each))}
         return {"text": "".join(_compare(path, (f"version {request.batch}", entries), ("now", now)))}
+
+
+async def _refuse_blind_discard(path: DeclaredPath) -> None:
+    """A host that sends nothing still saves the edits that pass the check. Only a peer's files show which those are."""
+    async with path.between_tasks():
+        if not path.replica.edits and not path.replica.trees_of_peers():
+            why = "no other node shows its files while it is offline, in standby or in a roll"
+            remedy = f"crm files versions {quoted(path.declaration.path)} lists what you can bring back"
+            raise Refused(error("files.no-peer", "nothing was undone", why, remedy))
 
 
 def name_within(path: DeclaredPath, full_path: str) -> Name:
