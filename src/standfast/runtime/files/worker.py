@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from standfast.base.declared_files import Declaration, Hold, Mode, Problem
+from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Report, error, warning
 from standfast.diagnosis.file_problems import describe_problem
@@ -115,7 +116,7 @@ class Worker:
                 for node, name in self._settings.peers.items():
                     self._subscribe(name, node)  # A new subscription begins with whole offers.
                 await path.run()
-            except (*DISK_FAULTS, msgspec.DecodeError) as fault:
+            except (*DISK_FAULTS, *DECODE_ERRORS) as fault:
                 self._declared.pop(declaration.path, None)
                 if declaration in self._running:
                     self._faults[declaration.path] = Problem(Hold.UNREADABLE, cause=f"its record failed: {describe(fault)}")
@@ -232,7 +233,7 @@ class Worker:
         try:
             request = msgspec.convert(fields, local_requests.LocalRequest)
             reply = {"ok": True} | await local_requests.answer(request, list(self._declared.values()), self._settings.mode)
-        except (Refused, msgspec.ValidationError, *DISK_FAULTS) as fault:
+        except (Refused, *DECODE_ERRORS, *DISK_FAULTS) as fault:
             reports = fault.reports if isinstance(fault, Refused) else (error("files.failed", describe(fault)),)
             reply = {"ok": False, "exit_code": 1, "reports": [each._asdict() for each in reports]}
         self._api.send(caller.connection, {"id": fields.get("id")} | reply)
