@@ -28,7 +28,17 @@ from standfast.host.database_settings import Correction
 from standfast.scheduler.old_data import guarded_resources
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan
 from standfast.scheduler.simulate import simulate_graph_execution
-from standfast.shell.databases import credentials, first_primary, mariadb_copy, new_source, rebuild, status_report, switchover
+from standfast.shell.databases import (
+    credentials,
+    data_folders,
+    first_primary,
+    mariadb_copy,
+    new_source,
+    rebuild,
+    secure_sql,
+    status_report,
+    switchover,
+)
 from standfast.shell.databases.data_folders import NewFolders
 from standfast.shell.databases.peer_requests import Answer, Peer
 from standfast.shell.databases.server_description import Description, Health
@@ -538,6 +548,45 @@ def test_source_is_refused_while_the_cluster_may_run_the_database(monkeypatch: p
     monkeypatch.setattr(new_source, "require_root", lambda: None)
     shell, _ = pair()
     assert "crm database stop pg" in shell.run("database", "source", "--yes")[2]
+
+
+def test_source_keeps_what_others_have_configured_during_the_recovery(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"require_root": None, "local_server": host, "next_user": "standfast_replication"}.items():
+        monkeypatch.setattr(new_source, name, lambda *_, value=value: value)
+    monkeypatch.setattr(new_source, "_rebuild_others", lambda *_: True)
+    shell, manager = pair(ONE)
+    assert shell.run("resource", "stop", "pg-clone")[0]
+    host.start_as_source = lambda: Shell(manager).run("resource", "ban", "pg-ip", TWO)
+    is_good, _, said = shell.run("database", "source", "--yes")
+    assert is_good, said
+    assert f"cli-ban-pg-ip-on-{TWO}" in manager.constraints()
+
+
+def test_signal_does_not_leave_the_old_user_with_the_new_password(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    host.found, host.describe = host.found._replace(parameters={"repuser": "standfast_replication"}), Description
+    stand_ins = {"server_host": host, "local_server": host, "next_user": "standfast_replication", "require_answers": {}}
+    for name, value in (stand_ins | {"present_login": {}}).items():
+        monkeypatch.setattr(secure_sql, name, lambda *_, value=value, **__: value)
+    monkeypatch.setattr(
+        credentials, "store_secrets", lambda _, __, values: host.secret_parameter in values and signal.raise_signal(signal.SIGHUP)
+    )
+    shell, manager = pair(ONE)
+    with pytest.raises(KeyboardInterrupt):
+        shell.run("database", "secure", "--yes")
+    assert "repuser=standfast_replication" in Shell(manager).run("configure", "show", "pg")[1]
+
+
+def test_signal_does_not_leave_a_rebuild_with_neither_copy_in_place(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    move = data_folders._move
+    monkeypatch.setattr(data_folders, "_move", lambda *given: (move(*given), signal.raise_signal(signal.SIGHUP)))
+    with contextlib.suppress(KeyboardInterrupt):
+        pair()[0].run("database", "rebuild", "--yes")
+    assert (host.folders(), host.steps[-1]) == ({"main": f"from {TWO}", "main.old": "old"}, "finish")
+
+
+def test_rebuild_on_a_mount_point_says_that_the_old_data_is_not_safe_there(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(data_folders, "_is_mount_point", lambda _: True)
+    assert "a rewind after a failover would delete it" in pair()[0].run("database", "rebuild", "--yes")[1]
 
 
 def pair_with_a_locked_server() -> tuple[Shell, SchedulingManager]:

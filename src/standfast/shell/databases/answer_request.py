@@ -7,12 +7,14 @@ import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import msgspec
 from lxml import etree
 
-from standfast.base.report import Refused
+from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
+from standfast.client.local_files import STATE_DIR
 from standfast.crm_language.configuration import Configuration
 from standfast.shell.databases import peer_requests as requests
 from standfast.shell.databases.database_status import Database, require_database
@@ -75,6 +77,18 @@ def answer(request: Request, database: Database, node: str, configuration: Confi
     return Answer()
 
 
+def refuse_repetition(request: Request, sealed: str) -> None:
+    """Raise Refused if a request that changes this host has come before. Whoever can write attributes could publish it again."""
+    if isinstance(request, requests.Describe | requests.Examine | requests.RebuildResult):
+        return
+    folder = Path(STATE_DIR, "database-requests")
+    folder.mkdir(mode=0o700, exist_ok=True)
+    try:
+        (folder / requests.nonce_of(sealed).hex()).touch(exist_ok=False)
+    except FileExistsError:
+        raise Refused(error("database.repeated", "this request has been carried out before")) from None
+
+
 def _start_rebuild(database: Database) -> None:
     """The command inherits the lock of its log, so the lock ends with the command."""
     with rebuild_log(database).open("a") as log:
@@ -119,7 +133,9 @@ def main() -> None:
         sys.exit("it was not sealed with this node's keys")
     try:
         with reporting_file_errors():
-            result = answer(msgspec.msgpack.decode(encoded, type=Request), database, node, configuration)
+            request = msgspec.msgpack.decode(encoded, type=Request)
+            refuse_repetition(request, sealed)
+            result = answer(request, database, node, configuration)
         word = requests.seal(key, f"{node} {text}", result)
     except Refused as refused:
         report = refused.reports[0]

@@ -45,6 +45,7 @@ class NewFolders:
     @contextlib.contextmanager
     def made(self, user: str) -> Iterator[None]:
         """Create the new folders for `user`, and delete what is left of them after the block. One copy runs at a time."""
+        self._refuse_foreign_places(user)
         with contextlib.ExitStack() as cleanup:
             for place in self.places:
                 outer = self._beside(place, COPY_SUFFIX)
@@ -58,6 +59,21 @@ class NewFolders:
                 for folder in dict.fromkeys((outer, self.new(place))):
                     _make_folder(folder, user)
             yield
+
+    def _refuse_foreign_places(self, user: str) -> None:
+        """The paths come from another host, or lead through links that `user` controls. So they may name anything here."""
+        for place in filter(Path.is_dir, self.places):
+            if place.stat().st_uid != pwd.getpwnam(user).pw_uid and any(map(self._is_data, place.iterdir())):
+                remedy = f"empty it, or give it to {user} if its files are the server's"
+                raise Refused(error("database.foreign", f"{place} is not empty, and does not belong to {user}", "", remedy))
+        data = self.places[0]
+        if inner := next((each for each in _mount_points() if data in each.parents), None):
+            why = "it would leave with the old data, and hide the new files after the next boot"
+            remedy = "mount it outside the data directory, and put a symbolic link in its place"
+            raise Refused(error("database.mount", f"{inner} is a mount point", why, remedy))
+
+    def _is_data(self, entry: Path) -> bool:
+        return not entry.name.startswith((self._prefix + ".", "lost+found"))
 
     def exchange(self, user: str) -> list[Path]:
         """Put the copy in its places, and return the folders that now hold old data."""
@@ -76,7 +92,7 @@ class NewFolders:
         # A tablespace has one folder for each major version. Only the one that the copy brings belongs to this server.
         is_shared = place != self.places[0] and all(entry.name.startswith("PG_") for entry in new)
         entries = [place / entry.name for entry in new] if is_shared else place.iterdir()
-        old = [each for each in entries if os.path.lexists(each) and not each.name.startswith((self._prefix + ".", "lost+found"))]
+        old = [each for each in entries if os.path.lexists(each) and self._is_data(each)]
         if old:
             for folder in (self.old(place).parent, self.old(place)):
                 _make_folder(folder, user)
@@ -84,19 +100,24 @@ class NewFolders:
             sync_folder(self.old(place))
         for entry in new:
             entry.rename(place / entry.name)
-        _give_to(place, user, 0o700)
+        if not place.is_symlink():
+            _give_to(place, user, 0o700)
         sync_folder(place)
 
 
 def _move(sources: list[Path], target: Path, option: str) -> None:
-    """Unlike rename(2), mv also moves a folder on a container's overlay file system."""
-    run(["mv", option, *sources, target], timeout_s=None)
+    """Unlike rename(2), mv also moves a folder on a container's overlay file system. Ctrl-C does not reach it."""
+    run(["mv", option, *sources, target], timeout_s=None, start_new_session=True)
 
 
 def _is_mount_point(path: Path) -> bool:
     """os.path.ismount misses a bind mount from the same file system."""
-    escaped = str(path).replace(" ", r"\040")
-    return any(line.split()[4] == escaped for line in Path("/proc/self/mountinfo").read_text(errors="replace").splitlines())
+    return path in _mount_points()
+
+
+def _mount_points() -> list[Path]:
+    lines = Path("/proc/self/mountinfo").read_text(errors="replace").splitlines()
+    return [Path(line.split()[4].replace(r"\040", " ")) for line in lines]
 
 
 def _make_folder(folder: Path, user: str, mode: int = 0o700) -> None:

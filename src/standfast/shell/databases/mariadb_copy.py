@@ -32,10 +32,12 @@ from standfast.host.database_settings import mariadb_settings
 from standfast.host.mariadb_client import format_gtids, parse_gtids
 from standfast.host.other_user import acting_as, process_options
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, program_failed, run
-from standfast.shell.databases.server_host import CopyProgress
+from standfast.shell.databases.server_host import CopyProgress, refusal
 
 BACKUP_TOOL, UNPACKER = "mariadb-backup", "mbstream"
 IGNORED_PREFIX = ".standfast"
+FOLDERS_OF_DATA = ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path")
+"""These settings can name the data directory by its full path, and then do not follow --datadir."""
 BLOCK_BYTES = 2**20
 FRAME_BYTES_MAX = 64 * 2**20
 """The largest frame is the list of all files."""
@@ -109,6 +111,18 @@ class SealedStream:
         return data
 
 
+def refuse_files_elsewhere(now: Mapping[str, str]) -> None:
+    """Raise Refused if a server with the settings `now` has files of its engines outside its data directory."""
+    data = Path(now["datadir"]).resolve()
+    for name in FOLDERS_OF_DATA:
+        if (data / now.get(name, "")).resolve() != data:
+            raise refusal(f"{name} is not the data directory", "a copy would lack its files", "move them, and remove the setting")
+    if "/" in now.get("innodb_data_file_path", ""):
+        raise refusal(
+            "innodb_data_file_path names a folder", "a copy would lack its files", "name only files of the data directory"
+        )
+
+
 def has_backup_tool() -> bool:
     return all(shutil.which(name, path=os.defpath) for name in (BACKUP_TOOL, UNPACKER))
 
@@ -166,6 +180,7 @@ class FileSender:
     """
 
     def __init__(self, now: Mapping[str, str], send: Callable[[Frame], None]) -> None:
+        refuse_files_elsewhere(now)
         self._data, self._send = Path(now["datadir"]), send
         own = [
             now[name]

@@ -148,7 +148,7 @@ class MariadbHost:
                 f"--defaults-file={self.instance.config}",
                 "--help",
                 "--verbose",
-                f"--datadir={folder}",
+                *_options_for_data_in(Path(folder)),
             ]
             done = subprocess.run(
                 [*command, "--skip-log-error"], capture_output=True, errors="replace", check=False, **process_options(self.user)
@@ -235,7 +235,7 @@ class MariadbHost:
                 str(self.instance.program),
                 f"--defaults-file={self.instance.config}",
                 f"--user={self.user}",
-                f"--datadir={data}",
+                *_options_for_data_in(data),
             ]
             command += [f"--socket={path}", f"--pid-file={folder}/pid", f"--log-error={log}", "--skip-networking", *options]
             command += [
@@ -260,6 +260,11 @@ class MariadbHost:
                     server.kill()
             if server.returncode or not has_started:
                 raise program_failed("mariadbd", _errors_in(log.read_text(errors="replace") if log.exists() else ""))
+
+
+def _options_for_data_in(folder: Path) -> list[str]:
+    """Return the options that keep a server in `folder`, away from the data that its settings name."""
+    return [f"--{name}={folder}" for name in ("datadir", *mariadb_copy.FOLDERS_OF_DATA)]
 
 
 def _errors_in(log: str) -> str:

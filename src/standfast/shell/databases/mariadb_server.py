@@ -19,9 +19,11 @@ from standfast.base.report import Refused, error
 from standfast.host.database_sessions import Session, mariadb_administrator, mariadb_session
 from standfast.host.database_settings import Correction, mariadb_corrections, mariadb_settings
 from standfast.host.login_sessions import PAM_FILE, rules_without_session
+from standfast.host.other_user import process_options
 from standfast.host.replication_tls import install_tls_files, tls_files
 from standfast.host.system_calls import spawn_in_new_session
 from standfast.shell.databases import server_process
+from standfast.shell.databases.mariadb_copy import refuse_files_elsewhere
 from standfast.shell.databases.programs import run
 from standfast.shell.databases.server_host import Login, Survey, refusal, require_no_corrections
 from standfast.shell.databases.server_process import ServerProcess
@@ -38,7 +40,6 @@ LOCAL_PRIVILEGES = (
 """With these, the cluster changes the role of its own host's server, and copies its files. They open no table."""
 REMOTE_PRIVILEGES = "REPLICATION SLAVE, SLAVE MONITOR"
 _OWN_FILE_HEAD = "# Written by `crm database`, for this host only. The cluster starts and stops this server.\n[mysqld]\n"
-_FOLDERS_OF_DATA = ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path")
 _OPTIONS_OF_THE_AGENT = ("defaults-file", "pid-file", "socket", "datadir", "log-error", "user", "wsrep-start-position")
 _OTHER_WAYS_TO_SETTINGS = ("defaults-group-suffix", "defaults-extra-file", "no-defaults")
 _INCLUDE_PATTERN = re.compile(r"(?m)^\s*!include(dir)?\s+(.*\S)")
@@ -64,7 +65,9 @@ class Instance(NamedTuple):
 
     def options(self) -> dict[str, str]:
         """Return the options that the settings files give the server. Raise Refused if the files cannot be read."""
-        words = run([self.program, f"--defaults-file={self.config}", "--print-defaults"]).partition("\n")[2]
+        # The program may be that of any user's process, so it must not run as root.
+        command = [str(self.program), f"--defaults-file={self.config}", "--print-defaults"]
+        words = run(command, **process_options(self.user)).partition("\n")[2]
         return _parse_options(f"--{each.strip()}" for each in f" {words}".split(" --")[1:])
 
     def files(self) -> tuple[list[Path], list[Path]]:
@@ -186,7 +189,8 @@ def find_instance(given: Mapping[str, str], taken: Sequence[Path]) -> Instance:
 
 
 def port_of(process: ServerProcess) -> str:
-    return _parse_options(process.arguments).get("port") or _port_in_files(Instance(process.program, _config_of(process)))
+    instance = Instance(process.program, _config_of(process), process.user)
+    return _parse_options(process.arguments).get("port") or _port_in_files(instance)
 
 
 def _port_in_files(instance: Instance) -> str:
@@ -278,12 +282,8 @@ class MariadbServer:
             raise refusal(
                 "this server is a replica", "the cluster would end its replication", "run STOP SLAVE and RESET SLAVE ALL"
             )
+        refuse_files_elsewhere(now)
         data = Path(now["datadir"]).resolve()
-        for name in _FOLDERS_OF_DATA:
-            if (data / now.get(name, "")).resolve() != data:
-                raise refusal(
-                    f"{name} is not the data directory", "a copy would lack its files", "move them, and remove the setting"
-                )
         if link := next(
             (
                 path

@@ -97,6 +97,7 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
             credentials.create_credentials(session, database.id, server.secret_parameter, server.secret(login))
         adoption.prepare(survey, undo)
         adoption.record_as_last_primary(undo)
+        before = session.cluster.configuration()  # The recovery may have taken hours, in which others have made changes.
         after = before.copy()
         remove_constraint(after, awaited_copy_constraint_id(database.id, local))
         set_running(after, database, is_running=True)

@@ -196,6 +196,11 @@ def seal(key: bytes, context: str, message: Request | Answer) -> str:
     return base64.b64encode(nonce + sealed).decode()
 
 
+def nonce_of(word: str) -> bytes:
+    """Return what tells a sealed message from all others, however its word is spelled."""
+    return base64.b64decode(word)[:_NONCE_BYTES]
+
+
 def unseal(key: bytes, context: str, word: str) -> bytes:
     """Return the encoded message in `word`, or b"" if it was not sealed with this key for this context."""
     try:

@@ -366,7 +366,7 @@ class PostgresqlServer:
         """The agent adds these lines at its first probe, but creates the files only when it starts the server."""
         folder, config = Path(self._parameters["tmpdir"]), Path(self._parameters["config"])
         folder.mkdir(mode=0o700, exist_ok=True)
-        shutil.chown(folder, self._instance.user)
+        os.lchown(folder, pwd.getpwnam(self._instance.user).pw_uid, -1)  # That user could have put a link there.
         files = {"recovery.conf": b""} | ({"rep_mode.conf": b"synchronous_standby_names = ''\n"} if self._is_synchronous else {})
         text = config.read_bytes()
         for name, data in files.items():

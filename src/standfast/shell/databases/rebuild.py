@@ -47,7 +47,7 @@ from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress, ServerHost
 from standfast.shell.databases.settings_files import Settings
-from standfast.shell.databases.undo import Undo, all_or_nothing
+from standfast.shell.databases.undo import Undo, all_or_nothing, uninterrupted
 from standfast.shell.editing.node_attributes import NodeAttributes
 
 if TYPE_CHECKING:
@@ -94,12 +94,20 @@ def rebuild_replica(session: CommandContext, database: Database, *, is_agreed: b
         _require_same_primary(session, database, name)
         NodeAttributes(session.cluster, "nodes").put([node], database.id + DATA_STATUS_SUFFIX, DISCONNECTED)
         undo.keep_changes()
-        if old := folders.exchange(host.user):
-            where = english_list(list(map(str, old)))
-            session.output.write(f"The old data is in {where}. Delete it once you are sure that you need nothing from it.")
-        host.finish_copy(description, folders.old(host.data))
+        with uninterrupted():
+            if old := folders.exchange(host.user):
+                session.output.write(_where_the_old_data_is(database, old, folders))
+            host.finish_copy(description, folders.old(host.data))
     _end_doubt_about_copies(session, database)
     return _start_replica(session, database, node)
+
+
+def _where_the_old_data_is(database: Database, old: list[Path], folders: NewFolders) -> str:
+    """pg_rewind deletes all files that the primary lacks, in the data directory and in the tablespaces."""
+    where = f"The old data is in {english_list(list(map(str, old)))}."
+    if database.agent_type == "pgsql" and any(place in each.parents for place in folders.places for each in old):
+        return f"{where} Move what you need out of the server's folders, where a rewind after a failover would delete it."
+    return f"{where} Delete it once you are sure that you need nothing from it."
 
 
 def _fitting_description(primary: Peer, host: ServerHost) -> Description:

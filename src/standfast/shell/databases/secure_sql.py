@@ -26,7 +26,7 @@ from standfast.shell.databases.host_preparation import next_user, present_login,
 from standfast.shell.databases.peer_requests import DropLogin, TakeSettings, require_answers
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.switchover import FOLLOW_TIMEOUT_S, checked_target
-from standfast.shell.databases.undo import all_or_nothing
+from standfast.shell.databases.undo import all_or_nothing, uninterrupted
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -74,8 +74,9 @@ def secure_pair(session: CommandContext, database: Database, *, is_agreed: bool)
         session.change(partial(set_running, database=database, is_running=False))
         if wait_for_status(session, database, lambda now: not now.running, COMMAND_TIMEOUT_S).running:
             raise Refused(error("database.running", f"{database.id} has not stopped", "", "crm doctor"))
-        credentials.store_secrets(session, database.id, {server.secret_parameter: server.secret(login)})
-        session.change(use_new_login)
+        with uninterrupted():  # The old user cannot log in with the new password.
+            credentials.store_secrets(session, database.id, {server.secret_parameter: server.secret(login)})
+            session.change(use_new_login)
 
     wait_for_status(session, database, lambda now: bool(now.primary), COMMAND_TIMEOUT_S)
     status = wait_for_status(session, database, lambda now: bool(now.primary and now.ready_replicas), FOLLOW_TIMEOUT_S)

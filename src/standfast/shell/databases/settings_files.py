@@ -17,6 +17,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from standfast.base.report import Refused, error
 from standfast.host.atomic_file import write_file
 from standfast.host.other_user import acting_as
 from standfast.shell.databases.undo import Undo
@@ -77,17 +78,21 @@ class Settings(Struct, frozen=True):
             path = Path(file.path)
             if not file.is_needed():
                 continue
+            _refuse_planted_link(path)
             if file.data is None:
                 with _acting_in(path.parent):
                     path.mkdir()
                     _set_access(path, file)
-            elif path.exists():
+                continue
+            if exists := path.exists():
                 _keep_old_file(path, old_suffix, undo)
+            # A file that has got a password on the other host must not stay readable for everybody here.
+            if exists and not path.stat().st_mode & ~file.mode & stat.S_IROTH:
                 replace_file(path, file.data, undo)
             else:
                 remember_file(path, undo)
                 with _acting_in(path.parent):
-                    write_file(path, file.data)
+                    write_file(path, file.data, follows_link=exists)
                     _set_access(path, file)
 
 
@@ -121,6 +126,7 @@ def replace_file(path: Path, data: bytes, undo: Undo) -> None:
 
 def remember_file(path: Path, undo: Undo) -> None:
     """Let `undo` restore the file as it is now, or delete it if it does not exist yet."""
+    _refuse_planted_link(path)
     with _acting_in(path.parent):
         old = (path.read_bytes(), stat.S_IMODE(path.stat().st_mode)) if path.exists() else None
 
@@ -135,10 +141,20 @@ def remember_file(path: Path, undo: Undo) -> None:
 
 
 def _keep_old_file(path: Path, suffix: str, undo: Undo) -> None:
+    _refuse_planted_link(path)
     kept = path.with_name(path.name + suffix)
     remember_file(kept, undo)
     with _acting_in(path.parent):
         write_file(kept, path.read_bytes())
+
+
+def _refuse_planted_link(path: Path) -> None:
+    """Root works in its own folders with its own rights. But a group may write to one, as to /var/log/postgresql."""
+    for each in (*reversed(path.parents), path):
+        if each.is_symlink() and each.lstat().st_uid not in (0, os.geteuid()) and each.parent.stat().st_mode & 0o022:
+            raise Refused(error("database.link", f"{each} is a link that root has not made", "", "remove it, or give it to root"))
+        if each.exists() and each.stat().st_uid != 0:
+            return
 
 
 def _acting_in(folder: Path) -> contextlib.AbstractContextManager[None]:

@@ -1,0 +1,149 @@
+"""`crm database` works as root among files that a server's user controls, and beside data that must stay as it is."""
+
+from __future__ import annotations
+
+import base64
+import getpass
+import os
+import shutil
+import stat
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from standfast.base.report import Refused
+from standfast.shell.databases import answer_request, data_folders, mariadb_copy, mariadb_server, postgresql_server
+from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.mariadb_host import MariadbHost
+from standfast.shell.databases.peer_requests import Examine, Rebuild, seal
+from standfast.shell.databases.server_process import ServerProcess
+from standfast.shell.databases.settings_files import Settings, SettingsFile
+from standfast.shell.databases.undo import Undo
+
+USER, OTHER_USER = getpass.getuser(), "daemon"
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+
+
+@pytest.fixture
+def folder() -> Iterator[Path]:
+    """Unlike `tmp_path`, this one is open to other users."""
+    with tempfile.TemporaryDirectory(prefix="standfast-test-") as name:
+        os.chmod(name, 0o755)
+        yield Path(name)
+
+
+def program(folder: Path, text: str) -> Path:
+    path = folder / "mariadbd"
+    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return path
+
+
+def test_server_that_recovers_a_copy_or_checks_the_settings_is_kept_away_from_the_old_data(tmp_path: Path) -> None:
+    binary = program(tmp_path, f"printf '%s\\n' \"$@\" > {tmp_path}/options; exit 1")
+    host = MariadbHost({"binary": str(binary), "user": USER}, "test-node-1")
+    for use in (host.check_settings, lambda: host.record_position(tmp_path / "copy", "bin", mariadb_copy.End())):
+        with pytest.raises(Refused):
+            use()
+        options = dict(line.partition("=")[::2] for line in (tmp_path / "options").read_text().splitlines())
+        for name in ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path"):
+            assert options[f"--{name}"] == options["--datadir"] != str(host.data)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("innodb_log_group_home_dir", "/srv/redo"), ("innodb_data_file_path", "/var/lib/mysql/ibdata1:12M")]
+)
+def test_primary_sends_no_copy_that_could_not_do_without_the_replicas_old_files(name: str, value: str) -> None:
+    names = ("log_bin_index", "relay_log_index", "pid_file", "log_error", "general_log_file", "slow_query_log_file")
+    now = dict.fromkeys((*names, "log_bin_basename", "relay_log_basename"), "") | {"datadir": "/var/lib/mysql/"}
+    mariadb_copy.FileSender(now | {"innodb_data_home_dir": "/var/lib/mysql", "innodb_undo_directory": "./"}, print)
+    with pytest.raises(Refused, match=name):
+        mariadb_copy.FileSender(now | {name: value}, print)
+
+
+@needs_root
+def test_program_of_another_users_server_is_asked_with_that_users_rights(folder: Path) -> None:
+    binary = program(folder, 'echo; echo "--port=$(id -un)"')
+    assert mariadb_server.port_of(ServerProcess(1, binary, (), folder, OTHER_USER, is_outdated=False)) == OTHER_USER
+
+
+@needs_root
+def test_link_in_place_of_the_agents_folder_gives_nothing_away(folder: Path) -> None:
+    home, other = folder / "home", folder / "other"
+    for each in (home, other):
+        each.mkdir()
+    shutil.chown(home, OTHER_USER)
+    (home / "tmp").symlink_to(other)
+    (home / "postgresql.conf").touch()
+    instance = postgresql_server.Instance(folder, home / "postgresql.conf", home, OTHER_USER)
+    server = postgresql_server.PostgresqlServer(instance, {"rep_mode": "sync"}, [])
+    server._parameters = {"tmpdir": str(home / "tmp"), "config": str(instance.config)}
+    with pytest.raises(PermissionError):
+        server._include_files_of_the_agent(Undo())
+    assert other.owner() == "root"
+
+
+@needs_root
+def test_settings_are_not_written_through_a_link_in_a_folder_that_root_shares(folder: Path) -> None:
+    shared, other = folder / "log", folder / "other"
+    shared.mkdir()
+    shared.chmod(0o1775)
+    other.write_text("root's")
+    (shared / "more.conf").symlink_to(other)
+    subprocess.run(["chown", "--no-dereference", OTHER_USER, shared / "more.conf"], check=True)
+    with pytest.raises(Refused, match="is a link"):
+        Settings((SettingsFile(str(shared / "more.conf"), b"new", 0o644, OTHER_USER, OTHER_USER),)).install(".old", Undo())
+    assert other.read_text() == "root's"
+
+
+def test_file_that_others_cannot_read_on_its_host_is_not_public_here(tmp_path: Path) -> None:
+    path = tmp_path / "server.conf"
+    path.write_text("")
+    path.chmod(0o644)
+    Settings((SettingsFile(str(path), b"password", 0o640, path.owner(), path.group()),)).install(".old", Undo())
+    assert (path.read_text(), stat.S_IMODE(path.stat().st_mode)) == ("password", 0o640)
+
+
+def test_data_directory_with_a_mount_point_inside_is_not_set_aside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    data = tmp_path / "main"
+    (data / "pg_wal").mkdir(parents=True)
+    monkeypatch.setattr(data_folders, "_mount_points", lambda: [Path("/"), data / "pg_wal"], raising=False)
+    with pytest.raises(Refused, match="pg_wal is a mount point"), NewFolders(data, [], "tmp", ".old").made(USER):
+        pass
+    assert list(tmp_path.iterdir()) == [data]
+
+
+@needs_root
+def test_folder_that_the_primary_names_is_not_taken_if_it_has_somebody_elses_files_here(tmp_path: Path) -> None:
+    disk = tmp_path / "disk"
+    (disk / "lost+found").mkdir(parents=True)
+    folders = NewFolders(tmp_path / "main", [disk], "tmp", ".old")
+    with folders.made(OTHER_USER):
+        pass
+    (disk / "backups").mkdir()
+    with pytest.raises(Refused, match="disk is not empty"), folders.made(OTHER_USER):
+        folders.exchange(OTHER_USER)
+
+
+def test_tablespace_may_be_a_link(tmp_path: Path) -> None:
+    (tmp_path / "disk").mkdir()
+    (place := tmp_path / "space").symlink_to("disk")
+    folders = NewFolders(tmp_path / "main", [place], "tmp", ".old")
+    with folders.made(USER):
+        (folders.new(place) / "PG_15_1").mkdir()
+        folders.exchange(USER)
+    assert [each.name for each in (tmp_path / "disk").iterdir()] == ["PG_15_1"]
+
+
+def test_request_that_changes_a_host_is_carried_out_only_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(answer_request, "STATE_DIR", str(tmp_path))
+    first, second = (seal(bytes(32), "alpha", Rebuild()) for _ in range(2))
+    for request, word in ((Rebuild(), first), (Rebuild(), second), (Examine(), first)):
+        answer_request.refuse_repetition(request, word)
+    assert base64.b64decode(f"!{first}") == base64.b64decode(first)
+    for word in (first, f"!{first}"):
+        with pytest.raises(Refused, match="carried out before"):
+            answer_request.refuse_repetition(Rebuild(), word)
