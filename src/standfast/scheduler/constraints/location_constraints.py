@@ -84,7 +84,9 @@ def _add_location_for_resource(
     node_name = constraint.get("node")
     text = score if score is not None else constraint.get("score")
     if node_name is None or text is None:
-        _add_location_from_rule(cluster, constraint, rsc, submatches)
+        # Schemas before 4.0 allow several rules, and each has its own score.
+        for element in constraint.iterchildren("rule"):
+            _add_location_from_rule(cluster, constraint, resolve_id_ref(cluster, element), rsc, submatches)
         return
     node = cluster.find_node(node_name)
     if node is None:
@@ -98,9 +100,9 @@ def _add_location_for_resource(
     _register_location(cluster, constraint, constraint.get("id") or "", rsc, wanted, [(node, points)])
 
 
-def _add_location_from_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, submatches: tuple[str, ...]) -> None:
-    element = constraint.find("rule")
-    rule = None if element is None else resolve_id_ref(cluster, element)
+def _add_location_from_rule(
+    cluster: Cluster, constraint: etree._Element, rule: etree._Element | None, rsc: Resource, submatches: tuple[str, ...]
+) -> None:
     name = constraint.get("id")
     if rule is None:
         return
