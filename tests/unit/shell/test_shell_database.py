@@ -550,16 +550,37 @@ def test_source_is_refused_while_the_cluster_may_run_the_database(monkeypatch: p
     assert "crm database stop pg" in shell.run("database", "source", "--yes")[2]
 
 
-def test_source_keeps_what_others_have_configured_during_the_recovery(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def stopped_pair(host: Host, monkeypatch: pytest.MonkeyPatch) -> tuple[Shell, SchedulingManager]:
     for name, value in {"require_root": None, "local_server": host, "next_user": "standfast_replication"}.items():
         monkeypatch.setattr(new_source, name, lambda *_, value=value: value)
     monkeypatch.setattr(new_source, "_rebuild_others", lambda *_: True)
     shell, manager = pair(ONE)
     assert shell.run("resource", "stop", "pg-clone")[0]
+    return shell, manager
+
+
+def test_source_keeps_what_others_have_configured_during_the_recovery(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    shell, manager = stopped_pair(host, monkeypatch)
     host.start_as_source = lambda: Shell(manager).run("resource", "ban", "pg-ip", TWO)
     is_good, _, said = shell.run("database", "source", "--yes")
     assert is_good, said
     assert f"cli-ban-pg-ip-on-{TWO}" in manager.constraints()
+
+
+def test_source_starts_nothing_that_needs_the_database_before_it_has_a_primary(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shell, manager = stopped_pair(host, monkeypatch)
+    host.start_as_source, settle, seen = lambda: None, manager.settle, []
+
+    def settle_and_look() -> None:
+        settle()
+        holders = next(each.nodes for each in manager.situation().resources if each.id == "pg-ip")
+        seen.append((holders, manager.roles().get(ONE)))
+
+    monkeypatch.setattr(manager, "settle", settle_and_look)
+    assert shell.run("database", "source", "--yes")[0]
+    assert {each for each in seen if each[0]} == {seen[-1]} == {((ONE,), "Promoted")}
 
 
 def test_signal_does_not_leave_the_old_user_with_the_new_password(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:

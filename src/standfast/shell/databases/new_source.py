@@ -18,12 +18,14 @@ from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.primitive_settings import meta_attributes_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
+from standfast.compat.status_text_resources import all_primitives
 from standfast.crm_language import configuration_edit
 from standfast.crm_language.configuration import Configuration
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.databases import credentials
 from standfast.shell.databases.database_status import (
     Database,
+    DatabaseStatus,
     read_status,
     remove_constraint,
     require_database,
@@ -37,7 +39,7 @@ from standfast.shell.databases.peer_requests import Rebuild, RebuildResult, requ
 from standfast.shell.databases.postgresql_server import forget_role
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.undo import all_or_nothing
-from standfast.shell.editing.configuration_attributes import require_resource
+from standfast.shell.editing.configuration_attributes import META_ATTRIBUTES_TAG, require_resource, set_attribute
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -103,7 +105,7 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
         set_running(after, database, is_running=True)
         adoption.configure(after, survey)
         undo.add(partial(_replace_resources, session, before))
-        _replace_resources(session, configuration_edit.delete(before, [database.clone_id, database.id])[0])
+        _replace_resources(session, _without_database(before, database, read_status(session, database)))
         _replace_resources(session, after)
         adoption.await_takeover()
         undo.keep_changes()
@@ -118,6 +120,16 @@ def present_server(database: Database) -> dict[str, str]:
     paths = {"data": given.get("pgdata") or given.get("datadir"), "config": given.get("config")}
     paths["bin"] = os.path.dirname(given.get("pgctl", ""))
     return {name: path for name, path in paths.items() if path}
+
+
+def _without_database(configuration: Configuration, database: Database, status: DatabaseStatus) -> Configuration:
+    """The database's constraints leave with it, so the resources that wait for it must be kept stopped in another way."""
+    rest = configuration_edit.delete(configuration, [database.clone_id, database.id])[0]
+    running = {each.id.partition(":")[0] for each in all_primitives(status.situation.resources) if each.nodes}
+    for primitive in list(rest.section("resources").iter("primitive")):
+        if primitive.get("id") not in running and primitive.get("class") != "stonith":
+            set_attribute(rest, primitive, META_ATTRIBUTES_TAG, "target-role", "Stopped")
+    return rest
 
 
 def _replace_resources(session: CommandContext, wanted: Configuration) -> None:
