@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from standfast.base.database_records import rebuild_command
 from standfast.base.database_reports import ServerReport, State, Trouble
+from standfast.base.exit_reasons import is_lack_of_copy
 from standfast.base.quoting import quoted
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.finding import Finding, Impact
@@ -35,6 +36,11 @@ def troubled_servers(name: str, clone_id: str, reports: Mapping[str, ServerRepor
             yield Finding("database.deposed", state, advice, cause, resource=clone_id, node=node)
 
 
+def needs_new_copy(report: ServerReport) -> bool:
+    """Return True if no wait will bring this replica in sync."""
+    return report.state is State.DIVERGED or is_lack_of_copy(report.detail)
+
+
 def reason_of_unusable_replica(
     name: str, replicas: Sequence[str], reports: Mapping[str, ServerReport]
 ) -> tuple[str, Advice] | None:
@@ -49,6 +55,10 @@ def reason_of_unusable_replica(
         rebuild = Advice(f"log in to {node}", (rebuild_command(name),))
         if report.state is State.DIVERGED:
             return f"{name} on {node} has another history than its primary", rebuild
+        if is_lack_of_copy(report.detail):
+            return f"{node} has no copy of {name}, or refuses its replication user", rebuild
+        if report.state is State.REWINDING:
+            return f"{name} on {node} is being rewound", Advice("wait until that has ended")
         if report.trouble is Trouble.STALLED:
             return f"{name} on {node} cannot apply what it has received: {report.detail}", rebuild
         if report.lag_s:

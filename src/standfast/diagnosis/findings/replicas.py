@@ -12,7 +12,7 @@ from standfast.base.quoting import quoted
 from standfast.compat.status_text_resources import all_primitives
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import DRBD_HANDLER_ID_PREFIX, Advice
-from standfast.diagnosis.findings.database_servers import reason_of_unusable_replica, troubled_servers
+from standfast.diagnosis.findings.database_servers import needs_new_copy, reason_of_unusable_replica, troubled_servers
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.under_way import replicas_catching_up
@@ -47,7 +47,7 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
 
         waiting = [(each, node) for each in clone.children if each.role == "Unpromoted" for node in each.nodes]
         behind = sorted(node for each, node in waiting if _is_behind(each, attributes.get(node, {})))
-        catching_up = replicas_catching_up(facts, name)
+        catching_up = "" if any(map(needs_new_copy, reports.values())) else replicas_catching_up(facts, name)
         if waiting and all(_is_distrusted(each, attributes.get(node, {})) for each, node in waiting):
             nodes = sorted(node for _, node in waiting)
             finding = _no_replica_in_sync(facts, clone.id, name, nodes)._replace(under_way=catching_up)
