@@ -59,6 +59,7 @@ MENU = {
         "docs/development/architecture.md",
         "docs/development/protocol.md",
         "docs/development/local-api.md",
+        "docs/development/corner-cases.md",
         "docs/development/rare-limits.md",
         "docs/development/threat-model.md",
         "docs/development/figures.md",

@@ -1,6 +1,6 @@
 """Holds the outages that the history reports to those that a client had, according to the trace.
 
-docs/monitoring.md lists the outages that no node can know. `_unseen_outage` and `_unseen_service` say when each case applies.
+corner-cases.md lists the outages that no node can know. `_unseen_outage` and `_unseen_service` say when each case applies.
 """
 
 from __future__ import annotations

@@ -32,7 +32,6 @@ CHECKED_WITHOUT_TYPING = {
     "./run package": "`./run package --try` builds the packages in the same way, and then runs tests/packages",
     "./run image": "the stage `image` of `.ci/run long` builds it, and runs it on live hosts",
     "./run install": "tests/packages/try_install.py runs it with a prefix",
-    "crm options set": "tests/texts/crm_call_answers_4.4.0.txt compares its answers with crmsh's",
     **dict.fromkeys(
         ('crm database init postgresql nodes="test-node-1 test-node-2" ip=172.16.0.110', "crm database rebuild postgresql"),
         "`./run faults --data` reads these from docs/databases.md, and types them",
