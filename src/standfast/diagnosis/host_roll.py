@@ -55,7 +55,7 @@ class Observation(NamedTuple):
 
 
 class HookEnded(NamedTuple):
-    """The hook has ended, or has run out of time. `failure` is empty if it has succeeded."""
+    """The hook has ended. `failure` is empty if it has succeeded."""
 
     now_s: float
     failure: str
@@ -129,7 +129,8 @@ class HostTurn:
         if isinstance(event, Observation):
             change = self._on_observation(event)
         elif isinstance(event, HookEnded):
-            change = RollChange(self._enter(RollStep.HOOK_ENDED, event.now_s)._replace(failure=event.failure))
+            failure = event.failure or describe_failure(self.roll, event.now_s)
+            change = RollChange(self._enter(RollStep.HOOK_ENDED, event.now_s)._replace(failure=failure))
         else:
             change = self._fail(event.failure)
         if change is not None:
@@ -177,9 +178,7 @@ class HostTurn:
     def _drain(self, seen: Observation) -> RollChange | None:
         remaining = [Obstacle("roll.not-drained", "it still runs a service", is_broken=True)] if seen.runs_services else []
         self._wait.observe(seen.now_s, [*seen.outages, *remaining], is_at_rest=seen.is_at_rest)
-        # Clients are not served meanwhile, so an outage in an idle cluster gets no time to mend itself.
-        is_down = seen.is_at_rest and any(each.is_broken and each in seen.outages for each in self._wait.obstacles)
-        if is_down or self._wait.is_hopeless or self.roll.is_overdue(seen.now_s):
+        if self._is_service_down(seen) or self._wait.is_hopeless or self.roll.is_overdue(seen.now_s):
             failure = f"{self.roll.node} could not hand its services over: {self._wait.reason}"
             return RollChange(self._enter(RollStep.CHECK, seen.now_s)._replace(failure=failure), standby=self._standby_at_end)
         if not self._wait.is_over:
@@ -196,6 +195,9 @@ class HostTurn:
         # A hook can take long. If another host was lost meanwhile, a reboot could cost the quorum or the last copy.
         remaining = [Obstacle("roll.not-drained", "it runs a service again", is_broken=True)] if seen.runs_services else []
         self._wait.observe(seen.now_s, [*seen.outages, *seen.handover_obstacles, *remaining], is_at_rest=seen.is_at_rest)
+        if self._is_service_down(seen):
+            failure = f"{self.roll.node} has left standby without its reboot, because it is needed: {self._wait.reason}"
+            return RollChange(self._enter(RollStep.RETURN, seen.now_s)._replace(failure=failure), standby=self._standby_at_end)
         if not self._wait.is_over:
             return self._fail_if_waiting_is_futile(seen, f"{self.roll.node} was not rebooted")
         return RollChange(self._enter(RollStep.REBOOT, seen.now_s)._replace(boot_id=seen.boot_id), action=HostAction.REBOOT)
@@ -220,6 +222,10 @@ class HostTurn:
             return RollChange(self._enter(RollStep.SETTLE, seen.now_s), holds_services=False)
         following = self._enter(RollStep.CHECK, seen.now_s)._replace(nodes=self.roll.nodes[1:], boot_id="", keeps_standby=False)
         return RollChange(following if following.nodes else None)
+
+    def _is_service_down(self, seen: Observation) -> bool:
+        """Return True if an idle cluster has an outage. Clients are not served meanwhile, so it gets no time to mend itself."""
+        return seen.is_at_rest and any(each.is_broken and each in seen.outages for each in self._wait.obstacles)
 
     @property
     def _standby_at_end(self) -> bool | None:

@@ -106,7 +106,7 @@ class Patching(TypedCluster):
         self.run(for_s)
 
     def _host(self, node):
-        def run_hook(_timeout_s):
+        def run_hook():
             self._record("hook", node)
             self.run(2)
             return self.hook(node)
@@ -199,6 +199,16 @@ def test_failed_hook_stops_the_roll_and_does_not_run_again_when_it_is_resumed():
     assert "another roll has not ended" in cluster.roll("--yes")[1]
     assert cluster.roll("resume")[0]
     assert cluster.done == turns(cluster.standby, cluster.holder)
+
+
+def test_patched_host_serves_without_its_reboot_if_the_other_is_lost_during_its_hook():
+    cluster = Patching()
+    cluster.hook = lambda _node: cluster.world.power_off(cluster.holder) or cluster.run(3) or ""
+    is_good, said = cluster.roll("--reboot --yes")
+    cluster.run(10)
+    assert not is_good
+    assert "has left standby without its reboot" in said
+    assert (cluster.done, cluster.serving_nodes) == ([("hook", cluster.standby)], [cluster.standby])
 
 
 def test_host_that_never_returns_releases_no_other_and_a_cancel_leaves_it_in_standby():

@@ -26,7 +26,7 @@ def host_with_hook(folder, script, mode=0o700):
 
 
 def test_output_of_a_failed_hook_is_kept_for_root_and_stays_out_of_the_record(folder):
-    failure = host_with_hook(folder, "echo hunter2 $DEBIAN_FRONTEND; exit 100").run_hook(10)
+    failure = host_with_hook(folder, "echo hunter2 $DEBIAN_FRONTEND; exit 100").run_hook()
     log = folder / "roll-hook.log"
     assert failure == f"{folder}/roll-hook ended with 100; its output is in {log}"
     assert (log.read_text(), log.stat().st_mode & 0o777) == ("hunter2 noninteractive\n", 0o600)
@@ -36,14 +36,14 @@ def test_output_of_a_failed_hook_is_kept_for_root_and_stays_out_of_the_record(fo
 def test_hook_that_is_not_executable_or_that_others_can_change_is_not_run(folder, mode, cure):
     host = host_with_hook(folder, f"touch {folder}/ran", mode)
     assert cure in host.faults(RollKind.HOOK)[0]
-    assert cure in host.run_hook(10)
+    assert cure in host.run_hook()
     assert not (folder / "ran").exists()
 
 
 def test_hook_in_a_folder_that_others_can_change_is_not_run(folder):
     host = host_with_hook(folder, "true")
     folder.chmod(0o777)
-    assert f"chmod go-w {folder})" in host.run_hook(10)
+    assert f"chmod go-w {folder})" in host.run_hook()
 
 
 def test_hook_that_is_a_dangling_link_is_a_fault_and_not_a_missing_hook(folder):

@@ -89,10 +89,11 @@ class LocalHost:
                 return f"users other than root could replace {self._hook} ({cure})"
         return ""
 
-    def run_hook(self, timeout_s: float) -> str:
+    def run_hook(self) -> str:
         """Run the hook, and return "" or how it has failed.
 
-        A hook that runs out of time is left running, because a package manager that is killed leaves its host broken.
+        This waits however long the hook takes, because a kill or a reboot under a package manager leaves the host broken. The
+        record's timeout meanwhile shows the roll as stopped.
         """
         if fault := self._hook_fault():
             return fault
@@ -102,11 +103,9 @@ class LocalHost:
                 hook = subprocess.Popen(
                     [self._hook], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, cwd="/", umask=0o022
                 )
-            code = hook.wait(timeout_s)
+            code = hook.wait()
         except OSError as failed:
             return f"{self._hook} cannot be run: {failed}"
-        except subprocess.TimeoutExpired:
-            return f"{self._hook} still runs after {timeout_s:g} s, as process {hook.pid}; its output is in {self._log}"
         # The output may hold secrets, and all of haclient can read the record.
         return f"{self._hook} ended with {code}; its output is in {self._log}" if code else ""
 
@@ -190,7 +189,7 @@ def take_turn(session: CommandContext, node: str, host: LocalHost) -> None:
         if change is None or not store_change(session, roll, change):
             time.sleep(takeover_gate.POLL_INTERVAL_S)
         elif change.roll is not None and change.action is HostAction.RUN_HOOK:
-            failure = host.run_hook(roll.timeout_s)
+            failure = host.run_hook()
             _store_result(session, change.roll, HookEnded(session.now_s(), failure and f"on {node}, {failure}"))
             return
         elif change.roll is not None and change.action is HostAction.REBOOT and (failure := host.reboot()):
