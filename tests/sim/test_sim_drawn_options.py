@@ -57,6 +57,8 @@ TESTED_ELSEWHERE = {
     "live/guides/suse-nfs-drbd.toml": "promoted-max promoted-node-max",
     # Seeds draw both of its values only as defaults, with and without lone-boot=serve.
     "unit/scheduler/test_scheduler_old_data.py": "old-data",
+    # The databases have seeds and a judge of their own.
+    "sim/databases/database_cluster.py": "replication",
     # The checker does not know what these options promise.
     "sim/test_sim_one_primary.py": "split-brain",
     "live/services/test_live_long_rare_options.py": """
