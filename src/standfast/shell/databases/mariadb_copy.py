@@ -34,6 +34,7 @@ from standfast.host.other_user import acting_as, process_options
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, program_failed, run
 from standfast.shell.databases.server_host import CopyProgress, refusal
 
+_VERSION_MARKS = (".flag", "_upgrade_info")
 BACKUP_TOOL, UNPACKER = "mariadb-backup", "mbstream"
 IGNORED_PREFIX = ".standfast"
 FOLDERS_OF_DATA = ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path")
@@ -218,7 +219,7 @@ class FileSender:
 
     def send_version_marks(self) -> None:
         """Send the files from which the package and mariadb-upgrade read the data's version."""
-        self._send_changes({path: now for path, now in self._list().items() if path.endswith((".flag", "_upgrade_info"))})
+        self._send_changes({path: now for path, now in self._list().items() if path.endswith(_VERSION_MARKS)})
 
     def _list(self) -> dict[str, tuple[int, int, int]]:
         """Return the size, the time of the last change and the inode of each file. A folder has the size -1."""
@@ -227,6 +228,8 @@ class FileSender:
             if Path(top) == self._data:
                 folders[:], names[:] = ([name for name in each if not self._is_skipped(name)] for each in (folders, names))
             for path in (Path(top, name) for name in (*folders, *names)):
+                if path.name.endswith(_VERSION_MARKS) and not os.access(path, os.R_OK, effective_ids=True):
+                    continue  # mariadb-upgrade writes it as root. Without it, that program only runs once more.
                 if path.is_symlink() or path.suffix == ".isl":
                     raise Refused(
                         error("database.layout", f"{path} points elsewhere", "", "move the table into the data directory")
