@@ -77,6 +77,7 @@ LACKS = (
     package("sshd or sudo", r"sshd", "openssh-server sudo"),
     package("Chromium", r"chromium", "chromium"),
     package("Redis", r"(?i)redis", "redis-server"),
+    package("mariadb-backup", r"mariadb-backup", "mariadb-backup"),
     package("keepalived", r"keepalived", "keepalived haproxy"),
     package("spin", r"\bspin\b", "spin gcc"),
     package("nginx", r"nginx", "nginx-light"),

@@ -6,13 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from standfast.base.cluster_status import ResourceStatus
 from standfast.base.database_records import UNVERIFIED_SUFFIX, awaited_copy_constraint_id, rebuild_command
-from standfast.base.database_reports import read_reports
 from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.base.quoting import quoted
 from standfast.compat.status_text_resources import all_primitives
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import DRBD_HANDLER_ID_PREFIX, Advice
-from standfast.diagnosis.findings.database_servers import needs_new_copy, reason_of_unusable_replica, troubled_servers
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.under_way import replicas_catching_up
@@ -33,6 +31,10 @@ def unusable_replicas(facts: Facts) -> Iterator[Finding]:
     for clone in facts.situation.resources:
         if clone.kind != "clone" or all(each.role != "Promoted" for each in clone.children):
             continue
+        # These modules load msgspec, which the status of a cluster without a database can do without.
+        from standfast.base.database_reports import read_reports
+        from standfast.diagnosis.findings.database_servers import needs_new_copy, reason_of_unusable_replica, troubled_servers
+
         name = _id_without_instance_number(clone.children[0])
         reports = {} if facts.cib is None else read_reports(facts.cib, name)
         yield from troubled_servers(name, clone.id, reports)
