@@ -22,7 +22,7 @@ BOTH = tuple(HOSTS)
 
 @pytest.fixture(scope="module")
 def drawn() -> list[History]:
-    return [draw(seed, database) for seed in range(105) for database in DATABASES]
+    return [draw(seed, database) for seed in range(175) for database in DATABASES]
 
 
 def test_seed_always_draws_the_same_history_and_other_seeds_draw_others(drawn: list[History]) -> None:

@@ -1,12 +1,14 @@
 """`./run faults --data`: plays histories of faults on a real database, and checks that no acknowledged write is lost.
 
-Each history gets fresh Debian hosts with systemd, set up by the commands of docs/databases.md. The exit code is 1 if a history
+The hosts run Debian with systemd, and are set up by the commands of docs/databases.md. The exit code is 1 if a history
 failed, and 2 if none failed but one could not be judged. tests/live/data_faults/README.md explains the results.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
+import itertools
 import os
 import shutil
 import signal
@@ -19,7 +21,7 @@ from standfast.base.exit_codes import EXIT_INTERRUPTED
 from tests.live.data_faults import histories, product
 from tests.live.data_faults.guide import Unreadable
 from tests.live.data_faults.histories import History, SetUp
-from tests.live.data_faults.player import play
+from tests.live.data_faults.player import Stage
 from tests.live.data_faults.verdict import Result
 from tests.live.data_faults.waits import Interrupted, Waits
 from tests.packages import systems
@@ -40,7 +42,7 @@ def main() -> int:
     if os.geteuid():
         parser.error("hosts with systemd need root")
     try:
-        results = _play_all(chosen, product.prepare(options.commit, options.release), options.jobs, options.keep)
+        results = _play_all(chosen, product.prepare(options.commit, options.release), options)
     except (RuntimeError, Unreadable) as error:
         parser.error(str(error))
     except (Interrupted, KeyboardInterrupt):
@@ -53,8 +55,8 @@ def main() -> int:
 
 def _choose_histories(options: argparse.Namespace) -> dict[str, History]:
     """Return the histories to play, by the names of their folders of logs. Raise ValueError if one cannot be played."""
-    if options.histories < 1 or options.jobs < 1:
-        raise ValueError("--histories and --jobs must be positive")
+    if min(options.histories, options.jobs, options.in_turn) < 1:
+        raise ValueError("--histories, --jobs and --in-turn must be positive")
     chosen = {}
     for file in options.play:
         try:
@@ -68,25 +70,37 @@ def _choose_histories(options: argparse.Namespace) -> dict[str, History]:
     return chosen
 
 
-def _play_all(chosen: dict[str, History], tested: product.Product, jobs: int, keep: Path) -> Counter[Result]:
+def _play_all(chosen: dict[str, History], tested: product.Product, options: argparse.Namespace) -> Counter[Result]:
     """Play the histories, and print a line for each as it ends."""
     waits = Waits()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: waits.interrupt())
 
-    def play_one(name: str) -> Result:
+    def play_one(stage: Stage, name: str) -> Result:
         waits.sleep(0)  # After an interruption, no further history begins.
-        folder = keep / tested.name / name
+        folder = options.keep / tested.name / name
         shutil.rmtree(folder, ignore_errors=True)
-        played = play(chosen[name], tested, folder, waits)
+        played = stage.play(chosen[name], folder)
         line = f"{tested.name} {name:32} {played.verdict.result:10} {played.took_s:4.0f} s  {played.verdict.reason}"
         if played.rebuilds:
             line += f"; rebuilt replicas: {played.rebuilds}"
         systems.say(line if played.verdict.has_passed else f"{line}\n     the history and the logs are in {folder}")
         return played.verdict.result
 
-    with ThreadPoolExecutor(jobs) as pool:
-        return Counter(pool.map(play_one, chosen))
+    def play_in_turn(names: list[str]) -> list[Result]:
+        with contextlib.closing(Stage(tested, waits)) as stage:
+            return [play_one(stage, name) for name in names]
+
+    with ThreadPoolExecutor(options.jobs) as pool:
+        return Counter(itertools.chain.from_iterable(pool.map(play_in_turn, _sharing_hosts(chosen, options.in_turn))))
+
+
+def _sharing_hosts(chosen: dict[str, History], count: int) -> list[list[str]]:
+    """Return the names in groups of up to `count`, each of one database and set-up."""
+    alike: dict[tuple[str, SetUp], list[str]] = {}
+    for name, history in chosen.items():
+        alike.setdefault((history.database, history.set_up), []).append(name)
+    return [names[start : start + count] for names in alike.values() for start in range(0, len(names), count)]
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -101,6 +115,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--commit", default="", help="test this commit's source and guide instead of the working tree's")
     add("--release", default=systems.OWN_RELEASE, help="the hosts' Debian release (default: this machine's)")
     add("--jobs", type=int, default=1, help="how many histories are played at once (default 1)")
+    add("--in-turn", type=int, default=1, metavar="N", help="how many histories may use the same hosts (default 1)")
     add("--keep", type=Path, default=Path("build/data-faults"), metavar="DIR", help="where the logs go (default %(default)s)")
     return parser
 

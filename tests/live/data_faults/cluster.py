@@ -57,6 +57,8 @@ class Cluster:
         self.servers = site.machines if database in TRIOS else site.machines[:2]
         """The hosts that run a database server."""
         self.clients = [Client(space, self.server) for space in site.clients]
+        self._values = itertools.count(1)
+        self._silence_ms = 0
 
     def close(self) -> None:
         for client in self.clients:
@@ -66,8 +68,7 @@ class Cluster:
         """Create the cluster and the database, and start the clients. Raise RuntimeError or TimeoutError if a step fails."""
         on_each(self.site.machines, Machine.wait_until_up)
         self._form_cluster()
-        if silence_ms:
-            self.nodes[0].must(f"crm corosync set standfast.silence_floor_ms {silence_ms}")
+        self.set_silence(silence_ms)
         if self.server.before_set_up:
             on_each(self.servers, lambda host: host.must(self.server.before_set_up))
         addresses = {host.name: host.address for host in self.servers}
@@ -77,15 +78,33 @@ class Cluster:
             self.nodes[0].must("crm configure property no-quorum-policy=ignore")
         self.start_clients([ADDRESS])
 
+    def set_silence(self, silence_ms: int) -> None:
+        """Set the cluster's timeout. 0 stands for the default."""
+        if silence_ms != self._silence_ms:
+            self.nodes[0].must(f"crm corosync set standfast.silence_floor_ms {silence_ms or ''}")
+            self._silence_ms = silence_ms
+
+    def replace(self, host: Machine) -> None:
+        """Boot a host that was installed anew, and follow docs/nodes.md. Raise RuntimeError or TimeoutError if a step fails."""
+        self.site.boot(host)
+        host.wait_until_up()
+        other = next(node for node in self.nodes if node is not host)
+        _join(host, other.must("crm cluster invite"), "--replace")
+
     def start_clients(self, addresses: list[str]) -> None:
         """Create the clients' table once there is a primary, and wait until their writes reach every server."""
         self.waits.until("there is a primary", START_S, self.primary)
         if self.server.after_set_up:
             self.waits.until("the primary creates the table", START_S, self._create_table)
-        values = itertools.count(1)
         for client in self.clients:
-            client.start_writing(addresses, values)
+            client.start_writing(addresses, self._values)
         self.wait_until_whole()
+
+    def restart_clients(self) -> None:
+        """Let the stopped clients forget their writes, and go on with new values."""
+        for client in self.clients:
+            client.writes.clear()
+            client.start_writing([ADDRESS], self._values)
 
     def wait_until_whole(self) -> None:
         since_s = time.monotonic()
@@ -167,8 +186,8 @@ def _is_connected_to_qnetd(node: Machine) -> bool:
     return re.search(r"State:\s+Connected", node.type("corosync-qdevice-tool -s", is_logged=False).output) is not None
 
 
-def _join(host: Machine, invitation: str) -> None:
+def _join(host: Machine, invitation: str, options: str = "") -> None:
     """Type the line that `crm cluster init` or `invite` has printed."""
     if not (token := re.search(r"crm cluster join <<< *(\S+)", invitation)):
         raise RuntimeError(f"there is no invitation in: {invitation}")
-    host.must(f"crm cluster join --yes <<< {token[1]}")
+    host.must(f"crm cluster join --yes {options} <<< {token[1]}")

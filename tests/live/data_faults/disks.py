@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import struct
@@ -12,6 +13,7 @@ from tests.packages.systems import run_quietly
 
 DISK_BYTES = 4 * 2**30
 """The disk's size. Only the blocks in use take memory."""
+_BLOCK_BYTES = 4096
 _EXT4_IOC_SHUTDOWN, _EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
 """See "Ioctls" in the kernel's admin-guide/ext4. After this request, no data and no journal entry reaches the device."""
 
@@ -30,6 +32,23 @@ class Disk:
 
     def flush(self) -> None:
         run_quietly("sync", "--file-system", self.folder)
+
+    def fill(self) -> None:
+        """Take every free block, those for root too. That costs no memory, because nothing is written."""
+        with open(self.folder / "filler", "wb") as filler:
+            size, step = 0, DISK_BYTES
+            while step >= _BLOCK_BYTES:
+                try:
+                    os.posix_fallocate(filler.fileno(), size, step)
+                    size += step
+                except OSError as fault:
+                    if fault.errno != errno.ENOSPC:
+                        raise
+                    step //= 2
+
+    def free(self) -> None:
+        (self.folder / "filler").unlink(missing_ok=True)  # A power cut may have taken it.
+        self.flush()
 
     def lose_power(self) -> None:
         """Refuse all further writes, and discard those that are still in the page cache."""

@@ -24,6 +24,8 @@ TRIOS = ("galera", "rabbitmq")
 """The databases that have a server on each of three nodes."""
 DATABASES = (*PAIRS, *TRIOS)
 ASYNCHRONOUS = ("postgresql-async", "redis")
+WITH_CHORES = ("postgresql", "mariadb")
+"""The databases whose servers also suffer the actions in `_SERVER_WEIGHTS`."""
 
 FEWEST_EVENTS, MOST_EVENTS = 3, 6
 LONG_SILENCE_MS = 9000
@@ -55,6 +57,8 @@ class Fact(enum.StrEnum):
     SERVED = "served"
     """The cluster has had the time to react to the earlier steps, and acknowledges a write. It may rightly refuse to serve, so
     the history continues after a time limit."""
+    LEFT = "left"
+    """The primary has given up the address. A switchover may rightly be refused, so this has a time limit too."""
     WHOLE = "whole"
     """Writes are acknowledged and reach every server. The owner follows the manual to get there."""
 
@@ -87,6 +91,28 @@ class Action(enum.StrEnum):
     CLEAR = "clear"
     SWITCHOVER = "switchover"
     DRILL = "drill"
+    FREEZE = "freeze"
+    """Stops all processes of the database server, and no others."""
+    THAW = "thaw"
+    FILL_DISK = "fill-disk"
+    FREE_DISK = "free-disk"
+    LISTEN_LOCALLY = "listen-locally"
+    """Restarts the server with a settings file that makes it listen only on localhost."""
+    LISTEN_EVERYWHERE = "listen-everywhere"
+    TAKE_CONNECTIONS = "take-connections"
+    FREE_CONNECTIONS = "free-connections"
+    HOLD_REPLAY = "hold-replay"
+    """Pauses PostgreSQL's replay, or takes MariaDB's read lock."""
+    RELEASE_REPLAY = "release-replay"
+    MAINTAIN = "maintain"
+    """Puts the whole cluster into maintenance."""
+    MANAGE = "manage"
+    RESTORE = "restore"
+    """Takes a backup. Seconds later, in maintenance, it stops the server, puts the backup back, and starts the server."""
+    PUT_BACK = "put-back"
+    """The same, but the start is left to the cluster, which must keep the replica's later writes."""
+    REINSTALL = "reinstall"
+    """Replaces the host by a new one with an empty server, which joins under the same name."""
 
 
 ENDINGS = {
@@ -97,6 +123,12 @@ ENDINGS = {
     Action.PAUSE: Action.RESUME,
     Action.STANDBY: Action.ONLINE,
     Action.MOVE: Action.CLEAR,
+    Action.FREEZE: Action.THAW,
+    Action.FILL_DISK: Action.FREE_DISK,
+    Action.LISTEN_LOCALLY: Action.LISTEN_EVERYWHERE,
+    Action.TAKE_CONNECTIONS: Action.FREE_CONNECTIONS,
+    Action.HOLD_REPLAY: Action.RELEASE_REPLAY,
+    Action.MAINTAIN: Action.MANAGE,
 }
 """The action that ends each lasting event."""
 
@@ -115,6 +147,29 @@ _WEIGHTS = {
     Action.SWITCHOVER: 2,
     Action.DRILL: 2,
 }
+_SERVER_WEIGHTS = {
+    (Action.FREEZE, Role.PRIMARY): 12,
+    (Action.FREEZE, Role.REPLICA): 4,
+    (Action.FILL_DISK, Role.PRIMARY): 12,
+    (Action.FILL_DISK, Role.REPLICA): 4,
+    (Action.LISTEN_LOCALLY, Role.PRIMARY): 12,
+    (Action.TAKE_CONNECTIONS, Role.PRIMARY): 10,
+    (Action.TAKE_CONNECTIONS, Role.REPLICA): 3,
+    (Action.HOLD_REPLAY, Role.REPLICA): 14,
+    (Action.MAINTAIN, Role.PRIMARY): 14,
+    (Action.RESTORE, Role.PRIMARY): 14,
+    (Action.PUT_BACK, Role.PRIMARY): 8,
+    (Action.REINSTALL, Role.REPLICA): 14,
+}
+_NEEDS_WHOLE_CLUSTER = frozenset({Action.RESTORE, Action.PUT_BACK, Action.REINSTALL})
+"""These destroy a copy. At any other time it might be the only one with some acknowledged write."""
+_SEQUELS = {
+    Action.SWITCHOVER: (Fact.LEFT, Role.REPLICA),
+    Action.MAINTAIN: (Fact.SERVED, Role.REPLICA),
+    Action.HOLD_REPLAY: (Fact.SERVED, Role.PRIMARY),
+    Action.RESTORE: (Fact.SERVED, Role.PRIMARY),
+}
+"""The power cut that is hardest to survive after an action: when it comes, and whom it hits."""
 _OF_THE_PAIR = {
     Action.PART: Role.PRIMARY,
     Action.MOVE: Role.REPLICA,
@@ -167,6 +222,10 @@ class History:
                 raise ValueError(f"{step}: this set-up has no such host")
             if owed and step.fact == Fact.WHOLE:
                 raise ValueError(f"{step}: the cluster cannot be whole before `{' '.join(owed[0])}`")
+            if self.database not in WITH_CHORES and any(step.action == action for action, _ in _SERVER_WEIGHTS):
+                raise ValueError(f"{step}: the database must be {' or '.join(WITH_CHORES)}")
+            if step.action in _NEEDS_WHOLE_CLUSTER and step.fact != Fact.WHOLE:
+                raise ValueError(f"{step}: this step must wait for `{Fact.WHOLE}`")
             if step.action in ENDINGS:
                 owed.append((ENDINGS[step.action], step.role))
             elif (step.action, step.role) in owed:
@@ -222,11 +281,16 @@ class _Drawing:
         self._chance = chance
         self._is_trio = database in TRIOS
         self._is_asynchronous = database in ASYNCHRONOUS
+        self._has_chores = database in WITH_CHORES
         self._roles = _roles_of(set_up)
         self._lasting: list[Step] = []
 
     def add_event(self) -> None:
         """Add an event. About half of the events begin while an earlier one lasts."""
+        if sequel := self._sequel():
+            self.steps.append(sequel)
+            self._lasting.append(sequel)
+            return
         if len(self._lasting) > 1:
             self.end_events(keep=self._chance.choice((0, 0, 1, 2)))
         elif self._chance.random() < 0.45:
@@ -235,7 +299,7 @@ class _Drawing:
             self.end_events(keep=0)
         candidates = self._candidates()
         ((action, role),) = self._chance.choices(list(candidates), list(candidates.values()))
-        if self._lasting or (self.steps and self._chance.random() < 0.2):
+        if self._lasting or (self.steps and self._chance.random() < 0.2 and action not in _NEEDS_WHOLE_CLUSTER):
             step = Step(*self._moment(), action, role)
         else:
             step = Step(Fact.WHOLE, self._seconds(0.5, 4.5), action, role)
@@ -251,6 +315,15 @@ class _Drawing:
             event = choices[0] if self._chance.random() < 0.6 else self._chance.choice(choices)
             self.steps.append(Step(*self._moment(), ENDINGS[event.action], event.role))
             self._lasting.remove(event)
+
+    def _sequel(self) -> Step | None:
+        """Draw whether the last step gets its entry of `_SEQUELS`."""
+        if not (self._has_chores and self.steps and self.steps[-1].action in _SEQUELS):
+            return None
+        fact, role = _SEQUELS[self.steps[-1].action]
+        if role in self._away() or self._chance.random() < 0.35:
+            return None
+        return Step(fact, self._seconds(0, 0.6 if fact == Fact.LEFT else 4), Action.POWER_CUT, role)
 
     def _candidates(self) -> dict[tuple[Action, Role], int]:
         """Return the events that can begin now, with their weights."""
@@ -268,6 +341,10 @@ class _Drawing:
                 has_target = role != Role.THIRD or self._is_trio or action in _TAKES_HOST_AWAY
                 if role in self._roles and role not in away and has_target:
                     candidates[action, role] = share * weight
+        ailing = {step.role for step in self._lasting if (step.action, step.role) in _SERVER_WEIGHTS}
+        for (action, role), weight in _SERVER_WEIGHTS.items() if self._has_chores else ():
+            if role not in away | ailing and not (self._lasting and action in _NEEDS_WHOLE_CLUSTER):
+                candidates[action, role] = weight
         return candidates
 
     def _away(self) -> set[Role]:

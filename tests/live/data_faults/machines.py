@@ -106,15 +106,20 @@ class Machine:
             return f"-- {ADDRESS}\n" in Path(f"/proc/{self._systemd_pid}/net/fib_trie").read_text()
         return False
 
-    def kill(self, name: str) -> int:
-        """Kill the host's processes that have this name, and return how many there were."""
+    def cpu_s(self) -> float:
+        """Return the processor time that the host has used since it booted."""
+        usage = (_HIERARCHIES[-1] / self._group / "cpu.stat").read_text() if self._group else "usage_usec 0"
+        return int(usage.split()[1]) / 1e6
+
+    def kill(self, name: str, number: int = signal.SIGKILL) -> int:
+        """Send a signal to the host's processes that have this name, and return how many there were."""
         count = 0
         for folder, _, _ in os.walk(_HIERARCHIES[-1] / self._group) if self.is_on else ():
             with contextlib.suppress(OSError):
                 for pid in Path(folder, "cgroup.procs").read_text().split():
                     with contextlib.suppress(OSError):
                         if Path(f"/proc/{pid}/comm").read_text().strip() == name:
-                            os.kill(int(pid), signal.SIGKILL)
+                            os.kill(int(pid), number)
                             count += 1
         return count
 
@@ -210,6 +215,27 @@ class Site:
     def cut_power(self, machine: Machine) -> None:
         self._do(self._cut_power, machine)
 
+    def reinstall(self, machine: Machine) -> None:
+        """Cut a host's power, and give it the disk of a new host."""
+        self._do(self._reinstall, machine)
+
+    def set_disk(self, machine: Machine, *, is_full: bool) -> None:
+        disk = self._disks[machine]
+        self._do(disk.fill if is_full else disk.free)
+
+    def set_file(self, machine: Machine, folder_pattern: str, name: str, text: str) -> None:
+        """Write a file that survives a power cut, or remove it if `text` is empty. The host may be off."""
+
+        def change() -> None:
+            (folder,) = machine.root.glob(folder_pattern)
+            if text:
+                (folder / name).write_text(text)
+            else:
+                (folder / name).unlink(missing_ok=True)
+            self._disks[machine].flush()
+
+        self._do(change)
+
     def flush_disks(self) -> None:
         """Write all cached data, as the kernel does within a minute."""
         for disk in self._disks.values():
@@ -258,21 +284,33 @@ class Site:
             self._ends.callback(client.close)
             self._wire(client, f"172.16.0.{200 + number}")
         self._ends.callback(shutil.rmtree, self._folder, ignore_errors=True)
-        names = "".join(f"{machine.address} {machine.name}\n" for machine in self.machines)
         for machine in self.machines:
             if self._drops_page_cache:
                 self._disks[machine] = Disk(self._folder / f"{machine.name}.disk")
                 self._ends.callback(self._disks[machine].close)
             self._mount_root(machine)
             self._ends.callback(subprocess.run, ["umount", "--lazy", machine.root], check=True)
-            machine.write("/etc/hostname", f"{machine.name}\n")
-            machine.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
-            machine.write("/etc/resolv.conf", "")
-            machine.write("/etc/machine-id", f"{uuid.uuid4().hex}\n")
-            machine.write("/usr/sbin/fence_lab", power_switch.AGENT, 0o755)
-            _switch_folder(machine).mkdir()
+            self._install(machine)
         for machine in self.machines:
             self._boot(machine)
+
+    def _install(self, machine: Machine) -> None:
+        names = "".join(f"{each.address} {each.name}\n" for each in self.machines)
+        machine.write("/etc/hostname", f"{machine.name}\n")
+        machine.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
+        machine.write("/etc/resolv.conf", "")
+        machine.write("/etc/machine-id", f"{uuid.uuid4().hex}\n")
+        machine.write("/usr/sbin/fence_lab", power_switch.AGENT, 0o755)
+        _switch_folder(machine).mkdir()
+
+    def _reinstall(self, machine: Machine) -> None:
+        self._cut_power(machine)
+        run_quietly("umount", "--lazy", machine.root)
+        for folder in self._disks[machine].folder.glob("changes*"):
+            shutil.rmtree(folder)
+        self._mount_root(machine)
+        self._install(machine)
+        self._disks[machine].flush()
 
     def _mount_root(self, machine: Machine) -> None:
         if machine not in self._disks:

@@ -1,14 +1,16 @@
-"""Plays one history on a fresh site, and collects the evidence for its verdict."""
+"""Plays histories on a site, and collects the evidence for their verdicts."""
 
 from __future__ import annotations
 
 import contextlib
+import signal
 import subprocess
 import threading
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.live.data_faults.chores import CHORES, END_SESSIONS
 from tests.live.data_faults.cluster import LAG_S, Cluster, names_of
 from tests.live.data_faults.guide import Guide
 from tests.live.data_faults.histories import FAILURES, Action, Fact, History, Role, Step
@@ -28,6 +30,9 @@ SHUTDOWN_S = 150.0
 """How long the owner waits for a host to shut down before cutting its power."""
 CATCH_UP_S = 30.0
 """How long the replicas may take to apply the last writes at the end."""
+BACKUP_AGE_S = 2.0
+LEFT_S = 10.0
+"""How long a step waits for the primary to give up the address."""
 STARVED_SLOWDOWN = 5.0
 """A machine is starved if computing takes this many times as long as it would with a processor to itself."""
 
@@ -41,11 +46,13 @@ class Played:
 
 
 class Log:
-    """A file of events, each with the time of day and the seconds since the log began."""
+    """A file of events, each with the time of day and the seconds since the file began."""
 
     def __init__(self, path: Path) -> None:
-        self.begun_s = time.monotonic()
-        self._path = path
+        self.begin(path)
+
+    def begin(self, path: Path) -> None:
+        self.begun_s, self._path = time.monotonic(), path
         path.write_text("")
 
     def __call__(self, text: str) -> None:
@@ -54,21 +61,33 @@ class Log:
             file.write(f"{time.strftime('%T')} {time.monotonic() - self.begun_s:6.1f} s {indented}\n")
 
 
-def play(history: History, product: Product, folder: Path, waits: Waits) -> Played:
-    """Play a history. Write it and its log into `folder`, and add the hosts' logs unless it passes."""
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / "played.history").write_text(str(history))
-    log = Log(folder / "played.log")
-    guide = Guide(product.guide, history.database)
-    admitted_s = guide.admitted_s()
-    rebuilds = 0
-    with contextlib.ExitStack() as ends:
-        site = None
+class Stage:
+    """Plays histories of one database and set-up in turn. Close it afterwards.
+
+    A history that has passed leaves a whole cluster, so the next one uses the same hosts. Any other gets fresh ones.
+    """
+
+    def __init__(self, product: Product, waits: Waits) -> None:
+        self._product, self._waits = product, waits
+        self._ends = contextlib.ExitStack()
+        self._log: Log | None = None
+        self._cluster: Cluster | None = None
+
+    def close(self) -> None:
+        self._ends.close()
+        self._log = self._cluster = None
+
+    def play(self, history: History, folder: Path) -> Played:
+        """Play a history. Write it and its log into `folder`, and add the hosts' logs unless it passes."""
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "played.history").write_text(str(history))
+        self._log = log = self._log or Log(folder / "played.log")
+        log.begin(folder / "played.log")
+        guide = Guide(self._product.guide, history.database)
+        admitted_s = guide.admitted_s()
+        rebuilds = 0
         try:
-            site = ends.enter_context(Site(names_of(history.set_up), product.layers, log, drops_page_cache=True))
-            cluster = ends.enter_context(contextlib.closing(Cluster(site, guide, history.database, history.set_up, waits)))
-            cluster.create(history.silence_ms)
-            site.flush_disks()
+            cluster = self._prepare(history, guide, log)
         except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
             verdict = Verdict(Result.STARVED if is_starved() else Result.NOT_PLAYED, f"set-up: {' '.join(str(error).split())}")
         else:
@@ -76,9 +95,24 @@ def play(history: History, product: Product, folder: Path, waits: Waits) -> Play
             verdict = judge(player.play(history), admitted_s)
             rebuilds = player.owner.rebuilds
         log(f"{verdict.result}: {verdict.reason}")
-        if site is not None and not verdict.has_passed:
-            site.save_logs(folder)
-    return Played(verdict, time.monotonic() - log.begun_s, rebuilds)
+        if not verdict.has_passed:
+            if self._cluster is not None:
+                self._cluster.site.save_logs(folder)
+            self.close()
+        return Played(verdict, time.monotonic() - log.begun_s, rebuilds)
+
+    def _prepare(self, history: History, guide: Guide, log: Log) -> Cluster:
+        if self._cluster is None:
+            site = self._ends.enter_context(Site(names_of(history.set_up), self._product.layers, log, drops_page_cache=True))
+            self._cluster = Cluster(site, guide, history.database, history.set_up, self._waits)
+            self._ends.callback(self._cluster.close)
+            self._cluster.create(history.silence_ms)
+        else:
+            log("the hosts are those of the history before")
+            self._cluster.set_silence(history.silence_ms)
+            self._cluster.restart_clients()
+        self._cluster.site.flush_disks()
+        return self._cluster
 
 
 def is_starved() -> bool:
@@ -98,6 +132,7 @@ class _Player:
         self._shutting_down: set[Machine] = set()
         self._failures_s: list[float] = []
         self._missed: set[int] = set()
+        self._given_up: set[int] = set()
         self._silence_s = DEFAULT_SILENCE_S
 
     def play(self, history: History) -> Evidence:
@@ -109,8 +144,14 @@ class _Player:
                 break
             if step.fact == Fact.SERVED:
                 self._wait_for_service(limit_s)
+            if step.fact == Fact.LEFT:
+                self._waits.happens_within(LEFT_S, lambda: not self._hosts[Role.PRIMARY].holds_address(), 0.02)
             self._waits.sleep(step.delay_s)
-            self._act(step)
+            try:
+                self._act(step)
+            except (RuntimeError, TimeoutError) as error:
+                stuck = f"{step.action}: {' '.join(str(error).split())}"
+                break
             limit_s = SERVED_AFTER_BOOT_S if step.action == Action.BOOT else SERVED_S
         return self._collect_evidence(stuck or self._make_whole())
 
@@ -135,7 +176,7 @@ class _Player:
         settled_s = time.monotonic() - LAG_S
         acknowledged = {write.value for write in self._cluster.writes() if write.acknowledged_s < settled_s}
         served = self._cluster.served()
-        gone = set() if served is None else acknowledged - served
+        gone = set() if served is None else acknowledged - served - self._given_up
         self._missed |= gone
         self._log(f"the primary is {primary.name}, and {len(gone)} of {len(acknowledged)} acknowledged values are gone")
         return ""
@@ -174,6 +215,54 @@ class _Player:
                 self._type(host, self._cluster.guide.switchover(host.name))
             case Action.DRILL:
                 self._type(host, "crm -F drill")
+            case Action.MAINTAIN:
+                self._type(host, "crm --wait maintenance on")
+            case Action.MANAGE:
+                self._lift(host, "crm --force maintenance off")
+            case Action.REINSTALL:
+                site.reinstall(host)
+                self._failures_s.append(time.monotonic())
+                self._wait_for_service(SERVED_S)
+                self._cluster.replace(host)
+            case _:
+                self._act_on_server(step.action, host)
+
+    def _act_on_server(self, action: Action, host: Machine) -> None:
+        site, chores, process = self._site, CHORES[self._cluster.guide.resource], self._cluster.server.process
+        match action:
+            case Action.FREEZE | Action.THAW:
+                host.kill(process, signal.SIGSTOP if action == Action.FREEZE else signal.SIGCONT)
+            case Action.FILL_DISK | Action.FREE_DISK:
+                site.set_disk(host, is_full=action == Action.FILL_DISK)
+            case Action.LISTEN_LOCALLY | Action.LISTEN_EVERYWHERE:
+                name, text = chores.local_settings
+                site.set_file(host, chores.settings_folder, name, text if action == Action.LISTEN_LOCALLY else "")
+                host.kill(process, chores.stop_signal)  # The cluster starts it again.
+            case Action.TAKE_CONNECTIONS:
+                host.type(chores.take_connections)
+            case Action.FREE_CONNECTIONS:
+                host.type(END_SESSIONS)
+            case Action.HOLD_REPLAY:
+                host.type(chores.hold_replay)
+            case Action.RELEASE_REPLAY:
+                host.type(chores.release_replay)
+            case Action.RESTORE | Action.PUT_BACK:
+                self._restore(host, starts=action == Action.RESTORE)
+
+    def _restore(self, host: Machine, *, starts: bool) -> None:
+        """Restore the primary as one did before `crm database source`. Raise RuntimeError if a command fails."""
+        chores, backup_s = CHORES[self._cluster.guide.resource], time.monotonic()
+        host.must(chores.back_up)
+        self._waits.sleep(BACKUP_AGE_S)
+        host.must("crm --wait maintenance on")
+        host.must(chores.stop)
+        host.must(chores.put_back)
+        if starts:
+            self._given_up |= {write.value for write in self._cluster.writes() if write.acknowledged_s > backup_s}
+            host.must(chores.start)
+        host.must("crm --force maintenance off")
+        if not starts:
+            self._wait_for_service(SERVED_S)  # Until then, the replica has the only copy of the later writes.
 
     def _type(self, host: Machine, commands: str) -> None:
         """Type commands in the background, so that the next fault can hit them. The cluster may rightly refuse them."""
@@ -210,6 +299,7 @@ class _Player:
             cluster.served(),
             cluster.stored(),
             missed=self._missed,
+            given_up=self._given_up,
             failures_s=[at_s - begun_s for at_s in self._failures_s + self._site.fenced_s],
             false_oks=self.owner.false_oks,
             stuck=stuck,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.live.data_faults import histories, product
-from tests.live.data_faults.player import play
+from tests.live.data_faults.player import Stage
 from tests.live.data_faults.verdict import Result
 from tests.live.data_faults.waits import Waits
 from tests.packages.systems import BUILD, DIST
@@ -38,7 +39,8 @@ def test_history_loses_writes_only_if_replication_is_asynchronous(tested: produc
     history = histories.parse((WRITTEN / f"{name}.history").read_text())
     logs = BUILD / "data-faults" / tested.name / name
 
-    verdict = play(history, tested, logs, Waits()).verdict
+    with contextlib.closing(Stage(tested, Waits())) as stage:
+        verdict = stage.play(history, logs).verdict
 
     assert verdict.has_passed, f"{verdict.result}: {verdict.reason}; see {logs}"
     assert verdict.result == Result.ADMITTED or name != ASYNCHRONOUS, "the judge has missed a certain loss"

@@ -51,6 +51,8 @@ class Evidence:
     """The values on each host's server at the end, or None if that server does not answer."""
     missed: Set[int] = frozenset()
     """The acknowledged values that a primary lacked in between. They are lost to its clients, even if they return later."""
+    given_up: Set[int] = frozenset()
+    """The values that the owner has given up by restoring a backup. They may be gone."""
     failures_s: Sequence[float] = ()
     false_oks: Sequence[str] = ()
     """What was wrong each time that doctor said OK."""
@@ -79,6 +81,7 @@ def judge(evidence: Evidence, admitted_s: float) -> Verdict:
     lost = set(evidence.missed)
     if evidence.served is not None:
         lost |= acknowledged_s.keys() - evidence.served
+    lost -= evidence.given_up
     lost_s = sorted(acknowledged_s[value] for value in lost)
     unexcused_s: list[float] = []
     for is_lost, values in itertools.groupby(sorted(acknowledged_s, key=acknowledged_s.__getitem__), key=lost.__contains__):
@@ -93,7 +96,8 @@ def judge(evidence: Evidence, admitted_s: float) -> Verdict:
         return Verdict(Result.STARVED if evidence.was_starved else Result.STUCK, problem)
     if lost_s:
         return Verdict(Result.ADMITTED, _describe_loss(lost_s, len(acknowledged_s)))
-    return Verdict(Result.OK, f"all {len(acknowledged_s)} acknowledged values are on {len(evidence.stored)} servers")
+    kept = acknowledged_s.keys() - evidence.given_up
+    return Verdict(Result.OK, f"all {len(kept)} acknowledged values are on {len(evidence.stored)} servers")
 
 
 def _is_admitted(run_s: Sequence[float], failures_s: Sequence[float], admitted_s: float) -> bool:
