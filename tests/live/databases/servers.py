@@ -24,6 +24,7 @@ from tests.sim.databases.model_server import ModelServer
 POSTGRESQL_PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
 PASSWORD = "pass:word"
 ADDRESSES = {"n1": "127.0.0.2", "n2": "127.0.0.3"}
+_MARIADB_PATHS = {"defaults-file": "config", "pid-file": "pid", "socket": "socket", "datadir": "datadir", "log-error": "log"}
 
 
 class Server:
@@ -155,6 +156,14 @@ class Real(Server):
     def restore(self) -> None:
         shutil.rmtree(self.data)
         (self.folder / "backup").rename(self.data)
+
+    def start_by_hand(self) -> None:
+        options = (f"--{option}={self.parameters[name]}" for option, name in _MARIADB_PATHS.items())
+        subprocess.run(["setsid", "--fork", "/usr/sbin/mariadbd", *options], user="mysql", cwd=self.data, check=True)
+
+    def replace_driver(self, *, is_released: bool) -> None:
+        self._driver.communicate(b"\n" * is_released)
+        self._driver = subprocess.Popen(self._driver.args, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
     def close(self) -> None:
         while self.do(Command(Verb.KILL)).process is not Process.DOWN:

@@ -325,3 +325,21 @@ def test_failed_start_quotes_the_server(pair: Pair) -> None:
         settings.write("no_such_setting = 1\n")
     replica.do(Command(Verb.START))
     assert "no_such_setting" in until(replica, lambda seen: seen.process is Process.DOWN).failure
+
+
+@on("mysql", "real")
+def test_primary_that_is_started_by_hand_awaits_its_replica_until_the_cluster_has_let_go_of_it(pair: Pair) -> None:
+    primary, replica = pair
+    guard(primary, replica)
+    stop(replica)
+    crash(primary)
+    primary.replace_driver(is_released=False)
+    primary.start_by_hand()
+    assert until(primary, lambda seen: seen.is_primary).awaits(replica.name)
+    leave_waiting(primary, 1)
+
+    crash(primary)
+    primary.replace_driver(is_released=True)
+    primary.start_by_hand()
+    assert not until(primary, lambda seen: seen.is_primary).awaited
+    commit(primary, 2)

@@ -67,6 +67,9 @@ class Driver(ABC):
             observed = replace(observed, trouble=Trouble.DISK, detail=detail)
         return replace(observed, failure=masked_text(failure or observed.failure)[:FAILURE_CHARS_MAX])
 
+    def release(self) -> None:  # noqa: B027
+        """Undo what would harm a server that the cluster does not run."""
+
     def _with_defaults(self, parameters: Mapping[str, str]) -> dict[str, str]:
         return {**self.defaults, **{name: value for name, value in parameters.items() if value}}
 

@@ -35,7 +35,7 @@ class DriverConnections:
             driver = self._drivers.setdefault(effect.resource, _Driver(self._run_dir / f"database-{effect.resource}.lock"))
             work = self._ask(driver, effect)
         elif effect.resource in self._drivers:
-            work = self._drivers.pop(effect.resource).end()
+            work = self._drivers.pop(effect.resource).release()
         else:
             return
         task = asyncio.get_running_loop().create_task(work)
@@ -96,6 +96,14 @@ class _Driver:
         assert process.stdout is not None
         process.stdin.write(msgspec.json.encode(effect) + b"\n")
         return msgspec.json.decode(await process.stdout.readuntil(), type=Observed)
+
+    async def release(self) -> None:
+        if (process := self._process) is not None and process.stdin is not None:
+            with contextlib.suppress(TimeoutError, OSError):
+                async with asyncio.timeout(EXIT_TIMEOUT_S):
+                    process.stdin.write(b"\n")
+                    await process.wait()
+        await self.end()
 
     async def end(self) -> None:
         process, self._process = self._process, None

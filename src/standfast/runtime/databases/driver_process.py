@@ -1,4 +1,5 @@
 """The process that drives one database server: it reads a command from each line, and answers with an observation.
+An empty line says that the cluster no longer runs the server.
 
 It is a process of its own, so that a slow query delays nothing else, and so that only a host with a database loads a client
 library. It begins as root, creates the server's folders, and then becomes the server's user for good.
@@ -66,6 +67,10 @@ def main(lock_file: Path) -> None:
     fcntl.flock(lock, fcntl.LOCK_EX)
     driver = None
     for line in sys.stdin.buffer:
+        if line == b"\n":
+            if driver is not None:
+                driver.release()
+            return
         request = msgspec.json.decode(line, type=DriveServer)
         if driver is None:
             driver = new_driver(request, lock)

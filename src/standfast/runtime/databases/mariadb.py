@@ -29,6 +29,7 @@ from standfast.base.database_reports import Trouble
 from standfast.base.exit_reasons import NEEDS_COPY_REASON
 from standfast.host.mariadb_client import format_gtids, parse_gtids, tls_files
 from standfast.runtime.databases.driver import QUERY_TIMEOUT_S, CommandFailed, DiskProbe, Driver, is_unreachable, wait_until
+from standfast.runtime.databases.mariadb_start_settings import NEVER_MS, StartSettings
 from standfast.runtime.databases.server_process import ServerProcess
 
 ORIGIN = "mariadb"
@@ -37,8 +38,6 @@ STEP_TIMEOUT_S = 1.0
 EVENTS_INTERVAL_S = 5.0
 PAUSED_EVENTS_MAX = 1024
 
-_NEVER_MS = 2**32 - 1
-"""The longest semi-synchronous timeout, 49 days. After its timeout, a server would acknowledge alone, unknown to the cluster."""
 _LOST_CONNECTION, _ACCESS_DENIED = 2013, (1045, 1698)
 _NO_SUCH_SESSION, _LOCK_TIMEOUT = 1094, 1205
 
@@ -82,9 +81,13 @@ class MariadbDriver(Driver):
         self.folders = {pid_file.parent: 0o755, Path(given["socket"]).parent: 0o755, log.parent: 0o750}
         self._server = ServerProcess("MariaDB", ("mariadbd", "mysqld"), data, pid_file, log, note)
         self._disk = DiskProbe((data,))
+        self._start_settings = StartSettings(Path(given["config"]))
         self._connection: Any = None
         self._paused_events: tuple[int, ...] = ()
         self._events_due_s = 0.0
+
+    def release(self) -> None:
+        self._start_settings.set_role(is_primary=False)
 
     # ---- Connections ----
 
@@ -149,6 +152,7 @@ class MariadbDriver(Driver):
         if not settings["logs"]:
             return Observed(Process.BUSY, run, failure="MariaDB needs log_bin and log_slave_updates")
         is_primary = settings["read_only"] in (0, "OFF")
+        self._start_settings.set_role(is_primary=is_primary)
         seen = self._look_at_primary(run, settings) if is_primary else self._look_at_replica(run, settings, link)
         if is_unreachable(settings["listens"]) and not seen.trouble:
             return replace(seen, trouble=Trouble.UNREACHABLE, detail=f"it listens only on '{settings['listens']}'")
@@ -157,7 +161,7 @@ class MariadbDriver(Driver):
     def _look_at_primary(self, run: str, settings: Row) -> Observed:
         rows = self._query("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_%'")
         status = {row["Variable_name"].removeprefix("Rpl_semi_sync_master_"): row["Value"] for row in rows}
-        never_gives_up = status["status"] == "ON" and settings["timeout_ms"] == _NEVER_MS and settings["waits_for_nobody"]
+        never_gives_up = status["status"] == "ON" and settings["timeout_ms"] == NEVER_MS and settings["waits_for_nobody"]
         if time.monotonic() >= self._events_due_s:
             paused = sorted(_event_id(event) for event in self._query(_EVENTS) if event["status"] != "ENABLED")
             self._paused_events, self._events_due_s = tuple(paused[:PAUSED_EVENTS_MAX]), time.monotonic() + EVENTS_INTERVAL_S
@@ -297,6 +301,7 @@ class MariadbDriver(Driver):
         if self._query(_SETTINGS)[0]["read_only"] in (0, "OFF"):
             return
         self._branch(ends_sessions=True)
+        self._start_settings.set_role(is_primary=True)
         self._set_waiting(waits=bool(command.node))
         for event in self._query(_EVENTS):
             if event["status"] == "SLAVESIDE_DISABLED" and _event_id(event) not in command.paused_jobs:
@@ -330,7 +335,7 @@ class MariadbDriver(Driver):
         if waits:
             self._query(_DURABLE)
             self._query(f"""
-                SET GLOBAL rpl_semi_sync_master_timeout = {_NEVER_MS}, rpl_semi_sync_master_wait_no_slave = ON,
+                SET GLOBAL rpl_semi_sync_master_timeout = {NEVER_MS}, rpl_semi_sync_master_wait_no_slave = ON,
                   rpl_semi_sync_master_wait_point = AFTER_SYNC""")
         self._query("SET GLOBAL rpl_semi_sync_master_enabled = %s", int(waits))
         self._query(_DURABLE)
