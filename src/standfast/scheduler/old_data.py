@@ -189,6 +189,14 @@ def ban_nodes_with_old_data(cluster: Cluster) -> None:
             ban_from_nodes(cluster, top, cluster.nodes, OLD_DATA, "the nodes that have quorum may promote another primary")
 
 
+def ban_built_in_databases_from_remote_nodes(cluster: Cluster) -> None:
+    """A remote node has no database machine and no place in the record, so its server could be promoted with old data."""
+    remote_nodes = [node for node in cluster.nodes if node.kind != "member"]
+    for top in filter(_has_one_primary, cluster.resources_to_plan()) if remote_nodes else ():
+        if _describe(cluster, list(primitives(top.children[0])), frozenset(), ParameterReader(), has_primary=True).is_built_in:
+            ban_from_nodes(cluster, top, remote_nodes, REPLICATION, "a remote node could lose this database's writes")
+
+
 def is_outvoted(cluster: Cluster, rsc: Resource) -> bool:
     """Return True if `rsc` is part of a database that stops without quorum, although no-quorum-policy would let it run."""
     if cluster.quorate or not rsc.outermost_parent().promotable:

@@ -11,7 +11,7 @@ from standfast.scheduler.constraints.resource_references import (
 )
 from standfast.scheduler.constraints.ticket_constraints import unpack_ticket
 from standfast.scheduler.left_running import hold_resources_left_running
-from standfast.scheduler.old_data import ban_nodes_with_old_data
+from standfast.scheduler.old_data import ban_built_in_databases_from_remote_nodes, ban_nodes_with_old_data
 
 CONSTRAINT_UNPACKERS = {
     "rsc_location": unpack_location,
@@ -40,4 +40,5 @@ def unpack_constraints(cluster: Cluster) -> None:
             unpack(cluster, constraint)
     cluster.notes.current_subject = None
     ban_nodes_with_old_data(cluster)
+    ban_built_in_databases_from_remote_nodes(cluster)
     hold_resources_left_running(cluster)
