@@ -121,10 +121,10 @@ def _unfenced_disk(configuration: Configuration, primitive: Element, surrounding
 def _second_copy(
     configuration: Configuration, primitive: Element, scripts: Collection[str], surroundings: Surroundings
 ) -> Iterator[Report]:
-    """Yield an error if both sides of a split would run the unit. A cluster of one node has no sides."""
+    """Yield an error if both sides of a split would run the unit. A cluster of one node is about to become a pair."""
     voters = max(len(configuration.configuration.xpath("nodes/node[not(@type='remote')]")), surroundings.voter_count())
     is_accepted = _split_brain_of(primitive) in ("run-twice", "corrupt-data")
-    if is_accepted or _WEB_SERVER_UNIT.fullmatch(_unit_name(primitive)) or _is_cloned(primitive) or voters == 1:
+    if is_accepted or _WEB_SERVER_UNIT.fullmatch(_unit_name(primitive)) or _is_cloned(primitive):
         return
     if "database" in scripts and any(map(_mounts_shared_disk, _moving_with(configuration, primitive))):
         return  # The disk needs fencing, so the advice of a third vote would mislead.
@@ -136,7 +136,8 @@ def _second_copy(
     policy = option_value(configuration.root, "no-quorum-policy")
     if voters < 3:
         cause = "with neither a third vote nor fencing"
-        remedy = f"add a third vote: crm cluster invite --witness; or fencing: {surroundings.fitting_fencing()}"
+        vote = "first add the second node, and then a third vote" if voters == 1 else "add a third vote"
+        remedy = f"{vote}: crm cluster invite --witness; or fencing: {surroundings.fitting_fencing()}"
     elif policy in QUORUM_POLICIES_THAT_KEEP_RESOURCES:
         cause, remedy = f"with no-quorum-policy={policy} and no fencing", OBEY_VOTE_COMMAND
     else:

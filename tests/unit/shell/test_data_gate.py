@@ -17,6 +17,7 @@ from standfast.host.fitting_fencing import fitting_fencing
 from standfast.shell import agent_lookup
 from standfast.shell.editing import data_gate, service_steps
 from standfast.shell.hosts.create_cluster import INITIAL_CRM_CONFIGURATION
+from standfast.tools.pacemaker import cibadmin, crm_shadow
 from tests.unit.shell import shell_rig
 from tests.unit.shell.applying_shell import Cluster
 
@@ -147,7 +148,7 @@ def test_unit_that_only_the_listed_nodes_have_is_accepted_on_another_host(
     assert not refusal_of_script(tmp_path, "service unit=shop nodes=test-node-2")
 
 
-def test_node_that_is_listed_but_has_not_joined_makes_a_pair(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_service_that_runs_once_does_not_slip_in_before_the_second_node_has_joined(monkeypatch: pytest.MonkeyPatch) -> None:
     def configuration(resources: str) -> Configuration:
         option = '<cluster_property_set><nvpair name="stonith-enabled" value="false"/></cluster_property_set>'
         sections = f'<crm_config>{option}</crm_config><nodes><node id="1" uname="a"/></nodes><resources>{resources}</resources>'
@@ -157,7 +158,40 @@ def test_node_that_is_listed_but_has_not_joined_makes_a_pair(monkeypatch: pytest
     with pytest.raises(Refused, match="cannot be kept to one host"):
         data_gate.refuse_data_risks(*change)
     monkeypatch.setattr(data_gate, "_voter_count", lambda: 1)
+    with pytest.raises(Refused) as refused:
+        data_gate.refuse_data_risks(*change)
+    assert refused.value.reports[0].remedy.startswith("first add the second node")
+    monkeypatch.setattr(data_gate, "_voter_count", lambda: 3)
     data_gate.refuse_data_risks(*change)
+
+
+DRBD_XML = '<primitive id="d" class="ocf" provider="linbit" type="drbd">{}</primitive>'
+ACCEPTED_XML = '<meta_attributes id="d-meta"><nvpair id="d-word" name="split-brain" value="lose-writes"/></meta_attributes>'
+
+
+@pytest.mark.parametrize("way", ["create", "replace", "patch", "draft", "crm cib"])
+@pytest.mark.parametrize("word", ["", ACCEPTED_XML])
+def test_xml_tools_and_so_pcs_pass_the_gate_too(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], way: str, word: str
+) -> None:
+    cluster, primitive = pair(tmp_path), DRBD_XML.format(word)
+    draft = etree.fromstring(cluster.session.cluster.call("cib.query")["xml"].encode())
+    draft.find("configuration/resources").append(etree.fromstring(primitive))
+    (tmp_path / "shadow.next").write_bytes(etree.tostring(draft))
+    change = f'<change operation="create" path="/cib/configuration/resources" position="0">{primitive}</change>'
+    monkeypatch.setattr("standfast.client.daemon_connection.RUN_DIR", str(tmp_path))
+    monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
+    commands = {
+        "create": lambda: cibadmin.main(["--create", "--force", "-o", "resources", "-X", primitive]),
+        "replace": lambda: cibadmin.main(["--replace", "-o", "configuration", "-x", str(tmp_path / "shadow.next")]),
+        "patch": lambda: cibadmin.main(["--patch", "-X", f'<diff format="2">{change}</diff>']),
+        "draft": lambda: crm_shadow.main(["--commit", "next", "--force"]),
+        "crm cib": lambda: not cluster.run("cib", "commit", "next")[0],
+    }
+    with shell_rig.serve(cluster.manager, tmp_path):
+        is_refused = bool(commands[way]())
+    assert (is_refused, "ocf:linbit:drbd" in cluster.shown()) == (not word, bool(word))
+    assert way == "crm cib" or ("d needs fencing" in capsys.readouterr().err) == is_refused
 
 
 def test_hand_written_service_passes_and_then_counts_as_existing(tmp_path: Path) -> None:

@@ -1,18 +1,25 @@
-"""Refuses a change that puts data at risk. Commits, declarations and scripts all pass here, also those of the web page.
+"""Refuses a change that puts data at risk. Commits, declarations and scripts all pass here, also those of the web page and pcs.
 
 exposed_logins.py and crm_language/data_risks.py have the rules. This module tells them what only this host knows.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shutil
 import subprocess
 from collections.abc import Collection, Mapping
 from types import MappingProxyType
+from typing import Any
 
+from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused, error
+from standfast.cib.apply_change import apply
+from standfast.cib.change_format import Change, Origin, check_change_limits, operation_from_json
+from standfast.cib.cib_document import Cib
+from standfast.client.shadow_cibs import CibAccess
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.data_risks import Surroundings, data_risks
 from standfast.host.fitting_fencing import fitting_fencing
@@ -34,6 +41,30 @@ def refuse_data_risks(
     surroundings = Surroundings(_voter_count, fitting_fencing, _replicates_itself)
     if risks := [*data_risks(before, after, scripts_by_id, surroundings), *exposed_logins(before, after)]:
         raise Refused(*risks, error("crm.not-committed", "nothing was changed"))
+
+
+class GatedCib:
+    """Passes requests on to `cluster`, but refuses a change of the XML that `refuse_data_risks` would refuse."""
+
+    def __init__(self, cluster: CibAccess) -> None:
+        self._cluster = cluster
+
+    def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
+        if verb == "cib.apply" and (change := self._before_and_after(arguments)):
+            refuse_data_risks(*change)
+        return self._cluster.call(verb, **arguments)
+
+    def _before_and_after(self, request: Mapping[str, Any]) -> tuple[Configuration, Configuration] | None:
+        """Try the request on a copy. Return None if that fails, because the cluster then gives its own reason."""
+        with contextlib.suppress(Refused):
+            operations = tuple(operation_from_json(each, force=bool(request.get("force"))) for each in request["operations"])
+            change = Change(operations, Origin("", "", "", 0, NEWEST_PROTOCOL_LEVEL))
+            check_change_limits(change)
+            cib = Cib.parse(self._cluster.call("cib.query")["xml"].encode(), "the CIB")
+            before = Configuration(cib.root)
+            apply(cib, change)
+            return before, Configuration(cib.root)
+        return None
 
 
 def _voter_count() -> int:

@@ -116,9 +116,11 @@ class CibLevel(Level):
     @command("commit [NAME]", "apply a draft to the cluster", completes=("draft",))
     def do_commit(self, call: CommandCall) -> bool:
         """Apply a shadow CIB to the live cluster. The shadow CIB is not deleted."""
+        from standfast.shell.editing.data_gate import GatedCib
+
         name = self._given_or_current_shadow_name(call.words)
         with closing(connect_ignoring_shadow_cib(CALL_TIMEOUT_S)) as cluster:
-            shadow_cibs.commit(name, cluster, "crm")
+            shadow_cibs.commit(name, GatedCib(cluster), "crm")
         self.output.info(f"committed '{name}' shadow CIB to the cluster")
         return True
 

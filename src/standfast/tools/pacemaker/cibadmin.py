@@ -99,6 +99,8 @@ _NUM_UPDATES_PATTERN = re.compile(r"""(<cib\b[^<>]*?)\snum_updates=(?:"\d*"|'\d*
 
 The counter in a user's XML is almost always stale, so it is removed before that XML is merged into the CIB.
 """
+_JUDGED_ELEMENT_PATTERN = re.compile(r"<(primitive|recipient)\b")
+"""Matches what the data gate judges. Other changes, such as those of DRBD's handler, must not wait for its imports."""
 _DANGEROUS_COMMAND_MESSAGE = (
     "The supplied command is considered dangerous. To prevent accidental destruction of the cluster, the --force flag is "
     "required in order to proceed."
@@ -139,7 +141,7 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
         operation = _cib_operation(command, options)
         if command == "modify" and "xpath" in options:
             operation["xpath"] = _xpath_of_modified_element(manager, operation["xpath"], operation["xml"])
-        manager.apply(operation, force="force" in options)
+        _apply(manager, operation, force="force" in options)
     except Refused as refused:
         unreadable = {"cibadmin.input"} if "text" in options else {"cibadmin.input", "cib.not-xml"}
         if unreadable & {report.code for report in refused.reports}:
@@ -208,6 +210,16 @@ def _print_cib_digest(options: ParsedOptions, output: ToolOutputCollector, *, is
 
 
 # ---- Changing ----
+
+
+def _apply(manager: ManagerClient, operation: dict[str, Any], *, force: bool) -> None:
+    """Send a change. A file is not judged, because pcs builds a change there step by step, and then sends it here."""
+    if manager.file or not _JUDGED_ELEMENT_PATTERN.search(operation.get("xml", "")):
+        manager.apply(operation, force=force)
+        return
+    from standfast.shell.editing.data_gate import GatedCib
+
+    GatedCib(manager).call("cib.apply", user="root", operations=[operation], client=manager.client, force=force)
 
 
 def _upgrade_cib_schema(manager: ManagerClient, output: ToolOutputCollector) -> int:

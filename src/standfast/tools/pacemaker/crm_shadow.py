@@ -123,7 +123,9 @@ def _run_command(action: str, name: str, cluster: ManagerClient, output: ToolOut
     if not force and (action in {"commit", "delete"} or (action == "reset" and is_other)):
         raise _force_required_error(action, name)
     if action == "commit":
-        shadow_cibs.commit(name, cluster, "crm_shadow", whole="all" in output.options)
+        from standfast.shell.editing.data_gate import GatedCib
+
+        shadow_cibs.commit(name, GatedCib(cluster), "crm_shadow", whole="all" in output.options)
         return 0
     if action == "delete":
         shadow_cibs.delete(name)
