@@ -462,7 +462,7 @@ class Procedures:
         self._set_up_qnetd("server", SERVER_ADDRESS)
         for host in self.site.nodes:
             host.must(f"sed -i 's/two_node: 1/{QNETD_DEVICE}/' {CONF}")
-        self.first.must(f"{third_vote('corosync-cfgtool -R')} && {third_vote('crm configure property no-quorum-policy=stop')}")
+        self.first.must(third_vote("corosync-cfgtool -R"))
         self.site.wait_for_qnetd()
         return self._night()
 

@@ -40,7 +40,7 @@ from standfast.controller import cib_queries, manager_messages, node_effects, ou
 from standfast.controller.coordinator.absences import absences, nodes_found_down
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.coordinator.lone_boot import LoneRunJudge
-from standfast.controller.coordinator.new_witness import NewWitness
+from standfast.controller.coordinator.new_third_vote import NewThirdVote
 from standfast.controller.coordinator.waits import Work
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.node.attribute_updates import Dampener
@@ -104,7 +104,7 @@ class Controller:
         self._role = CoordinatorRole(identity, managers, replica, out)
         self._node = LocalNode(identity, managers, replica, out, self._role.fencing, self._role.pending)
         self._lone_run = LoneRunJudge(managers, replica, out)
-        self._new_witness = NewWitness(managers, replica, out)
+        self._new_third_vote = NewThirdVote(managers, replica, out)
         self._settings = SettingsCache()
         self._keeper_policy = KeeperPolicy(managers, replica, out)
         self._dampener = Dampener(managers, replica, out)
@@ -203,7 +203,7 @@ class Controller:
         if not isinstance(said, MembershipConfirmed | MessagesBecameStable | CongestionChanged):
             self._review_address_gate()
             self._review_doubt()
-            self._new_witness.review()
+            self._new_third_vote.review()
             self._role.data.review()
             self._role.review_holds()
         if not self._node.is_stopped:

@@ -513,6 +513,7 @@ def add_hosts(session: CommandContext, hosts: Sequence[str], *, is_agreed: bool 
 
     local = host_name()
     are_in = True
+    _tell_of_policy_for_third_node(session)
     for host in dict.fromkeys(hosts):
         if without_user(host) in (local, local.partition(".")[0]):
             continue
@@ -541,6 +542,8 @@ def issue_join_token(
         raise Refused(error("join.witness", "a witness cannot invite hosts", why, "run this on a node"))
     if is_witness:
         _check_cluster_for_witness(session, count)
+    else:
+        _tell_of_policy_for_third_node(session)
     with Connection("engine") as engine:
         answer = engine.call("engine.invite", count=count, ttl_s=ttl_s, witness=is_witness)
     if session.options.wants_json:
@@ -576,6 +579,18 @@ def _check_cluster_for_witness(session: CommandContext, count: int) -> None:
         session.output.info(f"no-quorum-policy becomes stop once the witness has joined, because {why}")
     else:
         session.output.warn(f"no-quorum-policy overrules the witness: {why}", OBEY_VOTE_COMMAND)
+
+
+def _tell_of_policy_for_third_node(session: CommandContext) -> None:
+    """Say so if the next node will change no-quorum-policy (controller/coordinator/new_third_vote.py)."""
+    with contextlib.suppress(OSError, Refused):  # The engine can invite a host while the manager is down.
+        config = read_cluster_config()
+        if len(config.nodelist) != 2 or config.quorum.device is not None:
+            return
+        options = dict(session.cluster.status()["situation"]["options"])
+        if (policy := options.get("no-quorum-policy")) in ("ignore", "freeze") and options.get("fencing-enabled") == "false":
+            why = f"with {policy}, a node that loses the vote keeps its services"
+            session.output.info(f"no-quorum-policy becomes stop once a third node has joined, because {why}")
 
 
 def _format_duration(seconds: int) -> str:
