@@ -262,7 +262,13 @@ DEVICE: Mapping[str, KeyDefinition] = {
 }
 
 DEVICE_NET: Mapping[str, KeyDefinition] = {
-    "tls": _define_choice_key("on", "off", "required", default="on", note="whether the server is asked over TLS"),
+    "tls": _define_choice_key(
+        "on",
+        "off",
+        "required",
+        default="on",
+        note="whether the server is asked over TLS; on requires it if this node has a certificate",
+    ),
     "host": _define_text_key("", "where corosync-qnetd runs; required"),
     "port": _define_number_key("u16", 5403, 1, note="its TCP port"),
     "algorithm": _define_choice_key("ffsplit", "lms", "test", "2nodelms", default="ffsplit", note="all mean ffsplit"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from standfast.base.effects import QuorumDeviceAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport, Report
@@ -9,7 +11,7 @@ from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
 from standfast.engine.quorum.qnetd_messages import HIGHEST_NODE_TIE_BREAKER, HeuristicsResult, QnetdRingId, TieBreaker
 from standfast.engine.quorum.qnetd_messages import LOWEST_NODE_TIE_BREAKER as LOWEST_NODE
-from standfast.engine.quorum.qnetd_session import ClientIdentity, HandshakeStage, Membership, TlsMode
+from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership, TlsMode
 from standfast.sim.simulated_device import SimulatedQnetd
 
 A, B = NodeId(1), NodeId(2)
@@ -23,7 +25,7 @@ class Node:
     def __init__(self, hold_ms: int = 2_000, tie_breaker: TieBreaker = LOWEST_NODE, tls: TlsMode = "off") -> None:
         self.client = QnetdClient(ClientIdentity("demo", A, tls, tie_breaker), "qnetd", hold_ms)
         self.server = SimulatedQnetd()
-        self.is_heard = True
+        self.is_heard, self.has_certificate = True, False
         self.now_us = 0
         self.votes: list[QuorumDeviceAnswer] = []
         self.reports: list[Report] = []
@@ -40,7 +42,7 @@ class Node:
                 case qnetd.Connect():
                     self.server.on_connection_lost(1)
                     self.server.on_connection_opened(self.now_us, 1)
-                    self.step(qnetd.Connected())
+                    self.step(qnetd.Connected(self.has_certificate))
                 case qnetd.SendToQnetd(data) if self.is_heard:
                     said = b"".join(answer for _, answer in self.server.on_data_received(self.now_us, 1, data))
                     if said:
@@ -123,17 +125,17 @@ def test_client_that_requires_tls_disconnects_from_a_server_without_it() -> None
     assert "Disconnect" in node.did
 
 
-def test_client_that_has_used_tls_never_falls_back_to_a_server_without_it() -> None:
-    node = Node(tls="on")
-    node.is_heard = False
+@pytest.mark.parametrize(
+    ("tls", "has_certificate", "is_refused"), [("on", True, True), ("on", False, False), ("off", True, False)]
+)
+def test_node_with_a_certificate_takes_no_vote_from_a_server_without_tls(
+    tls: TlsMode, has_certificate: bool, is_refused: bool
+) -> None:
+    node = Node(tls=tls)
+    node.has_certificate = has_certificate
     node.step(TOGETHER)
-    node.client._session.stage = HandshakeStage.ENCRYPTING  # The simulated server has no TLS.
-    node.step(qnetd.TlsEstablished())
-    node.is_heard = True
-    node.step(qnetd.ConnectionLost("it has closed the connection"))
-    node.wait(5_000)
-    assert "it does not encrypt" in node.reports[-1].why
-    assert not any(vote.until_us > node.now_us for vote in node.votes)
+    assert any("it does not encrypt" in each.why for each in node.reports) == is_refused
+    assert ("Disconnect" in node.did) == is_refused
 
 
 def test_client_reports_a_protocol_error_if_the_server_is_not_a_qnetd() -> None:

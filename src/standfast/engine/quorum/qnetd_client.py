@@ -103,7 +103,9 @@ class PeerLost:
 
 @dataclass(frozen=True, slots=True)
 class Connected:
-    """Event: the connection requested by `Connect` is open."""
+    """Event: the connection requested by `Connect` is open. `has_certificate` is True if this node is set up for TLS."""
+
+    has_certificate: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,15 +252,16 @@ class QnetdClient:
                 self._session.on_network_proven(self._now_us)
             case PeerLost():
                 self._on_peer_lost(event)
-            case Connected():
+            case Connected(has_certificate):
                 self._is_opening = False
+                if has_certificate and self._identity.tls == "on":
+                    # Otherwise, whoever can answer at the server's address could offer no TLS, and vote.
+                    self._identity = replace(self._identity, tls="required")
                 self._session = Session(self._now_us, self._identity)
             case TlsEstablished():
                 assert self._session is not None
                 assert self._view is not None
                 self._session.on_tls_established(self._now_us, self._view)
-                # Otherwise, whoever can end the connection could answer the next one without a certificate, and vote.
-                self._identity = replace(self._identity, tls="required")
             case BytesReceived(data):
                 self._on_data(data)
             case ConnectionLost(reason, remedy):

@@ -227,7 +227,8 @@ class Session:
         wanted = self._identity.tls
         if server_tls is TlsSupport.UNSUPPORTED and wanted == "required":
             raise SessionFailed(
-                "it does not encrypt, and TLS is required or was in use before", "start corosync-qnetd with -s on"
+                "it does not encrypt, and TLS is required or this node has a certificate",
+                "start corosync-qnetd with -s on, or set quorum.device.net.tls: off",
             )
         if server_tls is TlsSupport.REQUIRED and wanted == "off":
             raise SessionFailed(

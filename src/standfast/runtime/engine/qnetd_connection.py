@@ -163,7 +163,7 @@ class QnetdConnection:
             )
         else:
             self._wire = wire
-            self._step_protocol_client(qnetd.Connected())
+            self._step_protocol_client(qnetd.Connected(has_certificate=self._context is not None))
 
     async def _start_tls(self) -> None:
         wire = self._wire
