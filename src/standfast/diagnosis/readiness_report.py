@@ -208,11 +208,14 @@ class StoredData(Struct, frozen=True, omit_defaults=True):
     - `has_data` is False if the server has no more than a fresh installation.
     - `origin` is the same on hosts whose data are copies of each other. It is "" if the data does not show that.
     - `obstacle` says why the cluster could not give this server its own password and TLS.
+    - `own_writes` identifies the last state of a server that has run as a primary. Hosts from one disk image share their
+      origin, but not this.
     """
 
     has_data: bool = False
     origin: str = ""
     obstacle: str = ""
+    own_writes: str = ""
 
 
 class ReadinessReport(Struct, frozen=True, omit_defaults=True):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import struct
 from pathlib import Path
 
 import pytest
@@ -52,6 +53,9 @@ def test_script_is_refused_if_only_one_host_has_data(tmp_path, monkeypatch, scri
         ((StoredData(True, "a"), StoredData(True, "a")), ""),
         ((StoredData(False, "a"), StoredData(False, "b")), ""),
         ((StoredData(True, "a"), StoredData(True, "b")), "the host whose data shall stay"),
+        ((StoredData(True, "a", own_writes="1"), StoredData(True, "a")), ""),
+        ((StoredData(True, "a", own_writes="1"), StoredData(True, "a", own_writes="1")), ""),
+        ((StoredData(True, "a", own_writes="1"), StoredData(True, "a", own_writes="2")), "the host whose data shall stay"),
         ((StoredData(True, "a"), StoredData(False, "a")), "on test-node-1, run"),
         ((StoredData(True), StoredData(True)), "the host whose data shall stay"),
         ((EMPTY,), "on test-node-2 is unknown"),
@@ -105,16 +109,38 @@ def with_files(folder: Path, *names: str, content: bytes = b"") -> Path:
 @pytest.mark.parametrize(("file", "has_data"), [("base/5/1259", False), ("base/5/16384", True), ("base/16390/1259", True)])
 def test_postgresql_has_data_once_anything_was_created(tmp_path, file, has_data):
     with_files(tmp_path, "global/pg_control", "base/5/PG_VERSION", file, content=b"12345678 and more")
-    assert look_at_data(DataQuery("pgsql", str(tmp_path))) == StoredData(has_data, b"12345678".hex())
+    found = look_at_data(DataQuery("pgsql", str(tmp_path)))
+    assert (found.has_data, found.origin) == (has_data, b"12345678".hex())
 
 
-def test_mariadb_has_data_once_it_has_a_table_and_copies_have_the_same_tables(tmp_path):
-    def look(host: str, *files: str) -> StoredData:
-        return look_at_data(DataQuery("mysql", str(with_files(tmp_path / host, "mysql/db.frm", "sys/x.frm", *files))))
+def test_postgresql_hosts_from_one_image_differ_once_both_have_run_as_primaries(tmp_path):
+    def own_writes(host: str, state: int, checkpoint: int, *files: str) -> str:
+        control = struct.pack("=8s8xI12xQ", b"12345678", state, checkpoint)
+        return look_at_data(
+            DataQuery("pgsql", str(with_files(tmp_path / host, "global/pg_control", *files, content=control)))
+        ).own_writes
 
+    assert own_writes("one", 1, 100) == own_writes("cold copy", 1, 100) != own_writes("two", 1, 200)
+    assert own_writes("stopped replica", 2, 200) == own_writes("base backup", 6, 90, "backup_label") == ""
+
+
+def innodb_table(rows: int) -> bytes:
+    """Return a tablespace whose root page has this many records."""
+    return bytes(3 * 16384) + struct.pack(">4xI16xH16xH10xH", 3, 17855, 0x8002 + rows, rows)
+
+
+def test_mariadb_hosts_count_as_copies_only_while_their_tables_surely_have_no_rows(tmp_path):
+    def look(host: str, *files: str, rows: int = 0) -> StoredData:
+        data = with_files(tmp_path / host, "mysql/db.frm", "sys/x.frm", *files, content=innodb_table(rows))
+        return look_at_data(DataQuery("mysql", str(data)))
+
+    table = "shop/t.frm", "shop/t.ibd"
     assert not look("fresh", "test/db.opt").has_data
-    assert look("one", "shop/t.frm").has_data
-    assert look("one") == look("two", "shop/t.frm") != look("three", "shop/u.frm")
+    one = look("one", *table)
+    assert (one.has_data, bool(one.origin)) == (True, True)
+    assert one == look("two", *table) != look("three", "shop/u.frm", "shop/u.ibd")
+    unknown = look("rows", *table, rows=1), look("crashed", *table, "ibtmp1"), look("aria", "shop/t.frm", "shop/t.MAD")
+    assert set(unknown) == {StoredData(has_data=True)}
 
 
 @pytest.mark.parametrize(

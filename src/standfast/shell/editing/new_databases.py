@@ -113,12 +113,15 @@ def refuse_start_over_data(session: CommandContext, after: Configuration, databa
         found = look_at_hosts(session, database)
         holders = [node for node in nodes if found[node].has_data]
         origins = {found[node].origin for node in nodes}
-        is_one_copy = holders == nodes and (len(nodes) == 1 or (len(origins) == 1 and "" not in origins))
+        primaries = {found[node].own_writes for node in nodes} - {""}
+        is_one_copy = holders == nodes and (len(nodes) == 1 or (len(origins) == 1 and "" not in origins and len(primaries) <= 1))
         if holders and not is_one_copy:
             what = f"{database.id} is not configured, because its first start could replace the data on {english_list(holders)}"
             where = holders[0] if len(holders) == 1 else "the host whose data shall stay"
             remedy = f"on {where}, run: crm database init {quoted(database.kind)} id={quoted(database.id)} ip=ADDRESS"
-            raise Refused(error("database.no-source", what, "the hosts are neither all empty nor copies of each other", remedy))
+            raise Refused(
+                error("database.no-source", what, "the hosts are not all empty, and nothing shows that they are copies", remedy)
+            )
 
 
 def look_at_hosts(session: CommandContext, database: ScriptedDatabase, *, will_protect: bool = False) -> dict[str, StoredData]:

@@ -12,7 +12,7 @@ parameters:
     example: node1 node2
   - name: user
     value: repl
-    shortdesc: the user for replication, who needs all privileges
+    shortdesc: the user for replication; docs/databases.md lists its rights
   - name: password
     required: true
     shortdesc: that user's password
