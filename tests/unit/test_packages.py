@@ -82,6 +82,37 @@ def test_packages_refuse_only_a_running_cluster_below_the_lowest_level(
     assert (done.returncode, "Standfast was not upgraded" in done.stderr) == (is_refused, is_refused)
 
 
+@pytest.mark.parametrize(
+    ("level", "quorum", "votes", "clone", "is_refused"),
+    [
+        (7, 0, 3, "(promotable)", True),
+        (7, 1, 3, "(promotable)", False),
+        (7, 0, 2, "(promotable)", False),
+        (7, 0, 3, "", False),
+        (8, 0, 3, "(promotable)", False),
+    ],
+)
+def test_packages_refuse_an_upgrade_that_would_stop_a_database_without_quorum(
+    tmp_path_factory: pytest.TempPathFactory, level: int, quorum: int, votes: int, clone: str, is_refused: bool
+) -> None:
+    folder = tmp_path_factory.mktemp("quorum")
+    script = (PACKAGING / "check_cluster_level").read_text()
+    script = script.replace("/run/standfast", str(folder)).replace("/var/lib/standfast/engine", str(folder))
+    (folder / "view-seq").write_text(f"128 0badf00d level {level}\n")
+    answers = {
+        "crm_node": quorum,
+        "corosync-quorumtool": f"Expected votes:   {votes}",
+        "crm_mon": f"Clone Set: db-clone [db] {clone}:",
+    }
+    for tool, answer in answers.items():
+        (folder / tool).write_text(f"#!/bin/sh\necho '{answer}'\n")
+        (folder / tool).chmod(0o755)
+    with socket.socket(socket.AF_UNIX) as engine:
+        engine.bind(str(folder / "engine.sock"))
+        done = subprocess.run(["sh", "-ec", f"PATH={folder}:$PATH\n{script}"], capture_output=True, text=True, check=False)
+    assert (done.returncode, "this release would stop it" in done.stderr) == (is_refused, is_refused)
+
+
 def test_package_declares_the_systemd_version_that_its_units_need() -> None:
     """StopPropagatedFrom= needs systemd 249. Older versions ignore it and would leave the manager running without its engine."""
     assert "StopPropagatedFrom=" in (PACKAGING / "systemd" / "standfast.service").read_text()
