@@ -9,14 +9,16 @@ from __future__ import annotations
 import contextlib
 import json
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from standfast.base.report import Refused
+from standfast.base.report import Refused, Report, warning
 from standfast.config.service_defaults import SBD_SETTINGS_FILES, SbdSettings, parse_sbd_settings
 from standfast.host.atomic_file import write_file
 from standfast.host.process_status import living_processes, read_process
 
+SOFTDOG_CODE = "sbd.softdog"
 SETTINGS_FILE_BYTES_MAX = 1 << 20
 STANDFAST_WATCHER, CLUSTERLABS_WATCHER = "sf-watchdog", "sbd"
 """The process names of Standfast's SBD watcher and of ClusterLabs' sbd, as ps shows them."""
@@ -87,6 +89,20 @@ def guaranteed_reset_s(settings: SbdSettings) -> int:
 
 def is_watcher_running() -> bool:
     return read_watcher_state().is_there
+
+
+def software_watchdog_warnings(watchdogs_folder: Path = Path("/sys/class/watchdog")) -> Iterator[Report]:
+    """Warn if the running watcher relies on softdog. Releases up to 0.9.0 chose that without being asked."""
+    with contextlib.suppress(OSError, Refused):
+        settings = read_settings()
+        if not settings.watchdog_device or not running_watcher_name(settings.pid_file):
+            return
+        name = Path(settings.watchdog_device).resolve().name
+        identity = watchdogs_folder / ("watchdog0" if name == "watchdog" else name) / "identity"
+        if identity.read_text().strip() == "Software Watchdog":
+            why = "if its kernel hangs, it counts as fenced although nothing resets it"
+            remedy = "add a real or virtual watchdog, and set up SBD again with -w DEVICE (docs/fencing.md)"
+            yield warning(SOFTDOG_CODE, "SBD on this host relies on softdog", why, remedy)
 
 
 def running_watcher_name(pid_file: str) -> str:

@@ -42,7 +42,7 @@ from standfast.diagnosis.migration_state import migration_marker
 from standfast.host.address_networks import network_reports
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.sbd_command import sbd_faults
-from standfast.host.sbd_host import is_watcher_running
+from standfast.host.sbd_host import is_watcher_running, software_watchdog_warnings
 from standfast.host.secret_files import load_cluster_key
 from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
@@ -50,6 +50,7 @@ from standfast.shell.databases.status_report import problems_of_settings
 from standfast.shell.editing.configuration_faults import verifiable_part
 from standfast.shell.hosts.dead_units import command_to_monitor, dead_unit_findings
 from standfast.shell.hosts.declaration_checks import declaration_findings
+from standfast.shell.hosts.former_key_holders import unchanged_key_warnings
 from standfast.shell.hosts.keepalived_checks import keepalived_findings
 from standfast.shell.hosts.next_boot_checks import lowered_votes_findings, units_not_enabled, unloaded_conf_findings
 from standfast.shell.hosts.secret_checks import secret_findings, unprotected_databases
@@ -175,6 +176,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: check(host.configuration, cached_metadata, is_two_node=is_two_node, is_watched=is_watcher_running),
     lambda host: dlm_faults(host.configuration.root, is_on_corosync),
     lambda host: sbd_faults(host.configuration.root, has_third_vote=has_tie_breaking_quorum_device()),
+    lambda host: () if host.is_for_drill else (*software_watchdog_warnings(), *unchanged_key_warnings()),
 )
 """A check that is shared with `crm verify` or `crm cluster start` yields their reports. Of those, only errors are problems."""
 

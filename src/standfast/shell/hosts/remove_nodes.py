@@ -29,11 +29,12 @@ from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import ClusterConfig, NodeConfig
 from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_node, with_node_section, without_node
 from standfast.config.unloaded_nodelist import LoadedConf, UnloadedNode, with_loaded_nodelist
-from standfast.crm_language.split_brain import manual_failover_warning
+from standfast.crm_language.split_brain import split_brain_warning
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.new_databases import scripted_databases
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.hosts import cluster_members
+from standfast.shell.hosts.former_key_holders import note_holder_of_key
 from standfast.shell.hosts.other_nodes import is_engine_running, replace_corosync_conf_on_members, run_command_on_nodes
 from standfast.shell.hosts.pacemaker_files import set_pacemaker_files_aside
 from standfast.shell.levels.corosync import node_id_of, parse_conf_without_dns, read_corosync_conf
@@ -208,7 +209,7 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
     if is_witness and parse_conf_without_dns(removal.conf_after).quorum.two_node:
         _allow_lone_boot(session)
     if is_witness or not is_in_cib:
-        _report_removal(session, removal.name)
+        _report_removal(session, removal.name, has_secrets=not is_witness)
         return True
     _delete_node_from_cib(session, removal.name)
     command = f"crm --force cluster remove {quoted(removal.name)}"
@@ -336,17 +337,18 @@ def _delete_node_from_cib(session: CommandContext, name: str) -> None:
     _report_removal(session, name)
 
 
-def _report_removal(session: CommandContext, name: str) -> None:
+def _report_removal(session: CommandContext, name: str, *, has_secrets: bool = True) -> None:
     session.output.write(f"{name} is no longer a node of this cluster.")
+    note_holder_of_key(name)
     session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin creates a new one")
-    for database in scripted_databases(session.cluster.configuration()):
+    for database in scripted_databases(session.cluster.configuration()) if has_secrets else ():
         if database.protection == SECRET_FILE_PLACEHOLDER:
             session.output.info(
                 f"it also holds the keys of {database.id}: crm database secure {quoted(database.id)} replaces them"
             )
     is_pair = parse_conf_without_dns(read_corosync_conf()).quorum.two_node
-    if is_pair and (manual := manual_failover_warning(session.cluster.configuration().root)):
-        session.output.say(manual)
+    if is_pair and (risk := split_brain_warning(session.cluster.configuration().root, is_two_node=True)):
+        session.output.say(risk)
 
 
 def _allow_lone_boot(session: CommandContext) -> None:
