@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import sys
 
 from tests.sim.databases.database_cluster import WriteLost
@@ -21,12 +22,15 @@ def failure_of(seed: int) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seeds")
-    parser.add_argument("--planted", action="store_true", help="say for each planted bug which seed finds it first")
+    parser.add_argument(
+        "--planted", nargs="?", const="", metavar="WORDS", help="say which seed first finds each planted bug whose name has WORDS"
+    )
     arguments = parser.parse_args()
     first, _, last = arguments.seeds.partition("-")
     seeds, failures = range(int(first), int(last or first) + 1), 0
-    if arguments.planted:
-        for name in BUGS:
+    gc.freeze()  # The collector would otherwise search all imported modules again and again.
+    if arguments.planted is not None:
+        for name in (name for name in BUGS if arguments.planted in name):
             with planted(name):
                 found = next(filter(None, map(failure_of, seeds)), "")
             failures += not found

@@ -65,6 +65,9 @@ class DatabaseCluster:
         self._values = count(1)
         self._backups: dict[NodeId, Disk] = {}
         self._cut_links: set[NodeId] = set()
+        self._ambush: str | None = None
+        self._last_value = 0
+        self._thinks_itself_current = dict.fromkeys(nodes, False)
         self._faults = FaultCommands(world)
         for node, server in self.servers.items():
             world.machines[node].database_driver = partial(self._drive, node)
@@ -125,6 +128,7 @@ class DatabaseCluster:
             server.write(next(self._values))
         for server in running:
             server.tick()
+        self._lie_in_wait()
         self.world.at(TICK_US, self._tick)
 
     def _on_acknowledged(self, server: ModelServer, value: int) -> None:
@@ -136,7 +140,26 @@ class DatabaseCluster:
                     f"{server.name} acknowledges at {self.world.now_us / US_PER_S:.2f} s, and lacks {len(lost)} writes"
                 )
         self.acknowledged.add(value)
-        self.last_acknowledged_us = self.world.now_us
+        self._last_value, self.last_acknowledged_us = value, self.world.now_us
+        if self._ambush is not None:
+            self.world.at(0, self._lie_in_wait)
+
+    def _lie_in_wait(self) -> None:
+        """Strike the primary if another server lacks an acknowledged write, although its host last knew it as current.
+
+        Such moments last milliseconds, so faults at drawn times rarely meet one.
+        """
+        if self._ambush is None:
+            return
+        primary = self.primary
+        for node, server in self.servers.items():
+            manager = self.world.machines[node].node
+            if manager is not None and (around := manager.controller.databases.surroundings(DATABASE)) is not None:
+                self._thinks_itself_current[node] = server.name in around.record.current
+        behind = (node for node, server in self.servers.items() if node != primary and not server.has_received(self._last_value))
+        if primary is not None and any(self._thinks_itself_current[node] for node in behind):
+            strike, self._ambush = self._ambush, None
+            self.do(f"{strike} {primary}")
 
     # ---- What a test asks ----
 
@@ -163,6 +186,13 @@ class DatabaseCluster:
         is_following = sum(server._upstream is None for server in self.servers.values()) == 1
         return self.takes_writes and is_following and State.GUARDED in states and State.IN_SYNC in states
 
+    @property
+    def has_failed_start(self) -> bool:
+        """Return True if a server has ended during its start. The cluster then tries that node again only after a cleanup."""
+        manager = self.world.machines[NodeId(1)].node
+        counts = () if manager is None else manager.controller.cib.root.iterfind("status//nvpair")
+        return any(each.get("name") == f"fail-count-{DATABASE}#start_0" for each in counts)
+
     def wait_until(self, condition, timeout_ms: int) -> int:
         """Return how many milliseconds it took."""
         for spent_ms in range(0, timeout_ms, 50):
@@ -188,6 +218,9 @@ class DatabaseCluster:
         elif verb == "kill-manager-after":
             node = NodeId(int(words[0]))
             self.world.machines[node].interruption = int(words[1]), partial(self.world.kill_manager, node)
+        elif verb == "ambush":  # The word names the fault that waits for the primary: "power" or "isolate".
+            self._ambush = None if words == ["off"] else words[0]
+            self._lie_in_wait()
         elif verb == "prefer":
             xml = f'<rsc_location id="prefer" rsc="{DATABASE}-clone" role="Promoted" node="n{words[1]}" score="{words[2]}"/>'
             self._apply(NodeId(int(words[0])), [{"kind": "modify", "scope": "constraints", "xml": xml, "allow_create": True}])
@@ -214,8 +247,20 @@ class DatabaseCluster:
                 self._cut_links.add(node)
             case "mend":
                 self._cut_links.discard(node)
-                server.is_frozen = server.is_full = False
-                server.apply_per_tick = 1000
+                server.is_frozen = server.is_full = server.is_crowded = server.is_replay_held = server.will_listen_locally = False
+                server.apply_per_tick, server.latency_ticks = 1000, 0
+                if server.listens_locally:
+                    server.end()
+                    server.listens_locally = False
+            case "slow-link":
+                self._cut_links.discard(node)
+                server.latency_ticks = 12
+            case "hold":  # A backup's read lock, or a paused replay.
+                server.is_replay_held = bool(server.run) and not server.is_primary
+            case "crowd":
+                server.is_crowded = bool(server.run)
+            case "localhost":
+                server.will_listen_locally = True
             case "lag":
                 server.apply_per_tick = 0
             case "slow-start":

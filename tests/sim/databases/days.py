@@ -53,8 +53,28 @@ INCIDENTS: tuple[tuple[str | int, ...], ...] = (
     ("server R lag", 1000, "power P", "server R kill", 4000),
     ("server R lag", 1000, "power P", 3000, "server R mend"),
     ("server X slow-start 60",),
+    ("server R slow-link",),
+    ("server R hold", 1000, "power P", 4000),
+    ("server X crowd",),
+    ("server P localhost", "server P kill", 4000),
+    ("server R localhost", "server R kill", 2000, "power P", 4000),
 )
+UPSETS: tuple[tuple[str | int, ...], ...] = (
+    ("ambush S", "server R cut"),
+    ("ambush S", "cut P R"),
+    ("ambush S", "isolate P"),
+    ("ambush S", "isolate R"),
+    ("ambush S", "power R"),
+    ("ambush S", "server R freeze"),
+    ("ambush S", "server R lag", 500, "server R kill"),
+    ("ambush S", "server P slow-link", "prefer X R INFINITY"),
+    ("server R cut", 2500, "ambush S", "server R slow-link"),
+)
+"""What may leave a replica behind the primary. The fault S strikes the primary if the replica's host has yet to learn that."""
+AFTERMATH: tuple[str | int, ...] = (3500, "ambush off", "rejoin R", "start R", "server R mend", 4000)
 OPENINGS: tuple[tuple[str | int, ...], ...] = (
+    (),
+    (),
     (),
     (),
     (),
@@ -78,7 +98,9 @@ def draw_day(seed: int) -> Day:
     chance = Random(seed)
     kind, setup = chance.choice(("pgsql", "mysql")), chance.choice(("witness", *SETUPS))
     old_level = 7 if chance.random() < 0.15 else 0
-    incidents = [(*chance.choice(INCIDENTS), chance.choice(PAUSES_MS)) for _ in range(chance.randint(2, 6))]
+    incidents = [(*chance.choice(INCIDENTS), chance.choice(PAUSES_MS)) for _ in range(chance.randint(1, 5))]
+    if chance.random() < 0.5:  # An ambush finds most while the pair is still whole.
+        incidents.insert(chance.choice((0, 0, 1)), (*chance.choice(UPSETS), *AFTERMATH))
     if old_level:
         for node in chance.sample(range(1, SETUPS[setup].host_count + 1), 2):
             incidents.insert(chance.randrange(len(incidents)), (f"upgrade {node}", chance.choice(PAUSES_MS)))
@@ -100,6 +122,7 @@ def play_day(seed: int, *, tells: bool = False) -> DatabaseCluster:
         others = [node for node in nodes if node != primary]
         in_sync = [node for node in others if (report := cluster.reports().get(f"n{node}")) and report.state is State.IN_SYNC]
         cast = {"P": primary, "R": chance.choice(in_sync or others), "X": chance.choice(nodes), "K": chance.randrange(60)}
+        cast["S"] = chance.choice(("power", "power", "isolate"))
         for step in incident:
             step = step if isinstance(step, int) else " ".join(str(cast.get(word, word)) for word in step.split())  # noqa: PLW2901
             if tells and isinstance(step, str):
@@ -111,7 +134,10 @@ def play_day(seed: int, *, tells: bool = False) -> DatabaseCluster:
 
 
 def _repair(cluster: DatabaseCluster) -> None:
-    """Bring everything back, and do what an owner does: clean up, and rebuild a copy that cannot follow. Accept no old data."""
+    """Bring everything back, and do what doctor tells an owner: clean a failed start up, and rebuild a copy that cannot follow.
+
+    No old data is accepted.
+    """
     world = cluster.world
     cluster.play("mend")
     for node, machine in world.machines.items():
@@ -129,6 +155,8 @@ def _repair(cluster: DatabaseCluster) -> None:
         cluster.play(3000)
         if cluster.is_whole:
             return
+        if cluster.has_failed_start:
+            cluster.play("cleanup 1")
         for node in _copies_that_cannot_follow(cluster) if cluster.takes_writes else ():
             cluster.play(f"server {node} rebuild")
     raise AssertionError(f"{DATABASE} is not whole again: {cluster.reports()}")

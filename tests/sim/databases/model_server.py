@@ -7,6 +7,7 @@ has received but not applied when it restarts, and takes any replica's confirmat
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import count
@@ -60,6 +61,13 @@ class ModelServer:
         self.is_primary = self.confirms = self.is_frozen = self.is_full = self.is_draining = self.is_replay_held = False
         self.start_ticks = self.busy_ticks = self.applied = self.confirmed = 0
         self.apply_per_tick = 1000
+        self.is_crowded = False
+        """True while the server serves its clients and its replicas, but has no connection left for the driver."""
+        self.will_listen_locally = self.listens_locally = False
+        """The setting that shuts all other hosts out, and whether this run of the server has started with it."""
+        self.latency_ticks = 0
+        self._in_flight: deque[int] = deque()
+        """The length of the source's log at each of the last `latency_ticks` ticks."""
         self.relay: list[Entry] = []
         """What a MariaDB replica has received but not applied. PostgreSQL appends it to its log at once."""
         self.waiting: list[tuple[int, int]] = []
@@ -73,13 +81,16 @@ class ModelServer:
         return bool(self.run) and not self.busy_ticks and not self.is_frozen
 
     def write(self, value: int) -> None:
-        if self.is_up and self.is_primary and not self.is_full:
+        if self.is_up and self.is_primary and not (self.is_full or self.listens_locally):
             self.disk.log.append(Entry(self.branch, value))
             self.waiting.append((len(self.disk.log), value))
             self._acknowledge(0 if self.awaited else len(self.disk.log))
 
     def values(self) -> set[int]:
         return {entry.value for entry in self.disk.log}
+
+    def has_received(self, value: int) -> bool:
+        return any(entry.value == value for entries in (self.relay, self.disk.log) for entry in reversed(entries))
 
     def tick(self) -> None:
         if not self.run or self.is_frozen:
@@ -97,7 +108,7 @@ class ModelServer:
             if self.disk.is_clean_primary and self.is_postgresql:
                 self.disk.log.append(Entry(self.branch, 0))
                 for replica in self._confirming():
-                    replica._receive()
+                    replica._receive(waits_for_all=True)
         self._disconnect()
         self.run, self.is_primary, self.is_frozen, self.is_replay_held = "", False, False, False
         self.relay, self.waiting, self.replicas = [], [], {}
@@ -121,14 +132,15 @@ class ModelServer:
 
     def _disconnect(self) -> None:
         self._upstream = None
+        self._in_flight.clear()
 
-    def _receive(self) -> None:
+    def _receive(self, *, waits_for_all: bool = False) -> None:
         source = self._reach(self.source) if self.source and not self.is_draining else None
         if source is not None and source.is_frozen:
             return
         own = len(self.disk.log) + len(self.relay)
         tip = (self.relay or self.disk.log)[-1]
-        if source is None or not source.is_up or source.disk.origin != self.disk.origin or self.is_full:
+        if source is None or not source.is_up or source.listens_locally or source.disk.origin != self.disk.origin or self.is_full:
             self._disconnect()
             return
         theirs = source.disk.log if source.is_primary else source.disk.log[: source.applied]
@@ -138,10 +150,14 @@ class ModelServer:
         if self.is_postgresql and theirs[own - 1] != tip:
             self.disk.readable = min(self.disk.readable, own)
         self._upstream, source.replicas[self.name] = source, self
-        (self.disk.log if self.is_postgresql else self.relay).extend(theirs[own:])
+        self._in_flight.append(len(theirs))
+        arrived = own
+        while len(self._in_flight) > (0 if waits_for_all else self.latency_ticks):
+            arrived = max(arrived, self._in_flight.popleft())
+        (self.disk.log if self.is_postgresql else self.relay).extend(theirs[own:arrived])
         if source.awaited and self in source._confirming():
-            source.confirmed = len(theirs)
-            source._acknowledge(len(theirs))
+            source.confirmed = arrived
+            source._acknowledge(arrived)
 
     def _apply(self) -> None:
         if self.is_replay_held:
@@ -153,11 +169,12 @@ class ModelServer:
     # ---- The driver ----
 
     def perform(self, command: Command) -> Observed:
+        is_signal = command.verb is Verb.STOP or (command.verb is Verb.DEMOTE and (self.is_postgresql or not self.is_crowded))
         if command.verb is Verb.KILL:
             self.end()
         elif not self.run:
             self._perform_while_down(command)
-        elif not self.is_frozen and (not self.busy_ticks or command.verb in (Verb.STOP, Verb.DEMOTE)):
+        elif not self.is_frozen and (not (self.busy_ticks or self.is_crowded) or is_signal):
             self._perform_while_up(command)
         return self._look()
 
@@ -165,6 +182,7 @@ class ModelServer:
         self._drop_unreadable()
         self.run, self.busy_ticks, self.applied = f"{self.name}-{next(self._numbers)}", self.start_ticks, len(self.disk.log)
         self.disk.is_clean_primary, self.disk.unacknowledged, self.is_draining = False, 0, False
+        self.listens_locally, self.is_crowded = self.will_listen_locally, False
 
     def _drop_unreadable(self) -> None:
         del self.disk.log[self.disk.readable :]
@@ -238,8 +256,9 @@ class ModelServer:
         if not self.run:
             return Observed(Process.DOWN, copy=self._copy(log) if self.is_postgresql and self.disk.is_clean_primary else None)
         trouble = Trouble.DISK if self.is_full else Trouble.NONE
-        if not self.is_up:
+        if not self.is_up or self.is_crowded:
             return Observed(Process.SILENT if self.is_frozen else Process.BUSY, self.run, trouble=trouble)
+        trouble = Trouble.UNREACHABLE if self.listens_locally else trouble
         if self.is_primary:
             guard = {"confirming": len(self._confirming()), "confirmed": self.confirmed, "waiting_commits": len(self.waiting)}
             return Observed(Process.UP, self.run, True, self._copy(log), awaited=self.awaited, trouble=trouble, **guard)
