@@ -6,6 +6,7 @@ digests are those of Pacemaker 2.1.5. A result for the resource RSC creates or r
 | operation | entry id |
 |---|---|
 | one-shot, as expected | RSC_last_0 |
+| promote, after an earlier failure | RSC_last_0 and RSC_promote_0 (`lasting_promotion`) |
 | one-shot, failed | RSC_last_failure_0 and RSC_last_0 |
 | recurring, as expected | RSC_ACTION_INTERVAL |
 | recurring, failed | RSC_last_failure_0 only: the last good RSC_ACTION_INTERVAL stays |
@@ -19,7 +20,7 @@ digests are those of Pacemaker 2.1.5. A result for the resource RSC creates or r
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from lxml.etree import _Element as Element
 
@@ -148,6 +149,18 @@ def history_entries_for_result(result: Result, node: str, metadata: AgentMetadat
     reason = result.reason if ids[0].endswith("_last_failure_0") or has_remark else ""
     shared = (*_history_entry_attributes(result, node, reason), *_digest_attributes(result.request, metadata))
     return tuple(LrmRscOp((("id", name), *shared), _shutdown_lock_after(result)) for name in ids)
+
+
+def lasting_promotion(result: Result, made: tuple[LrmRscOp, ...], earlier_ids: Container[str]) -> tuple[LrmRscOp, ...]:
+    """Return a second entry for a promotion that ends an earlier failure. `made` is what records `result` anyway.
+
+    A demotion replaces RSC_last_0, and does not count as a recovery. In Pacemaker, the old failure thus comes back to life with
+    the next switchover, and a healthy instance is restarted. The second entry keeps showing that the failure is over.
+    """
+    request = result.request
+    if request.action != "promote" or has_failed(result) or f"{request.resource}_last_failure_0" not in earlier_ids:
+        return ()
+    return tuple(LrmRscOp((("id", request.key), *entry.attributes[1:])) for entry in made)
 
 
 def _shutdown_lock_after(result: Result) -> str:

@@ -19,6 +19,16 @@ def failure_of(seed: int) -> str:
     return ""
 
 
+def first_find(bug: str, seeds: range) -> str:
+    """Return the first failure that the planted `bug` causes. A seed that also fails without it has found nothing."""
+    for seed in seeds:
+        with planted(bug):
+            failure = failure_of(seed)
+        if failure and not failure_of(seed):
+            return failure
+    return ""
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seeds")
@@ -31,8 +41,7 @@ def main() -> int:
     gc.freeze()  # The collector would otherwise search all imported modules again and again.
     if arguments.planted is not None:
         for name in (name for name in BUGS if arguments.planted in name):
-            with planted(name):
-                found = next(filter(None, map(failure_of, seeds)), "")
+            found = first_find(name, seeds)
             failures += not found
             print(f"{name}: {found[:120] or 'NOT FOUND'}", flush=True)
     elif not last:

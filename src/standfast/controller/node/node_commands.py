@@ -396,7 +396,8 @@ class RemoteNodeRelay:
         node = event.node
         result = cancel_unanswered_probe_if_runs_elsewhere(self._replica.cib.root, node, event.result)
         entries = lrm_rsc_op.history_entries_for_result(result, node, result.metadata)
-        history = cib_queries.history_entries(self._replica.cib.root, node, result.request.resource)
+        history = tuple(cib_queries.history_entries(self._replica.cib.root, node, result.request.resource))
+        entries = (*lrm_rsc_op.lasting_promotion(result, entries, {each.get("id", "") for each in history}), *entries)
         abandoned_ids = lrm_rsc_op.abandoned_entry_ids(result, history)
         report = build_operation_report(self._managers.local, node, result, entries, abandoned_ids, node)
         if report is not None:

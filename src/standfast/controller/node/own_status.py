@@ -64,6 +64,7 @@ class LocalOperationHistory:
         """Store and return the history entries for an operation result. Some results produce no entries."""
         self._under_way.discard(result.request.transition_key)
         made = lrm_rsc_op.history_entries_for_result(result, node, result.metadata)
+        made = (*lrm_rsc_op.lasting_promotion(result, made, self._entries.get(result.request.resource, ())), *made)
         self._store_entries(result.request, made)
         for ended in (lrm_rsc_op.cancelled_entry_id(result), lrm_rsc_op.failure_entry_id_to_delete(result)):
             if ended is not None:
