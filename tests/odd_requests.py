@@ -72,6 +72,7 @@ VALID: dict[str, list[dict]] = {
     "history.add": [{"kind": "drill", "facts": {"result": "failed", "reason": "x"}}],
     "network.look": [{"hosts": ["127.0.0.1"], "port": 5405}],
     "node.forget": [{"node": "n9"}],
+    "node.networks": [{"node": "n9"}],
     "node.ping": [{"node": "n9"}],
     "plan": [{"xml": DOCUMENT}],
     "resource.cleanup": [{"resource": "dummy", "refresh": True}, {"resource": "loop", "operation": "monitor"}],

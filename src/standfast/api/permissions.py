@@ -40,6 +40,7 @@ VERBS: dict[str, VerbPermission] = {
     "node.figures": VerbPermission.READ,
     "node.forget": VerbPermission.CHANGE,
     "node.local": VerbPermission.READ,
+    "node.networks": VerbPermission.READ,
     "node.ping": VerbPermission.READ,
     "node.shutdown": VerbPermission.CHANGE,
     "plan": VerbPermission.READ,

@@ -117,6 +117,7 @@ FIELDS: dict[str, dict[str, FieldKind]] = {
     "node.figures": {},
     "node.forget": {"node": NAME},
     "node.local": {},
+    "node.networks": {"node": NAME},
     "node.ping": {"node": NAME},
     "node.shutdown": {"by_engine": FLAG_FIELD},
     "plan": {"xml": DOCUMENT_FIELD},

@@ -245,11 +245,12 @@ class TrafficQuery(Struct, frozen=True):
 
 
 class LogQuery(Struct, frozen=True):
-    """Asks for the last lines about `resource` in the log of the member `node`, or for its failed operations' output."""
+    """Asks for the last lines about `resource` in the log of the member `node`, or for what else a LogRequest can ask."""
 
     resource: str
     node: NodeId
     wants_output: bool = False
+    wants_networks: bool = False
 
 
 class FiguresQuery(Struct, frozen=True):

@@ -5,11 +5,17 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Iterator
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Interface, IPv6Network
-from itertools import islice
+from ipaddress import IPV6LENGTH, IPv4Address, IPv4Network, IPv6Address, IPv6Interface, IPv6Network
+from itertools import chain, islice
 from typing import NamedTuple
 
+from standfast.base.host_networks import HostNetworks
+
 TABLES_FOLDER = "/proc/net"
+READ_ROUTES_MAX = 8192
+"""The manager calls `read_host_networks`, and has no time for the full table of a router."""
+LISTED_NETWORKS_MAX = 1024
+"""The most interfaces and networks that `read_host_networks` returns, because they are sent to other nodes."""
 
 
 class Route(NamedTuple):
@@ -51,6 +57,21 @@ def global_ipv6_addresses() -> Iterator[GlobalIpv6Address]:
     for address, _, length, scope, flags, interface in _rows("if_inet6"):
         if scope == "00":
             yield GlobalIpv6Address(interface, IPv6Interface((int(address, 16), int(length, 16))), int(flags, 16))
+
+
+def interface_names() -> list[str]:
+    """Return the names of this host's interfaces. if_nameindex(3) needs a netlink socket, which the web server may not open."""
+    return [row[0].partition(":")[0] for row in islice(_rows("dev"), 2, None)]
+
+
+def read_host_networks() -> HostNetworks | None:
+    """Return this host's interfaces and connected networks, or None if it has too many of them, or too many routes."""
+    routes = list(islice(chain(ipv4_routes(), ipv6_routes()), READ_ROUTES_MAX))
+    direct = (each.destination for each in routes if not each.is_default and not each.gateway)
+    # The IPv6 table also has a route to each of the host's own addresses, of which a thousand may be failover IPs.
+    networks = dict.fromkeys(str(each) for each in direct if each.prefixlen != IPV6LENGTH)
+    found = HostNetworks(tuple(interface_names()), tuple(networks))
+    return found if len(routes) < READ_ROUTES_MAX and max(map(len, found)) <= LISTED_NETWORKS_MAX else None
 
 
 def _ipv4_number(text: str) -> int:

@@ -42,6 +42,8 @@ class GlobalOptions:
     """Where this host's secrets are, or None if the shell may not list them, as in the web server."""
     preference_overrides: tuple[str, ...] = ()
     """The preferences that `-o NAME=VALUE` sets for this run."""
+    is_rehearsal: bool = False
+    """True if the commands run on a copy of the CIB for a preview. Nothing starts or stops there, so they wait for nothing."""
 
 
 @dataclass(slots=True)

@@ -25,10 +25,10 @@ from standfast.cib.element_lookup import option_value_in_section
 from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
 from standfast.client.local_files import CONFIG_FILE
-from standfast.compat.status_text_resources import all_primitives, is_disabled
+from standfast.compat.status_text_resources import all_primitives
 from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role, services_in_maintenance
 from standfast.diagnosis.engine_facts import EngineFacts
-from standfast.diagnosis.explain.english_grammar import names_or_count, said_of
+from standfast.diagnosis.explain.english_grammar import said_of
 from standfast.diagnosis.explain.explanation import NO_FENCING_CODE, Advice
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
 from standfast.diagnosis.findings.finding import Finding, Impact
@@ -83,15 +83,10 @@ _CODES_OF_HINTS = (
 
 
 class StoppedResource(NamedTuple):
-    """A resource that an administrator has stopped, the later members of its group that wait for it, and how to start it."""
+    """A resource that an administrator has stopped, and how to start it."""
 
     name: str
-    waiting: Sequence[str]
     command: str
-
-    @property
-    def waiting_text(self) -> str:
-        return f" (and with it {names_or_count(self.waiting)})" if self.waiting else ""
 
 
 class Diagnosis(NamedTuple):
@@ -149,7 +144,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     found = [*with_output(session, [each for each in found if not each.under_way], situation), *map(finding_of, errors)]
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
-    stopped = [_stopped_resource(each, situation) for each in resources_with_restricting_target_role(situation)]
+    stopped = [_stopped_resource(each) for each in resources_with_restricting_target_role(situation)]
     notes += _stopped_by_default(configuration.root) if stopped else []
     if found:
         summary = _summarize_findings(found)
@@ -172,11 +167,9 @@ def _stopped_by_default(root: Element) -> list[Report]:
     return [warning(STOPPED_BY_DEFAULT_CODE, what, why, "crm configure rsc_defaults target-role=Started")]
 
 
-def _stopped_resource(resource: ResourceStatus, situation: ObservedClusterState) -> StoppedResource:
-    members = next((top.children for top in situation.resources if resource in top.children), (resource,))
-    waiting = [each.id for each in members[members.index(resource) + 1 :] if not (each.nodes or is_disabled(each))]
+def _stopped_resource(resource: ResourceStatus) -> StoppedResource:
     verbs = ["start", *["manage"] * (not resource.managed and not resource.maintenance)]
-    return StoppedResource(resource.id, waiting, "; ".join(f"crm resource {verb} {quoted(resource.id)}" for verb in verbs))
+    return StoppedResource(resource.id, "; ".join(f"crm resource {verb} {quoted(resource.id)}" for verb in verbs))
 
 
 def _summarize_calm_cluster(situation: ObservedClusterState, stopped: Sequence[StoppedResource], notes: Sequence[Report]) -> str:
@@ -292,7 +285,7 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield from (f"{'' if place else '   Details:':<12}{line}" for place, line in enumerate(_commands_for_details(case)))
     if diagnosis.stopped:
         yield from ("", "Stopped by an administrator:")
-        yield from (f"   {each.name}{each.waiting_text}: {each.command}" for each in diagnosis.stopped)
+        yield from (f"   {each.name}: {each.command}" for each in diagnosis.stopped)
     for stray in diagnosis.strays[:HINTS_MAX]:
         yield from ("", f"Hint: {stray.resource} runs on {stray.node}, but {stray.address} is on {stray.address_node}.")
         yield "   If clients reach it at that address, keep the two together. One of them will move:"

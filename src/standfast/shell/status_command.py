@@ -74,6 +74,7 @@ _KEYWORD_BY_SHORT_OPTION = {
     "--as-xml": "xml",
 }
 _WORDS_THAT_HIDE_HEADERS = {"quiet", "noheaders"}
+_WORDS_THAT_SHOW_PAST_FAILURES = {"failcounts", "ops", "timing", "full"}
 STATUS_KEYWORDS = (*_VIEWS, "simple", "xml", "watch")
 
 
@@ -90,9 +91,9 @@ def show_status(session: CommandContext, words: Sequence[str]) -> bool:
         wanted, form = [word for word in wanted if word != "xml"], "xml"
     render = _make_status_renderer(wanted, form)
     if not form and wanted != ["simple"]:
-        render = _renderer_with_engine_status(
-            session, render, has_headline=session.output.out.isatty() and not {*wanted} & _WORDS_THAT_HIDE_HEADERS
-        )
+        has_headline = session.output.out.isatty() and not {*wanted} & _WORDS_THAT_HIDE_HEADERS
+        shows_past = bool(selected_cib_file() or {*wanted} & _WORDS_THAT_SHOW_PAST_FAILURES)
+        render = _renderer_with_engine_status(session, render, has_headline=has_headline, shows_past=shows_past)
     if watches:
         return _redraw_status_on_events(session, render)
     status = session.cluster.status()
@@ -145,14 +146,14 @@ def _make_status_renderer(view_words: Sequence[str], output_format: str) -> Stat
 
 
 def _renderer_with_engine_status(
-    session: CommandContext, render: StatusRenderFunction, *, has_headline: bool
+    session: CommandContext, render: StatusRenderFunction, *, has_headline: bool, shows_past: bool
 ) -> StatusRenderFunction:
     """Wrap `render` to add information from the membership engine, such as the quorum device and rejoining nodes.
 
     Only `crm status` shows this information, because `crm_mon` must match Pacemaker's output.
 
     With `has_headline`, the status begins with a summary line. Set it only for a terminal, because scripts expect
-    the usual first lines.
+    the usual first lines. Without `shows_past`, the failed operations that ask nothing of the user are left out.
     """
 
     def summary(reply: StatusReply) -> tuple[str, bool]:
@@ -160,6 +161,7 @@ def _renderer_with_engine_status(
         from standfast.diagnosis.cluster_summary import changes_under_way, cluster_status_headline, node_status_notes
         from standfast.diagnosis.findings.checks import find_outages, find_problems
         from standfast.diagnosis.findings.facts import Facts
+        from standfast.diagnosis.findings.past_failures import is_past
 
         engine = engine_status()
         facts = Facts(reply, engine, session.cluster.cib)
@@ -174,6 +176,10 @@ def _renderer_with_engine_status(
             *filter(None, [status_text.failure_prediction_line(reply)]),
         ]
         shown: StatusReply = {**reply, "remarks": said, "outages": outages}
+        if not shows_past:
+            failures = zip(reply["situation"]["failures"], situation.failures, strict=True)
+            present = [fields for fields, each in failures if not is_past(each, situation, reply["now_s"])]
+            shown["situation"] = {**reply["situation"], "failures": present}
         if device:
             shown["device"] = qdevice_summary_line(device)
         text, is_good = render(shown)

@@ -179,7 +179,7 @@ def _explanation_as_json(explanation: Explanation) -> dict[str, Any]:
 
 
 def predict_node_event(session: CommandContext, name: str, event: str, *, is_json: bool = False) -> bool:
-    return _print_forecast(session, *suppose_node_event(session, name, event), is_json=is_json)
+    return _predict(session, *suppose_node_event(session, name, event), is_json=is_json)
 
 
 def suppose_node_event(session: CommandContext, name: str, event: str) -> tuple[SchedulerInput, HypotheticalEvent]:
@@ -225,22 +225,15 @@ def predict_resource_failure(session: CommandContext, name: str, task: str, *, i
     from standfast.diagnosis.explain.what_if import simulate_operation_failure
 
     question = current_scheduler_input(session)
-    return _print_forecast(session, question, simulate_operation_failure(question, name, task), is_json=is_json)
+    return _predict(session, question, simulate_operation_failure(question, name, task), is_json=is_json)
 
 
-def predict_configuration_change(
-    session: CommandContext, configuration: etree._Element, description: str, *, is_json: bool = False
-) -> bool:
-    """Print what the cluster would do with another configuration, for `what-if configure FILE` and `commit --plan`.
-
-    `description` describes the change in the output.
-    """
+def predict_configuration_change(session: CommandContext, configuration: etree._Element, description: str) -> bool:
+    """Print what the cluster would do with another configuration. `description` describes the change in the output."""
     from standfast.diagnosis.explain.what_if import simulate_configuration_change
 
     question = current_scheduler_input(session)
-    return _print_forecast(
-        session, question, simulate_configuration_change(question, configuration, description), is_json=is_json
-    )
+    return _predict(session, question, simulate_configuration_change(question, configuration, description), is_json=False)
 
 
 def analyse_current_single_faults(session: CommandContext, *, uses_evidence: bool = True) -> SingleFaultAnalysis:
@@ -358,10 +351,13 @@ def _scheduler_input_at(root: etree._Element, when_s: int) -> SchedulerInput:
     return SchedulerInput(root, when_s, utc_offset_s=time.localtime(when_s).tm_gmtoff)
 
 
-def _print_forecast(session: CommandContext, scheduler_input: SchedulerInput, event: HypotheticalEvent, *, is_json: bool) -> bool:
+def _predict(session: CommandContext, scheduler_input: SchedulerInput, event: HypotheticalEvent, *, is_json: bool) -> bool:
     from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 
-    found: ClusterForecast = forecast_with_known_obstacles(scheduler_input, event)
+    return print_forecast(session, forecast_with_known_obstacles(scheduler_input, event), is_json=is_json)
+
+
+def print_forecast(session: CommandContext, found: ClusterForecast, *, is_json: bool) -> bool:
     if is_json:
         session.write_json(asdict(found, dict_factory=_without_internal_fields))
     else:

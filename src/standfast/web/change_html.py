@@ -9,7 +9,7 @@ from standfast.base.report import Refused, Severity
 from standfast.base.secret_values import masked_text
 from standfast.compat.sbd_times import options_by_pacemaker2_name
 from standfast.crm_language.declared_configuration import ObjectChange
-from standfast.web.change_preview import Preview
+from standfast.shell.editing.change_preview import Preview
 from standfast.web.cluster_html import node_link, resource_link
 from standfast.web.cluster_view import GOOD, NOTE
 from standfast.web.detail_html import render_forecast, render_reports

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from standfast.base.report import Refused, error
+from standfast.shell.editing.change_preview import PlanChanged, Preview, commit_change, preview_change
 from standfast.web import change_html, changes, crm_commands, detail_html, resource_form, script_forms
-from standfast.web.change_preview import PlanChanged, Preview, commit_change, preview_change
 from standfast.web.http_server import PageRequest, Response
 from standfast.web.page_frame import Html, PageVisitor, action_from_form, join_html, page
 from standfast.web.proposals import Proposal, ShownPlan, UndoableCommit

@@ -1,6 +1,6 @@
 """The changes that the web page offers: a `crm` command, typed definitions, a resource's form, and an undo.
 
-Each is a function of a shell session, which change_preview.py runs on a copy of the CIB.
+Each is a function of a shell session, which shell/editing/change_preview.py runs on a copy of the CIB.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from standfast.crm_language.statement_parser import canonical_keyword, parse_tex
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import cached_metadata, providers
 from standfast.shell.editing.apply_command import problems_of_change
+from standfast.shell.editing.change_preview import RecordedOutput, ShellChange
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.editing.run_script import add_definitions_to_pending_edit
 from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.shell_session import Session
-from standfast.web.change_preview import RecordedOutput, ShellChange
 from standfast.web.crm_commands import settings_in
 from standfast.web.page_frame import Action
 from standfast.web.resource_changes import changed_configuration, changes_in_form

@@ -451,9 +451,7 @@ def _service_view_with_members(
         yield _build_service_view(resource, situation, extras)
         return
 
-    members = _mark_members_stopped_by_order(
-        [_build_service_view(member, situation, extras, resource) for member in resource.children]
-    )
+    members = [_build_service_view(member, situation, extras, resource) for member in resource.children]
     nodes = _active_nodes_of(resource)
     state = f"{'Started' if is_fully_active(resource) else 'Partly started' if nodes else 'Stopped'}{_format_node_list(nodes)}"
     if any(member.is_unknown for member in members):
@@ -472,18 +470,6 @@ def _service_view_with_members(
         parts=_ids_inside(resource),
     )
     yield from members
-
-
-def _mark_members_stopped_by_order(members: Sequence[ServiceView]) -> list[ServiceView]:
-    """Mark the group members that are stopped only because an earlier member was stopped on purpose."""
-    out: list[ServiceView] = []
-    stopped = ""
-    for member in members:
-        waits = bool(stopped) and not (member.nodes or member.should_run or member.is_disabled)
-        out.append(replace(member, state=f"Stopped with {stopped}", tone=OFF) if waits else member)
-        if member.is_held_back and not member.nodes:
-            stopped = stopped or member.id
-    return out
 
 
 def _build_service_view(

@@ -22,15 +22,15 @@ from standfast.diagnosis.explain.what_if import ClusterForecast, simulate_operat
 from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 from standfast.shell.agent_lookup import providers, require_metadata
 from standfast.shell.editing import run_script, service_steps
+from standfast.shell.editing.change_preview import new_session
 from standfast.shell.editing.configuration_attributes import require_resource
 from standfast.shell.editing.new_databases import refuse_unprotected
+from standfast.shell.editing.restricted_preview import noting_hidden_parts
 from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.manual_agent_actions import agent_name, require_primitive
 from standfast.shell.running_cluster import ManagerConnection
 from standfast.shell.why_and_what_if import current_scheduler_input, suppose_node_event
-from standfast.web.change_preview import new_session
 from standfast.web.constraint_list import ConstraintView, constraints_in
-from standfast.web.restricted_preview import noting_hidden_parts
 
 COMPLETIONS_MAX = 24
 

@@ -10,7 +10,7 @@ from typing import Generic, NamedTuple, TypeVar
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused
 from standfast.crm_language.configuration import Configuration
-from standfast.web.change_preview import ShellChange
+from standfast.shell.editing.change_preview import ShellChange
 from standfast.web.http_server import Response
 from standfast.web.page_frame import Action, Html
 

@@ -19,7 +19,9 @@ from typing import Any
 PROGRAM = "/usr/bin/chromium"
 OPTIONS = (
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--remote-debugging-pipe",
+    "--disable-component-update", "--disable-sync", "--remote-debugging-pipe", "--no-startup-window", "--disable-extensions",
+    # Each window would load its address bar's two pop-ups as web pages, which costs more than the page under test.
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
 )  # fmt: skip
 ANSWER_S = 60.0
 KEYS = {"Tab": 9, "Enter": 13}
@@ -52,7 +54,7 @@ class Chromium:
         # The pipes have arbitrary descriptor numbers, so bash moves them to 3 and 4, where Chromium expects them.
         line = f'exec "$0" "$@" 3<&{theirs_in} 4>&{theirs_out}'
         self._process = subprocess.Popen(
-            ["bash", "-c", line, PROGRAM, *options, "about:blank"],
+            ["bash", "-c", line, PROGRAM, *options],
             pass_fds=(theirs_in, theirs_out),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,

@@ -162,7 +162,7 @@ class TypedCluster:
             "standfast.shell.editing.service_steps.unit_state_by_node": lambda *_: {},
             "standfast.shell.editing.new_databases._stored_data_by_node": lambda *given: dict.fromkeys(given[2], StoredData()),
             "standfast.shell.editing.new_databases.create_secrets": lambda *_: None,
-            "standfast.shell.hosts.changed_address_checks._networks_of_this_node": lambda: None,
+            "standfast.shell.hosts.changed_address_checks._addresses_of_this_node": lambda: None,
             "standfast.shell.editing.data_gate.data_risks": lambda *_: (),  # An upgrade keeps what would now be refused.
             "standfast.shell.editing.configuration_faults.check": lambda *_, **__: (),
             "standfast.shell.wait_for_cluster.ActionProgressPrinter.start": lambda _printer: None,

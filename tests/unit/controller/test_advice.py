@@ -12,6 +12,7 @@ import pytest
 from standfast.agents.user_commands import COMMAND_VARIABLE
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.controller import node_effects as fx
+from standfast.diagnosis.findings.past_failures import REPETITION_S
 from standfast.diagnosis.findings.under_way import QUIET_S_MAX, STEP_S_MAX
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
@@ -386,16 +387,57 @@ def test_fence_device_of_the_last_node_is_no_outage() -> None:
     assert (code, "bmc2" in said, "still run" in said) == (1, False, False), said
 
 
-@pytest.mark.parametrize(("is_managed", "code"), [(True, 0), (False, 2)])
-def test_members_behind_a_stopped_one_are_named_with_the_commands_that_bring_them_back(is_managed: bool, code: int) -> None:
-    cluster = crm_cluster(PAIR, service("first"), service("web"), "group shop first web", nodes=2)
+@pytest.mark.parametrize("tie", ["group shop first web", "colocation tie inf: web first", "order tie Mandatory: first web"])
+@pytest.mark.parametrize("is_managed", [True, False])
+def test_service_behind_a_stopped_one_is_down_and_the_commands_bring_it_back(tie: str, is_managed: bool) -> None:
+    cluster = crm_cluster(PAIR, service("first"), service("web"), tie, nodes=2)
     cluster.shell.force("resource stop first")
     cluster.shell.force(f"resource {'manage' if is_managed else 'unmanage'} first")
-    _, exit_code, said = cluster.shell.crm("n1", "doctor")
-    assert (exit_code, "first (and with it web): " in said) == (code, True), said
-    cluster.shell.type(*said.partition("(and with it web): ")[2].splitlines()[0].split("; "))
+    said = cluster.shell.doctor("n1")
+    (problem,) = said["problems"]
+    assert (said["exit_code"], said["summary"]) == (2, "web is not running")
+    assert "first" in problem["findings"][0]["what"]
+    cluster.shell.type(*problem["commands"])
     cluster.run(2)
     assert cluster.part(Services).nodes_of("web")
+
+
+def crashed(*lines: str, times: int = 1) -> SimulatedCluster:
+    cluster = crm_cluster(PAIR, service("web", on="n1"), *lines, nodes=2)
+    for _ in range(times):
+        cluster.part(Services).states.clear()
+        cluster.run(15)
+    assert cluster.part(Services).nodes_of("web")
+    return cluster
+
+
+def alarms(cluster: SimulatedCluster) -> tuple[bool, bool, bool]:
+    """Return whether doctor, the status and the page mention a failure."""
+    shell = cluster.shell
+    return shell.doctor("n1")["exit_code"] != 0, "Failed" in shell.crm("n1", "status")[2], bool(shell.page("n1")[1])
+
+
+def test_crash_that_a_restart_has_cured_is_left_to_the_history() -> None:
+    cluster = crashed()
+    assert alarms(cluster) == (False, False, False)
+    assert "Failed Resource Actions" in cluster.shell.crm("n1", "status", "full")[2]
+    cluster.shell.force("node standby n1")
+    cluster.shell.force("resource move web n2")
+    cluster.shell.force("node online n1")
+    assert alarms(cluster) == (False, False, False)
+
+
+def test_second_crash_is_a_warning_until_the_service_has_been_steady() -> None:
+    cluster = crashed(times=2)
+    assert alarms(cluster) == (True, True, True)
+    cluster.run(REPETITION_S)
+    assert alarms(cluster) == (False, False, False)
+
+
+def test_crash_that_bans_its_node_stays_a_warning() -> None:
+    cluster = crashed("rsc_defaults migration-threshold=1")
+    cluster.run(REPETITION_S)
+    assert alarms(cluster) == (True, True, True)
 
 
 def test_default_that_stops_every_resource_is_named() -> None:

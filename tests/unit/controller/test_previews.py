@@ -13,8 +13,9 @@ from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import Refused
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.shell.editing import configuration_faults
+from standfast.shell.editing.change_preview import PlanChanged, Preview, ShellChange, commit_change, preview_change
+from standfast.shell.hosts import changed_address_checks
 from standfast.web import changes, crm_commands
-from standfast.web.change_preview import PlanChanged, Preview, ShellChange, commit_change, preview_change
 from standfast.web.page_frame import Action
 from standfast.web.resource_changes import SHOWN_FIELD_PREFIX
 from tests.support.cluster import SimulatedCluster
@@ -143,6 +144,66 @@ def test_cluster_does_what_apply_has_printed(seed: int, tmp_path: Path) -> None:
         named = {line.split()[0] for line in said.partition("If this change is made:")[2].splitlines() if re.match(_STEP, line)}
         calls = (call for call in cluster.part(Services).history if call.action in ("start", "stop"))
         assert {call.resource.partition(":")[0] for call in calls} == named, said
+
+
+@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(3, 30))])
+def test_cluster_does_what_what_if_has_printed_for_a_file(seed: int, tmp_path: Path) -> None:
+    draw = Random(seed)
+    cluster, file = draw_cluster(draw), tmp_path / "more.crm"
+    for number in range(3):
+        lines = [service(name, f"params colour={draw.choice(['red', 'blue'])}") for name in draw.sample([*SERVICES, "new"], 2)]
+        lines += [draw_constraint(draw, f"tie{number}", [*SERVICES, "grp", "absent"])]
+        file.write_text("\n".join([*lines, ""]))
+        cluster.part(Services).history.clear()
+        is_accepted, _, said = cluster.shell.crm("n1", "what-if", "configure", str(file))
+        assert cluster.shell.crm("n1", "configure", "load", "update", str(file))[0] == is_accepted, said
+        cluster.run(3)
+        named = {line.split()[0] for line in said.splitlines() if re.match(_STEP, f"  {line}")}
+        calls = (call for call in cluster.part(Services).history if call.action in ("start", "stop"))
+        assert {call.resource.partition(":")[0] for call in calls} == named, said
+
+
+def test_what_if_refuses_the_file_that_load_refuses(tmp_path: Path) -> None:
+    cluster, file = crm_cluster(PAIR, nodes=2), tmp_path / "more.crm"
+    file.write_text(service("a", "params color=red") + "\n")
+    is_accepted, _, said = cluster.shell.crm("n1", "what-if", "configure", str(file))
+    assert (is_accepted, "color" in said) == (False, True), said
+    assert "a starts on" in cluster.shell.force(f"what-if configure {file}")
+    assert not places(cluster)
+
+
+@pytest.mark.parametrize(
+    ("parameters", "said"),
+    [
+        ("ip=10.1.0.9 nic=eth1", "warning: vip: n2 has no interface eth1"),
+        ("ip=10.1.0.9", "warning: vip: n2 has no address in the network of 10.1.0.9"),
+        ("ip=10.2.0.9", "warning: vip: n1 has no address in the network of 10.2.0.9"),
+        ("ip=10.0.0.9 nic=eth9", "error: vip: n1 and n2 have no interface eth9"),
+        ("ip=10.9.0.9", "error: vip: n1 and n2 have no address in the network of 10.9.0.9"),
+    ],
+)
+def test_preview_asks_every_host_for_the_network_of_an_address(
+    monkeypatch: pytest.MonkeyPatch, parameters: str, said: str
+) -> None:
+    cluster = crm_cluster(PAIR, nodes=2)
+    link = cluster.shell.link("n1")
+    ask_manager = link.call
+
+    def call(verb: str, **arguments: Any) -> dict[str, Any]:
+        if verb != "node.networks":
+            return ask_manager(verb, **arguments)
+        number = arguments["node"][1]
+        return {"interfaces": ["eth0", f"eth{number}"], "connected": ["10.0.0.0/24", f"10.{number}.0.0/24"]}
+
+    monkeypatch.setattr(link, "call", call)
+    monkeypatch.setattr(changed_address_checks, "_addresses_of_this_node", tuple)
+    metadata = AgentMetadata("IPaddr2", parameters=(Parameter("ip"), Parameter("nic")))
+    monkeypatch.setattr(configuration_faults, "cached_metadata", lambda *_: metadata)
+    try:
+        reports = preview_change(link, changes.definitions_change(f"primitive vip IPaddr2 {parameters}")).reports
+    except Refused as refused:
+        reports = refused.reports
+    assert said in [f"{each.severity}: {each.what}" for each in reports]
 
 
 @pytest.mark.parametrize("rc", [1, 2, 5, 6])

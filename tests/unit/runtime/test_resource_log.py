@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import Refused
 from standfast.controller.exchange import resource_log
 from standfast.controller.exchange.resource_log import LogReply, LogRequest, last_lines_mentioning
@@ -16,6 +17,7 @@ from standfast.engine.engine_contract import BroadcastDelivered
 from standfast.host.secret_files import write_secret
 from standfast.runtime.api_server import Caller
 from standfast.runtime.manager import resource_log_requests
+from standfast.runtime.manager.failed_outputs import FAILED_OUTPUTS_FILE, saved_runs
 from standfast.runtime.manager.resource_log_requests import ResourceLogServer
 from tests.support.cluster import simulated_cluster
 from tests.support.configuration import options
@@ -44,7 +46,7 @@ def ask_first_node(rig, folder, caller=ROOT_USER, *, is_delivered=True, has_log_
                 each.on_engine_event(BroadcastDelivered(rig.view[host.id][0].id, 1, host.id, request.payload))
 
         log_file = str(folder / f"{host.name}.log") if has_log_file else ""
-        return ResourceLogServer(host.node.controller, broadcast, log_file, folder / "secrets")
+        return ResourceLogServer(host.node.controller, broadcast, log_file, folder, folder / "secrets")
 
     async def run():
         first = rig.host("n1")
@@ -153,6 +155,32 @@ def test_ping_says_whether_the_manager_of_a_member_has_answered(tmp_path, monkey
     monkeypatch.setattr(resource_log_requests, "LOG_READ_TIMEOUT_S", 0.01)
     reply, _ = ask_first_node(cluster(), tmp_path, is_delivered=is_delivered, verb="node.ping", node="n2")
     assert (reply["node"], reply["answered"]) == ("n2", is_delivered)
+
+
+def test_member_tells_its_interfaces_and_networks(tmp_path):
+    reply, _ = ask_first_node(cluster(), tmp_path, verb="node.networks", node="n2")
+    assert (reply["node"], "lo" in reply["interfaces"], "connected" in reply) == ("n2", True, True)
+
+
+def test_output_of_failed_operations_outlasts_the_manager(tmp_path):
+    rig = cluster()
+
+    async def fail_twice():
+        server = ResourceLogServer(rig.host("n1").node.controller, print, "", tmp_path)
+        for number, action in enumerate(("start", "stop")):
+            server.failed_outputs.on_run(0, RunAgent(number, ("/agent", action), (), resource="db"))
+            server.on_agent_exit(1, AgentExited(number, 1, b"", f"no {action} with in-the-cib".encode()))
+        for _ in range(3000):
+            if len(saved_runs(tmp_path / FAILED_OUTPUTS_FILE)) < 2:
+                await asyncio.sleep(0.01)
+        server.close()
+
+    asyncio.run(fail_twice())
+    reply, _ = ask_first_node(rig, tmp_path, resource="db", output=True)
+    assert [each["lines"] for each in reply["outputs"]] == [("no start with ******",), ("no stop with ******",)]
+    assert (tmp_path / FAILED_OUTPUTS_FILE).stat().st_mode & 0o077 == 0
+    (tmp_path / FAILED_OUTPUTS_FILE).write_bytes(b"\0\xff")
+    assert "outputs" not in ask_first_node(rig, tmp_path, resource="db", output=True)[0]
 
 
 def test_controller_ignores_log_request_and_log_reply_messages():

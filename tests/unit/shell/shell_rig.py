@@ -188,6 +188,9 @@ class FakeManager:
         names = [request["resource"]] if request.get("resource") else list(self.primitives())
         return {"cleaned": [[name, "test-node-1"] for name in names]}
 
+    def verb_node_networks(self, request: ApiMessage) -> ApiMessage:
+        return {"node": request["node"]}
+
     def verb_node_forget(self, request: ApiMessage) -> ApiMessage:
         return {}
 

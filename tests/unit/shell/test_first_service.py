@@ -13,10 +13,10 @@ from standfast.client.cib_file import CibFile
 from standfast.diagnosis.readiness_report import UnitKind, UnitState
 from standfast.executor.agent_metadata import AgentMetadata
 from standfast.shell.editing import service_steps
+from standfast.shell.editing.change_preview import commit_change, preview_change
 from standfast.shell.running_cluster import RunningCluster
 from standfast.tools.pacemaker import crm_simulate
 from standfast.web import changes, crm_commands
-from standfast.web.change_preview import commit_change, preview_change
 from tests.unit.shell import shell_rig
 from tests.unit.shell.configured_shell import configured, ids
 from tests.unit.shell.shell_rig import Shell

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from standfast.base.api_message import ApiMessage
+from standfast.base.host_networks import HostNetworks
 from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.cib.change_format import Operation, OpKind
 from standfast.crm_language import configuration_text
@@ -273,8 +274,8 @@ def test_resource_that_is_added_during_the_stop_is_not_deleted_unseen(cluster: C
 @pytest.fixture
 def on_a_node(monkeypatch: pytest.MonkeyPatch) -> None:
     own = ipaddress.ip_interface("172.16.0.10/24")
-    host = changed_address_checks.HostNetworks([own], [own.network], ["lo", "eth0"])
-    monkeypatch.setattr(changed_address_checks, "_networks_of_this_node", lambda: host)
+    monkeypatch.setattr(changed_address_checks, "_addresses_of_this_node", lambda: [own])
+    monkeypatch.setattr(changed_address_checks, "read_host_networks", lambda: HostNetworks(("lo", "eth0"), (str(own.network),)))
     monkeypatch.setattr(changed_address_checks, "warning_if_in_use", lambda _address: iter(()))
 
 

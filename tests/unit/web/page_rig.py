@@ -29,7 +29,7 @@ from standfast.controller.requests.change_preview import ChangePreview
 from standfast.runtime.api_server import Caller, JsonLineServer, failure, success
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.simulate import simulate_graph_execution
-from standfast.web.change_preview import InMemoryCib
+from standfast.shell.editing.change_preview import InMemoryCib
 
 T = TypeVar("T")
 NODES = ("node-1", "node-2")

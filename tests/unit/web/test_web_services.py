@@ -50,13 +50,11 @@ def test_page_headline_says_that_an_administrator_stopped_the_failover_ip(page: 
     assert "All services are running" not in html
 
 
-def test_group_members_after_a_deliberately_stopped_one_are_not_shown_as_an_outage(page: PageRig) -> None:
+def test_group_members_after_a_deliberately_stopped_one_are_down_and_say_why(page: PageRig) -> None:
     stop(page, "db")
-    text = words(page.ask("GET", "/")[2])
-    assert "◯ db is stopped by an administrator" in text
-    assert "web ocf:heartbeat:Dummy ◯ Stopped with db" in text
-    assert "does not run" not in text
-    assert "Needs attention" not in text
+    html = page.ask("GET", "/")[2]
+    assert re.search(r'<h1><span class="state bad">.*web is not running', html)
+    assert "crm resource start db" in words(html)
 
 
 @pytest.mark.parametrize(("action", "forecast"), [("stop", "ha-vip stops on node-1"), ("start", "ha-vip starts on node-1")])

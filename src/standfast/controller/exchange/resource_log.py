@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from standfast.base.host_networks import HostNetworks
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import masked_text, secret_values_in
@@ -38,13 +39,15 @@ _OPERATION_SUFFIX_PATTERN = r"(?:_(?:start|stop|monitor|promote|demote|notify|re
 class LogRequest(msgspec.Struct, frozen=True, tag="request"):
     """Asks the node `target` for its log lines about `resource`. The LogReply repeats `token`.
 
-    `wants_output` asks for the output of the resource's failed operations instead. A node below protocol level 8 ignores it.
+    `wants_output` asks for the output of the resource's failed operations instead, and `wants_networks` for the host's networks.
+    A node below protocol level 8 ignores both.
     """
 
     target: NodeId
     token: int
     resource: str
     wants_output: bool = False
+    wants_networks: bool = False
 
 
 class OperationOutput(msgspec.Struct, frozen=True):
@@ -64,6 +67,7 @@ class LogReply(msgspec.Struct, frozen=True, tag="reply"):
     lines: tuple[str, ...]
     fault: str = ""
     outputs: tuple[OperationOutput, ...] = ()
+    networks: HostNetworks | None = None
 
 
 _CODEC: PiggybackedMessageCodec[LogRequest | LogReply] = PiggybackedMessageCodec("log", LogRequest | LogReply)

@@ -279,6 +279,7 @@ VERBS: HandlersByVerb = {
     "node.figures": host_verbs.read_figures,
     "node.forget": _forget_node,
     "node.local": _handle_local_node_query,
+    "node.networks": host_verbs.read_networks,
     "node.ping": host_verbs.ping_manager,
     "node.shutdown": _handle_node_shutdown,
     "plan": _handle_plan,

@@ -56,11 +56,19 @@ def read_resource_log(request: ApiRequest) -> None:
 
 def ping_manager(request: ApiRequest) -> None:
     """Ask a member for the log lines about no resource. Every release answers that at once, without reading its disk."""
+    request.answer_from_host(LogQuery("", _named_member(request)))
+
+
+def read_networks(request: ApiRequest) -> None:
+    request.answer_from_host(LogQuery("", _named_member(request), wants_networks=True))
+
+
+def _named_member(request: ApiRequest) -> NodeId:
     managers, name = request.managers, request.text_argument("node")
     node = next((member for member in managers.members if managers.name(member) == name), None)
     if node is None:
         raise usage_error("node", "the name of a member is needed")
-    request.answer_from_host(LogQuery("", node))
+    return node
 
 
 def _member_with_readable_log(request: ApiRequest) -> NodeId:

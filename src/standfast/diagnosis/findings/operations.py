@@ -21,6 +21,7 @@ from standfast.diagnosis.explain.explanation import NEEDS_PHYSICAL_ACCESS_NOTE, 
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.links import advice_for_isolation
+from standfast.diagnosis.findings.past_failures import is_past
 from standfast.diagnosis.findings.under_way import parts_behind_check, start_that_check_awaits
 
 FAILED_OPERATION_CODE = "resource.failed"
@@ -30,7 +31,7 @@ PROBE_TO_DUPLICATE_STOP_S_MAX = 120
 
 
 def failed_operations(facts: Facts) -> Iterator[Finding]:
-    """Yield the failed operations. One that has failed for the same reason on several nodes is one finding.
+    """Yield the failed operations that are not past. One that has failed for the same reason on several nodes is one finding.
 
     A check that fails now comes after the failures that may cause it, and before those from which a resource has recovered.
     """
@@ -47,7 +48,7 @@ def failed_operations(facts: Facts) -> Iterator[Finding]:
             checks.append(failure)
         elif ReasonCode.NOTIFY_FAILED in reason.codes:
             yield _failed_notify_script(failure)
-        else:
+        elif not is_past(failure, facts.situation, facts.status["now_s"]):
             failed.setdefault((failure.resource, failure.task, failure.exit_reason or _failure_reason(failure)), []).append(
                 failure
             )

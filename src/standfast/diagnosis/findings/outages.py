@@ -9,12 +9,7 @@ from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.exit_reasons import ReasonCode, describe_check_failure
 from standfast.base.quoting import quoted
 from standfast.base.routed_by import API_TOKEN_PARAMETER, DriverName
-from standfast.compat.status_text_resources import (
-    all_primitives,
-    is_disabled,
-    is_promotable,
-    resource_state_flags,
-)
+from standfast.compat.status_text_resources import all_primitives, is_disabled, is_promotable
 from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, said_of
 from standfast.diagnosis.explain.explanation import Advice, OutageAnalysis, OutageHeadline
 from standfast.diagnosis.findings.facts import Facts
@@ -38,7 +33,7 @@ class UnavailableService(NamedTuple):
     """A service that is down or wrongly promoted although no administrator has stopped it.
 
     `resource` is the id of a top-level resource or of a group member. `behind` is the id of the resource that causes the
-    outage. In a group, that is the first member that is down, or the group itself if no member runs.
+    outage. In a group, that is the first member that is down, or the group itself if all its members are.
     """
 
     resource: str
@@ -73,19 +68,17 @@ def _is_idle_fence_device(resource: ResourceStatus, situation: ObservedClusterSt
 
 
 def _unavailable_services_in(resource: ResourceStatus) -> Iterator[UnavailableService]:
-    is_group, waits = resource.kind == "group", False
-    behind = resource.id if is_group and not any(leaf.nodes for leaf in all_primitives([resource])) else ""
+    is_group = resource.kind == "group"
+    is_all_down = not any(leaf.nodes or is_disabled(leaf) for leaf in all_primitives([resource]))
+    behind = resource.id if is_group and is_all_down else ""
     for each in resource.children if is_group else (resource,):
         found = all_primitives([each])
         nodes = {node for leaf in found for node in leaf.nodes}
         if any(map(is_disabled, (resource, each, *found))):
-            # A group's members start in order, so a member that an administrator has stopped blocks all later members.
-            # Those later members are not reported as down, unless starting that member would not bring them back.
-            waits = waits or (not nodes and all(leaf.managed for leaf in found))
-        elif not nodes and not each.orphaned:
-            if not waits or any(leaf.failed or resource_state_flags(leaf, None, "") for leaf in found):
-                behind = behind or each.id
-                yield UnavailableService(each.id, NOWHERE, behind)
+            continue
+        if not nodes and not each.orphaned:
+            behind = behind or each.id
+            yield UnavailableService(each.id, NOWHERE, behind)
         elif is_promotable(each):
             promoted = sorted(node for leaf in found if leaf.role in PROMOTED_ROLE_NAMES for node in leaf.nodes)
             meta = dict(each.meta)

@@ -1,20 +1,28 @@
 """Keeps what the last failed operations on this node have printed, for `crm resource output` and `crm doctor`.
 
-The output lives as long as the manager. An operation that has timed out counts too: its processes end after its result is known.
+An operation that has timed out counts too: its processes end after its result is known. The output is saved in a file, because a
+failed stop may end in a reboot. It also stays in memory, because a full disk is a frequent reason to fail.
 """
 
 from __future__ import annotations
 
+import contextlib
 import math
 import subprocess
 from collections.abc import Collection, Sequence
-from typing import NamedTuple
+from pathlib import Path
+from typing import Literal, NamedTuple
 
+import msgspec
+
+from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.operations import AgentExited, Rc, RunAgent, RunId
 from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX, OperationOutput, last_printable_lines
 from standfast.executor.executor_effects import RunSystemdJob
 from standfast.executor.exit_status import is_running_exit_code
+from standfast.host.atomic_file import write_file
 
+FAILED_OUTPUTS_FILE = "failed-outputs.json"
 KEPT_OUTPUTS_MAX = 128
 """With OUTPUT_CHARS_PER_OPERATION_MAX, the kept outputs take 2 MiB at most."""
 OUTPUTS_PER_REPLY_MAX = 2
@@ -34,13 +42,32 @@ class FailedRun(NamedTuple):
     text: str = ""
 
 
+class _SavedRuns(msgspec.Struct):
+    format: Literal[1]
+    runs: list[FailedRun]
+
+
+def save_runs(path: Path, runs: Sequence[FailedRun]) -> None:
+    """Write the runs if the disk takes them. Only root may read the file, because secrets are masked when they are shown."""
+    with contextlib.suppress(OSError):
+        write_file(path, msgspec.json.encode(_SavedRuns(1, list(runs))))
+
+
+def saved_runs(path: Path) -> list[FailedRun]:
+    """Return what `save_runs` has written, or nothing if the file is missing or damaged."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=_SavedRuns).runs[-KEPT_OUTPUTS_MAX:]
+    except (OSError, *DECODE_ERRORS):
+        return []
+
+
 class FailedOutputs:
     """The last failure of each operation of each resource, oldest first."""
 
-    def __init__(self) -> None:
+    def __init__(self, earlier: Sequence[FailedRun] = ()) -> None:
         self._running: dict[RunId, FailedRun] = {}
         self._active: set[str] = set()
-        self._failed: dict[tuple[str, str], FailedRun] = {}
+        self._failed = {(run.resource, run.operation): run for run in earlier}
 
     def on_run(self, now_s: float, effect: object) -> None:
         if isinstance(effect, RunSystemdJob):
@@ -48,10 +75,11 @@ class FailedOutputs:
         elif isinstance(effect, RunAgent) and effect.resource and not effect.prints_metadata:
             self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.argv[-1]), now_s)
 
-    def on_exit(self, now_s: float, exited: AgentExited) -> None:
+    def on_exit(self, now_s: float, exited: AgentExited) -> bool:
+        """Return True if the operation has failed, and so is kept."""
         run = self._running.pop(exited.run, None)
         if run is None:
-            return
+            return False
         was_active = run.resource in self._active
         is_good = exited.rc is not None and is_running_exit_code(exited.rc)
         if is_good and run.operation in ("start", "monitor"):
@@ -59,7 +87,7 @@ class FailedOutputs:
         elif run.operation == "stop":
             self._active.discard(run.resource)
         if is_good or (exited.rc == Rc.NOT_RUNNING and run.operation == "monitor" and not was_active):
-            return  # The second is a probe that finds the resource stopped.
+            return False  # The second is a probe that finds the resource stopped.
         text = b"\n".join((exited.stdout, exited.stderr)).decode(errors="replace").strip()
         key = run.resource.partition(":")[0], run.operation
         self._failed.pop(key, None)
@@ -69,6 +97,10 @@ class FailedOutputs:
         self._failed[key] = run._replace(resource=key[0], ended_s=now_s, text=text)
         if len(self._failed) > KEPT_OUTPUTS_MAX:
             del self._failed[next(iter(self._failed))]
+        return True
+
+    def all_failures(self) -> list[FailedRun]:
+        return list(self._failed.values())
 
     def last_failures(self, resources: Collection[str]) -> list[FailedRun]:
         return [run for run in self._failed.values() if run.resource in resources][-OUTPUTS_PER_REPLY_MAX:]

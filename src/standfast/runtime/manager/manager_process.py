@@ -173,7 +173,7 @@ class ManagerProcessRunner:
         self._leaves_cluster_at_exit = False
         self._wire = PacketCaptureService()
         log_file = node.settings.agents.log_file if node.settings.agents else ""
-        self._resource_logs = ResourceLogServer(node.controller, cluster_layer.say, log_file)
+        self._resource_logs = ResourceLogServer(node.controller, cluster_layer.say, log_file, state_dir)
 
     async def run(self) -> fx.ExitManager:
         """Run until the node stops, and return its final ExitManager effect."""
@@ -260,7 +260,7 @@ class ManagerProcessRunner:
 
     def _handle_manager_event(self, event: fx.NodeInput) -> None:
         if isinstance(event, AgentExited):
-            self._resource_logs.failed_outputs.on_exit(time.time(), event)
+            self._resource_logs.on_agent_exit(time.time(), event)
         try:
             effects = self._node.step(read_clocks(), event)
             observations = self._node.observations

@@ -1,6 +1,6 @@
 """Answers a tool's request for a resource's log lines (`resource.log`), from this node's log or another member's.
 
-`node.ping` is such a request without a resource.
+`node.ping` and `node.networks` are such requests without a resource.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import msgspec
 from standfast.base.byte_reader import Malformed
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.ids import NodeId
+from standfast.base.operations import AgentExited
 from standfast.base.report import Refused, error
 from standfast.controller.controller import Controller
 from standfast.controller.exchange import resource_log
@@ -26,7 +27,9 @@ from standfast.controller.exchange.resource_log import LogReply, LogRequest
 from standfast.controller.node_effects import LogQuery
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent
 from standfast.host import secret_files
-from standfast.runtime.manager.failed_outputs import FailedOutputs, read_outputs
+from standfast.host.network_tables import read_host_networks
+from standfast.runtime.dedicated_thread import DedicatedThread
+from standfast.runtime.manager.failed_outputs import FAILED_OUTPUTS_FILE, FailedOutputs, read_outputs, save_runs, saved_runs
 
 LOG_TAIL_BYTES_MAX = 1 << 20
 """Only this much of the end of the log file is searched, so that a request costs the manager little time."""
@@ -49,6 +52,7 @@ class ResourceLogServer:
         controller: Controller,
         broadcast: Callable[[Broadcast], None],
         log_file: str,
+        state_dir: Path,
         secrets_folder: Path = secret_files.FOLDER,
     ) -> None:
         """Prepare to serve log requests from `log_file`, or from systemd's journal if `log_file` is empty."""
@@ -56,12 +60,15 @@ class ResourceLogServer:
         self._broadcast = broadcast
         self._log_file = log_file
         self._secrets_folder = secrets_folder
-        self.failed_outputs = FailedOutputs()
+        self._outputs_file = state_dir / FAILED_OUTPUTS_FILE
+        self.failed_outputs = FailedOutputs(saved_runs(self._outputs_file))
+        self._is_saving = self._has_unsaved_output = False
         self._tokens = itertools.count(1)
         self._waiting_clients: dict[int, Callable[[LogReply | None], None]] = {}
         self._open_reads = 0
         # Read logs in a separate thread, so that a hung disk cannot use up the manager's shared thread pool.
         self._reader = ThreadPoolExecutor(1, "log-reader")
+        self._writer = DedicatedThread("output-writer")
 
     def read(self, query: LogQuery, answer: Callable[[Mapping[str, object] | Refused], None]) -> None:
         """Pass the fields of the reply to `answer`, or the reason why the log cannot be read."""
@@ -71,9 +78,14 @@ class ResourceLogServer:
             return
         name = self._controller.managers.name(query.node)
         token = next(self._tokens)
-        self._waiting_clients[token] = lambda reply: answer((_api_reply if query.resource else _ping_reply)(name, reply))
+        as_fields = _networks_reply if query.wants_networks else _api_reply if query.resource else _ping_reply
+        self._waiting_clients[token] = lambda reply: answer(as_fields(name, reply))
         asyncio.get_running_loop().call_later(LOG_READ_TIMEOUT_S, self._answer_client, token, None)
-        self._send(LogRequest(query.node, token, query.resource, query.wants_output))
+        self._send(LogRequest(query.node, token, query.resource, query.wants_output, query.wants_networks))
+
+    def on_agent_exit(self, now_s: float, exited: AgentExited) -> None:
+        self._has_unsaved_output |= self.failed_outputs.on_exit(now_s, exited)
+        self._save_outputs()
 
     def on_engine_event(self, event: ClientEvent) -> None:
         if isinstance(event, BroadcastDelivered) and event.payload.startswith(resource_log.LOG_MESSAGE_PREFIX):
@@ -82,6 +94,21 @@ class ResourceLogServer:
 
     def close(self) -> None:
         self._reader.shutdown(wait=False, cancel_futures=True)
+        self._has_unsaved_output = False
+        self._writer.close(wait=False)
+
+    def _save_outputs(self) -> None:
+        """Begin to save what is new, unless a save is in progress. A slow disk thus has no queue."""
+        if self._is_saving or not self._has_unsaved_output:
+            return
+
+        def on_saved(done: asyncio.Future[None]) -> None:
+            self._is_saving = False
+            if not done.cancelled():
+                self._save_outputs()
+
+        self._is_saving, self._has_unsaved_output = True, False
+        self._writer.call(save_runs, self._outputs_file, self.failed_outputs.all_failures()).add_done_callback(on_saved)
 
     def _send(self, message: LogRequest | LogReply) -> None:
         managers = self._controller.managers
@@ -105,7 +132,7 @@ class ResourceLogServer:
     def _start_read(self, requester: NodeId, request: LogRequest) -> None:
         root = self._controller.cib.root
         names = resource_log.log_search_terms_for_resource(root, request.resource)
-        if not names:
+        if not (names or request.wants_networks):
             self._send(LogReply(requester, request.token, ()))
             return
 
@@ -119,6 +146,8 @@ class ResourceLogServer:
         secrets_in_cib, failures = resource_log.secrets_in_resources(root), self.failed_outputs.last_failures(names)
 
         def read() -> LogReply:
+            if request.wants_networks:
+                return LogReply(requester, request.token, (), networks=read_host_networks())
             secrets = [*secrets_in_cib, *secret_files.intact_secrets(self._secrets_folder).values()]
             if request.wants_output:
                 return LogReply(requester, request.token, (), outputs=read_outputs(failures, secrets))
@@ -149,6 +178,10 @@ def _last_lines_of_journal() -> list[str]:
 
 def _ping_reply(node: str, reply: LogReply | None) -> dict[str, object] | Refused:
     return {"node": node, "answered": reply is not None}
+
+
+def _networks_reply(node: str, reply: LogReply | None) -> dict[str, object]:
+    return {"node": node, **(reply.networks._asdict() if reply and reply.networks else {})}
 
 
 def _api_reply(node: str, reply: LogReply | None) -> dict[str, object] | Refused:

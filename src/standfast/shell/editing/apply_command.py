@@ -181,7 +181,7 @@ def problems_of_change(session: CommandContext, before: Configuration, after: Co
     """Return the errors and warnings that `apply` and the web page report before they change the configuration."""
     changed = EditState(before, after).changed_ids
     return [
-        *problems_after_change(before, after, changed, is_declared=True),
+        *problems_after_change(session, before, after, changed, is_declared=True),
         *new_errors_that_disable_resources(session, before, after, changed),
         *_fencing_problems(session, before, after),
     ]

@@ -70,7 +70,7 @@ def problems_of_new_object(configuration: Configuration, ident: str) -> tuple[Re
 
 
 def problems_after_change(
-    before: Configuration, after: Configuration, only_ids: Collection[str], *, is_declared: bool = False
+    session: CommandContext, before: Configuration, after: Configuration, only_ids: Collection[str], *, is_declared: bool = False
 ) -> tuple[Report, ...]:
     """Return the errors and warnings of the configuration `after`, for the objects whose ids are in `only_ids`.
 
@@ -81,12 +81,14 @@ def problems_after_change(
     if any(report.severity is Severity.ERROR for report in found):
         known = frozenset(faults(before, only_ids))
         found = tuple(report._replace(severity=Severity.WARNING) if report in known else report for report in found)
-    return (*found, *unfit_files(before, after), *_probable_slips(before, after, is_declared=is_declared))
+    return (*found, *unfit_files(before, after), *_probable_slips(session, before, after, is_declared=is_declared))
 
 
-def _probable_slips(before: Configuration, after: Configuration, *, is_declared: bool) -> Iterator[Report]:
+def _probable_slips(
+    session: CommandContext, before: Configuration, after: Configuration, *, is_declared: bool
+) -> Iterator[Report]:
     """Yield the typos in addresses and in rules that the change brings."""
-    yield from changed_address_problems(before, after, is_declared=is_declared)
+    yield from changed_address_problems(session, before, after, is_declared=is_declared)
     if misspelt := list(misspelt_attribute_warnings(after)):
         known = frozenset(misspelt_attribute_warnings(before))
         yield from (report for report in misspelt if report not in known)
@@ -103,7 +105,7 @@ def refuse_new_configuration_errors(session: CommandContext, before: Configurati
         for report in faults(after, (ident,))
         if report not in known
     ]
-    new += _probable_slips(before, after, is_declared=False)
+    new += _probable_slips(session, before, after, is_declared=False)
     errors = [report for report in new if report.severity is Severity.ERROR]
     if errors and not session.options.is_forced:
         raise Refused(*errors)

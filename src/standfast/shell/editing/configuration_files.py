@@ -14,7 +14,6 @@ from standfast.base.report import Refused, Report, error
 from standfast.base.text_input import decode_text_file, decode_xml_file
 from standfast.cib.cib_document import XML_BYTES_MAX
 from standfast.cib.schema_upgrade import upgrade_to_current_schema, upgraded_cib_copy
-from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language import configuration_text
 from standfast.crm_language.configuration import ConfigObject, Configuration
 from standfast.crm_language.declaration_record import BOOKKEEPING_SET_IDS
@@ -77,12 +76,6 @@ def parse_xml_definitions(data: bytes, source: str) -> tuple[Definition, ...]:
         for item in objects
         if item.element not in inside and item.keyword != "xml"
     )
-
-
-def configuration_updated_from_file(root: etree._Element, file_name: str) -> etree._Element:
-    """Return the `<configuration>` element that results from applying `load update FILE` to the CIB `root`."""
-    definitions = read_definitions_from_file(file_name)
-    return editing.load(Configuration(root), definitions, editing.LoadMethod.UPDATE, (), frozenset())[0].configuration
 
 
 def run_editor(path: str) -> None:

@@ -20,7 +20,7 @@ from standfast.shell.why_and_what_if import current_scheduler_input
 
 def resources_to_stop(session: CommandContext, present: Configuration, deleted: Collection[str]) -> list[str]:
     """Return the primitives to stop before those in `deleted` are deleted, or [] if none of them is running."""
-    if not deleted:
+    if not deleted or session.options.is_rehearsal:
         return []
     running = session.cluster.running_managed_resources() - session.cluster.running_unmanaged_resources()
     settled, earlier = present.copy(), unfinished_apply(present)

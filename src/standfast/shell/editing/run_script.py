@@ -218,7 +218,7 @@ def add_definitions_to_pending_edit(
         what = f"{', '.join(taken)} already exists and would be changed"
         raise Refused(error("script.taken", what, "", remedy))
     if not is_forced:
-        refuse_unusable_new_addresses(before, after)
+        refuse_unusable_new_addresses(level.session, before, after)
     databases = new_databases(before, after, named)
     refuse_start_over_data(level.session, after, databases)
     level.session.output.print_reports(level.edit.replace(changed))

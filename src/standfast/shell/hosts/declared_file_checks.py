@@ -38,7 +38,7 @@ def unfit_files(before: Configuration, after: Configuration) -> Iterator[Report]
 def report_first_copy(session: CommandContext, before: Configuration, after: Configuration) -> None:
     """Wait briefly for the first copy of newly declared paths, and say that it is made or what holds it back."""
     declarations = _new_declarations(before, after)
-    if not declarations:
+    if not declarations or session.options.is_rehearsal:
         return
     from standfast.diagnosis.explain.english_grammar import english_list
     from standfast.diagnosis.file_problems import describe_problem

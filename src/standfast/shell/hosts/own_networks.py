@@ -13,7 +13,7 @@ import subprocess
 from collections.abc import Iterator
 
 from standfast.base.report import Refused, error
-from standfast.host.network_tables import global_ipv6_addresses, ipv4_routes, ipv6_routes
+from standfast.host.network_tables import global_ipv6_addresses, interface_names, ipv4_routes, ipv6_routes
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 SIOCGIFCONF, SIOCGIFADDR, SIOCGIFNETMASK = 0x8912, 0x8915, 0x891B  # netdevice(7)
@@ -70,15 +70,6 @@ def addresses_of_interface(interface: str) -> tuple[Interface, ...]:
     further = (each for label, each in _ipv4_addresses() if interface in (label, label.partition(":")[0]))
     found = (*primary_ipv4_addresses(interface), *further, *_global_ipv6_addresses(interface))
     return tuple(each for each in all_own_networks() if each in found or str(each.ip) == interface)
-
-
-def interface_names() -> list[str]:
-    """Return the names of this host's network interfaces, read from /proc/net/dev.
-
-    if_nameindex(3) is avoided because it needs a netlink socket, which Standfast's web server is not allowed to open.
-    """
-    with open("/proc/net/dev", encoding="utf-8") as table:
-        return [line.partition(":")[0].strip() for line in list(table)[2:]]
 
 
 def primary_ipv4_addresses(only_interface: str = "") -> Iterator[Interface]:

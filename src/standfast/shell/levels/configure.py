@@ -642,7 +642,7 @@ class ConfigureLevel(Level):
         """Return the errors and warnings that committing the pending edit would report."""
         from standfast.shell.editing.configuration_faults import problems_after_change
 
-        found = problems_after_change(self.edit.base, self.edit.now, self.edit.changed_ids)
+        found = problems_after_change(self.session, self.edit.base, self.edit.now, self.edit.changed_ids)
         if any(report.severity is Severity.ERROR for report in found):
             return found
         from standfast.shell.simulate_command import new_errors_that_disable_resources

@@ -162,11 +162,9 @@ class RootLevel(Level):
             case ["all"]:
                 return why_and_what_if.predict_all_single_failures(self.session, is_json=is_json)
             case ["configure", name]:
-                from standfast.shell.editing.configuration_files import configuration_updated_from_file
+                from standfast.shell.editing.change_preview import predict_load
 
-                configuration = configuration_updated_from_file(self.cluster.cib(), name)
-                words_said = f"Suppose the configuration of {name} is loaded (update):"
-                return why_and_what_if.predict_configuration_change(self.session, configuration, words_said, is_json=is_json)
+                return predict_load(self.session, name, is_json=is_json)
         raise usage_error(
             "what-if node NODE EVENT | what-if resource RSC fails [OPERATION] | what-if configure FILE | what-if all"
         )

@@ -29,13 +29,14 @@ from standfast.diagnosis.explain.suggested_changes import clean_up_resource
 from standfast.diagnosis.explain.what_if import ClusterForecast, HypotheticalEvent, deleted_primitives
 from standfast.diagnosis.known_obstacles import forecast_with_known_obstacles
 from standfast.shell.agent_lookup import providers
+from standfast.shell.command_context import CommandContext, GlobalOptions
 from standfast.shell.editing.ordered_deletion import commit_after_ordered_stop, resources_to_stop
 from standfast.shell.editing.resource_inspection import is_promotable
+from standfast.shell.editing.restricted_preview import forecast_from_preview, noting_hidden_parts
 from standfast.shell.running_cluster import CIB_CHANGE_ATTEMPTS_MAX, ManagerConnection, RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
-from standfast.shell.why_and_what_if import current_scheduler_input
-from standfast.web.restricted_preview import forecast_from_preview, noting_hidden_parts
+from standfast.shell.why_and_what_if import current_scheduler_input, print_forecast
 
 _ERRORS = (Severity.ERROR, Severity.CRITICAL)
 _CODES_THAT_ONLY_POINT_BACK = ("crm.not-committed",)
@@ -92,22 +93,36 @@ class PlanChanged(Exception):
 
 def preview_change(connection: ManagerConnection, change: ShellChange) -> Preview:
     """Run the change on a copy of the CIB, and return what it does. Raise Refused with all reports if it fails."""
-    live, _ = new_session(connection)
+    return preview_in_session(new_session(connection)[0], change)
+
+
+def preview_in_session(live: CommandContext, change: ShellChange) -> Preview:
+    """Do what `preview_change` does, with the cluster, the clock and the --force of a shell."""
     question = current_scheduler_input(live)
-    copy = (PartialCib if live.cluster.is_cib_partial else InMemoryCib)(etree.tostring(question.root))
-    session, output = new_session(copy)
+    copy = (PartialCib if live.cluster.is_cib_partial else InMemoryCib)(etree.tostring(question.root), live.cluster)
+    output, options = RecordedOutput(), GlobalOptions(is_forced=live.options.is_forced, is_rehearsal=True)
+    session = Session(output, RunningCluster(lambda _timeout_s: copy), options, live.now_s)
     before = session.cluster.configuration()
     if not change.run(session):
         raise output.refusal()
     after, root = session.cluster.configuration(), copy.root()
     if live.cluster.is_cib_partial and (operations := _operations_in(copy.requests)):
-        reply = connection.call("cib.preview", operations=operations)
+        reply = live.cluster.call("cib.preview", operations=operations)
         forecast = forecast_from_preview(reply, deleted_primitives(question.root, root))
     else:
         forecast = noting_hidden_parts(live, forecast_with_known_obstacles(question, HypotheticalEvent((), root)))
     obstacles = [] if live.cluster.is_cib_partial else _obstacles(replace(question, root=root), after, change.subject, forecast)
     reports = (*output.reports, *_notes_on_unforeseen_promotions(before, after))
     return Preview(before, after, changes_between(before, after, providers), forecast, reports, obstacles, copy.requests)
+
+
+def predict_load(session: CommandContext, file_name: str, *, is_json: bool) -> bool:
+    """Print what `crm configure load update` would say and do with the file, by running it on a copy of the CIB."""
+    load = ShellChange(lambda copy: copy.run_command_line(["configure", "load", "update", file_name]))
+    preview = preview_in_session(session, load)
+    session.output.print_reports(each for each in preview.reports if each.severity is not Severity.INFO)
+    supposed = (f"Suppose the configuration of {file_name} is loaded (update):",)
+    return print_forecast(session, replace(preview.forecast, supposed=supposed), is_json=is_json)
 
 
 def commit_change(connection: ManagerConnection, change: ShellChange, shown_plan: Hashable) -> Preview:
@@ -211,16 +226,22 @@ class RecordedOutput(Output):
 
 
 class InMemoryCib(CibFile):
-    """An in-memory CIB that stands in for the running cluster during a preview. `requests` are those that have changed it."""
+    """An in-memory CIB that stands in for the running cluster during a preview. `requests` are those that have changed it.
 
-    def __init__(self, data: bytes) -> None:
+    `live` answers the questions about the hosts, which no CIB can.
+    """
+
+    def __init__(self, data: bytes, live: RunningCluster | None = None) -> None:
         super().__init__("the copy")
+        self._live = live
         self._data = data
         self.requests: list[Request] = []
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
         """Answer the requests of CibFile, and resource.cleanup. The manager checks permissions when it gets them."""
         arguments.pop("user", None)
+        if verb == "node.networks" and self._live is not None:
+            return self._live.call(verb, **arguments)
         if verb not in ("cib.apply", "resource.cleanup"):
             return super().call(verb, **arguments)
         reply = self._apply(arguments) if verb == "cib.apply" else self._clean_up(arguments)
