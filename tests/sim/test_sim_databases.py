@@ -5,7 +5,10 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.database_reports import State, Trouble
-from tests.sim.databases.database_cluster import DatabaseCluster
+from standfast.base.ids import NodeId
+from standfast.cib.data_copies import DECLARED_SOURCE_ATTRIBUTE
+from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
+from tests.sim.databases.database_cluster import DATABASE, DatabaseCluster
 from tests.sim.databases.days import play_day
 from tests.sim.databases.planted import BUGS, planted
 
@@ -111,6 +114,34 @@ def test_outdated_replica_serves_only_after_its_data_is_accepted_and_the_old_pri
     cluster.play(f"server {new} mend", f"start {old}", 6000)
     assert cluster.reports()[f"n{old}"].state is State.DIVERGED
     assert newer <= cluster.servers[old].values()
+
+
+@both
+@pytest.mark.parametrize("is_on_primary", [True, False])
+def test_restored_copy_that_is_declared_the_source_serves_and_the_other_is_kept(kind: str, is_on_primary: bool) -> None:
+    cluster = DatabaseCluster(kind)
+    source, other = (cluster.primary, cluster.replica) if is_on_primary else (cluster.replica, cluster.primary)
+    cluster.play(f"server {source} back-up", 1000)
+    newer = set(cluster.acknowledged)
+    set_target_role(cluster, source, "Stopped")
+    cluster.play(f"server {source} swap")
+    cluster.acknowledged &= cluster.servers[source].values()
+    place = transient_attribute_location(f"n{source}", str(source))
+    modify(cluster, source, "status", build_attribute_update_xml(place, DECLARED_SOURCE_ATTRIBUTE, DATABASE))
+    set_target_role(cluster, source, "Promoted")
+    served_by(cluster, source, 5000)
+    assert not cluster.reports()[f"n{other}"].can_take_over
+    assert newer <= cluster.servers[other].values()
+
+
+def set_target_role(cluster: DatabaseCluster, node: NodeId, role: str) -> None:
+    meta = f'<meta_attributes id="role"><nvpair id="role-value" name="target-role" value="{role}"/></meta_attributes>'
+    modify(cluster, node, "resources", f'<clone id="{DATABASE}-clone">{meta}</clone>')
+
+
+def modify(cluster: DatabaseCluster, node: NodeId, scope: str, xml: str) -> None:
+    cluster.world.people.apply(node, [{"kind": "modify", "scope": scope, "xml": xml, "allow_create": True}], lambda _: None)
+    cluster.play(3000)
 
 
 @both

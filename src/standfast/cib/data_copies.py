@@ -25,6 +25,8 @@ DATA_COPIES_TAG = "data_copies"
 
 ACCEPT_OLD_DATA_ATTRIBUTE = "#accept-old-data"
 """The transient node attribute by which `crm node accept-old-data` names resources to the coordinator, which deletes it."""
+DECLARED_SOURCE_ATTRIBUTE = "#declared-source"
+"""The same for `crm database source`. It also applies to a node that is current, whose data has just been replaced."""
 
 
 class Doubt(StrEnum):

@@ -203,11 +203,20 @@ def _current_for_service(
 
 
 def with_old_data_accepted(
-    resource: ResourceWithData, copies: Copies | None, states: States, node: NodeId, silent: tuple[NodeId, ...] = ()
+    resource: ResourceWithData,
+    copies: Copies | None,
+    states: States,
+    node: NodeId,
+    silent: tuple[NodeId, ...] = (),
+    *,
+    is_source: bool = False,
 ) -> Copies | None:
-    """Return the entry that has `node` as the only current node, or None if the resource waits for no data that `node` lacks."""
+    """Return the entry that has `node` as the only current node, or None if the resource waits for no data that `node` lacks.
+
+    With `is_source`, the node's data has been replaced, so it does not matter that the node was current.
+    """
     current = _sorted(resource.nodes) if copies is None else copies.current
-    if (node in current and not silent) or node not in resource.nodes:
+    if (node in current and not (silent or is_source)) or node not in resource.nodes:
         return None
     if _nodes_in(states, CopyState.SERVING) & {*current, REMOTE_NODES}:
         return None

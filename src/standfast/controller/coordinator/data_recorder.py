@@ -19,6 +19,7 @@ from standfast.cib.change_format import Operation, OpKind
 from standfast.cib.data_copies import (
     ACCEPT_OLD_DATA_ATTRIBUTE,
     DATA_COPIES_TAG,
+    DECLARED_SOURCE_ATTRIBUTE,
     DataCopies,
     Doubt,
     NamedCopies,
@@ -406,19 +407,21 @@ class DataRecorder:
 
     def _accept_old_data_if_asked(self) -> None:
         path = "status/node_state[transient_attributes/*/nvpair/@name=$name]/@id"
-        for node in self._replica.cib.root.xpath(path, name=ACCEPT_OLD_DATA_ATTRIBUTE):
-            named = cib_queries.transient_attribute(self._replica.cib.root, node, ACCEPT_OLD_DATA_ATTRIBUTE) or ""
-            self._out.propose((status_records.delete_transient_attribute(node, ACCEPT_OLD_DATA_ATTRIBUTE),), expected=True)
-            if node.isdecimal() and (outlook := self._outlook()) is not None:
-                self._accept_old_data(outlook, NodeId(int(node)), set(named.split()))
+        for attribute in (ACCEPT_OLD_DATA_ATTRIBUTE, DECLARED_SOURCE_ATTRIBUTE):
+            for node in self._replica.cib.root.xpath(path, name=attribute):
+                names = set((cib_queries.transient_attribute(self._replica.cib.root, node, attribute) or "").split())
+                self._out.propose((status_records.delete_transient_attribute(node, attribute),), expected=True)
+                if node.isdecimal() and (outlook := self._outlook()) is not None:
+                    self._accept_old_data(outlook, NodeId(int(node)), names, is_source=attribute == DECLARED_SOURCE_ATTRIBUTE)
 
-    def _accept_old_data(self, outlook: _Outlook, node: NodeId, names: set[str]) -> None:
+    def _accept_old_data(self, outlook: _Outlook, node: NodeId, names: set[str], *, is_source: bool) -> None:
         partition, before = outlook.partition, outlook.knowledge.copies
         accepted = {}
         for resource, states in self._states_of_copies(partition, {}):
             known = before.get(resource.id)
             silent = self._silent_nodes(resource, known, partition)
-            if resource.id in names and (entry := current_copies.with_old_data_accepted(resource, known, states, node, silent)):
+            entry = current_copies.with_old_data_accepted(resource, known, states, node, silent, is_source=is_source)
+            if resource.id in names and entry:
                 accepted[resource.id] = exact_copies.with_writer_appointed(entry, known, self._record.stamp)
         if accepted:
             copies = {**before, **accepted}
