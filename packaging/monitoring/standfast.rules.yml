@@ -45,6 +45,27 @@ groups:
         annotations:
           summary: "no replica of {{ $labels.resource }} could take over"
           remedy: "crm database status {{ $labels.resource }}"
+      - alert: DatabaseFailoverWouldLoseWrites
+        expr: max by (job, resource) (standfast_database_failover{outlook="unsafe-setting"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a failover of {{ $labels.resource }} could lose acknowledged writes, because of a setting"
+          remedy: "crm database status {{ $labels.resource }}"
+      - alert: DatabaseReplicaLags
+        expr: max by (job, resource, node) (standfast_database_lag_seconds) >= 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.resource }} on {{ $labels.node }} is over a minute behind, which would prolong a failover"
+          remedy: "crm doctor"
+      - alert: DatabaseAwaitsRestart
+        expr: max by (job, resource) (standfast_database_pending_restart) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.resource }} has settings or packages that only a restart applies"
+          remedy: "crm database restart {{ $labels.resource }}"
       - alert: Failover
         expr: time() - max by (job, resource, from, to, cause) (standfast_last_failover_timestamp_seconds{cause!~"moved|parted"}) < 300
         labels: { severity: warning }

@@ -44,6 +44,12 @@ PGSQL_PARAMETER_DEFAULTS = {
 """The parameter defaults of the pgsql agent."""
 PGSQL_LOCK_FILE = "PGSQL.lock"
 """The file in `tmpdir` that keeps the pgsql agent from starting a former primary."""
+KEPT_WAL_FILE = "kept_wal.conf"
+"""The file in `tmpdir` that says how much WAL the server keeps (runtime/databases/kept_logs.py)."""
+KEPT_WAL_INCLUDE = f"include_if_exists '{KEPT_WAL_FILE}'\n".encode()
+"""The line by which the other files in `tmpdir` make the server read that one."""
+OWN_BINARY_LOG = "standfast-bin"
+"""The name of MariaDB's binary log if `crm database init` has turned it on. Only such a log is ever purged."""
 
 MYSQL_PARAMETER_DEFAULTS = {
     "config": "/etc/mysql/my.cnf",

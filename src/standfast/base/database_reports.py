@@ -84,6 +84,7 @@ class ServerReport(Struct, frozen=True, omit_defaults=True):
     - `diverged` lists the node and the run of each replica that a primary has found to have another history.
     - `lag_s` is roughly for how long a replica has had writes that it has not applied.
     - `detail` has the server's own words for the trouble, or for the last command that failed.
+    - `awaits_restart` names what a restart would apply, and `unsafe_settings` those with which a failover could lose writes.
     """
 
     state: State
@@ -100,6 +101,8 @@ class ServerReport(Struct, frozen=True, omit_defaults=True):
     are_writes_waiting: bool = False
     lag_s: int = 0
     detail: str = ""
+    awaits_restart: tuple[str, ...] = ()
+    unsafe_settings: tuple[str, ...] = ()
 
 
 _DECODER = msgspec.json.Decoder(ServerReport)

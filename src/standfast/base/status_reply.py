@@ -130,6 +130,25 @@ class LapseJson(TypedDict):
     text: str
 
 
+class ServerJson(TypedDict):
+    """What a server of a built-in database says about itself. `ServerReport` in base/database_reports.py explains the fields."""
+
+    lag_s: int | None  # None unless the server is a replica that receives from its primary.
+    awaits_restart: Sequence[str]
+    unsafe_settings: Sequence[str]
+
+
+class DatabaseJson(TypedDict):
+    """What only the CIB says about a database with one primary. diagnosis/database_overview.py adds the roles."""
+
+    resource: str
+    clone: str
+    is_synchronous: bool
+    is_failover_manual: bool
+    outdated: Sequence[str]  # The nodes that may lack acknowledged writes.
+    servers: dict[str, ServerJson]
+
+
 class StatusReply(TypedDict):
     """The whole reply. The fields up to `situation` can be derived from a CIB alone."""
 
@@ -147,6 +166,7 @@ class StatusReply(TypedDict):
     local_node: str
     local_state: str  # One of starting, joining, active, stopping, disconnected and remote.
     conflicts: NotRequired[Sequence[ConflictJson]]
+    databases: NotRequired[Sequence[DatabaseJson]]
     situation: Situation
     dc_id: NotRequired[str]
     clocks_ahead_s: NotRequired[dict[str, int]]  # How far each member's wall clock is ahead of the replying node's.

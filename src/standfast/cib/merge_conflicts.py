@@ -23,6 +23,7 @@ from standfast.base.secret_values import masked_value
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
 from standfast.cib.cib_document import compact_xml, parse_xml
+from standfast.cib.database_facts import database_facts
 
 if TYPE_CHECKING:
     from standfast.base.status_reply import Situation, StatusReply
@@ -138,6 +139,7 @@ def cluster_status_fields_from_cib(root: Element, now_s: int, situation: Situati
         "version": ".".join(root.get(name, "0") for name in ("admin_epoch", "epoch", "num_updates")),
         "local_node": "",
         "local_state": "disconnected",
+        "databases": database_facts(root),
         "situation": situation,
         "conflicts": [
             {"id": each.id, "text": each.one_line_description(), "remedy": each.remedy()} for each in read_conflict_records(root)

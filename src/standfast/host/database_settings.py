@@ -8,10 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS, PGSQL_PARAMETER_DEFAULTS
+from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS, OWN_BINARY_LOG, PGSQL_PARAMETER_DEFAULTS
 from standfast.host.database_sessions import Session, mariadb_session, postgresql_session
 
-WAL_KEEP_MB_MIN = 256
 WAL_SENDERS_MIN = 10
 """PostgreSQL's default. A copy takes two senders, beside the replicas and the user's own tools."""
 REPLICA_LIMITS = (
@@ -77,8 +76,6 @@ def postgresql_corrections(ask: Session, *, is_synchronous: bool) -> Iterator[Co
         yield Correction("max_wal_senders", str(WAL_SENDERS_MIN), "a replica may find no free connection")
     if now["hot_standby"] == "off":
         yield Correction("hot_standby", "on", "a replica cannot be monitored")
-    if int(now["wal_keep_size"]) < WAL_KEEP_MB_MIN:
-        yield Correction("wal_keep_size", f"{WAL_KEEP_MB_MIN}MB", "a replica needs a new copy after a short absence")
     if now["restart_after_crash"] == "on":
         yield Correction("restart_after_crash", "off", "the cluster does not notice a crash")
     if now["wal_sender_timeout"] in ("0", "60000"):
@@ -126,7 +123,7 @@ def mariadb_corrections(ask: Session, now: Mapping[str, str]) -> Iterator[Correc
     if now["skip_networking"] == "ON":
         yield Correction("skip_networking", "OFF", "the failover IP does not answer")
     if now["log_bin"] == "OFF":
-        yield Correction("log_bin", "mysql-bin", "no replica can follow", loses_writes=True)
+        yield Correction("log_bin", OWN_BINARY_LOG, "no replica can follow", loses_writes=True)
         if now["log_bin_trust_function_creators"] == "OFF":
             yield Correction("log_bin_trust_function_creators", "ON", "your users can no longer create functions and triggers")
     if now["log_slave_updates"] == "OFF":

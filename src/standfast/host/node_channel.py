@@ -15,7 +15,6 @@ import os
 import socket
 import ssl
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import TypeVar
 
 import msgspec
@@ -26,10 +25,9 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.ids import NodeId
-from standfast.config.authkey_check import parse_inline_key
 from standfast.config.cluster_config import ClusterConfig
 from standfast.config.nodelist import is_host_name
-from standfast.host.secret_files import load_cluster_key
+from standfast.host.secret_files import configured_cluster_key
 from standfast.host.system_calls import memfd_create
 
 FRAME_BYTES_MAX = 64 << 20
@@ -95,7 +93,7 @@ class ChannelEndpoint:
     def __init__(self, config: ClusterConfig, local: NodeId) -> None:
         """Raise Refused if the cluster's key cannot be read."""
         totem = config.totem
-        key = parse_inline_key(totem.key) if totem.key else load_cluster_key(Path(totem.keyfile))
+        key = configured_cluster_key(totem)
         self._local = local
         self._ports = {link.number: link.port for link in totem.links}
         self._addresses = {

@@ -20,7 +20,8 @@ from standfast.base.input_limits import format_size
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER, SECRET_FILES_DIR
 from standfast.base.secret_versions import SECRET_BYTES_MAX, SecretParameterId, SecretVersion
-from standfast.config.authkey_check import KEY_BYTES_MAX, check_authkey, unreadable_authkey_error
+from standfast.config.authkey_check import KEY_BYTES_MAX, check_authkey, parse_inline_key, unreadable_authkey_error
+from standfast.config.cluster_config import TotemConfig
 from standfast.host.atomic_file import install_file, staged_file
 
 CIB_PLACEHOLDER = SECRET_FILE_PLACEHOLDER
@@ -41,6 +42,11 @@ def load_cluster_key(path: Path) -> bytes:
     with open(handle, "rb") as file:
         status = os.fstat(file.fileno())
         return check_authkey(file.read(KEY_BYTES_MAX + 1), status.st_mode, status.st_uid, os.geteuid(), str(path))
+
+
+def configured_cluster_key(totem: TotemConfig) -> bytes:
+    """Return the key that corosync.conf has, or else the one in the file that it names. Raise Refused."""
+    return parse_inline_key(totem.key) if totem.key else load_cluster_key(Path(totem.keyfile))
 
 
 class SecretMissing(Exception):

@@ -43,11 +43,11 @@ from standfast.compat.ha_cluster_metrics import (
 )
 from standfast.compat.status_text_resources import all_primitives
 from standfast.compat.status_xml import render_xml
+from standfast.diagnosis.database_overview import Outlook, Role, server_overviews
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.findings.doubts import FAILED, doubtful_services
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.outages import NOT_PROMOTED, unavailable_services, unserved_addresses
-from standfast.diagnosis.findings.replicas import can_take_over
 from standfast.diagnosis.findings.routes import misrouted_addresses
 from standfast.diagnosis.findings.under_way import is_at_work
 from standfast.history.failover_list import failovers, history_metrics
@@ -179,7 +179,7 @@ class ClusterCollector:
             failed_health_check_metric(status),
             unavailable_services_metric(status),
             services_under_way_metric(status),
-            database_servers_metric(status),
+            *database_metrics(status),
             *route_metrics(status),
             *failure_forecast_metrics(status),
         ]
@@ -261,19 +261,22 @@ def failed_health_check_metric(status: StatusReply) -> MetricFamily:
     )
 
 
-def database_servers_metric(status: StatusReply) -> MetricFamily:
-    """Return a metric with one sample for each running server of PostgreSQL, MariaDB or Redis."""
-    situation = cluster_state_from_json(status["situation"])
-    attributes = {node.name: dict(node.attributes) for node in situation.nodes}
-    samples = []
-    for server in all_primitives(situation.resources):
-        if server.agent.rpartition(":")[2] in ("pgsql", "mysql", "redis") and server.role in ("Promoted", "Unpromoted"):
-            for node in server.nodes:
-                is_ready = not server.failed and can_take_over(server, attributes.get(node, {}))
-                role = "primary" if server.role == "Promoted" else "in-sync" if is_ready else "behind"
-                samples.append(Sample({"resource": server.id.partition(":")[0], "node": node, "role": role}, 1.0))
-    text = "A database's server is the primary, a replica that is in-sync and could take over, or one that is behind"
-    return MetricFamily("standfast_database_server", text, samples)
+def database_metrics(status: StatusReply) -> list[MetricFamily]:
+    """Return what `crm database status` shows, for each PostgreSQL, MariaDB and Redis."""
+    outlooks, roles, lags, restarts = [], [], [], []
+    for database in server_overviews(status, cluster_state_from_json(status["situation"])):
+        outlooks.append(Sample({"resource": database.id, "outlook": str(database.outlook)}, 1.0))
+        for server in database.servers:
+            place = {"resource": database.id, "node": server.node}
+            roles.append(Sample(place | {"role": str(server.role)}, 1.0))
+            lags += [] if server.lag_s is None else [Sample(place, float(server.lag_s))]
+            restarts += [Sample(place, float(len(server.awaits_restart)))] * server.has_reported
+    return [
+        MetricFamily("standfast_database_failover", f"What a failover would mean now: {', '.join(Outlook)}", outlooks),
+        MetricFamily("standfast_database_server", f"The role of a database's server: {', '.join(Role)}", roles),
+        MetricFamily("standfast_database_lag_seconds", "How far a connected replica is behind, in steps of 10 s", lags),
+        MetricFamily("standfast_database_pending_restart", "How many changes a restart would apply", restarts),
+    ]
 
 
 def unavailable_services_metric(status: StatusReply) -> MetricFamily:

@@ -47,14 +47,25 @@ def postgresql() -> Iterator[postgresql_server.Instance]:
             instance.stop()
 
 
+def parameters_of(instance: postgresql_server.Instance) -> dict[str, str]:
+    folder = str(instance.data.parent)
+    paths = {"pgctl": instance.programs / "pg_ctl", "pgdata": instance.data, "socketdir": folder, "tmpdir": f"{folder}/tmp"}
+    return {name: str(path) for name, path in paths.items()} | {
+        "pgdba": "postgres",
+        "pgport": "5499",
+        "rep_mode": "sync",
+        "master_ip": folder,
+    }
+
+
 @contextlib.contextmanager
-def mariadb() -> Iterator[mariadb_server.Instance]:
+def mariadb(log_name: str = "mysql-bin") -> Iterator[mariadb_server.Instance]:
     """Yield a running server with a binary log, whose socket and settings are beside its data directory."""
     with folder_of("mysql", MariaDB.missing()) as folder:
         instance = mariadb_server.Instance(Path("/usr/sbin/mariadbd"), folder / "my.cnf")
         instance.config.write_text(
             f"[mysqld]\ndatadir = {folder}/data\nsocket = {folder}/socket\npid-file = {folder}/pid\nskip-networking\n"
-            "log_bin = mysql-bin\nlog_slave_updates\ninnodb_log_file_size = 8M\ninnodb_buffer_pool_size = 16M\n"
+            f"log_bin = {log_name}\nlog_slave_updates\ninnodb_log_file_size = 8M\ninnodb_buffer_pool_size = 16M\n"
         )
         install = ["mariadb-install-db", f"--defaults-file={instance.config}", "--user=mysql", "--skip-test-db"]
         subprocess.run(install, check=True, capture_output=True)

@@ -19,7 +19,7 @@ from standfast.shell.databases.postgresql_host import PostgresqlHost
 from standfast.shell.databases.postgresql_server import Instance, PostgresqlServer, find_instance
 from standfast.shell.databases.undo import Undo
 from tests.live.databases import local_servers
-from tests.live.databases.local_servers import LOGIN
+from tests.live.databases.local_servers import LOGIN, parameters_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 
@@ -43,17 +43,6 @@ SELECT (SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM public.every_type t
 def instance() -> Iterator[Instance]:
     with local_servers.postgresql() as running:
         yield running
-
-
-def parameters_of(instance: Instance) -> dict[str, str]:
-    folder = str(instance.data.parent)
-    paths = {"pgctl": instance.programs / "pg_ctl", "pgdata": instance.data, "socketdir": folder, "tmpdir": f"{folder}/tmp"}
-    return {name: str(path) for name, path in paths.items()} | {
-        "pgdba": "postgres",
-        "pgport": "5499",
-        "rep_mode": "sync",
-        "master_ip": folder,
-    }
 
 
 def execute(instance: Instance, *statements: str) -> None:

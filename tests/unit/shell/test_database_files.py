@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import getpass
 import os
+import pwd
 import shutil
 import stat
 import subprocess
@@ -15,13 +16,24 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Refused
-from standfast.shell.databases import answer_request, data_folders, mariadb_copy, mariadb_server, postgresql_server
+from standfast.shell.databases import (
+    answer_request,
+    data_folders,
+    mariadb_copy,
+    mariadb_server,
+    peer_requests,
+    postgresql_server,
+    settings_files,
+)
 from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.database_status import Database
 from standfast.shell.databases.mariadb_host import MariadbHost
 from standfast.shell.databases.peer_requests import Examine, Rebuild, seal
 from standfast.shell.databases.server_process import ServerProcess
 from standfast.shell.databases.settings_files import Settings, SettingsFile
 from standfast.shell.databases.undo import Undo
+from standfast.shell.levels.corosync import parse_conf_without_dns
+from tests.unit.config.witness_conf import PAIR
 
 USER, OTHER_USER = getpass.getuser(), "daemon"
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
@@ -67,7 +79,7 @@ def test_primary_sends_no_copy_that_could_not_do_without_the_replicas_old_files(
 @needs_root
 def test_program_of_another_users_server_is_asked_with_that_users_rights(folder: Path) -> None:
     binary = program(folder, 'echo; echo "--port=$(id -un)"')
-    assert mariadb_server.port_of(ServerProcess(1, binary, (), folder, OTHER_USER, is_outdated=False)) == OTHER_USER
+    assert mariadb_server.port_of(ServerProcess(1, binary, (), folder, OTHER_USER)) == OTHER_USER
 
 
 @needs_root
@@ -94,9 +106,80 @@ def test_settings_are_not_written_through_a_link_in_a_folder_that_root_shares(fo
     other.write_text("root's")
     (shared / "more.conf").symlink_to(other)
     subprocess.run(["chown", "--no-dereference", OTHER_USER, shared / "more.conf"], check=True)
-    with pytest.raises(Refused, match="is a link"):
+    with pytest.raises(PermissionError, match="link to another"):
         Settings((SettingsFile(str(shared / "more.conf"), b"new", 0o644, OTHER_USER, OTHER_USER),)).install(".old", Undo())
     assert other.read_text() == "root's"
+
+
+@needs_root
+def test_link_that_appears_after_the_check_is_not_followed(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    own, other = folder / "own", folder / "other"
+    for each in (own, other):
+        each.mkdir()
+    resolve = settings_files.without_links
+
+    def resolve_and_plant(path: Path) -> Path:
+        found = resolve(path)
+        own.rmdir()
+        own.symlink_to(other)
+        return found
+
+    monkeypatch.setattr(settings_files, "without_links", resolve_and_plant)
+    with pytest.raises(OSError, match="own"):
+        settings_files.replace_file(own / "server.conf", b"new", Undo())
+    assert list(other.iterdir()) == []
+
+
+def test_settings_are_written_through_an_administrators_links_and_taken_back(tmp_path: Path) -> None:
+    (tmp_path / "real").mkdir()
+    (real := tmp_path / "real/server.conf").write_text("old")
+    (tmp_path / "real/alternative").symlink_to("../real/server.conf")
+    (link := tmp_path / "my.cnf").symlink_to(tmp_path / "real/alternative")
+    undo = Undo()
+    Settings((SettingsFile(str(link), b"new", 0o644, link.owner(), link.group()),)).install(".old", undo)
+    assert (link.is_symlink(), real.read_text(), (tmp_path / "my.cnf.old").read_text()) == (True, "new", "old")
+    assert undo.take_back() == []
+    assert (real.read_text(), sorted(os.listdir(tmp_path))) == ("old", ["my.cnf", "real"])
+
+
+@needs_root
+def test_folder_that_becomes_a_link_during_the_copy_gives_nothing_away(folder: Path) -> None:
+    place, other = folder / "space", folder / "other"
+    other.mkdir()
+    (other / "key").write_text("root's")
+    folders = NewFolders(folder / "main", [place], "tmp", ".old")
+    with folders.made(OTHER_USER):
+        place.rename(folder / "gone")
+        place.symlink_to(other)
+        os.lchown(place, pwd.getpwnam(OTHER_USER).pw_uid, -1)
+        (other / "tmp.incomplete-copy/data").mkdir(parents=True)
+        with pytest.raises(PermissionError):
+            folders.exchange(OTHER_USER)
+    assert (other.owner(), (other / "key").exists()) == ("root", True)
+
+
+def test_server_that_any_user_has_started_is_only_chosen_by_its_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (config := tmp_path / "my.cnf").touch()
+    private = ServerProcess(0, tmp_path / "mysqld", (f"--defaults-file={config}",), tmp_path, OTHER_USER)
+    monkeypatch.setattr(mariadb_server, "running_servers", lambda: iter([private]))
+    monkeypatch.setattr(mariadb_server, "DEFAULT_CONFIGS", (tmp_path / "none.cnf",))
+    assert mariadb_server.Instance(Path("/usr/sbin/mariadbd"), config).process() is None
+    with pytest.raises(Refused, match="no such MariaDB"):
+        mariadb_server.find_instance({}, [])
+    assert mariadb_server.find_instance({"data": str(tmp_path)}, []).user == OTHER_USER
+
+
+def test_requests_are_sealed_with_the_configured_key_and_never_with_a_public_password(monkeypatch: pytest.MonkeyPatch) -> None:
+    database = Database("db", "db-clone", "mysql", {"replication_passwd": "public"})
+
+    def key_with(line: str) -> bytes:
+        conf = parse_conf_without_dns(PAIR.replace("totem {", f"totem {{\n {line}", 1))
+        monkeypatch.setattr(peer_requests, "read_cluster_config", lambda: conf)
+        return peer_requests.sealing_key(database)
+
+    assert key_with(f"key: {'ab12cd34' * 25}") != key_with(f"key: {'ef56ab78' * 25}")
+    with pytest.raises(Refused, match="neither a cluster key nor a secret password"):
+        key_with("keyfile: /nowhere")
 
 
 def test_file_that_others_cannot_read_on_its_host_is_not_public_here(tmp_path: Path) -> None:

@@ -16,14 +16,17 @@ from lxml import etree
 from standfast.base.api_message import ApiMessage
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.configuration_reader import LocalTime
+from standfast.base.database_reports import REPORT_PREFIX, ServerReport, State, encode_report
 from standfast.base.report import Refused, error
 from standfast.cib.cib_document import Cib
-from standfast.cib.data_copies import DataCopies, NamedCopies
+from standfast.cib.data_copies import DECLARED_SOURCE_ATTRIBUTE, DataCopies, NamedCopies
+from standfast.cib.database_facts import database_facts
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.what_if import simulate_until_settled
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
+from standfast.host.database_health import Health
 from standfast.host.database_settings import Correction
 from standfast.scheduler.old_data import guarded_resources
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan
@@ -41,13 +44,13 @@ from standfast.shell.databases import (
 )
 from standfast.shell.databases.data_folders import NewFolders
 from standfast.shell.databases.peer_requests import Answer, Peer
-from standfast.shell.databases.server_description import Description, Health
+from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress, Login, Survey
 from standfast.shell.databases.settings_files import Settings, read_files, replace_file
 from standfast.shell.databases.undo import Undo
 from standfast.shell.hosts.secret_checks import unprotected_databases
 from standfast.shell.levels import corosync as level_corosync
-from standfast.tools.exporter import database_servers_metric
+from standfast.tools.exporter import database_metrics
 from tests.unit.config.witness_conf import PAIR, conf_with_witness
 from tests.unit.shell.shell_rig import NOW_S, FakeManager, Shell
 
@@ -70,8 +73,13 @@ class SchedulingManager(FakeManager):
     def situation(self) -> ObservedClusterState:
         return cluster_status_from_cib(self.question().root, NOW_S)
 
+    def verb_status(self, request: ApiMessage) -> ApiMessage:
+        return super().verb_status(request) | {"databases": database_facts(self.cib.root)}
+
     def verb_cib_apply(self, request: ApiMessage) -> ApiMessage:
         reply = super().verb_cib_apply(request)
+        for pair in self.cib.root.xpath("//nvpair[@name=$name]", name=DECLARED_SOURCE_ATTRIBUTE):
+            pair.getparent().remove(pair)
         self.settle()
         return reply
 
@@ -91,6 +99,13 @@ class SchedulingManager(FakeManager):
         if self.is_replicating and "Promoted" in self.roles().values():
             for node, role in self.roles().items():
                 self.rate(node, *(("1000", "LATEST") if role == "Promoted" else ("100", "STREAMING|SYNC")))
+
+    def report(self, node: str, report: ServerReport) -> None:
+        root = deepcopy(self.cib.root)
+        values = etree.SubElement(root.find(f"status/node_state[@uname='{node}']"), "transient_attributes", id=f"{node}-t")
+        pair = {"id": f"{node}-report", "name": f"{REPORT_PREFIX}pg", "value": encode_report(report)}
+        etree.SubElement(etree.SubElement(values, "instance_attributes", id=f"{node}-i"), "nvpair", pair)
+        self.store(root)
 
     def roles(self) -> dict[str, str]:
         return {node: each.role for top in self.situation().resources for each in top.children for node in each.nodes}
@@ -126,6 +141,9 @@ class Host:
         if name == self.failing:
             self.failing = ""
             raise self.failure
+
+    def answer(self) -> Answer:
+        return Answer(self.primary)
 
     def is_running(self) -> bool:
         return True
@@ -190,7 +208,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(first_primary, "addresses_of", lambda _: ["192.0.2.2"])
     monkeypatch.setattr(credentials, "store_secrets", lambda *_: None)
     monkeypatch.setattr(rebuild, "server_host", lambda *_: made)
-    monkeypatch.setattr(rebuild, "ask_nodes", lambda _session, _database, nodes, _request: {nodes[0]: Answer(made.primary)})
+    monkeypatch.setattr(Peer, "ask", lambda *_: made.answer())
     for module in (first_primary, rebuild):
         monkeypatch.setattr(module, "own_addresses", lambda *_: ("192.0.2.1",))
     return made
@@ -505,7 +523,7 @@ def test_status_and_the_exporter_say_whether_a_replica_could_take_over(monkeypat
     shell, manager = pair()
 
     def roles() -> dict[str, str]:
-        return {each.labels["node"]: each.labels["role"] for each in database_servers_metric(manager.verb_status({})).samples}
+        return {each.labels["node"]: each.labels["role"] for each in database_metrics(manager.verb_status({}))[1].samples}
 
     is_good, printed, _ = shell.run("database", "status")
     assert is_good
@@ -519,6 +537,26 @@ def test_status_and_the_exporter_say_whether_a_replica_could_take_over(monkeypat
     manager.rate(ONE, "-INFINITY", "DISCONNECT")
     is_good, printed, _ = shell.run("database", "status")
     assert (is_good, "no failover is possible now" in printed, roles()[ONE]) == (False, True, "behind")
+
+
+def test_exporter_has_the_lag_the_pending_restarts_and_the_outlook_that_status_shows(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(status_report, "_examine", lambda *_: {})
+    shell, manager = pair()
+    manager.report(ONE, ServerReport(State.IN_SYNC, source=TWO, lag_s=20, awaits_restart=("max_connections", "port")))
+    manager.report(TWO, ServerReport(State.GUARDED, unsafe_settings=("fsync",)))
+    assert shell.run("database", "status")[1].splitlines() == [
+        "pg: a failover now could lose acknowledged writes, because of a setting",
+        "  NODE         ROLE              LAG   A RESTART WOULD APPLY",
+        f"  {ONE}  replica, in sync  20 s  max_connections, port",
+        f"  {TWO}  primary",
+    ]
+    families = database_metrics(manager.verb_status({}))
+    assert {each.name: {tuple(one.labels.values())[1:]: one.value for one in each.samples} for each in families} == {
+        "standfast_database_failover": {("unsafe-setting",): 1},
+        "standfast_database_server": {(ONE, "in-sync"): 1, (TWO, "primary"): 1},
+        "standfast_database_lag_seconds": {(ONE,): 20},
+        "standfast_database_pending_restart": {(ONE,): 2, (TWO,): 0},
+    }
 
 
 def test_status_names_a_setting_that_loses_writes_and_files_that_differ(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -581,6 +619,46 @@ def test_source_starts_nothing_that_needs_the_database_before_it_has_a_primary(
     monkeypatch.setattr(manager, "settle", settle_and_look)
     assert shell.run("database", "source", "--yes")[0]
     assert {each for each in seen if each[0]} == {seen[-1]} == {((ONE,), "Promoted")}
+
+
+def test_source_that_is_killed_at_any_moment_leaves_the_database_configured(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    shell, manager = stopped_pair(host, monkeypatch)
+    host.start_as_source, settle, seen = lambda: None, manager.settle, []
+    before = set(manager.primitives()), {each.get("id") for each in manager.cib.root.find("configuration/constraints")}
+
+    def settle_and_look() -> None:
+        settle()
+        constraints = {each.get("id") for each in manager.cib.root.find("configuration/constraints")}
+        seen.append((set(manager.primitives()), constraints - {f"pg-awaits-copy-on-{TWO}"}))
+
+    monkeypatch.setattr(manager, "settle", settle_and_look)
+    assert shell.run("database", "source", "--yes")[0]
+    assert seen
+    assert all(each == before for each in seen)
+
+
+def test_secure_that_fails_gives_all_hosts_the_old_key_back(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    keys, certificates = ["old"], []
+    host.describe, host.failing = Description, "login"
+    for name, value in {"server_host": host, "local_server": host, "next_user": "other", "present_login": {}}.items():
+        monkeypatch.setattr(secure_sql, name, lambda *_, value=value, **__: value)
+    monkeypatch.setattr(secure_sql, "require_answers", lambda *_: certificates.append((TWO, keys[-1])) or {})
+    monkeypatch.setattr(secure_sql, "install_certificate", lambda *_: certificates.append((ONE, keys[-1])))
+    monkeypatch.setattr(secure_sql.secret_files, "read_secret", lambda *_: keys[-1])
+    monkeypatch.setattr(credentials, "store_secrets", lambda _, __, values: keys.extend(values.values()))
+    shell, _ = pair(ONE)
+    assert shell.run("resource", "meta", "pg", "set", "replication-key", "lrm://")[0]
+    assert "the step failed" in shell.run("database", "secure", "--yes")[2]
+    assert (len(keys), certificates[-2:]) == (3, [(ONE, "old"), (TWO, "old")])
+
+
+def test_postgresql_that_was_set_up_by_hand_is_rebuilt_in_a_cluster_without_a_key(host: Host) -> None:
+    def refuse() -> Answer:
+        raise Refused(error("database.no-key", "the nodes share no key"))
+
+    host.answer = refuse
+    assert pair()[0].run("database", "rebuild", "--yes")[0]
+    assert host.folders() == {"main": f"from {TWO}", "main.old": "old"}
 
 
 def test_signal_does_not_leave_the_old_user_with_the_new_password(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -43,6 +43,7 @@ class Observed(Struct, frozen=True):
     - `awaited` is the replica without which a primary acknowledges nothing, in lower case. `confirming` counts the connected
       replicas whose word would do. `confirmed` grows with each of their confirmations.
     - `paused_jobs` are checksums of the names of a primary's disabled events. MariaDB does not replicate that.
+    - `awaits_restart` and `unsafe_settings` are only passed on to the `ServerReport`.
     - `failure` says why the command has failed, or why the server has ended.
     """
 
@@ -63,6 +64,8 @@ class Observed(Struct, frozen=True):
     trouble: Trouble = Trouble.NONE
     detail: str = ""
     failure: str = ""
+    awaits_restart: tuple[str, ...] = ()
+    unsafe_settings: tuple[str, ...] = ()
 
     def awaits(self, node: str) -> bool:
         return self.awaited in (node.lower(), ANY_REPLICA)

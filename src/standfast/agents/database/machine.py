@@ -213,6 +213,8 @@ class DatabaseMachine:
             are_writes_waiting=is_waiting and bool(seen.awaited),
             lag_s=self._signs.lag_s if is_replica else 0,
             detail=self._detail,
+            awaits_restart=seen.awaits_restart,
+            unsafe_settings=seen.unsafe_settings,
         )
 
     @property

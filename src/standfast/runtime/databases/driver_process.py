@@ -24,6 +24,7 @@ import msgspec
 from standfast.agents.database.contract import DriveServer, Observed, Process, Verb
 from standfast.host.process_priority import reset_process_priority
 from standfast.runtime.databases.driver import Driver
+from standfast.runtime.databases.upkeep import Upkeep
 from standfast.runtime.supervisor import set_process_name
 
 UMASK = 0o026
@@ -65,7 +66,7 @@ def main(lock_file: Path) -> None:
     os.umask(UMASK)
     lock = os.open(lock_file, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     fcntl.flock(lock, fcntl.LOCK_EX)
-    driver = None
+    driver, upkeep = None, Upkeep()
     for line in sys.stdin.buffer:
         if line == b"\n":
             if driver is not None:
@@ -82,7 +83,7 @@ def main(lock_file: Path) -> None:
                 )
                 driver, observed = None, Observed(Process.DOWN, failure=failure)
         if driver is not None:
-            observed = driver.perform(request.command, dict(request.parameters))
+            observed = upkeep.attend(request, driver.perform(request.command, dict(request.parameters)))
         sys.stdout.buffer.write(msgspec.json.encode(observed) + b"\n")
         sys.stdout.buffer.flush()
 

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from standfast.base.database_copy import BRANCHES_MAX, Copy
+from standfast.base.database_records import KEPT_WAL_INCLUDE
 from standfast.host.atomic_file import write_file
 
 MODE_FILE, RECOVERY_FILE = "rep_mode.conf", "recovery.conf"
@@ -45,9 +46,8 @@ class PostgresqlFiles:
 
     def write_settings(self, name: str, settings: Mapping[str, str]) -> None:
         """Replace the file `name`, and see to it that nothing overrides it."""
-        write_file(
-            self.folder / name, "".join(f"{key} = {literal(value)}\n" for key, value in settings.items()).encode(), mode=0o600
-        )
+        text = "".join(f"{key} = {literal(value)}\n" for key, value in settings.items()).encode()
+        write_file(self.folder / name, text + KEPT_WAL_INCLUDE, mode=0o600)
         config = self.config.read_bytes()
         for path in (self.folder / RECOVERY_FILE, self.folder / MODE_FILE):
             if not path.exists():

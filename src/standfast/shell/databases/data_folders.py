@@ -1,4 +1,7 @@
-"""Gives a copy new folders beside the old data, and exchanges the two once the copy is complete. No data is deleted."""
+"""Gives a copy new folders beside the old data, and exchanges the two once the copy is complete. No data is deleted.
+
+The server's user may control the folders, so root works in each through `pinned_folder`.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,7 @@ from pathlib import Path
 
 from standfast.base.report import Refused, error
 from standfast.host.atomic_file import sync_folder
+from standfast.host.trusted_paths import pinned_folder, without_links
 from standfast.shell.databases.programs import run
 
 COPY_SUFFIX = ".incomplete-copy"
@@ -52,17 +56,18 @@ class NewFolders:
                 for folder in reversed(outer.parents):
                     if not folder.exists():
                         _make_folder(folder, user, 0o700 if folder == place else 0o755)
+                parent = cleanup.enter_context(pinned_folder(outer.parent))
                 if place == self.places[0]:
-                    cleanup.enter_context(_locked(outer.parent))
-                shutil.rmtree(outer, ignore_errors=True)
-                cleanup.callback(shutil.rmtree, outer, ignore_errors=True)
+                    cleanup.enter_context(_locked(parent))
+                shutil.rmtree(parent / outer.name, ignore_errors=True)
+                cleanup.callback(shutil.rmtree, parent / outer.name, ignore_errors=True)
                 for folder in dict.fromkeys((outer, self.new(place))):
                     _make_folder(folder, user)
             yield
 
     def _refuse_foreign_places(self, user: str) -> None:
-        """The paths come from another host, or lead through links that `user` controls. So they may name anything here."""
-        for place in filter(Path.is_dir, self.places):
+        """The paths come from another host, so they may name anything here."""
+        for place in filter(Path.is_dir, map(without_links, self.places)):
             if place.stat().st_uid != pwd.getpwnam(user).pw_uid and any(map(self._is_data, place.iterdir())):
                 remedy = f"empty it, or give it to {user} if its files are the server's"
                 raise Refused(error("database.foreign", f"{place} is not empty, and does not belong to {user}", "", remedy))
@@ -81,28 +86,29 @@ class NewFolders:
             if place != self._renamed:
                 self._exchange_entries(place, user)
                 continue
-            if place.exists():
-                _move([place], self.old(place), "--no-target-directory")
-            self.new(place).rename(place)
-            sync_folder(place.parent)
+            with pinned_folder(place.parent) as parent:
+                if place.exists():
+                    _move([parent / place.name], parent / self.old(place).name, "--no-target-directory")
+                (parent / self.new(place).name).rename(parent / place.name)
+                sync_folder(parent)
         return [old for old in map(self.old, self.places) if old.exists()]
 
     def _exchange_entries(self, place: Path, user: str) -> None:
-        new = list(self.new(place).iterdir())
-        # A tablespace has one folder for each major version. Only the one that the copy brings belongs to this server.
-        is_shared = place != self.places[0] and all(entry.name.startswith("PG_") for entry in new)
-        entries = [place / entry.name for entry in new] if is_shared else place.iterdir()
-        old = [each for each in entries if os.path.lexists(each) and self._is_data(each)]
-        if old:
-            for folder in (self.old(place).parent, self.old(place)):
-                _make_folder(folder, user)
-            _move(old, self.old(place), "--")
-            sync_folder(self.old(place))
-        for entry in new:
-            entry.rename(place / entry.name)
-        if not place.is_symlink():
-            _give_to(place, user, 0o700)
-        sync_folder(place)
+        with pinned_folder(place) as folder, pinned_folder(self.new(place)) as copy:
+            new = list(copy.iterdir())
+            # A tablespace has one folder for each major version. Only the one that the copy brings belongs to this server.
+            is_shared = place != self.places[0] and all(entry.name.startswith("PG_") for entry in new)
+            entries = [folder / entry.name for entry in new] if is_shared else folder.iterdir()
+            if old := [each for each in entries if os.path.lexists(each) and self._is_data(each)]:
+                for each in (self.old(place).parent, self.old(place)):
+                    _make_folder(each, user)
+                with pinned_folder(self.old(place)) as aside:
+                    _move(old, aside, "--")
+                    sync_folder(aside)
+            for entry in new:
+                entry.rename(folder / entry.name)
+            _give_to(folder, user, 0o700)
+            sync_folder(folder)
 
 
 def _move(sources: list[Path], target: Path, option: str) -> None:
@@ -121,18 +127,16 @@ def _mount_points() -> list[Path]:
 
 
 def _make_folder(folder: Path, user: str, mode: int = 0o700) -> None:
-    folder.mkdir(mode=mode)
-    _give_to(folder, user, mode)
+    with pinned_folder(folder.parent) as parent:
+        (parent / folder.name).mkdir(mode=mode)
+    with pinned_folder(folder) as made:
+        _give_to(made, user, mode)
 
 
 def _give_to(folder: Path, user: str, mode: int) -> None:
     owner = pwd.getpwnam(user)
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    try:
-        os.fchown(handle, owner.pw_uid, owner.pw_gid)
-        os.fchmod(handle, mode)
-    finally:
-        os.close(handle)
+    os.chown(folder, owner.pw_uid, owner.pw_gid)
+    folder.chmod(mode)
 
 
 @contextlib.contextmanager

@@ -9,20 +9,18 @@ from typing import TYPE_CHECKING, NamedTuple
 from lxml import etree
 
 from standfast.api.status_json import cluster_state_from_json
-from standfast.base.cib_values import INFINITY, is_true
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.database_records import awaited_copy_constraint_id
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE
 from standfast.base.primitive_settings import meta_attributes_of, parameters_of
 from standfast.base.report import Refused, error
 from standfast.base.secret_uses import REPLICATION_KEY
-from standfast.cib.data_copies import DataCopies, read_data_copies
+from standfast.cib.database_facts import clone_id_of, database_facts, primitives_with_one_primary
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.status_text_resources import all_primitives
 from standfast.crm_language.adopted_databases import has_generated_user
 from standfast.crm_language.configuration import Configuration
-from standfast.diagnosis.findings.replicas import can_take_over
-from standfast.diagnosis.findings.under_way import PROMOTED_ROLE_NAMES
+from standfast.diagnosis.database_overview import Overview, Role, nodes_for_servers, overview_of
 from standfast.shell.editing import configuration_attributes as attributes
 
 if TYPE_CHECKING:
@@ -51,23 +49,25 @@ class DatabaseStatus(NamedTuple):
 
     situation: ObservedClusterState
     local_node: str
-    primary: str
+    overview: Overview
     running: frozenset[str]
-    ready_replicas: tuple[str, ...]
-    is_managed: bool
     failures: frozenset[OperationStatus]
     online: frozenset[str]
+
+    @property
+    def primary(self) -> str:
+        return self.overview.primary
+
+    @property
+    def ready_replicas(self) -> tuple[str, ...]:
+        return self.overview.nodes_with(Role.IN_SYNC)
 
 
 def configured_databases(configuration: Configuration) -> list[Database]:
     found = []
-    for clone in configuration.section("resources").iterchildren("clone", "master"):
-        for primitive in clone.iterchildren("primitive"):
-            meta = meta_attributes_of(primitive)
-            has_one_primary = (meta.get("promoted-max") or meta.get("master-max") or "1") == "1"
-            if has_one_primary and (clone.tag == "master" or is_true(meta.get("promotable", ""))):
-                names = primitive.get("id", ""), clone.get("id", ""), primitive.get("type", "")
-                found.append(Database(*names, parameters_of(primitive), REPLICATION_KEY in meta))
+    for primitive in primitives_with_one_primary(configuration.root):
+        names = primitive.get("id", ""), clone_id_of(primitive), primitive.get("type", "")
+        found.append(Database(*names, parameters_of(primitive), REPLICATION_KEY in meta_attributes_of(primitive)))
     return found
 
 
@@ -95,21 +95,19 @@ def read_status(session: CommandContext, database: Database) -> DatabaseStatus:
     status = session.cluster.status()
     situation = cluster_state_from_json(status["situation"])
     servers = list(all_primitives(top for top in situation.resources if top.id == database.clone_id))
-    online = {node.name: dict(node.attributes) for node in situation.nodes if node.online and not node.unclean}
-    healthy = [(each, node) for each in servers if not each.failed for node in each.nodes if node in online]
-    promoted = [node for each in servers if each.role in PROMOTED_ROLE_NAMES for node in each.nodes]
-    replicas = [(each, node) for each, node in healthy if each.role == "Unpromoted" and not each.pending]
-    ready = sorted(node for each, node in replicas if can_take_over(each, online[node]))
-    copies = read_data_copies(session.cluster.cib()) if ready else DataCopies()
+    known = [each for each in status.get("databases", ()) if each["resource"] == database.id]
+    # The status lacks the clones of other agents, and has none from the manager of an earlier release.
+    known = known or [each for each in database_facts(session.cluster.cib(), ()) if each["resource"] == database.id]
+    if not known:
+        raise Refused(error("database.none", f"{database.id} is no longer configured"), exit_code=EXIT_NO_SUCH_OBJECT)
+    overview = overview_of(known[0], situation)
     return DatabaseStatus(
         situation,
         status["local_node"],
-        primary=next((node for _, node in healthy if promoted == [node]), ""),
+        overview,
         running=frozenset(node for each in servers for node in each.nodes),
-        ready_replicas=tuple(node for node in ready if copies.is_current(database.id, node)),
-        is_managed=all(each.managed for each in servers),
         failures=frozenset(each for each in situation.failures if each.resource.partition(":")[0] == database.id),
-        online=frozenset(online),
+        online=frozenset(node.name for node in situation.nodes if node.online and not node.unclean),
     )
 
 
@@ -133,7 +131,7 @@ def require_primary(database: Database, status: DatabaseStatus) -> str:
     """Return the node of the primary. Raise Refused if there is none, or if the cluster may not act on the database."""
     if not status.primary:
         raise Refused(error("database.no-primary", f"{database.id} has no healthy primary", "", "crm doctor"))
-    if not status.is_managed:
+    if not status.overview.is_managed:
         raise Refused(error("database.unmanaged", f"{database.id} is blocked, unmanaged or in maintenance", "", "crm doctor"))
     return status.primary
 
@@ -153,13 +151,7 @@ def add_copy_ban(configuration: Configuration, database: Database, node: str) ->
 
 def server_nodes(database: Database, status: DatabaseStatus) -> list[str]:
     """Return the nodes that are meant to have a server, with or without a copy of the data."""
-    barred = {
-        ban.node
-        for ban in status.situation.bans
-        if ban.resource in (database.id, database.clone_id) and not ban.promoted_only and ban.score <= -INFINITY
-        if ban.id != awaited_copy_constraint_id(database.id, ban.node)
-    }
-    return [node.name for node in status.situation.nodes if node.kind == "member" and node.name not in barred]
+    return nodes_for_servers(database.id, database.clone_id, status.situation)
 
 
 def set_running(configuration: Configuration, database: Database, *, is_running: bool) -> None:

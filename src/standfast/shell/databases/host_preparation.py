@@ -91,4 +91,5 @@ def reporting_file_errors() -> Iterator[None]:
     try:
         yield
     except OSError as fault:
-        raise Refused(error("database.file", f"{fault.filename or 'a file'} cannot be used", fault.strerror or "")) from fault
+        what = f"{fault.filename or 'a file'} cannot be used"
+        raise Refused(error("database.file", what, fault.strerror or str(fault))) from fault

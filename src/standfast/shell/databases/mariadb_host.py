@@ -10,15 +10,16 @@ import signal
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS
 from standfast.base.report import Refused, error
 from standfast.host import replication_tls
+from standfast.host.database_health import Health, mariadb_health
 from standfast.host.database_sessions import Session, mariadb_administrator, mariadb_session
-from standfast.host.database_settings import dangers, mariadb_settings
+from standfast.host.database_settings import mariadb_settings
+from standfast.host.mariadb_client import OWN_FILE_NAME, settings_files
 from standfast.host.other_user import acting_as, process_options
 from standfast.host.source_address import source_address_for
 from standfast.shell.databases import mariadb_copy, mariadb_server, server_process
@@ -27,9 +28,9 @@ from standfast.shell.databases.host_names import addresses_of
 from standfast.shell.databases.mariadb_server import Instance, server_id_of, version_of
 from standfast.shell.databases.peer_requests import Peer, SendCopy
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, program_failed, run
-from standfast.shell.databases.server_description import NEW_PROGRAM, Description, Health
+from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress
-from standfast.shell.databases.settings_files import OWN_FILE_NAME, Settings, read_files
+from standfast.shell.databases.settings_files import Settings, read_files
 from standfast.shell.databases.undo import Undo, uninterrupted
 
 _FILES_THAT_MAY_DIFFER = ("ssl_ca", "ssl_cert", "ssl_key", "ssl_crl")
@@ -77,7 +78,7 @@ class MariadbHost:
 
     def _settings(self, now: Mapping[str, str]) -> Settings:
         """Return the files that the server reads, and the folders that it writes to."""
-        files, folders = self.instance.files()
+        files, folders = settings_files(self.instance.config)
         paths = [path for path in files if not path.name.endswith(OWN_FILE_NAME)]
         paths += [self.data / now[name].removeprefix("FILE:") for name in _FILES_THAT_MUST_MATCH if now.get(name)]
         paths += [(self.data / now[name]).parent for name in _FILES_THAT_ARE_WRITTEN if now[name]]
@@ -88,23 +89,7 @@ class MariadbHost:
 
     def health(self) -> Health:
         with mariadb_session(self._parameters) as ask:
-            now = mariadb_settings(ask)
-            lag_s = next((row["Seconds_Behind_Master"] for row in ask("SHOW SLAVE STATUS")), None)
-            started_s = time.time() - int(ask("SHOW GLOBAL STATUS LIKE 'uptime'")[0]["Value"])
-        # The server does not say which of its settings differ from its files. The uptime is rounded to seconds.
-        edited = [
-            path.name
-            for path in self.instance.files()[0]
-            if path.stat().st_mtime > started_s + 1 and not path.name.endswith(OWN_FILE_NAME)
-        ]
-        is_outdated = (process := self.instance.process()) is not None and process.is_outdated
-        return Health(
-            now["version"].partition("-")[0],
-            lag_s,
-            (*edited, *[NEW_PROGRAM] * is_outdated),
-            (),
-            tuple(dangers("mysql", self._parameters)),
-        )
+            return mariadb_health(ask, self._parameters)
 
     def admit(self, addresses: Sequence[str], hosts: int) -> None:
         """The accounts are replicated, so only the primary creates them."""
@@ -169,7 +154,7 @@ class MariadbHost:
 
     def rival(self) -> str:
         own = self.instance.process()
-        others = (each for each in mariadb_server.running_servers() if each != own)
+        others = (each for each in mariadb_server.running_servers() if each != own and each.may_be_chosen(self.user, {}))
         return next(
             (
                 f"the MariaDB server with the data in {each.data}"

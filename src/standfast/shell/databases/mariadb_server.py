@@ -19,6 +19,7 @@ from standfast.base.report import Refused, error
 from standfast.host.database_sessions import Session, mariadb_administrator, mariadb_session
 from standfast.host.database_settings import Correction, mariadb_corrections, mariadb_settings
 from standfast.host.login_sessions import PAM_FILE, rules_without_session
+from standfast.host.mariadb_client import OWN_FILE_NAME, settings_files
 from standfast.host.other_user import process_options
 from standfast.host.replication_tls import install_tls_files, tls_files
 from standfast.host.system_calls import spawn_in_new_session
@@ -27,7 +28,7 @@ from standfast.shell.databases.mariadb_copy import refuse_files_elsewhere
 from standfast.shell.databases.programs import run
 from standfast.shell.databases.server_host import Login, Survey, refusal, require_no_corrections
 from standfast.shell.databases.server_process import ServerProcess
-from standfast.shell.databases.settings_files import OWN_FILE_NAME, replace_file
+from standfast.shell.databases.settings_files import contents_of, replace_file
 from standfast.shell.databases.undo import Undo
 
 VERSION_MIN = (10, 6)
@@ -42,7 +43,6 @@ REMOTE_PRIVILEGES = "REPLICATION SLAVE, SLAVE MONITOR"
 _OWN_FILE_HEAD = "# Written by `crm database`, for this host only. The cluster starts and stops this server.\n[mysqld]\n"
 _OPTIONS_OF_THE_AGENT = ("defaults-file", "pid-file", "socket", "datadir", "log-error", "user", "wsrep-start-position")
 _OTHER_WAYS_TO_SETTINGS = ("defaults-group-suffix", "defaults-extra-file", "no-defaults")
-_INCLUDE_PATTERN = re.compile(r"(?m)^\s*!include(dir)?\s+(.*\S)")
 
 
 class Instance(NamedTuple):
@@ -54,7 +54,7 @@ class Instance(NamedTuple):
 
     def process(self) -> ServerProcess | None:
         """Return the running server. Raise Refused if that is not clear, because the wrong one must never be stopped."""
-        found = [each for each in running_servers() if _config_of(each) == self.config]
+        found = [each for each in running_servers() if each.user == self.user and _config_of(each) == self.config]
         options = {name for each in found for name in _parse_options(each.arguments)}.intersection(_OTHER_WAYS_TO_SETTINGS)
         if options or len(found) > 1:
             what = f"a MariaDB server runs with --{min(options)}" if options else f"several MariaDB servers read {self.config}"
@@ -70,21 +70,6 @@ class Instance(NamedTuple):
         words = run(command, **process_options(self.user)).partition("\n")[2]
         return _parse_options(f"--{each.strip()}" for each in f" {words}".split(" --")[1:])
 
-    def files(self) -> tuple[list[Path], list[Path]]:
-        """Return the settings files in the order in which the server reads them, and the folders that it includes."""
-        files, folders = list[Path](), list[Path]()
-
-        def visit(path: Path) -> None:
-            if path not in files and path.is_file():
-                files.append(path)
-                for is_folder, name in _INCLUDE_PATTERN.findall(path.read_text(errors="replace")):
-                    folders.extend([Path(name)] if is_folder else [])
-                    for included in sorted(Path(name).glob("*.cnf")) if is_folder else [Path(name)]:
-                        visit(included)
-
-        visit(self.config)
-        return files, folders
-
     def own_file(self) -> Path:
         """Return the file for the cluster's settings. It must be read last, and by no other server."""
         lines = [line.strip() for line in self.config.read_text(errors="replace").splitlines()]
@@ -96,11 +81,11 @@ class Instance(NamedTuple):
     def write_own_settings(self, lines: Sequence[str], undo: Undo) -> None:
         """Add lines to the cluster's file. A line replaces an earlier one for the same option."""
         path = self.own_file()
-        earlier = path.read_text().removeprefix(_OWN_FILE_HEAD).splitlines() if path.exists() else []
+        earlier = contents_of(path).decode().removeprefix(_OWN_FILE_HEAD).splitlines()
         merged = {line.partition("=")[0].strip(): line for line in (*earlier, *lines)}
         replace_file(path, (_OWN_FILE_HEAD + "".join(f"{line}\n" for line in merged.values())).encode(), undo)
-        if path not in self.files()[0]:
-            replace_file(self.config, self.config.read_bytes().removesuffix(b"\n") + f"\n!include {path}\n".encode(), undo)
+        if path not in settings_files(self.config)[0]:
+            replace_file(self.config, contents_of(self.config).removesuffix(b"\n") + f"\n!include {path}\n".encode(), undo)
 
     def unit(self) -> str:
         """Return the unit that runs the server, or else the one that its package would use. There may be none."""
@@ -122,6 +107,9 @@ class Instance(NamedTuple):
                 run(["install", "-d", "-o", self.user, Path(path).parent])
         rest = [word for word in arguments if not word.startswith("--defaults-file")]
         command = [str(self.program), f"--defaults-file={self.config}", f"--user={self.user}", *rest]
+        if any(each.stat().st_uid != 0 for each in (self.program, self.config, *self.program.parents, *self.config.parents)):
+            # Whoever owns them would decide what root runs.
+            command = ["setpriv", f"--reuid={self.user}", f"--regid={pwd.getpwnam(self.user).pw_gid}", "--init-groups", *command]
         pid = spawn_in_new_session(command)
         server_process.wait_until("MariaDB has not started", lambda: socket_of(pid) or os.waitpid(pid, os.WNOHANG)[0])
         if not socket_of(pid):
@@ -162,7 +150,8 @@ def socket_of(pid: int) -> str:
 def find_instance(given: Mapping[str, str], taken: Sequence[Path]) -> Instance:
     """Return the one server that the parameters `given` describe. Those with data in `taken` belong to the cluster."""
     usual = Instance(Path("/usr/sbin/mariadbd"), Path(given.get("config") or _default_config()))
-    found = {Instance(each.program, _config_of(each), each.user): each.data for each in running_servers()}
+    running = (each for each in running_servers() if each.may_be_chosen(usual.user, given))
+    found = {Instance(each.program, _config_of(each), each.user): each.data for each in running}
     if usual.program.exists() and usual.config.exists() and all(each.config != usual.config for each in found):
         stopped = {usual: Path(usual.options().get("datadir", "/var/lib/mysql")).resolve()}
     else:
@@ -180,7 +169,7 @@ def find_instance(given: Mapping[str, str], taken: Sequence[Path]) -> Instance:
 
     chosen = matching(found) or matching(stopped)
     if not chosen:
-        remedy = "start the server, and run this again. Check port= and data= if you gave them"
+        remedy = "start the server, check port=, or name it with data="
         raise Refused(error("database.no-server", "no such MariaDB server is on this host, outside the cluster", "", remedy))
     if len(chosen) > 1:
         remedy = f"name one: {' or '.join(f'data={found[each]}' for each in chosen)}"

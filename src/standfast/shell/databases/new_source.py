@@ -1,12 +1,11 @@
 """`crm database stop` and `crm database source` enclose a restore or a major upgrade, which changes the data on one host.
 
-The server is adopted as by `crm database init`. The resource leaves the configuration for a moment, so the cluster forgets all
-that it knew about the old copies. None of them can be promoted before it has been rebuilt from the new source.
+The server is prepared as by `crm database init`. Its data then replaces the cluster's record, as after `accept-old-data`. No
+other copy can be promoted before it has been rebuilt. The start comes last, so a killed command can simply be run again.
 """
 
 from __future__ import annotations
 
-import copy
 import os
 import time
 from collections.abc import Mapping, Sequence
@@ -18,14 +17,12 @@ from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.primitive_settings import meta_attributes_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
-from standfast.compat.status_text_resources import all_primitives
-from standfast.crm_language import configuration_edit
+from standfast.cib.data_copies import DECLARED_SOURCE_ATTRIBUTE
 from standfast.crm_language.configuration import Configuration
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.databases import credentials
 from standfast.shell.databases.database_status import (
     Database,
-    DatabaseStatus,
     read_status,
     remove_constraint,
     require_database,
@@ -35,11 +32,13 @@ from standfast.shell.databases.database_status import (
 )
 from standfast.shell.databases.first_primary import SELECTORS, Adoption, local_server, new_login
 from standfast.shell.databases.host_preparation import has_server_host, next_user, present_login, require_root
-from standfast.shell.databases.peer_requests import Rebuild, RebuildResult, require_answers
+from standfast.shell.databases.peer_requests import ANSWER_TIMEOUT_S, Rebuild, RebuildResult, require_answers
 from standfast.shell.databases.postgresql_server import forget_role
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
-from standfast.shell.databases.undo import all_or_nothing
-from standfast.shell.editing.configuration_attributes import META_ATTRIBUTES_TAG, require_resource, set_attribute
+from standfast.shell.databases.server_process import wait_until
+from standfast.shell.databases.undo import Undo, all_or_nothing
+from standfast.shell.editing.configuration_attributes import require_resource
+from standfast.shell.editing.node_attributes import NodeAttributes
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -78,6 +77,8 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
     if status.running or role.lower() != "stopped":
         remedy = f"before you restore or upgrade, run: crm database stop {quoted(database.id)}"
         raise Refused(error("database.running", f"{database.id} has not been stopped", "", remedy))
+    if not session.cluster.status()["quorate"]:
+        raise Refused(error("database.no-quorum", "this node has no quorum", "another host may be the primary", "crm doctor"))
     server = local_server(database, given or present_server(database), before, local)
     session.output.progress(
         f"The data on {local} becomes that of {database.id}. {english_list(others)} will set its own aside, and copy this.\n"
@@ -98,17 +99,19 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
         if not database.has_replication_key:
             credentials.create_credentials(session, database.id, server.secret_parameter, server.secret(login))
         adoption.prepare(survey, undo)
-        adoption.record_as_last_primary(undo)
-        before = session.cluster.configuration()  # The recovery may have taken hours, in which others have made changes.
-        after = before.copy()
-        remove_constraint(after, awaited_copy_constraint_id(database.id, local))
-        set_running(after, database, is_running=True)
-        adoption.configure(after, survey)
-        undo.add(partial(_replace_resources, session, before))
-        _replace_resources(session, _without_database(before, database, read_status(session, database)))
-        _replace_resources(session, after)
-        adoption.await_takeover()
         undo.keep_changes()
+    server.stop()
+
+    def configure(configuration: Configuration) -> None:
+        remove_constraint(configuration, awaited_copy_constraint_id(database.id, local))
+        adoption.configure(configuration, survey)
+
+    session.change(configure)
+    adoption.record_as_last_primary(Undo())
+    _replace_record(session, database, local)
+    session.cluster.call("resource.cleanup", resource=database.id)
+    session.change(partial(set_running, database=database, is_running=True))
+    adoption.await_takeover()
     session.cluster.wait(COMMAND_TIMEOUT_S)
     session.output.write(f"{local} is the primary of {database.id}.")
     return _rebuild_others(session, require_database(session.cluster.configuration(), database.id), others)
@@ -122,26 +125,17 @@ def present_server(database: Database) -> dict[str, str]:
     return {name: path for name, path in paths.items() if path}
 
 
-def _without_database(configuration: Configuration, database: Database, status: DatabaseStatus) -> Configuration:
-    """The database's constraints leave with it, so the resources that wait for it must be kept stopped in another way."""
-    rest = configuration_edit.delete(configuration, [database.clone_id, database.id])[0]
-    running = {each.id.partition(":")[0] for each in all_primitives(status.situation.resources) if each.nodes}
-    for primitive in list(rest.section("resources").iter("primitive")):
-        if primitive.get("id") not in running and primitive.get("class") != "stonith":
-            set_attribute(rest, primitive, META_ATTRIBUTES_TAG, "target-role", "Stopped")
-    return rest
-
-
-def _replace_resources(session: CommandContext, wanted: Configuration) -> None:
-    """Make the changes that lead from the live resources and constraints to those of `wanted`, and wait for the cluster."""
-
-    def replace(configuration: Configuration) -> None:
-        for name in ("resources", "constraints", "tags"):
-            if wanted.root.find(f"configuration/{name}") is not None:
-                configuration.section(name)[:] = map(copy.deepcopy, wanted.section(name))
-
-    session.change(replace)
+def _replace_record(session: CommandContext, database: Database, node: str) -> None:
+    """Let the coordinator record that only `node` has the data. It deletes the attribute when it has done so."""
+    statuses = NodeAttributes(session.cluster, "status")
     session.cluster.wait(COMMAND_TIMEOUT_S)
+    statuses.put([node], DECLARED_SOURCE_ATTRIBUTE, database.id)
+    try:
+        what = "the coordinator, which must have this release too, has not recorded the source"
+        wait_until(what, lambda: statuses.get(node, DECLARED_SOURCE_ATTRIBUTE) is None, ANSWER_TIMEOUT_S)
+    except BaseException:
+        statuses.remove([node], DECLARED_SOURCE_ATTRIBUTE)
+        raise
 
 
 def _rebuild_others(session: CommandContext, database: Database, nodes: Sequence[str]) -> bool:

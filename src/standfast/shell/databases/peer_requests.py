@@ -24,13 +24,17 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from msgspec import Struct
 
 from standfast.base.node_attributes import DATABASE_ANSWERS_ATTRIBUTE, DATABASE_REQUEST_ATTRIBUTE
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
+from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.client.local_files import RUN_DIR
 from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
 from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH
 from standfast.diagnosis.readiness_report import attribute_of_online_nodes
-from standfast.host.secret_files import parameters_for_manual_run
-from standfast.shell.databases.server_description import Description, Health
+from standfast.host.database_health import Health
+from standfast.host.secret_files import configured_cluster_key, parameters_for_manual_run
+from standfast.shell.databases.server_description import Description
+from standfast.shell.levels.corosync import read_cluster_config
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -176,15 +180,22 @@ def _published(session: CommandContext, text: str) -> Iterator[None]:
 
 
 def sealing_key(database: Database) -> bytes:
-    """Return the key for the requests about a database. Raise Refused if the nodes share no secret, as with some etcd."""
+    """Return the key for the requests about a database. Raise Refused if the nodes share no secret that only root knows.
+
+    A cluster on etcd may have no key. A password in the configuration does not replace it, because all of `haclient` read that.
+    """
     parameters = parameters_for_manual_run(database.id, database.parameters, "start")
+    name = "primary_conninfo_opt" if database.agent_type == "pgsql" else "replication_passwd"
     password = parameters.get("replication_passwd") or parameters.get("primary_conninfo_opt", "").partition("password=")[2]
-    key_file = Path(DEFAULT_AUTHKEY_PATH)
-    if not password and not key_file.exists():
-        raise Refused(error("database.no-key", f"the nodes share neither {key_file} nor a password for {database.id}"))
-    return hmac.digest(
-        key_file.read_bytes() if key_file.exists() else b"", f"database {database.id} {password}".encode(), "sha256"
-    )
+    try:
+        cluster_key = configured_cluster_key(read_cluster_config().totem)
+    except (Refused, OSError) as fault:
+        if not password or database.parameters.get(name) != SECRET_FILE_PLACEHOLDER:
+            what = f"the nodes share neither a cluster key nor a secret password for {database.id}"
+            remedy = f"give all nodes the same {DEFAULT_AUTHKEY_PATH}, or run: cibsecret stash {quoted(database.id)} {name}"
+            raise Refused(error("database.no-key", what, "", remedy)) from fault
+        cluster_key = b""
+    return hmac.digest(cluster_key, f"database {database.id} {password}".encode(), "sha256")
 
 
 def seal(key: bytes, context: str, message: Request | Answer) -> str:

@@ -11,11 +11,14 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from standfast.base.database_records import PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
 from standfast.base.report import Refused, error
 from standfast.host import replication_tls
+from standfast.host.database_health import Health, postgresql_health
 from standfast.host.database_sessions import Session, postgresql_session
-from standfast.host.database_settings import REPLICA_LIMITS, dangers, postgresql_settings
+from standfast.host.database_settings import REPLICA_LIMITS, postgresql_settings
 from standfast.host.other_user import acting_as, process_options
 from standfast.host.postgresql_login import split_password
 from standfast.shell.databases import server_process
@@ -30,7 +33,7 @@ from standfast.shell.databases.postgresql_server import (
     refuse_errors_in_files,
 )
 from standfast.shell.databases.programs import QUOTED_LINES_MAX, program_failed, run
-from standfast.shell.databases.server_description import NEW_PROGRAM, Description, Health
+from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress
 from standfast.shell.databases.settings_files import Settings, read_files
 from standfast.shell.databases.undo import Undo, uninterrupted
@@ -39,11 +42,6 @@ _PROGRESS_PATTERN = re.compile(r"\s*(\d+)/(\d+) kB")
 _INCLUDE_PATTERN = re.compile(r"""(?im)^\s*include(_dir|_if_exists)?\s*=?\s*['"]?([^'"\s#]+)""")
 _ARCHIVER_PATH = "/usr/local/bin:/usr/bin:/bin"
 _TLS_FILES = ("ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file")
-_LAG_QUERY = """
-SELECT CASE WHEN pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn() THEN 0
-  ELSE extract(epoch FROM now() - coalesce(pg_last_xact_replay_timestamp(), pg_postmaster_start_time()))::int END AS lag_s
-FROM pg_stat_wal_receiver WHERE status = 'streaming'
-"""
 
 
 class PostgresqlHost:
@@ -120,19 +118,9 @@ class PostgresqlHost:
 
     def health(self) -> Health:
         with postgresql_session(self._parameters) as ask:
-            now = postgresql_settings(ask)
-            pending = [row["name"] for row in ask("SELECT name FROM pg_settings WHERE pending_restart ORDER BY 1")]
-            lag = ask(_LAG_QUERY)
-        lowered = tuple(name for name in pending if name in REPLICA_LIMITS and int(self.instance.setting(name)) < int(now[name]))
-        is_outdated = (process := self.instance.process()) is not None and process.is_outdated
-        version = now["server_version"].split()[0]
-        return Health(
-            version,
-            lag[0]["lag_s"] if lag else None,
-            (*pending, *[NEW_PROGRAM] * is_outdated),
-            lowered,
-            tuple(dangers("pgsql", self._parameters)),
-        )
+            now, health = postgresql_settings(ask), postgresql_health(ask, self._parameters)
+        limits = (name for name in health.awaits_restart if name in REPLICA_LIMITS)
+        return replace(health, lowered=tuple(name for name in limits if int(self.instance.setting(name)) < int(now[name])))
 
     def admit(self, addresses: Sequence[str], _hosts: int) -> None:
         add_access_rules(Path(self.instance.setting("hba_file")), self._parameters["repuser"], addresses, Undo())

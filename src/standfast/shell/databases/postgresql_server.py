@@ -10,20 +10,18 @@ import os
 import pwd
 import re
 import shlex
-import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from standfast.base.database_records import PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
+from standfast.base.database_records import KEPT_WAL_INCLUDE, PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.host.database_sessions import Session, postgresql_session
 from standfast.host.database_settings import (
     RECOVERY_TARGETS,
-    WAL_KEEP_MB_MIN,
     Correction,
     postgresql_corrections,
     postgresql_settings,
@@ -31,11 +29,12 @@ from standfast.host.database_settings import (
 from standfast.host.other_user import acting_as, process_options
 from standfast.host.postgresql_login import split_password
 from standfast.host.replication_tls import install_tls_files, tls_files
+from standfast.host.trusted_paths import pinned_folder
 from standfast.shell.databases import server_process
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, run
 from standfast.shell.databases.server_host import Login, Survey, refusal, require_no_corrections
 from standfast.shell.databases.server_process import ServerProcess
-from standfast.shell.databases.settings_files import remember_file, replace_file
+from standfast.shell.databases.settings_files import contents_of, remember_file, replace_file
 from standfast.shell.databases.undo import Undo
 
 DEBIAN_CONFIG_FOLDER = Path("/etc/postgresql")
@@ -44,7 +43,6 @@ DEBIAN_SOCKET_FOLDER = Path("/var/run/postgresql")
 VERSION_MIN = 13
 """The first version with wal_keep_size, and with a client that can insist on channel binding."""
 RECOVERY_TIMEOUT_S = 86_400.0
-WAL_KEEP_MB_MAX = 8192
 CONNECTION_OPTIONS = "keepalives_idle=60 keepalives_interval=5 keepalives_count=5 sslmode=require channel_binding=require"
 """With channel binding, each side proves that it knows the password, and that nobody sits between them.
 
@@ -168,11 +166,11 @@ def find_instance(given: Mapping[str, str], taken: Sequence[Path]) -> Instance:
             return False
         return "port" not in given or given["port"] == (port_of(now) if (now := each.process()) else each.setting("port"))
 
-    found = list(filter(matches, _running_instances())) or list(filter(matches, _stopped_instances(given)))
+    found = list(filter(matches, _running_instances(given))) or list(filter(matches, _stopped_instances(given)))
     if len({each.programs for each in found}) == 1:
         found = [each for each in found if each.config.parent.name == "main"] or found
     if not found:
-        remedy = "start the server, and run this again. Check port=, version= and data= if you gave them"
+        remedy = "start the server, check port= and version=, or name it with data="
         raise Refused(error("database.no-server", "no such PostgreSQL server is on this host, outside the cluster", "", remedy))
     if len(found) > 1:
         remedy = f"name one: {' or '.join(f'data={each.data}' for each in found)}"
@@ -180,8 +178,8 @@ def find_instance(given: Mapping[str, str], taken: Sequence[Path]) -> Instance:
     return found[0]
 
 
-def _running_instances() -> Iterator[Instance]:
-    for process in postmasters():
+def _running_instances(given: Mapping[str, str]) -> Iterator[Instance]:
+    for process in (each for each in postmasters() if each.may_be_chosen("postgres", given)):
         options = (process.data / "postmaster.opts").read_text(errors="replace")
         named = re.findall(r'config[_-]file=([^"]+)', options) or [
             f"{each}/postgresql.conf" for each in re.findall(r'"-D" "(/[^"]+)"', options)
@@ -293,10 +291,7 @@ class PostgresqlServer:
         )
 
     def _corrections(self, ask: Session) -> Iterator[Correction]:
-        """An absent replica can catch up while the primary has the WAL, so a tenth of the free space is spent on that."""
-        keep_mb = min(max(shutil.disk_usage(self._instance.data / "pg_wal").free // 10 >> 20, WAL_KEEP_MB_MIN), WAL_KEEP_MB_MAX)
-        for each in postgresql_corrections(ask, is_synchronous=self._is_synchronous):
-            yield each._replace(value=f"{keep_mb}MB") if each.name == "wal_keep_size" else each
+        return postgresql_corrections(ask, is_synchronous=self._is_synchronous)
 
     def _settings_of_the_start(self, ask: Session) -> Iterator[Correction]:
         """Yield the settings that the server has from its unit, which the cluster does not use."""
@@ -365,10 +360,12 @@ class PostgresqlServer:
     def _include_files_of_the_agent(self, undo: Undo) -> None:
         """The agent adds these lines at its first probe, but creates the files only when it starts the server."""
         folder, config = Path(self._parameters["tmpdir"]), Path(self._parameters["config"])
-        folder.mkdir(mode=0o700, exist_ok=True)
-        os.lchown(folder, pwd.getpwnam(self._instance.user).pw_uid, -1)  # That user could have put a link there.
-        files = {"recovery.conf": b""} | ({"rep_mode.conf": b"synchronous_standby_names = ''\n"} if self._is_synchronous else {})
-        text = config.read_bytes()
+        with pinned_folder(folder.parent) as parent:
+            (parent / folder.name).mkdir(mode=0o700, exist_ok=True)
+            os.lchown(parent / folder.name, pwd.getpwnam(self._instance.user).pw_uid, -1)
+        files = {"recovery.conf": KEPT_WAL_INCLUDE}
+        files |= {"rep_mode.conf": b"synchronous_standby_names = ''\n"} if self._is_synchronous else {}
+        text = contents_of(config)
         for name, data in files.items():
             if not (folder / name).exists():
                 replace_file(folder / name, data, undo)
@@ -440,7 +437,7 @@ def forget_role(parameters: Mapping[str, str]) -> None:
     """Empty the files that make a server follow a primary or wait for a replica. The cluster writes them again at a start."""
     for name in ("recovery.conf", "rep_mode.conf"):
         if (path := Path(parameters.get("tmpdir") or PGSQL_PARAMETER_DEFAULTS["tmpdir"], name)).exists():
-            replace_file(path, b"", Undo())
+            replace_file(path, KEPT_WAL_INCLUDE, Undo())
 
 
 def refuse_errors_in_files(ask: Session) -> None:
@@ -463,8 +460,7 @@ def admitted_addresses(rules: str, user: str) -> tuple[str, ...] | None:
 
 def add_access_rules(path: Path, user: str, addresses: Sequence[str], undo: Undo) -> None:
     """Admit `user` from `addresses` only. The first matching line of pg_hba.conf counts, so these lines go to its top."""
-    with acting_as(path.owner()):
-        rules = path.read_text(errors="surrogateescape")
+    rules = contents_of(path).decode(errors="surrogateescape")
     lines = [f'hostssl replication,postgres "{user}" {each}/{128 if ":" in each else 32} scram-sha-256\n' for each in addresses]
     lines.append(f'host replication,all "{user}" all reject  # This line and those above it are from `crm database`.\n')
     replace_file(path, ("".join(line for line in lines if line not in rules) + rules).encode(errors="surrogateescape"), undo)

@@ -42,7 +42,7 @@ from standfast.shell.databases.database_status import (
     wait_for_status,
 )
 from standfast.shell.databases.host_preparation import install_certificate, old_suffix, own_addresses, server_host
-from standfast.shell.databases.peer_requests import Admit, Describe, Peer, ask_nodes, require_answers
+from standfast.shell.databases.peer_requests import Admit, Describe, Peer, require_answers
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress, ServerHost
@@ -112,10 +112,14 @@ def _where_the_old_data_is(database: Database, old: list[Path], folders: NewFold
 
 def _fitting_description(primary: Peer, host: ServerHost) -> Description:
     """Return what the primary needs here, without the files that the copy brings. Raise Refused if no replica could run here."""
-    # A primary with an earlier release does not answer. PostgreSQL's copy needs no help from it.
-    is_optional = not host.receives_on_port and not primary.database.has_replication_key
-    answers = (ask_nodes if is_optional else require_answers)(primary.session, primary.database, [primary.node], Describe())
-    description = answers[primary.node].description if answers else Description()
+    try:
+        description = primary.ask(Describe()).description
+    except Refused as refused:
+        # A primary with an earlier release, or without a key, cannot be asked. PostgreSQL's copy needs no help from it.
+        is_optional = not host.receives_on_port and not primary.database.has_replication_key
+        if not is_optional or refused.reports[0].code not in ("database.no-answer", "database.no-key"):
+            raise
+        description = Description()
     obstacles = list(description.obstacles(primary.node, host.installed_version()))
     if rival := host.rival():
         obstacles.append(

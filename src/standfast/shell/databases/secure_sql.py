@@ -5,6 +5,7 @@ The new replication user has another name than the old one, so the pair keeps ru
 
 from __future__ import annotations
 
+import contextlib
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -12,6 +13,7 @@ from standfast.base.report import Refused, error, notice
 from standfast.base.secret_uses import REPLICATION_KEY
 from standfast.crm_language.adopted_databases import REPLICATION_USER
 from standfast.crm_language.configuration import Configuration
+from standfast.host import secret_files
 from standfast.shell.databases import credentials
 from standfast.shell.databases.database_status import (
     Database,
@@ -22,7 +24,7 @@ from standfast.shell.databases.database_status import (
     wait_for_status,
 )
 from standfast.shell.databases.first_primary import Adoption, local_server, new_login
-from standfast.shell.databases.host_preparation import next_user, present_login, server_host
+from standfast.shell.databases.host_preparation import install_certificate, next_user, present_login, server_host
 from standfast.shell.databases.peer_requests import DropLogin, TakeSettings, require_answers
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.switchover import FOLLOW_TIMEOUT_S, checked_target
@@ -64,6 +66,13 @@ def secure_pair(session: CommandContext, database: Database, *, is_agreed: bool)
         adoption.set_parameters(configuration, wanted)
 
     with all_or_nothing(session.output.say) as undo:
+        # This comes first, so it is taken back last: the other hosts then get the old settings, and certificates of the old key.
+        undo.add(lambda: require_answers(session, database, others, TakeSettings(host.describe())))
+        if database.has_replication_key:
+            undo.add(partial(install_certificate, database, host.user, login.own_names))
+            with contextlib.suppress(secret_files.SecretMissing):  # This command also replaces a key that was lost.
+                old_key = secret_files.read_secret(secret_files.FOLDER, database.id, REPLICATION_KEY)
+                undo.add(partial(credentials.store_secrets, session, database.id, {REPLICATION_KEY: old_key}))
         credentials.store_secrets(session, database.id, {REPLICATION_KEY: credentials.new_replication_key()})
         server.correct_settings(survey, login, undo)
         server.create_login(login, undo)

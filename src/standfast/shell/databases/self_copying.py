@@ -188,7 +188,7 @@ def _require_source(session: CommandContext, database: ScriptedDatabase, status:
         raise Refused(error("database.is-primary", f"only this host, {status.local_node}, serves {database.id}", "", remedy))
     if not serving:
         raise Refused(error("database.no-primary", f"no healthy server has the data of {database.id}", "", "crm doctor"))
-    if not status.is_managed:
+    if not status.overview.is_managed:
         raise Refused(error("database.unmanaged", f"{database.id} is blocked, unmanaged or in maintenance", "", "crm doctor"))
     if not session.cluster.status()["quorate"]:
         raise Refused(error("database.no-quorum", "this node has no quorum", "another host may have newer data", "crm doctor"))
@@ -215,7 +215,7 @@ def secure(session: CommandContext, database: ScriptedDatabase, *, is_agreed: bo
         what = f"{database.id} does not run on {status.local_node}"
         raise Refused(error("database.nodes", what, "", "run this on one of its hosts, while it runs"))
     nodes = {node for node in database.nodes if node in status.running}
-    if not status.is_managed or not _has_all_copies(database, status, nodes, may_follow=True):
+    if not status.overview.is_managed or not _has_all_copies(database, status, nodes, may_follow=True):
         raise Refused(error("database.unhealthy", f"not all servers of {database.id} are healthy and in sync", "", "crm doctor"))
     new_databases.look_at_hosts(session, database, will_protect=True)
     with _local_host(database) as host:

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from standfast.base.report import Report, error
-from standfast.host.database_settings import Correction
 from standfast.shell.databases.settings_files import Settings
 
 
@@ -52,25 +51,6 @@ class Description(Struct, frozen=True):
         for name in self.locales:
             if not _has_locale(name):
                 yield error("database.missing", f"the locale {name} is not installed here", "", f"install it as on {primary}")
-
-
-class Health(Struct, frozen=True):
-    """The state of a running server.
-
-    `lag_s` is how far a replica's tables are behind what it has received, or None if it follows no primary. `awaits_restart`
-    names the changed settings and programs that the server does not use yet, and `lowered` those among them that a replica must
-    not get before its primary. `dangers` are the corrections without which a failover loses writes.
-    """
-
-    version: str
-    lag_s: int | None = None
-    awaits_restart: tuple[str, ...] = ()
-    lowered: tuple[str, ...] = ()
-    dangers: tuple[Correction, ...] = ()
-
-
-NEW_PROGRAM = "the upgraded package"
-"""Stands in `Health.awaits_restart` for a server whose program has been replaced."""
 
 
 def _has_locale(name: str) -> bool:

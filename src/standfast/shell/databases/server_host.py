@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from standfast.base.report import Refused, error
 
 if TYPE_CHECKING:
+    from standfast.host.database_health import Health
     from standfast.host.database_settings import Correction
     from standfast.shell.databases.data_folders import NewFolders
     from standfast.shell.databases.peer_requests import Peer
-    from standfast.shell.databases.server_description import Description, Health
+    from standfast.shell.databases.server_description import Description
     from standfast.shell.databases.settings_files import Settings
     from standfast.shell.databases.undo import Undo
 

@@ -6,7 +6,7 @@ import contextlib
 import os
 import re
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -37,14 +37,18 @@ KillSignal={stop_signal}
 
 
 class ServerProcess(NamedTuple):
-    """A running server. Both PostgreSQL and MariaDB work in their data directory. `is_outdated` follows a package upgrade."""
+    """A running server. Both PostgreSQL and MariaDB work in their data directory."""
 
     pid: int
     program: Path
     arguments: tuple[str, ...]
     data: Path
     user: str
-    is_outdated: bool
+
+    def may_be_chosen(self, usual_user: str, given: Mapping[str, str]) -> bool:
+        """Return True if an administrator runs this server, or names its data in `given`. Every user can start a server."""
+        is_named = "data" in given and Path(given["data"]).resolve() == self.data
+        return is_named or self.user in (usual_user, "root") or bool(self.unit())
 
     def has_ended(self) -> bool:
         return not Path(f"/proc/{self.pid}/exe").exists()
@@ -58,7 +62,9 @@ class ServerProcess(NamedTuple):
 
     def unit(self) -> str:
         """Return the systemd unit that has this server as its main process, or ""."""
-        names = re.findall(r"/([^/\n]+\.service)\b", Path(f"/proc/{self.pid}/cgroup").read_text()) if has_systemd() else []
+        names = []
+        with contextlib.suppress(OSError):  # The process has ended meanwhile.
+            names = re.findall(r"/([^/\n]+\.service)\b", Path(f"/proc/{self.pid}/cgroup").read_text()) if has_systemd() else []
         return names[-1] if names and _unit_property(names[-1], "MainPID") == str(self.pid) else ""
 
 
@@ -73,7 +79,7 @@ def running_servers(program_names: Collection[str]) -> Iterator[ServerProcess]:
                 program, data = (os.readlink(folder / name).removeprefix(root) for name in ("exe", "cwd"))
                 arguments = tuple(os.fsdecode((folder / "cmdline").read_bytes()).rstrip("\0").split("\0")[1:])
                 path = Path(program.removesuffix(" (deleted)"))
-                yield ServerProcess(process.pid, path, arguments, Path(data), (folder / "task").owner(), str(path) != program)
+                yield ServerProcess(process.pid, path, arguments, Path(data), (folder / "task").owner())
 
 
 def control_unit(verb: str, unit: str) -> None:

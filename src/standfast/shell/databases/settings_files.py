@@ -1,25 +1,29 @@
 """Reads a server's settings files on one host, and installs them on another.
 
-A server's user may control the folders, and could put links there. So root works there with that user's rights.
+They are written as the files of `script files` are (host/file_tree.py), because the server's user may control their folders.
 """
 
 from __future__ import annotations
 
 import contextlib
-import grp
 import hashlib
 import os
-import pwd
-import shutil
 import stat
+import time
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from standfast.base.report import Refused, error
-from standfast.host.atomic_file import write_file
+from standfast.base.declared_files import Declaration
+from standfast.files.replica_effects import Replacement
+from standfast.files.versions import Entry, Kind
+from standfast.host.file_tree import Tree, account_names
+from standfast.host.mariadb_client import OWN_FILE_NAME
 from standfast.host.other_user import acting_as
+from standfast.host.trusted_paths import without_links
 from standfast.shell.databases.undo import Undo
 
 PUBLIC_FILE_MODE = 0o644
@@ -51,7 +55,7 @@ class Settings(Struct, frozen=True):
         """Return the files that the server would read on this host, but not on the host that these settings come from."""
         known = {file.path for file in self.files}
         found = (path for pattern in map(Path, self.patterns) for path in pattern.parent.glob(pattern.name))
-        return sorted(path for path in found if str(path) not in known and path.name != OWN_FILE_NAME)
+        return sorted(path for path in found if str(path) not in known and not path.name.endswith(OWN_FILE_NAME))
 
     def digests(self) -> dict[str, str]:
         """Return a checksum of each file that must be the same on all hosts."""
@@ -72,99 +76,82 @@ class Settings(Struct, frozen=True):
         """Make this host's settings the same. Each old file is kept, with `old_suffix` after its name."""
         for path in self.strays():
             _keep_old_file(path, old_suffix, undo)
-            remember_file(path, undo)
-            path.unlink()
-        for file in sorted(self.files, key=lambda each: each.path):
-            path = Path(file.path)
-            if not file.is_needed():
-                continue
-            _refuse_planted_link(path)
-            if file.data is None:
-                with _acting_in(path.parent):
-                    path.mkdir()
-                    _set_access(path, file)
-                continue
-            if exists := path.exists():
-                _keep_old_file(path, old_suffix, undo)
+            _change(without_links(path.parent) / path.name, None, undo)
+        for file in sorted(filter(SettingsFile.is_needed, self.files), key=lambda each: each.path):
+            place, old = without_links(Path(file.path)), _keep_old_file(Path(file.path), old_suffix, undo)
             # A file that has got a password on the other host must not stay readable for everybody here.
-            if exists and not path.stat().st_mode & ~file.mode & stat.S_IROTH:
-                replace_file(path, file.data, undo)
-            else:
-                remember_file(path, undo)
-                with _acting_in(path.parent):
-                    write_file(path, file.data, follows_link=exists)
-                    _set_access(path, file)
-
-
-OWN_FILE_NAME = "zz-standfast.cnf"
-"""The file in which each host has its own server-id for MariaDB. The server reads the files of a folder in sorted order."""
+            keeps_access = old is not None and not old.mode & ~file.mode & stat.S_IROTH
+            new = replace(old, data=file.data) if old is not None and keeps_access else file
+            _change(place, new, Undo() if file.data is None else undo)
 
 
 def read_files(user: str, paths: Iterable[Path], own_versions: Iterable[Path] = ()) -> tuple[SettingsFile, ...]:
     """Return the files and folders at `paths` that `user` can read, with their parents. Those at `own_versions` may differ."""
     may_differ = dict.fromkeys(own_versions, True) | dict.fromkeys(paths, False)
-    found = []
+    found = list[SettingsFile]()
     with acting_as(user):
         for path in sorted({*may_differ, *(parent for each in may_differ for parent in each.parents)}):
-            with contextlib.suppress(OSError, KeyError):
-                status = path.stat()
-                if stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode):
-                    data = path.read_bytes() if path.is_file() else None
-                    owner, group = pwd.getpwuid(status.st_uid).pw_name, grp.getgrgid(status.st_gid).gr_name
-                    found.append(
-                        SettingsFile(str(path), data, stat.S_IMODE(status.st_mode), owner, group, may_differ.get(path, False))
-                    )
+            with contextlib.suppress(OSError):
+                found += filter(None, [_read_as_server(path, may_differ=may_differ.get(path, False))])
     return tuple(found)
 
 
+def _read_as_server(path: Path, *, may_differ: bool) -> SettingsFile | None:
+    """The owner, the mode and the contents must be those of one file, whatever is renamed meanwhile."""
+    handle = os.open(path, os.O_PATH | os.O_CLOEXEC)
+    try:
+        status = os.fstat(handle)
+        if not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
+            return None
+        data = Path(f"/proc/self/fd/{handle}").read_bytes() if stat.S_ISREG(status.st_mode) else None
+    finally:
+        os.close(handle)
+    return SettingsFile(str(path), data, stat.S_IMODE(status.st_mode), *account_names(status), may_differ)
+
+
+def contents_of(path: Path) -> bytes:
+    """Return what a file holds that is about to be replaced, or b"" if it does not exist."""
+    found = _read(without_links(path))[1]
+    return b"" if found is None else found.data or b""
+
+
 def replace_file(path: Path, data: bytes, undo: Undo) -> None:
-    """Give a file new contents. An existing file keeps its owner and mode, and everybody may read a new one."""
-    remember_file(path, undo)
-    with _acting_in(path.parent):
-        write_file(path, data, None if path.exists() else PUBLIC_FILE_MODE, follows_link=True)
+    """Give a file new contents. An existing file keeps its owner and mode. A new one is public, and its folder's owner's."""
+    place = without_links(path)
+    old = _read(place)[1] or SettingsFile(str(path), data, PUBLIC_FILE_MODE, *account_names(place.parent.stat()))
+    _change(place, replace(old, data=data), undo)
 
 
 def remember_file(path: Path, undo: Undo) -> None:
     """Let `undo` restore the file as it is now, or delete it if it does not exist yet."""
-    _refuse_planted_link(path)
-    with _acting_in(path.parent):
-        old = (path.read_bytes(), stat.S_IMODE(path.stat().st_mode)) if path.exists() else None
-
-    def restore() -> None:
-        with _acting_in(path.parent):
-            if old is None:
-                path.unlink(missing_ok=True)
-            else:
-                write_file(path, old[0], None if path.exists() else old[1], follows_link=True)
-
-    undo.add(restore)
+    place = without_links(path)
+    undo.add(partial(_change, place, _read(place)[1], Undo()))
 
 
-def _keep_old_file(path: Path, suffix: str, undo: Undo) -> None:
-    _refuse_planted_link(path)
-    kept = path.with_name(path.name + suffix)
-    remember_file(kept, undo)
-    with _acting_in(path.parent):
-        write_file(kept, path.read_bytes())
+def _keep_old_file(path: Path, suffix: str, undo: Undo) -> SettingsFile | None:
+    """Copy the file at `path`, if there is one, and return it. Only its owner can read the copy."""
+    if (old := _read(without_links(path))[1]) is not None:
+        _change(without_links(path.parent) / (path.name + suffix), replace(old, mode=old.mode & stat.S_IRWXU), undo)
+    return old
 
 
-def _refuse_planted_link(path: Path) -> None:
-    """Root works in its own folders with its own rights. But a group may write to one, as to /var/log/postgresql."""
-    for each in (*reversed(path.parents), path):
-        if each.is_symlink() and each.lstat().st_uid not in (0, os.geteuid()) and each.parent.stat().st_mode & 0o022:
-            raise Refused(error("database.link", f"{each} is a link that root has not made", "", "remove it, or give it to root"))
-        if each.exists() and each.stat().st_uid != 0:
-            return
+def _read(place: Path) -> tuple[Entry | None, SettingsFile | None]:
+    """Return what is at `place`, and also its contents if it is a file."""
+    tree, pieces = Tree(Declaration(str(place))), list[bytes]()
+    entry = tree.read([tree.top], lambda _: None, lambda _, found: pieces.extend(found)).get(tree.top)
+    if entry is None or entry.kind is not Kind.FILE:
+        return entry, None
+    return entry, SettingsFile(str(place), b"".join(pieces), entry.mode, entry.owner, entry.group)
 
 
-def _acting_in(folder: Path) -> contextlib.AbstractContextManager[None]:
-    """Act as the first owner other than root on the way to `folder`."""
-    owners = (each.owner() for each in (*reversed(folder.parents), folder))
-    return acting_as(next((owner for owner in owners if owner != "root"), "root"))
-
-
-def _set_access(path: Path, file: SettingsFile) -> None:
-    with contextlib.suppress(PermissionError, LookupError):  # Only root can give a file away, and a group may be missing here.
-        shutil.chown(path, file.owner)
-        shutil.chown(path, group=file.group)
-    path.chmod(file.mode)
+def _change(place: Path, new: SettingsFile | None, undo: Undo) -> None:
+    """Put `new` at `place`, or delete what is there. No link is followed."""
+    tree, (before, old), after = Tree(Declaration(str(place))), _read(place), None
+    data = b"" if new is None else new.data or b""
+    if new is not None and new.data is None:
+        after = Entry(Kind.FOLDER, new.mode, new.owner, new.group)
+    elif new is not None:
+        after = Entry(Kind.FILE, new.mode, new.owner, new.group, hashlib.sha256(data).digest(), len(data), time.time_ns())
+    change = {tree.top: Replacement(before, after)}
+    undo.add(partial(tree.undo, change, lambda _: [b"" if old is None else old.data or b""]))
+    tree.install(change, lambda _: [data])

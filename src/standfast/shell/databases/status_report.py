@@ -7,12 +7,11 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from standfast.base.database_records import awaited_copy_constraint_id, rebuild_command
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity, error
-from standfast.cib.data_copies import read_data_copies
+from standfast.diagnosis.database_overview import Server
 from standfast.diagnosis.explain.english_grammar import english_list
-from standfast.shell.databases.database_status import Database, DatabaseStatus, configured_databases, read_status, server_nodes
+from standfast.shell.databases.database_status import Database, DatabaseStatus, configured_databases, read_status
 from standfast.shell.databases.host_preparation import has_server_host
 
 if TYPE_CHECKING:
@@ -28,19 +27,13 @@ def show_status(session: CommandContext, database: Database) -> bool:
     """Print the status. Return True if the database has a primary, and a replica that could take over."""
     status = read_status(session, database)
     answers = _examine(session, database, status)
-    rows = [("NODE", "ROLE", "LAG", "VERSION", "A RESTART WOULD APPLY")]
-    for node in server_nodes(database, status):
-        health = answers[node].health if node in answers else None
-        lag = "" if health is None or node == status.primary else "no link" if health.lag_s is None else f"{health.lag_s} s"
-        details = (health.version, ", ".join(health.awaits_restart)) if health else ("", "")
-        rows.append((node, _role(database, status, node), lag, *details))
-    shown = [column for column in range(len(rows[0])) if any(row[column] for row in rows[1:])]
-    widths = {column: max(len(row[column]) for row in rows) for column in shown}
-    problems = list(_problems(database, answers))
-    session.output.write(f"{database.id}: {_outlook(session, database, status, answers)}")
+    overview = status.overview._replace(servers=tuple(_with_answer(each, answers) for each in status.overview.servers))
+    rows = [row if number else tuple(map(str.upper, row)) for number, row in enumerate(overview.table())]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    session.output.write(f"{database.id}: {overview.sentence()}")
     for row in rows:
-        session.output.write(("  " + "  ".join(row[column].ljust(width) for column, width in widths.items())).rstrip())
-    session.output.print_reports([each._replace(severity=Severity.WARNING) for each in problems])
+        session.output.write(("  " + "  ".join(map(str.ljust, row, widths))).rstrip())
+    session.output.print_reports([each._replace(severity=Severity.WARNING) for each in _problems(database, answers)])
     return bool(status.primary and status.ready_replicas)
 
 
@@ -54,34 +47,13 @@ def _examine(session: CommandContext, database: Database, status: DatabaseStatus
     return {}
 
 
-def _role(database: Database, status: DatabaseStatus, node: str) -> str:
-    if node not in status.online:
-        return "offline"
-    if node == status.primary:
-        return "primary"
-    if node in status.running:
-        return "replica, in sync" if node in status.ready_replicas else "replica, not in sync"
-    if any(ban.id == awaited_copy_constraint_id(database.id, node) for ban in status.situation.bans):
-        return f"no copy yet; there, run: {rebuild_command(database.id)}"
-    return "stopped"
-
-
-def _outlook(session: CommandContext, database: Database, status: DatabaseStatus, answers: Mapping[str, Answer]) -> str:
-    if not status.primary:
-        return "there is no primary; crm doctor says why"
-    if not status.ready_replicas:
-        return "no failover is possible now, because no replica is in sync"
-    if not status.is_managed:
-        return "no failover happens now, because the database is blocked, unmanaged or in maintenance"
-    if any(answer.health and answer.health.dangers for answer in answers.values()):
-        loss = "could lose acknowledged writes, because of a setting"
-    elif database.agent_type == "mysql" or database.parameters.get("rep_mode") == "sync":
-        loss = "would lose no acknowledged write"
-    else:
-        loss = "would lose the last writes, because the primary does not wait for its replica"
-    copies = read_data_copies(session.cluster.cib()).by_resource.get(database.id)
-    by_hand = "; if the primary's host falls silent, it is by hand" if copies and copies.is_failover_manual else ""
-    return f"a failover now {loss}{by_hand}"
+def _with_answer(server: Server, answers: Mapping[str, Answer]) -> Server:
+    """An answer is more exact than the server's last report, which can be some seconds old."""
+    if server.node not in answers or (health := answers[server.node].health) is None:
+        return server
+    unsafe = [each.name for each in health.dangers]
+    server = server._replace(has_reported=True, lag_s=health.lag_s, version=health.version)
+    return server._replace(awaits_restart=health.awaits_restart, unsafe_settings=unsafe)
 
 
 def differing_files(answers: Mapping[str, Answer]) -> list[str]:

@@ -146,3 +146,34 @@ tests:
             exp_annotations:
               summary: "no replica of pg could take over"
               remedy: "crm database status pg"
+
+  - name: a database lags, has an unsafe setting, and awaits a restart
+    interval: 1m
+    input_series:
+      - { series: 'standfast_database_failover{job="standfast",resource="pg",outlook="unsafe-setting"}', values: "1x70" }
+      - { series: 'standfast_database_failover{job="standfast",resource="cache",outlook="asynchronous"}', values: "1x70" }
+      - { series: 'standfast_database_lag_seconds{job="standfast",resource="pg",node="b"}', values: "0+10x70" }
+      - { series: 'standfast_database_pending_restart{job="standfast",resource="pg",node="a"}', values: "0x70" }
+      - { series: 'standfast_database_pending_restart{job="standfast",resource="pg",node="b"}', values: "2x70" }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: DatabaseFailoverWouldLoseWrites
+        exp_alerts:
+          - exp_labels: { severity: warning, job: standfast, resource: pg }
+            exp_annotations:
+              summary: "a failover of pg could lose acknowledged writes, because of a setting"
+              remedy: "crm database status pg"
+      - { eval_time: 10m, alertname: DatabaseReplicaLags, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: DatabaseReplicaLags
+        exp_alerts:
+          - exp_labels: { severity: warning, job: standfast, resource: pg, node: b }
+            exp_annotations: { summary: "pg on b is over a minute behind, which would prolong a failover", remedy: "crm doctor" }
+      - { eval_time: 59m, alertname: DatabaseAwaitsRestart, exp_alerts: [] }
+      - eval_time: 61m
+        alertname: DatabaseAwaitsRestart
+        exp_alerts:
+          - exp_labels: { severity: warning, job: standfast, resource: pg }
+            exp_annotations:
+              summary: "pg has settings or packages that only a restart applies"
+              remedy: "crm database restart pg"
