@@ -1,9 +1,7 @@
-"""`./run bench databases`: a synchronous PostgreSQL pair under Standfast and under Patroni, as its clients see it.
+"""`./run bench databases`: Standfast's PostgreSQL and MariaDB pairs beside Patroni's, as a client sees them.
 
-Both get the same hosts with systemd, and their default timeouts. Standfast has a witness and the set-up of docs/databases.md.
-Patroni has etcd on all three hosts, and its clients try both servers. Each run cuts the primary's power, lets that host return,
-and then switches over. The products take turns.
-The clients write ten times a second, and reconnect four times a second, which limits the precision.
+All get the same hosts with systemd, whose disks are in memory. The client writes 40 times a second, and reconnects 20 times a
+second, which limits the precision. `--gigabytes` measures large servers under pgbench instead, on this machine's disk.
 The exit code is 1 if a write is lost or a goal is missed.
 """
 
@@ -11,229 +9,298 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import enum
 import itertools
 import os
+import re
 import signal
 import statistics
 import sys
+import threading
 import time
-from collections.abc import Callable
-from dataclasses import field
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 from tests.live.data_faults import product
-from tests.live.data_faults.cluster import NAMES, START_S, Cluster, on_each
+from tests.live.data_faults.clients import Pace
+from tests.live.data_faults.cluster import NAMES
 from tests.live.data_faults.guide import Guide
 from tests.live.data_faults.histories import SetUp
 from tests.live.data_faults.machines import Machine, Site
-from tests.live.data_faults.owner import Owner
-from tests.live.data_faults.player import Log
+from tests.live.data_faults.player import DEFAULT_SILENCE_S, Log
 from tests.live.data_faults.waits import Interrupted, Waits
 from tests.packages.systems import BUILD
 
-from standfast.base.dataclass import dataclass
+from benchmarks.database_pairs import HandMadePair, Pair, PatroniPair
 from standfast.base.exit_codes import EXIT_INTERRUPTED
 
-POWER_CUT_GOAL, SWITCHOVER_GOAL = 0.3, 1.5
-"""The longest outages, as multiples of Patroni's in the same run."""
-RETURN_COMMANDS_GOAL, SET_UP_STEPS_GOAL = 1, 8
+PACE = Pace(write_interval_s=0.025, connect_interval_s=0.05)
+OUTAGE_S_MAX = 50.0
+"""An outage that lasts this long is ended by hand."""
+STEADY_S = 2.0
+"""An outage is over once the writes have flowed for this long."""
+FULL_DISK_S = 12.0
+"""Within this time, the client's table needs another block."""
+IDLE_S, PGBENCH_S, WARM_UP_S = 30.0, 8, 20.0
+SWITCHOVERS_PER_RUN = PGBENCH_ROUNDS = 3
+PGBENCH = "runuser -u postgres -- pgbench -h /var/run/postgresql"
+SCALE_PER_GIGABYTE = 68
+
+TAKEOVER_GOAL_S, IDLE_GOAL_PERCENT, COMMITS_GOAL, SET_UP_STEPS_GOAL = 0.7, 2.5, 0.95, 8
 CLUSTER_STEPS = 4
 """The commands that form a pair with a witness: init, join, invite and join."""
-REST_S = 11.0
-"""The time between two events. It exceeds Patroni's `loop_wait`, so that both products have recorded the new replica."""
-
-ETCD = """\
-ETCD_NAME={name}
-ETCD_LISTEN_PEER_URLS=http://{address}:2380
-ETCD_LISTEN_CLIENT_URLS=http://{address}:2379
-ETCD_INITIAL_ADVERTISE_PEER_URLS=http://{address}:2380
-ETCD_ADVERTISE_CLIENT_URLS=http://{address}:2379
-ETCD_INITIAL_CLUSTER={members}
-"""
-PATRONI = """\
-scope: pg
-name: {name}
-restapi: {{listen: '0.0.0.0:8008', connect_address: '{address}:8008'}}
-etcd3: {{hosts: '{endpoints}'}}
-bootstrap:
-  dcs: {{synchronous_mode: true, postgresql: {{use_pg_rewind: true, parameters: {{wal_log_hints: 'on'}}}}}}
-  pg_hba: ['host all,replication all 172.16.0.0/24 trust', 'host all,replication all 127.0.0.1/32 trust', 'local all all trust']
-postgresql:
-  listen: '0.0.0.0:5432'
-  connect_address: '{address}:5432'
-  data_dir: /var/lib/postgresql/patroni
-  bin_dir: {binaries}
-  parameters: {{unix_socket_directories: /var/run/postgresql}}
-  authentication: {{superuser: {{username: postgres, password: x}}, replication: {{username: repl, password: x}}}}
-watchdog: {{mode: 'off'}}
-"""
 
 
-@dataclass(slots=True)
-class Figures:
-    """What the runs of one product have measured."""
+class Event(enum.StrEnum):
+    """What happens to the primary. Tuning lasts, so it comes last."""
 
-    power_cuts_s: list[float] = field(default_factory=list)
-    switchovers_s: list[float] = field(default_factory=list)
-    return_commands: int = 0
-    """The most command lines that were typed to make a lost primary a replica."""
-    lost: int = 0
-
-
-class StandfastPair(Cluster):
-    """The pair that the histories of `./run faults --data` are played on."""
-
-    def take_back(self, host: Machine, log: Log) -> int:
-        """Make a lost primary that has booted a replica, and return the number of command lines that this took."""
-        owner = Owner(self, log)
-        if problem := owner.make_whole():
-            raise RuntimeError(f"{host.name} does not return: {problem}")
-        return owner.rebuilds * len(self.guide.rebuild(host.name, host.name).splitlines())
-
-    def switch_over(self, primary: Machine, replica: Machine) -> None:
-        primary.type(self.guide.switchover(replica.name))
+    SWITCHOVER = "switchover"
+    KILL = "killed server"
+    FREEZE = "frozen server"
+    FULL_DISK = "full disk"
+    POWER_CUT = "power cut, defaults"
+    TUNED_POWER_CUT = "power cut, tuned"
 
 
-class PatroniPair(Cluster):
-    """The same hosts and clients without Standfast. There is no failover IP."""
+class Outage(NamedTuple):
+    """The longest time without an acknowledged write. Unless it `has_ended`, that is only a lower bound."""
 
-    def create(self, silence_ms: int = 0) -> None:  # noqa: ARG002
-        machines = self.site.machines
-        on_each(machines, Machine.wait_until_up)
-        (binaries,) = (path.relative_to(machines[0].root) for path in machines[0].root.glob("usr/lib/postgresql/*/bin"))
-        members = ",".join(f"{host.name}=http://{host.address}:2380" for host in machines)
-        endpoints = ",".join(f"{host.address}:2379" for host in machines)
-        for host in machines:
-            names = {"name": host.name, "address": host.address}
-            host.write("/etc/default/etcd", ETCD.format(**names, members=members))
-            host.write("/etc/patroni/config.yml", PATRONI.format(**names, endpoints=endpoints, binaries=f"/{binaries}"))
-        on_each(machines, lambda host: host.must("SYSTEMCTL_SKIP_SYSV=1 systemctl enable --now etcd"))
-        on_each(self.servers, lambda host: host.must("SYSTEMCTL_SKIP_SYSV=1 systemctl enable --now patroni"))
-        self.start_clients([host.address for host in self.servers])
-
-    def primary(self) -> Machine | None:
-        ask = "psql -h /var/run/postgresql -U postgres -Atc 'select pg_is_in_recovery()'"
-        return next((host for host in self.servers if host.type(ask, is_logged=False).output == "f\n"), None)
-
-    def address(self) -> str:
-        return (self.primary() or self.servers[0]).address
-
-    def take_back(self, host: Machine, log: Log) -> int:  # noqa: ARG002
-        self.wait_until_whole()
-        return 0
-
-    def switch_over(self, primary: Machine, replica: Machine) -> None:
-        control = "patronictl -c /etc/patroni/config.yml"
-        primary.must(f"{control} switchover --leader {primary.name} --candidate {replica.name} --force")
-
-
-def outage_s(pair: Cluster, event: Callable[[], object]) -> float:
-    """Cause an event, wait until writes are acknowledged again, and return the longest time without an acknowledgement."""
-    begun_s = time.monotonic()
-    event()
-    ended_s = time.monotonic()
-    pair.waits.until("a write is acknowledged", START_S, lambda: pair.has_served(ended_s), 0.2)
-    pair.waits.sleep(REST_S)
-    times_s = sorted(write.acknowledged_s for write in pair.writes() if write.acknowledged_s > begun_s - 1)
-    return max(later_s - earlier_s for earlier_s, later_s in itertools.pairwise([*times_s, time.monotonic()]))
+    duration_s: float
+    has_ended: bool
 
 
 class Trial:
-    """One product's pair on a site of its own, and what has been measured on it. `ends` removes the site."""
+    """One pair, and what has been measured on it. Whoever needs the processors holds `turn`, so that no trial slows another."""
 
-    def __init__(
-        self, kind: type[StandfastPair | PatroniPair], tested: product.Product, waits: Waits, ends: contextlib.ExitStack
-    ) -> None:
-        self.figures = Figures()
-        self._log = Log(BUILD / f"bench-{kind.__name__}.log")
-        site = ends.enter_context(Site(NAMES, tested.layers, self._log))
-        self._pair = kind(site, Guide(tested.guide, "postgresql"), "postgresql", SetUp.WITNESS, waits)
-        ends.callback(self._pair.close)
-        self._pair.create()
+    def __init__(self, pair: Pair, log: Log, turn: threading.Lock) -> None:
+        self.pair, self._log, self._turn = pair, log, turn
+        self.outages: dict[Event, list[Outage]] = defaultdict(list)
+        self.rebuilds = 0
 
-    def cut_power(self) -> None:
-        pair, (primary, _) = self._pair, self._rested_roles()
-        self.figures.power_cuts_s.append(outage_s(pair, lambda: pair.site.cut_power(primary)))
-        pair.site.boot(primary)
-        self.figures.return_commands = max(self.figures.return_commands, pair.take_back(primary, self._log))
+    def suffer(self, event: Event, *, is_under_load: bool = False) -> None:
+        """Measure an event, and make the pair whole again."""
+        pair = self.pair
+        is_long_wait = isinstance(pair, PatroniPair) and event is not Event.SWITCHOVER
+        if event is Event.TUNED_POWER_CUT:
+            pair.tune()
+        primary = self.primary()
+        if is_under_load:
+            primary.must(f"systemd-run --quiet --collect {PGBENCH} -n -c 8 -T 600")  # It ends with its server.
+            pair.waits.sleep(WARM_UP_S)
+        pair.site.flush_disks()
+        cause, mend = self._steps_of(event, primary)
+        with contextlib.nullcontext() if is_long_wait else self._turn:
+            self.outages[event].append(self._outage(cause, FULL_DISK_S if event is Event.FULL_DISK else 0))
+        with self._turn:
+            self._log(f"{event}: {self.outages[event][-1]}")
+            mend()
+            self.rebuilds += pair.take_back(self._log)
 
-    def switch_over(self) -> None:
-        pair, (primary, replica) = self._pair, self._rested_roles()
-        self.figures.switchovers_s.append(outage_s(pair, lambda: pair.switch_over(primary, replica)))
-        pair.take_back(primary, self._log)
-        if pair.primary() is not replica:
-            raise RuntimeError(f"the switchover has not made {replica.name} the primary")
+    def primary(self) -> Machine:
+        if (primary := self.pair.primary()) is None:
+            raise RuntimeError("there is no primary")
+        return primary
 
-    def count_lost_writes(self) -> None:
-        acknowledged = {write.value for write in self._pair.writes()}
-        self.figures.lost = len(acknowledged - (self._pair.served() or set()))
+    def lost_writes(self) -> int:
+        acknowledged = {write.value for write in self.pair.writes()}
+        return len(acknowledged - (self.pair.served() or set()))
 
-    def _rested_roles(self) -> tuple[Machine, Machine]:
-        self._pair.waits.sleep(REST_S)
-        primary = self._pair.primary()
-        assert primary is not None
-        return primary, next(host for host in self._pair.servers if host is not primary)
+    def _steps_of(self, event: Event, primary: Machine) -> tuple[Callable[[], object], Callable[[], object]]:
+        """Return what causes the event, and what ends it."""
+        pair, site, process = self.pair, self.pair.site, self.pair.server.process
+        match event:
+            case Event.SWITCHOVER:
+                return lambda: pair.switch_over(primary, next(each for each in pair.servers if each is not primary)), lambda: None
+            case Event.KILL:
+                return lambda: primary.kill(process), lambda: None
+            case Event.FREEZE:
+                return lambda: primary.kill(process, signal.SIGSTOP), lambda: primary.kill(process, signal.SIGCONT)
+            case Event.FULL_DISK:
+                return lambda: site.set_disk(primary, is_full=True), lambda: site.set_disk(primary, is_full=False)
+            case Event.POWER_CUT | Event.TUNED_POWER_CUT:
+                return lambda: site.cut_power(primary), lambda: site.boot(primary)
+
+    def _outage(self, cause: Callable[[], object], least_s: float) -> Outage:
+        def longest_gap_s(since_s: float) -> float:
+            times_s = sorted(write.acknowledged_s for write in self.pair.writes() if write.acknowledged_s > since_s)
+            return max(later_s - earlier_s for earlier_s, later_s in itertools.pairwise([since_s, *times_s, time.monotonic()]))
+
+        begun_s = time.monotonic()
+        cause()
+        self.pair.waits.sleep(max(least_s, STEADY_S))
+        limit_s = begun_s + OUTAGE_S_MAX - time.monotonic()
+        has_ended = self.pair.waits.happens_within(limit_s, lambda: longest_gap_s(time.monotonic() - STEADY_S) < STEADY_S / 4)
+        return Outage(longest_gap_s(begun_s), has_ended)
 
 
-def measure(tested: product.Product, runs: int, waits: Waits) -> list[Figures]:
-    """Return the figures of Standfast and of Patroni. They take turns, so that a change of the machine's load hits both."""
-    with contextlib.ExitStack() as ends:
-        trials = [Trial(kind, tested, waits, ends) for kind in (StandfastPair, PatroniPair)]
-        for event in (Trial.cut_power, Trial.switch_over) * runs + (Trial.count_lost_writes,):
-            for trial in trials:
-                event(trial)
-        return [trial.figures for trial in trials]
+class Bench:
+    """Creates the trials. `ends` removes their sites."""
+
+    def __init__(self, tested: product.Product, waits: Waits, *, is_in_memory: bool) -> None:
+        self.ends = contextlib.ExitStack()
+        self._tested, self._waits, self._is_in_memory = tested, waits, is_in_memory
+        self._turn = threading.Lock()
+
+    def trial(self, kind: type[Pair], database: str = "postgresql") -> Trial:
+        log, set_up = Log(BUILD / f"bench-{kind.__name__}-{database}.log"), SetUp.WITNESS
+        names = NAMES[:2] if kind is HandMadePair else NAMES
+        site = Site(names, self._tested.layers, log, drops_page_cache=self._is_in_memory, waits_for_disk=True)
+        pair = kind(self.ends.enter_context(site), Guide(self._tested.guide, database), database, set_up, self._waits, PACE)
+        self.ends.callback(pair.close)
+        pair.create()
+        pair.take_back(log)
+        return Trial(pair, log, self._turn)
 
 
-def count_set_up_steps(page: str) -> int:
-    """Return the commands and edited files from empty hosts to a pair. A step on both hosts counts twice."""
+class Row(NamedTuple):
+    """A line of the table, with a figure for each product."""
+
+    name: str
+    figures: Sequence[object]
+    goal: str = ""
+    is_met: bool = True
+
+
+def outage_rows(trials: Sequence[Trial]) -> Iterator[Row]:
+    """Compare the first trial with the last, which is Patroni's."""
+
+    def median_s(outages: list[Outage]) -> float:
+        return statistics.median(each.duration_s for each in outages)
+
+    def span(outages: list[Outage]) -> str:
+        extremes = f" ({min(outages).duration_s:.2f} to {max(outages).duration_s:.2f})" if len(outages) > 1 else ""
+        return f"{'' if all(each.has_ended for each in outages) else 'over '}{median_s(outages):.2f} s{extremes}"
+
+    for event, ours in trials[0].outages.items():
+        ratio = median_s(ours) / median_s(trials[-1].outages[event])
+        most = 0.1 if event is Event.TUNED_POWER_CUT else 0.5
+        goal, is_met = f"{most} of Patroni; it is {ratio:.2f}", ratio <= most
+        if event is Event.POWER_CUT:
+            goal, is_met = f"{DEFAULT_SILENCE_S + TAKEOVER_GOAL_S:.1f} s", median_s(ours) <= DEFAULT_SILENCE_S + TAKEOVER_GOAL_S
+        yield Row(f"no writes: {event}", [span(each.outages[event]) for each in trials], goal, is_met)
+    lost = [each.lost_writes() for each in trials]
+    yield Row("acknowledged writes lost", lost, "0", not any(lost[:-1]))
+    yield Row("new copies needed", [each.rebuilds for each in trials], "0", not any(each.rebuilds for each in trials[:-1]))
+
+
+def idle_rows(trials: Sequence[Trial]) -> Iterator[Row]:
+    """Measure each primary's whole host without a client. Processes and threads take their ids from one counter."""
+
+    def last_pid(host: Machine) -> int:
+        return int(host.must("echo $$"))
+
+    hosts, waits = [each.primary() for each in trials], trials[0].pair.waits
+    for each in trials:
+        each.pair.clients[0].stop_writing()
+    waits.sleep(STEADY_S)
+    before = [(last_pid(host), host.cpu_s()) for host in hosts]
+    waits.sleep(IDLE_S)
+    percents = [100 * (host.cpu_s() - cpu_s) / IDLE_S for host, (_, cpu_s) in zip(hosts, before, strict=True)]
+    own_pids = 2  # The question has started `timeout` and a shell.
+    started = [round((last_pid(host) - pid - own_pids) * 60 / IDLE_S) for host, (pid, _) in zip(hosts, before, strict=True)]
+    shares = [f"{each:.1f} %" for each in percents]
+    yield Row("idle primary's host: share of a core", shares, f"{IDLE_GOAL_PERCENT} %", percents[0] < IDLE_GOAL_PERCENT)
+    yield Row("idle primary's host: new processes and threads a minute", started)
+
+
+def commits_row(ours: Trial, by_hand: Trial) -> Row:
+    hosts = [each.primary() for each in (ours, by_hand)]
+    by_hand.pair.clients[0].stop_writing()
+    for host in hosts:
+        host.must(f"{PGBENCH} -i -q -s 10")
+    rounds = [[host.must(f"{PGBENCH} -c 8 -T {PGBENCH_S}") for host in hosts] for _ in range(PGBENCH_ROUNDS)]
+    own, theirs = (
+        statistics.median(float(re.findall(r"tps = ([\d.]+)", said)[0]) for said in outputs)
+        for outputs in zip(*rounds, strict=True)
+    )
+    goal = f"{COMMITS_GOAL} of the {theirs:.0f} of a pair made by hand; it is {own / theirs:.2f}"
+    return Row("pgbench: commits a second", [f"{own:.0f}", "", ""], goal, own / theirs >= COMMITS_GOAL)
+
+
+def set_up_row(page: str) -> Row:
+    """Count the commands and edited files from empty hosts to a pair. A step on both hosts counts twice."""
     steps = Guide(page, "postgresql").set_up(dict.fromkeys(NAMES[:2], ""), has_other_nodes=False)
-    return CLUSTER_STEPS + sum(len(step.hosts) * (1 if step.is_file else len(step.commands.splitlines())) for step in steps)
+    count = CLUSTER_STEPS + sum(len(step.hosts) * (1 if step.is_file else len(step.commands.splitlines())) for step in steps)
+    return Row("steps from empty hosts to a pair", [count, "", ""], str(SET_UP_STEPS_GOAL), count <= SET_UP_STEPS_GOAL)
 
 
-def report(ours: Figures, patroni: Figures, steps: int) -> bool:
-    """Print the table, and return True if every goal is met."""
+def measure_small_pairs(tested: product.Product, waits: Waits, events: Sequence[Event], runs: int) -> Iterator[Row]:
+    bench = Bench(tested, waits, is_in_memory=True)
 
-    def span(times_s: list[float]) -> str:
-        return f"{statistics.median(times_s):.1f} s ({min(times_s):.1f} to {max(times_s):.1f})"
+    def suffer_all(trial: Trial) -> None:
+        for event in events:
+            for _ in range(runs * (SWITCHOVERS_PER_RUN if event is Event.SWITCHOVER else 1)):
+                trial.suffer(event)
 
-    def outages(name: str, ours_s: list[float], patronis_s: list[float], goal: float) -> tuple[str, str, str, str, bool]:
-        ratio = statistics.median(ours_s) / statistics.median(patronis_s)
-        return name, span(ours_s), span(patronis_s), f"{goal} times; it is {ratio:.2f}", ratio <= goal
+    with bench.ends, ThreadPoolExecutor() as pool:
+        trials = list(pool.map(bench.trial, (Pair, Pair, PatroniPair), ("postgresql", "mariadb", "postgresql")))
+        if len(events) == len(Event):  # This comes first, because tuning makes both products busier.
+            yield from idle_rows(trials)
+            yield commits_row(trials[0], bench.trial(HandMadePair))
+            yield set_up_row(tested.guide)
+            for each in trials:
+                each.pair.restart_clients()
+            trials[0].primary().must(f"{PGBENCH} -i -I d; runuser -u postgres -- psql -c checkpoint")
+        list(pool.map(suffer_all, trials))
+        yield from outage_rows(trials)
 
-    commands = ours.return_commands
-    rows = [
-        outages("no writes after a power cut", ours.power_cuts_s, patroni.power_cuts_s, POWER_CUT_GOAL),
-        outages("no writes during a switchover", ours.switchovers_s, patroni.switchovers_s, SWITCHOVER_GOAL),
-        ("commands until a lost primary returns", commands, 0, RETURN_COMMANDS_GOAL, commands <= RETURN_COMMANDS_GOAL),
-        ("steps from empty hosts to a pair", steps, "", SET_UP_STEPS_GOAL, steps <= SET_UP_STEPS_GOAL),
-        ("acknowledged writes lost", ours.lost, patroni.lost, 0, not ours.lost),
-    ]
-    print("| | Standfast | Patroni, synchronous | goal |\n|---|---|---|---|")
-    for name, our_figure, their_figure, goal, is_met in rows:
-        print(f"| {name} | {our_figure} | {their_figure} | {goal}{'' if is_met else ': MISSED'} |")
+
+def measure_large_pairs(tested: product.Product, waits: Waits, gigabytes: float, runs: int) -> Iterator[Row]:
+    bench, trials = Bench(tested, waits, is_in_memory=False), []
+    with bench.ends:
+        for kind in (Pair, PatroniPair):
+            trials.append(trial := bench.trial(kind))
+            fill = f"{PGBENCH} -i -q -I dtGvp -s {max(1, round(gigabytes * SCALE_PER_GIGABYTE))}"
+            trial.primary().must(f"systemd-run --quiet --unit=fill --remain-after-exit -p Type=oneshot --no-block {fill}")
+            state = "systemctl is-active fill || systemctl is-failed fill"
+            waits.until("pgbench has filled its tables", 3600, lambda t=trial, s=state: not t.primary().type(s).exit_code, 2)
+            trial.primary().must("systemctl is-active fill")
+            trial.pair.wait_until_whole()
+            for event in (Event.SWITCHOVER, Event.POWER_CUT) * runs:
+                trial.suffer(event, is_under_load=True)
+            trial.pair.clients[0].stop_writing()
+        yield from outage_rows(trials)
+
+
+def report(columns: Sequence[str], rows: Iterator[Row]) -> bool:
+    """Print the table as it grows, and return True if every goal is met."""
+    print(f"| | {' | '.join(columns)} | goal for PostgreSQL |\n{'|---' * (len(columns) + 2)}|", flush=True)
+    is_good = True
+    for name, figures, goal, is_met in rows:
+        print(f"| {name} | {' | '.join(map(str, figures))} | {goal}{'' if is_met else ': MISSED'} |", flush=True)
+        is_good &= is_met
     print(f"\nThe load was {os.getloadavg()[1]:.1f} on {os.cpu_count()} processors in the last five minutes.")
-    return all(is_met for *_, is_met in rows)
+    return is_good
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="./run bench databases", description=__doc__)
-    parser.add_argument("--runs", type=int, default=3, help="for each product (default 3)")
-    parser.add_argument("--commit", default="", help="measure this commit's source and guide instead of the working tree's")
+    add = parser.add_argument
+    add("--runs", type=int, default=1, help="of each event (default 1). A run has three switchovers")
+    add("--event", action="append", choices=[each.name.lower() for each in Event], help="measure only this; may be repeated")
+    add("--gigabytes", type=float, default=0, help="the size of the data. It needs six times as much room in build/")
+    add("--commit", default="", help="measure this commit's source and guide instead of the working tree's")
     options = parser.parse_args()
-    if options.runs < 1:
-        parser.error("--runs must be positive")
+    if options.runs < 1 or options.gigabytes < 0:
+        parser.error("--runs and --gigabytes must be positive")
     if os.geteuid():
         parser.error("hosts with systemd need root")
+    events = [each for each in Event if not options.event or each.name.lower() in options.event]
     try:
         tested, waits = product.prepare(options.commit), Waits()
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: waits.interrupt())
-        ours, patroni = measure(tested, options.runs, waits)
+        if options.gigabytes:
+            is_good = report(("PostgreSQL", "Patroni"), measure_large_pairs(tested, waits, options.gigabytes, options.runs))
+        else:
+            is_good = report(("PostgreSQL", "MariaDB", "Patroni"), measure_small_pairs(tested, waits, events, options.runs))
     except (RuntimeError, TimeoutError) as error:
         parser.error(f"{error} (the logs are {BUILD}/bench-*.log)")
     except Interrupted:
         return EXIT_INTERRUPTED
-    return 0 if report(ours, patroni, count_set_up_steps(tested.guide)) else 1
+    return 0 if is_good else 1
 
 
 if __name__ == "__main__":

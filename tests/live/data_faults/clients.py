@@ -11,7 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from standfast.lab.lab_network import opened
 from standfast.lab.namespaces import Space
@@ -27,6 +27,13 @@ CONNECT_INTERVAL_S = 0.25
 """The shortest time between two new connections. With MOST_WAITING_WRITES, a write can wait for over 8 s."""
 
 T = TypeVar("T")
+
+
+class Pace(NamedTuple):
+    """The shortest times between two writes, and between two new connections."""
+
+    write_interval_s: float
+    connect_interval_s: float = CONNECT_INTERVAL_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +52,9 @@ class Client:
     is when a cut-off primary would wrongly acknowledge them. An unacknowledged value is not sent again.
     """
 
-    def __init__(self, space: Space, server: type[Connection]) -> None:
+    def __init__(self, space: Space, server: type[Connection], pace: Pace | None = None) -> None:
         self.writes: list[Write] = []
-        self._server = server
+        self._server, self._pace = server, pace or Pace(server.write_interval_s)
         self._idle: list[Connection] = []
         self._writing: asyncio.Task[None] | None = None
         self._loop = asyncio.new_event_loop()
@@ -116,11 +123,11 @@ class Client:
         connected_s = 0.0
         async with asyncio.TaskGroup() as writes:
             while True:
-                await asyncio.sleep(self._server.write_interval_s)
+                await asyncio.sleep(self._pace.write_interval_s)
                 waiting = [write for write in waiting if not write.done()]
                 if self._idle:
                     waiting.append(writes.create_task(self._write(self._idle.pop(), next(values))))
-                elif time.monotonic() - connected_s >= CONNECT_INTERVAL_S:
+                elif time.monotonic() - connected_s >= self._pace.connect_interval_s:
                     connected_s = time.monotonic()
                     waiting += [writes.create_task(self._connect_and_write(address, values)) for address in addresses]
                 while len(waiting) > MOST_WAITING_WRITES:

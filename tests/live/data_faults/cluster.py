@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from operator import methodcaller
 
-from tests.live.data_faults.clients import Client, Write
+from tests.live.data_faults.clients import Client, Pace, Write
 from tests.live.data_faults.guide import Guide
 from tests.live.data_faults.histories import TRIOS, SetUp
 from tests.live.data_faults.machines import SWITCH_FOLDER, Machine, Site
@@ -50,14 +50,16 @@ def on_each(machines: Iterable[Machine], work: Callable[[Machine], object]) -> N
 class Cluster:
     """A database on a site, and a client on each side of the site's network."""
 
-    def __init__(self, site: Site, guide: Guide, database: str, set_up: SetUp, waits: Waits) -> None:
+    def __init__(self, site: Site, guide: Guide, database: str, set_up: SetUp, waits: Waits, pace: Pace | None = None) -> None:
+        """With a `pace`, there is only one client."""
         self.site, self.guide, self.set_up, self.waits = site, guide, set_up, waits
         self.server = SERVERS[database]
         self.nodes = site.machines if set_up == SetUp.THREE_NODES else site.machines[:2]
         self.servers = site.machines if database in TRIOS else site.machines[:2]
         """The hosts that run a database server."""
-        self.clients = [Client(space, self.server) for space in site.clients]
+        self.clients = [Client(space, self.server, pace) for space in site.clients[: 1 if pace else None]]
         self._values = itertools.count(1)
+        self._addresses: list[str] = []
         self._silence_ms = 0
 
     def close(self) -> None:
@@ -96,15 +98,15 @@ class Cluster:
         self.waits.until("there is a primary", START_S, self.primary)
         if self.server.after_set_up:
             self.waits.until("the primary creates the table", START_S, self._create_table)
-        for client in self.clients:
-            client.start_writing(addresses, self._values)
+        self._addresses = addresses
+        self.restart_clients()
         self.wait_until_whole()
 
     def restart_clients(self) -> None:
         """Let the stopped clients forget their writes, and go on with new values."""
         for client in self.clients:
             client.writes.clear()
-            client.start_writing([ADDRESS], self._values)
+            client.start_writing(self._addresses, self._values)
 
     def wait_until_whole(self) -> None:
         since_s = time.monotonic()

@@ -173,13 +173,20 @@ class Site:
     One thread of its own changes the machines and the switch. That orders the faults and the fencings, and it keeps the hosts
     alive, because each ends with the thread that has started it.
 
-    With `drops_page_cache`, a power cut loses all that the host has not flushed, except for its journal.
+    With `drops_page_cache`, a power cut loses all that the host has not flushed, except for its journal. The disks are then
+    in memory. Otherwise they are folders, in which fsync(2) does nothing unless the site `waits_for_disk`.
     """
 
     def __init__(
-        self, names: Sequence[str], layers: Sequence[Path], log: Callable[[str], None], *, drops_page_cache: bool = False
+        self,
+        names: Sequence[str],
+        layers: Sequence[Path],
+        log: Callable[[str], None],
+        *,
+        drops_page_cache: bool = False,
+        waits_for_disk: bool = False,
     ) -> None:
-        self._layers, self._log, self._drops_page_cache = layers, log, drops_page_cache
+        self._layers, self._log, self._drops_page_cache, self._waits_for_disk = layers, log, drops_page_cache, waits_for_disk
         self._disks: dict[Machine, Disk] = {}
         self._folder = BUILD / "hosts" / f"site-{uuid.uuid4().hex[:8]}"
         self.machines = [Machine(name, f"172.16.0.{10 * n}", self._folder / name, log) for n, name in enumerate(names, 1)]
@@ -314,7 +321,7 @@ class Site:
 
     def _mount_root(self, machine: Machine) -> None:
         if machine not in self._disks:
-            product.mount(self._layers, self._folder / f"{machine.name}.changes", machine.root)
+            product.mount(self._layers, self._folder / f"{machine.name}.changes", machine.root, is_durable=self._waits_for_disk)
             return
         product.mount(self._layers, self._disks[machine].folder / "changes", machine.root, is_durable=True)
         journal = self._folder / f"{machine.name}.journal"

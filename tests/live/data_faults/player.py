@@ -78,7 +78,7 @@ class Stage:
         self._log = self._cluster = None
 
     def play(self, history: History, folder: Path) -> Played:
-        """Play a history. Write it and its log into `folder`, and add the hosts' logs unless it passes."""
+        """Play a history. Write it and its log into `folder`, and the hosts' logs if it fails or needs a rebuild."""
         folder.mkdir(parents=True, exist_ok=True)
         (folder / "played.history").write_text(str(history))
         self._log = log = self._log or Log(folder / "played.log")
@@ -95,9 +95,9 @@ class Stage:
             verdict = judge(player.play(history), admitted_s)
             rebuilds = player.owner.rebuilds
         log(f"{verdict.result}: {verdict.reason}")
+        if self._cluster is not None and (rebuilds or not verdict.has_passed):
+            self._cluster.site.save_logs(folder)
         if not verdict.has_passed:
-            if self._cluster is not None:
-                self._cluster.site.save_logs(folder)
             self.close()
         return Played(verdict, time.monotonic() - log.begun_s, rebuilds)
 
