@@ -23,12 +23,14 @@ class Disk:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self._image = os.memfd_create("disk")
-        self._path = f"/proc/{os.getpid()}/fd/{self._image}"
-        os.ftruncate(self._image, DISK_BYTES)
+        self._image = _empty_image()
         run_quietly("mke2fs", "-q", "-t", "ext4", "-N", "65536", "-J", "size=16", "-E", "lazy_itable_init=1", self._path)
         folder.mkdir(parents=True)
         self._mount()
+
+    @property
+    def _path(self) -> str:
+        return f"/proc/{os.getpid()}/fd/{self._image}"
 
     def flush(self) -> None:
         run_quietly("sync", "--file-system", self.folder)
@@ -59,8 +61,15 @@ class Disk:
             os.close(descriptor)
 
     def recover(self) -> None:
-        """Mount what has reached the disk before `lose_power`."""
+        """Mount what has reached the disk before `lose_power`.
+
+        The mount namespaces of other hosts keep the old file system alive, and the kernel may still write its cached metadata.
+        So the new one gets a copy of the image.
+        """
         run_quietly("umount", "--lazy", self.folder)
+        old, self._image = self._image, _empty_image()
+        _copy_data(old, self._image)
+        os.close(old)
         self._mount()
 
     def close(self) -> None:
@@ -68,9 +77,27 @@ class Disk:
         os.close(self._image)
 
     def _mount(self) -> None:
-        # Each mount needs a new loop device, because the mount namespaces of other hosts keep the old file system alive.
         device = subprocess.check_output(["losetup", "--find", "--show", self._path], text=True).strip()
         try:
             run_quietly("mount", "-t", "ext4", "-o", "noinit_itable", device, self.folder)
         finally:
             run_quietly("losetup", "--detach", device)  # The kernel frees the device after its last unmount (losetup(8)).
+
+
+def _empty_image() -> int:
+    image = os.memfd_create("disk")
+    os.ftruncate(image, DISK_BYTES)
+    return image
+
+
+def _copy_data(source: int, target: int) -> None:
+    """Copy a file, and keep its holes."""
+    place = 0
+    while True:
+        try:
+            place = os.lseek(source, place, os.SEEK_DATA)
+        except OSError as fault:
+            if fault.errno == errno.ENXIO:
+                return
+            raise
+        place += os.copy_file_range(source, target, os.lseek(source, place, os.SEEK_HOLE) - place, place, place)
