@@ -341,6 +341,10 @@ class MariadbDriver(Driver):
         self._query(_DURABLE)
 
     def _demote(self) -> None:
+        if self._disk.fault():
+            # A commit that the log had no room for keeps its GTID, and the server could never follow. Only a recovery drops it.
+            self._server.kill()
+            return
         try:
             self._set_event_scheduler(runs=False)
             self._end_clients()
