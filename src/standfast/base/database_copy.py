@@ -33,6 +33,12 @@ class Copy(Struct, frozen=True, array_like=True):
         reached = dict((*self.earlier, *self.tips))
         return self.origin == other.origin and all(reached.get(branch, -1) >= position for branch, position in other.tips)
 
+    def with_past_of(self, before: Copy) -> Copy:
+        """Return this copy with the branches that it had `before`, and no longer names."""
+        named = dict((*self.earlier, *self.tips))
+        forgotten = (each for each in (*before.earlier, *before.tips) if each[0] not in named)
+        return Copy(self.origin, self.tips, (*forgotten, *self.earlier)[-BRANCHES_MAX:])
+
     def without_past(self) -> Copy:
         """Return only what another copy needs to tell whether it contains this one."""
         return Copy(self.origin, self.tips)

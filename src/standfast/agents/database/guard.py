@@ -94,6 +94,8 @@ class Guard:
         if self.traits.can_branch and around.can_be_exact and not is_recorded and self._branched_run != seen.run:
             self._branched_run = seen.run
             return Command(Verb.BRANCH, may_discard=record.is_exact)  # An upgrade ends no session.
+        if record.floor is not None and seen.copy is not None:
+            is_recorded &= seen.copy.contains(record.floor)  # After its next restart, the server could not prove this floor.
         if listed := min(record.current - {self.node}, default=""):
             self._attempt, self.replica = None, listed
             is_dropping = self.requests.open is not None and not self.requests.open.replica
@@ -165,7 +167,7 @@ class Guard:
         if record.current == {self.node} and requests.is_granted and is_recorded:
             return Command(Verb.ACKNOWLEDGE_ALONE) if record.is_confirmed else None
         assert seen.copy is not None
-        # Only an administrator can have started a primary that lacks the floor. Its history counts from now on.
+        # A primary lacks the floor if it has forgotten a branch, or an administrator has started it. Its history counts now.
         floor = record.floor if record.floor is not None and seen.copy.contains(record.floor) else Copy(seen.copy.origin)
         self._ask(seen, around, "", "", floor)
         return None

@@ -16,7 +16,8 @@ LAG_STEP_S = 10
 class VitalSigns:
     """The state of the local server over time.
 
-    - `copy` is the last one that was seen in the server's present run. A busy server loses nothing.
+    - `copy` is the last one that was seen in the server's present run. A busy server loses nothing. Nor does a primary
+      that forgets the name of an old branch, as MariaDB does when `gtid_slave_pos` is set.
     - `trouble` outlasts a stop, because the next start would meet it again.
     - `silence_us` is for how long the server had been silent at the last look. A pause of this host does not add to it.
     - `received_us` is when the server was last seen receiving, or not running as a replica.
@@ -40,7 +41,9 @@ class VitalSigns:
             return
         is_up = seen.process is Process.UP
         # A server that resumes or shuts down keeps its copy. Whoever restores a copy has to leave the server DOWN meanwhile.
-        if seen.copy is not None or seen.process is Process.DOWN or (self._run and seen.run not in ("", self._run)):
+        if seen.is_primary and seen.run == self._run and seen.copy is not None and self.copy is not None:
+            self.copy = seen.copy.with_past_of(self.copy)
+        elif seen.copy is not None or seen.process is Process.DOWN or (self._run and seen.run not in ("", self._run)):
             self.copy = seen.copy
         self._run = "" if seen.process is Process.DOWN else seen.run or self._run
 
