@@ -47,6 +47,19 @@ def test_primary_that_cannot_commit_hands_over(kind: str, fault: str, within_ms:
     served_by(cluster, new, within_ms)
 
 
+def test_switchover_does_not_revive_a_failure_from_which_the_primary_has_recovered() -> None:
+    cluster = DatabaseCluster("pgsql")
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"server {old} kill", 2000, f"prefer 1 {old} INFINITY")
+    served_by(cluster, old, 3000)
+    cluster.play(1000, f"prefer 1 {new} INFINITY")
+    served_by(cluster, new, 3000)
+    cluster.wait_until(lambda: cluster.is_whole, 3000)
+    run = cluster.servers[old].run
+    cluster.play(2500, f"prefer 1 {new} 100", 1000)  # Any change has the cluster plan again.
+    assert cluster.servers[old].run == run
+
+
 def test_primary_with_a_full_disk_stays_if_its_replica_is_no_better() -> None:
     cluster = DatabaseCluster("pgsql")
     primary = cluster.primary
@@ -155,6 +168,20 @@ def test_upgrade_restarts_no_server_and_ends_with_a_failover_that_works(kind: st
     assert cluster.world.machines[primary].node.controller.databases.surroundings("shop").record.is_exact
     cluster.play(f"power {primary}")
     served_by(cluster, replica, 3000)
+
+
+def test_upgrade_does_not_forget_that_a_mariadb_replica_has_lost_its_relay_log() -> None:
+    cluster = DatabaseCluster("mysql", "third node", old_level=7)
+    primary, replica = cluster.primary, cluster.replica
+    cluster.play(f"server {replica} lag", 1000, f"power {primary}", f"server {replica} kill", 4000, f"upgrade {replica}")
+    assert_no_writes_for(cluster, 5000)
+
+
+def test_mariadb_replica_that_restarts_in_the_middle_of_an_upgrade_becomes_fit_again() -> None:
+    cluster = DatabaseCluster("mysql", old_level=7)
+    primary, replica = cluster.primary, cluster.replica
+    cluster.play(f"disk {primary} slow", 400, "upgrade 3", 4000, f"upgrade {primary}", 60, f"server {replica} kill", 4000)
+    cluster.wait_until(lambda: cluster.is_whole, 5000)
 
 
 def test_asynchronous_replica_takes_over_and_no_commit_waits_for_it() -> None:

@@ -151,6 +151,8 @@ class Guard:
         if self.traits.is_synchronous:
             is_linked = (is_linked or self.traits.names_replica) and bool(seen.confirming) and not is_stuck
             patience_us = LINK_PATIENCE_US
+        if report is not None and report.state is State.CATCHING_UP and not around.record.is_exact:
+            is_linked = False  # It doubts its own copy, but cannot withdraw from such a record. It must be added anew.
         if is_linked or is_yielding:
             self._link_due_us = None
         elif self._link_due_us is None:

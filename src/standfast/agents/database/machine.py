@@ -384,6 +384,8 @@ class DatabaseMachine:
                     return None
                 self._is_primary = self._is_writer
             self.is_started = True
+            # It may have started under an earlier manager, and only a link to its primary can have made up for that.
+            self._has_restarted = not (self._is_primary or self._seen.is_receiving)
         rc, reason = self._health
         if rc is Rc.NOT_RUNNING:
             self._forget_server()
