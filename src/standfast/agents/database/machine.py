@@ -183,7 +183,8 @@ class DatabaseMachine:
             return ""
         if not self._is_fit or self._is_yielding or self.state is State.DEPOSED:
             return NO_PROMOTION
-        is_preferred = self._is_primary or self._is_writer or self.state is State.PROMOTING
+        was_primary = self._is_before_first_promotion and self._seen.process is Process.DOWN
+        is_preferred = self._is_primary or self._is_writer or was_primary or self.state is State.PROMOTING
         return str(self.traits.primary_score if is_preferred else self.traits.replica_score)
 
     @property
@@ -197,13 +198,14 @@ class DatabaseMachine:
         seen, guard, trouble = self._seen, self._guard, self._trouble
         is_replica = self.state in (State.CATCHING_UP, State.IN_SYNC, State.DIVERGED) and seen.process is Process.UP
         shows_position = is_replica and not (self.state is State.IN_SYNC and seen.is_receiving)
+        is_compared = self._is_before_first_promotion and not self._is_primary
         is_waiting = self.state is State.DROPPING and self._now_us >= self._state_since_us + WAITING_WRITES_US
         return ServerReport(
             self.state,
             seen.run,
             can_take_over=self.score not in ("", NO_PROMOTION) and not trouble and seen.process is not Process.SILENT,
             trouble=trouble,
-            applied=seen.copy if shows_position else None,
+            applied=seen.copy if shows_position or is_compared else None,
             received=seen.received if shows_position else None,
             source=self._source if is_replica and seen.is_receiving else "",
             confirms=is_replica and seen.confirms,
@@ -263,6 +265,20 @@ class DatabaseMachine:
         return self._around is not None and self._around.record.writer not in ("", self.node)
 
     @property
+    def _is_before_first_promotion(self) -> bool:
+        return self._around is not None and not self._around.record.writer
+
+    @property
+    def _is_behind_another_copy(self) -> bool:
+        """Before the first promotion the record lists every node, so only the copies themselves can tell."""
+        assert self._around is not None
+        own, current = self._signs.copy, self._around.record.current
+        others = (report.applied for node, report in self._around.reports.items() if node in current)
+        if own is None or self._is_primary or not self._is_before_first_promotion:
+            return False
+        return any(other is not None and other.contains(own) and not own.contains(other) for other in others)
+
+    @property
     def _has_lost_writes(self) -> bool:
         """Return True if the copy is known to lack what the record credits it with."""
         assert self._around is not None
@@ -281,7 +297,7 @@ class DatabaseMachine:
         """Return True if the copy holds every acknowledged write."""
         if self._around is None or self._signs.copy is None or self._trouble is Trouble.STALLED:
             return False
-        return self.node in self._around.record.current and not self._has_lost_writes
+        return self.node in self._around.record.current and not (self._has_lost_writes or self._is_behind_another_copy)
 
     @property
     def _trouble(self) -> Trouble:
