@@ -56,6 +56,25 @@ def test_engine_that_crashes_before_a_dead_bystander_is_given_up_stops_nothing(q
     assert [call.action for call in trace.entries(Seen.CALL, subject="app") if call.action != "monitor"] == ["start"]
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="known limit: crash during a loss")
+def test_engine_that_restarts_just_before_a_bystander_freezes_stops_nothing() -> None:
+    """The first view needs the timeout of the silent node, which ends later than the lease of the former engine.
+
+    The new engine could prolong that lease. But the peers need not wait for a timeout before they leave it out, so a cut would
+    then give two holders for longer.
+    """
+    trace_without_findings("""nodes=3 resources=vip+app
+        at 4s cast app; at 5s restart-engine A 1700; at 6200ms freeze B; safety 14s""")
+
+
+def test_cancellation_that_a_dead_manager_never_answers_holds_up_no_recovery() -> None:
+    """The slow disk makes node 2 the coordinator. The maintenance makes it cancel the monitor on node 1."""
+    trace = trace_without_findings("""nodes=2 two_node=yes
+        at 2s disk 1 stalls 4988 until 12s disk 1 none; at 3s stop 2 until 5s start 2
+        at 15s crash-manager 1 30000; at 17s maintenance 2 n1 true until 22s maintenance 2 n1 false; safety 25s""")
+    assert trace.entries(Seen.ADDRESS)[-1].node == "n2"
+
+
 MIGRATION_MEETS_A_JOIN = """nodes=3 fencing=yes resources=vip+vm
     at 2s stop 3 until 8s start 3; at 3s cast vm; at 3s standby A A on until 4s standby A A off
     at 5s cast vm; at 5s slow vm migrate_to 5000; at 6s standby A A on; safety 13s"""

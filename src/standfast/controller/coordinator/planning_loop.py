@@ -644,7 +644,8 @@ class Coordinator:
         run = self._run
         if run is None or run.state is not TransitionState.ENDING or not self._replan_reason:
             return False
-        return all(map(awaits_agent_result, run.actions_in_flight))
+        # Like an operation, a cancellation is answered by its node's manager, which may hang or have died.
+        return all(awaits_agent_result(action) or action.operation == "cancel" for action in run.actions_in_flight)
 
     def _set_next_timer(self, now_us: int) -> tuple[Effect, ...]:
         times = [self._deadlines.next_check_us, *(hold.recheck_us for _, hold in self.held_actions)]
