@@ -403,6 +403,21 @@ def test_peer_that_was_lost_over_a_lossy_link_rejoins_only_after_it_has_answered
     assert left_ms == [0, *range(325, -1, -25)], "the status promises no return before the first answer"
 
 
+def test_peer_that_only_stalls_and_answers_its_polls_late_has_no_lossy_link() -> None:
+    d = detector()
+    now_us = alive_until(d, 20_000)
+    for _ in range(2 * LOSSY_LINK_GAPS_MIN):
+        polled_us = now_us + 200 * MS
+        assert d.run_timers(polled_us) == [(P, True)]
+        now_us += 300 * MS
+        d.on_packet(now_us, P, 7)
+        d.on_heartbeat(now_us, P, Heartbeat(False, now_us, polled_us, 0, NO_VIEW, NO_VIEW, 0))
+        assert not d.peers[P].link.is_lossy(now_us)
+
+    d.on_packet(now_us + (lost_after(d, now_us) + 2_000) * MS, P, 7)
+    assert d.hears
+
+
 def test_peer_that_has_restarted_needs_no_test_of_its_link() -> None:
     d = detector()
     d.on_packet(lost_over_lossy_link(d), P, 8)

@@ -184,8 +184,7 @@ class FailureDetector:
         if silence is not None and silence.update_stall_estimate(now_us, heartbeat):
             p.ended_silence = None
             self._log_silence_cause(now_us, node, silence)
-        if p.link.is_under_test:
-            p.link.on_heartbeat(heartbeat)
+        p.link.on_heartbeat(heartbeat)
         if heartbeat.sent_us > p.echo_us:
             p.echo_us = heartbeat.sent_us
             p.echo_at_us = now_us
@@ -644,6 +643,7 @@ class Peer:
             case PeerState.ALIVE, PeerEvent.LATE:
                 self.state = PeerState.SUSPECT
                 self.poll_us = now_us
+                self.link.on_heartbeat_overdue(now_us)
             case ((PeerState.HELD | PeerState.SUSPECT), PeerEvent.SILENT):
                 if self.state is PeerState.SUSPECT and self.link.is_lossy(self.heard_us):
                     self.link.begin_test()

@@ -3,6 +3,8 @@
 A link that drops most packets still delivers a few heartbeats in a row now and then. That is enough to rejoin, but not to stay a
 member, so the membership would change every few seconds. Heartbeats are too rare to tell such a link from a good one quickly.
 The failure detector therefore polls the returning peer, and counts its answers (ADR 0017).
+
+A peer that is short of CPU time leaves gaps too, but loses no packet. When it runs again, it answers the first poll of the gap.
 """
 
 from __future__ import annotations
@@ -37,6 +39,8 @@ class LossyLinkDetector:
     """True while the peer may not rejoin, because its link was lossy and it has not answered enough polls yet."""
     _gaps: int = 0
     _last_gap_us: int = 0
+    _before_last_gap: tuple[int, int] = (0, 0)
+    _first_poll_us: int | None = None
     _polls: int = 0
     _answers: int = 0
     _last_answered_us: int = 0
@@ -45,6 +49,11 @@ class LossyLinkDetector:
     def answers_missing(self) -> int:
         """Return how many more answers would end the test, or 0 if the peer has answered no poll of this round."""
         return ANSWERS_NEEDED - self._answers if self.is_under_test and self._answers else 0
+
+    def on_heartbeat_overdue(self, now_us: int) -> None:
+        """Record that a gap has begun, and that its first poll is sent now."""
+        self._first_poll_us = now_us
+        self._before_last_gap = self._gaps, self._last_gap_us
 
     def on_heartbeat_gap(self, now_us: int, began_us: int) -> None:
         """Record that the peer is heard again after its heartbeats were overdue. It was last heard at `began_us`."""
@@ -69,6 +78,10 @@ class LossyLinkDetector:
     def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Count `heartbeat` if it answers a poll. An answer is sent without delay, and arrives once on every link."""
         if heartbeat.held_us or heartbeat.echo_us == self._last_answered_us:
+            return
+        if heartbeat.echo_us == self._first_poll_us:
+            self._gaps, self._last_gap_us = self._before_last_gap
+        if not self.is_under_test:
             return
         self._last_answered_us = heartbeat.echo_us
         self._answers += 1
