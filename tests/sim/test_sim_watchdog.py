@@ -8,10 +8,13 @@ import pytest
 
 from standfast.base.ids import NodeId
 from standfast.fencing import watchdog_fencing
+from tests.checker.trace import Seen
+from tests.checker.verdict import findings
 from tests.repeats import repeats
 from tests.sim.runs.choose_faults import choose_plan
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
+from tests.sim.runs.written_day import play_day
 
 CLUSTER = "> cluster seed=1 nodes=3 resources=vip+svc fencing=yes watchdog=yes\n> core 1 2 3\n> safety 40s\n"
 FROZEN = "> at 9000ms freeze 1 until 39000ms thaw 1"
@@ -39,6 +42,19 @@ def test_services_start_elsewhere_when_the_watchdog_has_reset_the_lost_host(faul
     assert not failure, failure
     assert run.world.watchdogs[NodeId(1)].resets == 1
     assert any("n1 is fenced (reboot)" in line for line in said)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("third_vote", ["qnetd=yes", "witness=yes"])
+@pytest.mark.parametrize("fault", ["power 1", "cut 1 2", "isolate 1"])
+def test_watchdog_of_a_pair_outlasts_the_wait_for_the_third_vote(third_vote: str, fault: str) -> None:
+    """The winner is not reset while it waits for the vote, and starts nothing while the loser may still have that vote."""
+    run = play_day(f"nodes=2 {third_vote} resources=vip+app fencing=yes watchdog=yes; at 4s {fault}; safety 28s")
+    trace = run.world.recorder.trace
+    assert not findings(trace, run.world.recorder.now_s)
+    winner = "n1" if fault == "cut 1 2" else "n2"
+    assert not trace.entries(Seen.WATCHDOG_RESET, node=winner)
+    assert [call.node for call in trace.entries(Seen.CALL, subject="app") if call.action == "start"][-1] == winner
 
 
 @pytest.mark.slow

@@ -40,7 +40,10 @@ def watch(settings: SbdSettings, node: str, *, is_trial: bool) -> bool:
     """
     diskless = Header(512, settings.watchdog_timeout_s, msgwait_s=2 * settings.watchdog_timeout_s)
     header = _wait_for_first_disk_header(settings) if settings.devices else diskless
-    time.sleep(header.msgwait_s if settings.start_delay_s < 0 else settings.start_delay_s)
+    # The delay keeps a fenced host away until its peers count it as reset. That began before the boot, so a later start by
+    # hand need not wait. If it did, a peer that has started meanwhile could fence this host as missing.
+    delay_s = header.msgwait_s if settings.start_delay_s < 0 else settings.start_delay_s
+    time.sleep(max(0, delay_s - time.monotonic()))
     with _lock_pid_file(Path(settings.pid_file)) as pid_file:
         return _fork_and_wait_until_ready(lambda armed: _run_watcher(settings, header, node, pid_file, armed, is_trial=is_trial))
 

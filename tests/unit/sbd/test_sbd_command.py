@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -246,3 +247,14 @@ def test_watchdog_test_needs_force_without_a_terminal(tmp_path: Path) -> None:
     watchdog.touch()
     code, out, err = sbd(f"-w {watchdog} test-watchdog")
     assert (code, "Initializing" in out, "test-watchdog --force" in err) == (1, False, True)
+
+
+@pytest.mark.parametrize(("delay_s", "uptime_s", "left_s"), [(60, 15, 45), (60, 3_600, 0), (-1, 4, 6), (0, 1, 0)])
+def test_start_delay_counts_from_the_boot_so_that_a_later_start_by_hand_does_not_wait(
+    delay_s: int, uptime_s: int, left_s: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    slept_s: list[float] = []
+    monkeypatch.setattr(sbd_watch, "time", SimpleNamespace(monotonic=lambda: uptime_s, sleep=slept_s.append))
+    monkeypatch.setattr(sbd_watch, "_fork_and_wait_until_ready", lambda _run: True)
+    sbd_watch.watch(SbdSettings(start_delay_s=delay_s, pid_file=str(tmp_path / "pid")), "n1", is_trial=True)
+    assert sum(slept_s) == left_s
