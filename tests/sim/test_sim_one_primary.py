@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from unittest import mock
-
 import pytest
 
 from standfast.base.ids import NodeId
-from standfast.controller.coordinator import data_recorder
+from standfast.history.history_text import without_duplicates
 from standfast.sim.seeded_random import SeededRandom
 from tests.checker.trace import Seen
 from tests.repeats import repeats
 from tests.sim.old_data_rig import BOOT_MS, FAILOVER_MS, LAX_POLICIES, OTHER_DATABASE, PLAIN_PAIRS, A, B, DataPair
 from tests.sim.runs.written_day import play_day, trace_without_findings
 from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
+from tests.sim.world.kept_record import KeptRecord
 
 pytestmark = pytest.mark.slow
 
@@ -118,15 +117,16 @@ def test_each_side_of_a_split_keeps_only_its_own_database() -> None:
         assert (pair.primaries(), pair.primaries(OTHER_DATABASE)) == ([A], [B])
 
 
-def test_merge_says_why_it_demotes_a_running_primary() -> None:
+def test_history_says_why_a_merge_demotes_a_running_primary() -> None:
     pair = DataPair("two_node")
     pair.play(CUT, FAILOVER_MS)
     pair.accept_old_data(B)
     pair.play(2000, f"standby {B} {B} on", 2000)
-    with mock.patch.object(data_recorder, "warning", wraps=data_recorder.warning) as warning:
-        pair.play("mend", FAILOVER_MS)
-    said = [call.args[1:3] for call in warning.call_args_list]
-    assert said == [("db must not stay the primary on n1", "an operator has accepted the data of n2, and given up that of n1")]
+    record = KeptRecord(pair.world)
+    pair.play("mend", FAILOVER_MS)
+    shown = without_duplicates(record.entries)
+    (said,) = (each.facts["text"] for each in shown if each.facts.get("code") == "controller.primary-replaced")
+    assert "db must not stay the primary on n1: an operator has accepted the data of n2, and given up that of n1" in said
     assert pair.primaries() == []
 
 

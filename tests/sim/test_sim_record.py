@@ -52,6 +52,8 @@ DAYS = {
     "engine down while the holder is lost": f"""{PAIR} resources=vip+app setup=init
         ; at 10s power 1 until 24s start 1; at 14300ms restart-engine 2 3000; safety 28s""",
     "hung manager of the holder": f"{PAIR} resources=vip+app; at 6s pause 1 manager until 16s resume 1; safety 17s",
+    "holder that dies after its manager": """nodes=3 fencing=yes watchdog=yes addresses=1 clients=1 resources=vip
+        ; at 6s crash-manager 1 30000; safety 24s""",
     "holder that is back before its fencing ends": """nodes=3 fencing=yes watchdog=yes addresses=1 clients=1 resources=vip
         ; at 6s power 1 until 14500ms start 1; safety 24s""",
     "loss beside an old standby": """nodes=3 addresses=1 clients=1 resources=vip

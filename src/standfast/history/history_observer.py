@@ -214,6 +214,8 @@ class HistoryObserver:
         self.local = local
         self._members: tuple[str, ...] = ()
         self._lost: dict[str, int] = {}
+        self._unmanaged_us: dict[str, int] = {}
+        """When the manager of each node was last declared lost. The node's keeper gave up its addresses then."""
         self._outages: dict[str, OutageOnset] = {}
         self._ended_leases: dict[str, OutageOnset] = {}
         self._asked: dict[str, int] = {}
@@ -328,6 +330,10 @@ class HistoryObserver:
             **about,
         }
         return (PendingHistoryEntry("report", facts | ({"paused_ms": reason.paused_ms} if reason.has_lease_ended else {})),)
+
+    def on_managers_lost(self, now_us: int, nodes: Iterable[str]) -> None:
+        for node in nodes:
+            store_in_bounded_cache(self._unmanaged_us, node, now_us)
 
     def on_address_resumed(self, now_us: int, resource: str, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         """Return the entry for an address that was back so soon after its lease ran out that its monitor has reported nothing."""
@@ -529,7 +535,7 @@ class HistoryObserver:
         if beside:
             outage = None  # The resource also runs on another node, so this start is of a clone instance and ends no outage.
         elif gone and (outage is None or _is_outdated_by_loss(outage, self._lost[gone[0]], resource_facts)):
-            outage = OutageOnset(self._lost[gone[0]], LOST, gone[0])
+            outage = self._onset_of_loss(resource, gone[0], is_address=bool(resource_facts.address))
         elif unmanaged and outage is None and now_us - self._manager_lost_us < TAKEOVER_AFTER_NODE_LOSS_US_MAX:
             outage = OutageOnset(self._manager_lost_us, LOST, unmanaged[0], MANAGER_UNRESPONSIVE_REASON)
         elif outage is not None and outage.cause == MOVED:
@@ -544,6 +550,13 @@ class HistoryObserver:
         about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
         known = {**_remote_node_field(event), **({"runs_elsewhere": True} if beside and not resource_facts.address else {})}
         return (PendingHistoryEntry("taken", known, about, takeover),)
+
+    def _onset_of_loss(self, resource: str, node: str, *, is_address: bool) -> OutageOnset:
+        """Return the onset on a lost node. An address has ended earlier if the node was without its manager before."""
+        unmanaged_us = self._unmanaged_us.get(node, 0)
+        if is_address and self._succeeded_us.get((resource, node), 0) < unmanaged_us <= self._lost[node]:
+            return OutageOnset(unmanaged_us, LOST, node, MANAGER_UNRESPONSIVE_REASON)
+        return OutageOnset(self._lost[node], LOST, node)
 
     def _on_migrated(self, now_us: int, event: OperationFinished) -> tuple[PendingHistoryEntry, ...]:
         """Record a completed live migration, which involves no outage."""

@@ -201,6 +201,9 @@ class Recorder:
             case LogReport(report):
                 if report.code == "controller.engine-lost":
                     self._unseen_losses.on_engine_lost(now_us, self._timeout_us)
+                elif report.code == "controller.manager-absent":
+                    managers = self._controller.managers
+                    self._observer.on_managers_lost(now_us, map(managers.name, managers.unannounced_members))
                 reason = event.reason or NO_EXIT_REASON
                 return self._observer.on_report(now_us, self._with_names_and_masked_secrets(report), reason)
             case fx.ChangeRequested():
