@@ -141,7 +141,8 @@ class Standfast(_CorosyncConfStack):
         host.start(["standfast", "node"], self.log(host))
 
     def configure(self) -> None:
-        wait_until("all nodes online", self.is_settled, ONLINE_S)
+        # Each look starts a crm_mon. Without a pause, those would take the processor from the daemons that are starting.
+        wait_until("all nodes online", self.is_settled, ONLINE_S, 0.25)
         self._first_host().type(f"crm configure load update {engine_clusters.CRM_PATH}")
 
     def is_settled(self) -> bool:

@@ -39,8 +39,23 @@ _PACKAGE_BY_COMMAND = {
 # Overlays keep the real machine's files visible, because the project's commands and a test's files may be in /tmp.
 # Inside a user namespace, folders that belong to the real machine's root user cannot be changed.
 # So the script creates its folders in the overlay's upper layer, and hides any real cluster's files under a tmpfs.
+# There, the kernel also refuses to overlay a folder with a mount below it, which that would uncover (mount_namespaces(7)).
+# Such a folder, like /var beside Docker, is put together from overlays of its subfolders and copies of its small files.
 _MOUNT_SCRIPT = """
 set -eu
+mounts=$(cat /proc/self/mountinfo)
+is_listed() { case $mounts in *" $1"*) ;; *) false ;; esac; }
+overlay() {
+  mkdir -p "lab$1" "lab/work$1"
+  mount -t overlay overlay -o "lowerdir=$1,upperdir=/run/lab$1,workdir=/run/lab/work$1,userxattr" "$2"
+}
+overlay_in_pieces() {
+  find "$1" -maxdepth 1 ! -type d -size -1024k -exec cp -Pp -t "lab$1" {} + || true
+  for inner in "$1"/* "$1"/.[!.]*; do
+    if is_listed "$inner " || [ -L "$inner" ] || [ ! -d "$inner" ]; then continue; fi
+    overlay "$inner" "lab$inner" || ! is_listed "$inner/" || overlay_in_pieces "$inner"
+  done
+}
 mount --make-rprivate /
 mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /dev/shm
 covered="etc/corosync var/log/corosync var/lib/standfast var/lib/corosync var/lib/pacemaker"
@@ -49,9 +64,11 @@ for folder in $covered; do mkdir -p lab/$folder; done
 mkdir lab/shared; mount --bind "$0" lab/shared
 for own in etc srv tmp var; do
   [ -d /$own ] || continue
-  mkdir -p lab/$own lab/$own-work
+  mkdir -p lab/$own
   [ $own != tmp ] || chmod 1777 lab/tmp
-  mount -t overlay overlay -o lowerdir=/$own,upperdir=/run/lab/$own,workdir=/run/lab/$own-work,userxattr /$own
+  if ! is_listed /$own/; then overlay /$own /$own
+  elif ! overlay /$own /$own 2>/dev/null; then overlay_in_pieces /$own 2>/dev/null; mount --rbind lab/$own /$own
+  fi
 done
 for folder in $covered; do mount -t tmpfs -o mode=755 tmpfs /$folder; done
 mount --bind lab/shared "$0"

@@ -8,6 +8,7 @@ import pty
 import select
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +17,7 @@ import pytest
 
 import standfast
 from standfast.lab.lab_network import Lab, is_possible
+from standfast.lab.namespaces import AS_ROOT_OF_USER_NAMESPACE
 from tests.live.rigs.failure_evidence import player_texts
 from tests.live.rigs.player import Player
 
@@ -82,6 +84,32 @@ def test_practice_cluster_accepts_commands_and_faults_from_another_terminal(play
 
 WITHOUT_ROOT = ("unshare", "--user", "--map-user=1000", "--map-group=1000")
 """A command prefix that switches to an unprivileged user who can still read this checkout, wherever it is."""
+
+
+BESIDE_A_MOUNT = """
+import sys
+from standfast.lab.lab_network import Lab
+with Lab(["test-node-1"]) as lab:
+    line = f"cd {sys.argv[1]}; echo own >>file; echo own >>folder/file; cat file folder/file"
+    print(lab.hosts["test-node-1"].type(line), end="")
+"""
+
+
+def test_user_gets_hosts_although_something_is_mounted_below_tmp() -> None:
+    """A container, or another test, may have mounted something there."""
+    if subprocess.run([*WITHOUT_ROOT, "true"], check=False).returncode:
+        pytest.skip("this machine allows no user namespaces")
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        files = Path(folder, "file"), Path(folder, "folder/file")
+        for name in ("mounted", "folder"):
+            Path(folder, name).mkdir()
+        for file in files:
+            file.write_text("real\n")
+        mounting = ("unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs "$0/mounted" && exec "$@"', folder)
+        command = [*mounting, *AS_ROOT_OF_USER_NAMESPACE, sys.executable, "-c", BESIDE_A_MOUNT, folder]
+        done = subprocess.run(command, check=False, capture_output=True, text=True)
+        assert done.stdout == "real\nown\n" * 2, done.stderr
+        assert [file.read_text() for file in files] == ["real\n"] * 2
 
 
 @pytest.mark.slow
