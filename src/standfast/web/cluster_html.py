@@ -210,7 +210,10 @@ def _remedy_buttons(finding: Finding) -> Iterator[Html]:
         yield button_link("Why?", page_url("resource", name))
         if finding.failed_at_s:
             yield action_preview_link(Action("cleanup", name), "Clean up …")
-    elif (action := action_of_command(" ".join(finding.advice.commands) or finding.advice.first)) is not None:
+    if (
+        not finding.failed_at_s
+        and (action := action_of_command(" ".join(finding.advice.commands) or finding.advice.first)) is not None
+    ):
         yield action_preview_link(action)
 
 

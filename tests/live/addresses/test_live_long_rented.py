@@ -211,9 +211,7 @@ def test_script_gets_the_token_and_moves_the_route(lab: HetznerServers) -> None:
 
 
 @pytest.mark.skipif(not chromium.is_there(), reason=f"{chromium.PROGRAM} is not installed")
-def test_init_asks_for_the_token_without_echo_and_the_page_follows_the_route(
-    lab: HetznerServers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_init_asks_for_the_token_without_echo_and_the_page_follows_the_route(lab: HetznerServers, tmp_path: Path) -> None:
     one, _ = lab.hosts.values()
     screen, terminal = pty.openpty()
     init = f"setsid -cw env -i PATH={one.path} crm cluster init --yes -i eth1 --vip {FLOATING_IP} --routed-by hetzner"
@@ -228,11 +226,7 @@ def test_init_asks_for_the_token_without_echo_and_the_page_follows_the_route(
 
     one.start(["standfast-web", "--listen", "127.0.0.1:0"], lab.folder / "web")
     wait_for(one, "crm web open", "http://")
-    launcher = tmp_path / "browser"
-    launcher.write_text(f'#!/bin/sh\nexec nsenter -t {one.pid} -n {chromium.PROGRAM} "$@"\n')
-    launcher.chmod(0o755)
-    monkeypatch.setattr(chromium, "PROGRAM", str(launcher))
-    with closing(chromium.Chromium(tmp_path / "profile")) as browser:
+    with closing(chromium.Chromium(tmp_path / "profile", ("nsenter", "-t", str(one.pid), "-n"))) as browser:
         tab = browser.tab()
         tab.open(one.type("crm web open 2>/dev/null").strip())
         tab.wait(f"Hetzner routes {FLOATING_IP} to one")

@@ -65,12 +65,11 @@ def browser(tmp_path: Path) -> Iterator[chromium.Chromium]:
     made.close()
 
 
-@pytest.mark.timed  # Three tabs need a processor of their own. `./run bench page` measures how soon they show a change.
-def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, browser: chromium.Chromium) -> None:
-    PICTURES.mkdir(parents=True, exist_ok=True)
+@pytest.mark.timed  # The cluster's timeout is 375 ms. `./run bench page` measures how soon a tab shows a change.
+def test_two_open_browsers_both_show_a_failover(player: Player, browser: chromium.Chromium) -> None:
     holder, other = player.holder_and_standby()
     here, there = NAMES[holder], NAMES[other]
-    first, second = browser.tab(height=640), browser.tab(width=390, height=844)
+    first, second = browser.tab(height=640), browser.tab(width=PHONE_WIDTH, height=844)
     address = player.page_link(other)
     first.open(address.partition("#")[0])
     first.wait("crm web open")
@@ -82,35 +81,46 @@ def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, brows
     player.type("cut", holder)
     first.wait(f"Started on {there}", f"node {here} is offline", "node lost")
     second.wait(f"{here} hears no other node")  # The isolated host serves this tab.
-    first.screenshot(PICTURES / "failover.png")
-    second.screenshot(PICTURES / "cut-off-phone.png")
 
     player.type("heal")
     player.type("on", "1", "crm cluster wait-for-startup; crm wait 60")
-    holder, other = player.holder_and_standby()  # Both hosts held the address during the split, and either may have kept it.
-    here, there = NAMES[other], NAMES[holder]
+    holder, _ = player.holder_and_standby()  # Both hosts held the address during the split, and either may have kept it.
     for tab in (first, second):
-        tab.wait(f"Started on {there}", "All services are running")
-    first.go_to("ha-vip")
-    first.wait("Why", f"Move ha-vip to {here}")
-    first.go_to(f"Move ha-vip to {here}")
-    first.wait(f"crm resource move ha-vip {here}", f"ha-vip moves from {there} to {here}")
-    first.screenshot(PICTURES / "preview.png")
-    first.go_to(f"Move ha-vip to {here}")
-    first.wait("Done", "Move constraint created")
-    second.wait(f"Started on {here}", f"moved to {here} by hand")
-    first.go_to("test-cluster")
-    first.wait("Recent failovers", "ha-vip (172.16.0.100) was moved from")
-    first.screenshot(PICTURES / "light.png")
-    dark = browser.tab(height=640, dark=True)
-    dark.open(player.page_link("1"))
-    dark.wait("Recent failovers")
-    dark.screenshot(PICTURES / "dark.png")
+        tab.wait(f"Started on {NAMES[holder]}", "All services are running")
     assert browser.problems == []
+
+
+@pytest.mark.timed
+def test_move_by_keyboard_is_previewed_and_then_shown(player: Player, browser: chromium.Chromium) -> None:
+    holder, other = player.holder_and_standby()
+    here, there = NAMES[holder], NAMES[other]
+    tab = browser.tab(height=640)
+    tab.open(player.page_link(other))
+    tab.wait(f"Started on {here}")
+    tab.go_to("ha-vip")
+    tab.wait("Why", f"Move ha-vip to {there}")
+    tab.go_to(f"Move ha-vip to {there}")
+    tab.wait(f"crm resource move ha-vip {there}", f"ha-vip moves from {here} to {there}")
+    tab.go_to(f"Move ha-vip to {there}")
+    tab.wait("Done", "Move constraint created")
+    tab.go_to("test-cluster")
+    tab.wait(f"Started on {there}", f"moved to {there} by hand", "ha-vip (172.16.0.100) was moved from")
+    assert browser.problems == []
+    player.type("on", "1", "crm --wait resource clear ha-vip")
+
+
+@pytest.mark.long
+def test_page_of_a_dead_host_says_so(player: Player, browser: chromium.Chromium) -> None:
+    PICTURES.mkdir(parents=True, exist_ok=True)
+    tab = browser.tab(height=640, dark=True)
+    tab.open(player.page_link("1"))
+    tab.wait("Recent failovers")
+    tab.screenshot(PICTURES / "dark.png")
     player.type("kill", "1")
-    dark.wait(f"No connection to {NAMES['1']} since")
+    tab.wait(f"No connection to {NAMES['1']} since")
     player.type("heal")
-    player.type("on", "1", "crm cluster wait-for-startup; crm --wait resource clear ha-vip")
+    player.type("on", "1", "crm cluster wait-for-startup; crm wait 60")
+    player.wait_until_page_is_served()
 
 
 @pytest.mark.long
@@ -129,9 +139,7 @@ def test_twenty_tabs_follow_the_cluster_and_name_a_silent_host(player: Player, b
 
     assert player.type("on", holder, f"crm -w resource move ha-vip {NAMES[other]} && crm resource clear ha-vip")[0] == 0
     for tab, text in ((overview, f"is on {NAMES[other]}"), (resource, f"Started on {NAMES[other]}"), (node, "ha-vip")):
-        tab.call("Page.bringToFront")
         tab.wait(text)
-    history.call("Page.bringToFront")
     history.wait(f"{NAMES[holder]} → {NAMES[other]}")
 
     overview.call("Page.bringToFront")

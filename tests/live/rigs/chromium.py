@@ -7,12 +7,14 @@ See https://chromedevtools.github.io/devtools-protocol/
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import os
 import select
 import shutil
 import subprocess
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -41,7 +43,8 @@ def is_there() -> bool:
 class Chromium:
     """A browser with its own profile. Tabs share no cookies unless they are opened with `own_cookies=False`."""
 
-    def __init__(self, profile: Path) -> None:
+    def __init__(self, profile: Path, enter: Sequence[str] = ()) -> None:
+        """`enter` is a command prefix that puts the browser into a host's network."""
         profile.mkdir()
         self._number = 0
         self._buffer = b""
@@ -54,11 +57,13 @@ class Chromium:
         # The pipes have arbitrary descriptor numbers, so bash moves them to 3 and 4, where Chromium expects them.
         line = f'exec "$0" "$@" 3<&{theirs_in} 4>&{theirs_out}'
         self._process = subprocess.Popen(
-            ["bash", "-c", line, PROGRAM, *options],
+            [*enter, "bash", "-c", line, PROGRAM, *options],
             pass_fds=(theirs_in, theirs_out),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
+            # Linux shares the processor between sessions (sched(7)), and each command on a lab's host has one of its own.
+            start_new_session=True,
         )
         os.close(theirs_in)
         os.close(theirs_out)
@@ -126,6 +131,36 @@ class Tab:
     def open(self, address: str) -> None:
         self.call("Page.navigate", url=address)
 
+    def load(self, address: str) -> None:
+        self._await_new_page(lambda: self.open(address))
+
+    def reload(self) -> None:
+        self._await_new_page(lambda: self.call("Page.reload"))
+
+    def click(self, label: str) -> None:
+        """Click the link or button with this label, and wait for the page that it leads to."""
+        find = f"[...document.querySelectorAll('a, button')].find((each) => each.innerText === {json.dumps(label)})"
+        assert self.run(f"{find} !== undefined"), f"there is no {label!r} on:\n{self.text()}"
+        self._await_new_page(lambda: self.run(f"{find}.click()"))
+
+    def fill(self, field_id: str, text: str) -> None:
+        self.run(f"document.getElementById({json.dumps(field_id)}).value = {json.dumps(text)}")
+
+    def close(self) -> None:
+        self.call("Page.close")
+
+    def _await_new_page(self, leave: Callable[[], object]) -> None:
+        self.run("window.isLeft = true")
+        with contextlib.suppress(PageReplaced):
+            leave()
+        until_s = time.monotonic() + ANSWER_S
+        while time.monotonic() < until_s:
+            with contextlib.suppress(PageReplaced):
+                if self.run("!window.isLeft && document.readyState === 'complete'"):
+                    return
+            time.sleep(0.1)
+        raise AssertionError(f"no other page has replaced:\n{self.text()}")
+
     def run(self, script: str) -> Any:
         """Evaluate a JavaScript expression on the page, and return its value."""
         answer = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
@@ -141,6 +176,7 @@ class Tab:
 
     def wait(self, *words: str, within_s: float = 30.0) -> float:
         """Wait until the page shows all the words, and return how many seconds that took."""
+        self.call("Page.bringToFront")  # A hidden tab is not kept current.
         begun_s = time.monotonic()
         while not all(word in self.text() for word in words):
             assert time.monotonic() < begun_s + within_s, f"{words} did not appear within {within_s:g} s on:\n{self.text()}"
