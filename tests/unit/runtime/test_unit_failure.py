@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from os import CLD_EXITED, CLD_KILLED
+from pathlib import Path
 
 import pytest
 
+from standfast.runtime.agents import unit_failure
 from standfast.runtime.agents.unit_failure import describe_end
 
 End = tuple[int, int, int]
@@ -29,3 +32,21 @@ def test_first_failed_process_is_the_cause(result: str, main: End, kind: str, he
     properties = dict(zip(("ExecMainExitTimestampMonotonic", "ExecMainCode", "ExecMainStatus"), main, strict=True))
     command = ("/usr/bin/helper", ["helper"], False, 0, 0, 0, ended_us, 77, code, status)
     assert describe_end("web.service", {"Result": result, kind: [command], **properties}) == text
+
+
+def test_what_systemd_alone_has_noticed_is_among_the_last_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    telling = "httpd.service: Can't open PID file /run/httpd/httpd.pid (yet?) after start: No such file or directory"
+    of_systemd = [
+        "Starting httpd.service - Cluster Controlled httpd.service...",
+        telling,
+        "httpd.service: start operation timed out. Terminating.",
+        "httpd.service: Failed with result 'timeout'.",
+        "Failed to start httpd.service - Cluster Controlled httpd.service.",
+    ]
+    (tmp_path / "lines").write_text("\n".join(of_systemd))
+    script = f'#!/bin/sh\necho Starting workers\ncase "$*" in *"+ INVOCATION_ID=01"*) cat {tmp_path}/lines;; esac\n'
+    (tmp_path / "journalctl").write_text(script)
+    (tmp_path / "journalctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(unit_failure, "JOURNAL_TIMEOUT_S", 60)
+    assert asyncio.run(unit_failure.last_lines(b"\x01")) == [b"Starting workers", telling.encode()]

@@ -78,8 +78,9 @@ SUGGESTED_TIMEOUT_S_MIN = 60
 """The shortest timeout to suggest after an operation has timed out, since its real duration is unknown."""
 
 _REPAIR_BY_SYSTEM_ERROR = {
-    "cannot assign requested address": "{resource} listens on an address that is not up on {nodes}: let it listen on all"
-    " addresses, or set the sysctl net.ipv4.ip_nonlocal_bind=1 (or net.ipv6.…) on every node",
+    "cannot assign requested address": "{resource} listens on an address that is not up on {nodes}: if the cluster has that"
+    " address, let {resource} start after it. Or let it listen on all addresses, or set the"
+    " sysctl net.ipv4.ip_nonlocal_bind=1 (or net.ipv6.…) on every node",
     "address already in use": "stop the program that has the port of {resource} on {nodes}, and keep it from starting at boot;"
     " ss -ltnup names it",
     "no space left on device": "free space on {nodes}; df -h and df -i show the full file system",
@@ -585,10 +586,12 @@ def _headline_of(causes: Sequence[Cause]) -> OutageHeadline:
 
 
 def _where_to_read_more(rsc: Resource, exit_reason: str) -> str:
-    """Return a parenthesis that names the log of a failed resource, or "" if the agent's exit reason makes that needless."""
+    """Return a parenthesis that names the log of a failed resource."""
     if rsc.agent[0] == "systemd":
         return f" (journalctl -u {quoted(rsc.agent[2])} there shows its log)"
-    return "" if exit_reason else f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
+    if exit_reason:
+        return " (an agent sees only symptoms: the service's own log there, or its start by hand, may show more)"
+    return f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
 
 
 def _command_to_increase_timeout(rsc: Resource, failure: FailedOperation) -> str:

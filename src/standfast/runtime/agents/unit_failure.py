@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import signal
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -31,6 +32,11 @@ _TEXT_BY_RESULT = {
     "resources": "could not be run, because something that it needs is missing",
     "protocol": "did not report its start as its Type= requires",
 }
+_ROUTINE_OF_SYSTEMD = re.compile(
+    rb"(?:Starting|Started|Stopping|Stopped|Reloading|Reloaded|Failed to start) (?:\S+\.service\b|Cluster Controlled)"
+    rb"|\S+\.service: (?:\w+ process exited|Failed with result|.* timed out|Killing process|Consumed|Deactivated)"
+)
+"""What systemd logs about every start or end. `describe_end` says the same in one clause."""
 _EXIT_CODE_BY_RESULT = {"exit-code": os.CLD_EXITED, "signal": os.CLD_KILLED, "core-dump": os.CLD_DUMPED}
 
 
@@ -79,7 +85,7 @@ def reason_with_lines(reason: str, lines: Iterable[bytes]) -> str:
 
 
 async def last_lines(invocation_id: bytes) -> list[bytes]:
-    """Return the last lines that the processes of one run of a unit have logged, or none if the journal does not tell in time."""
+    """Return the last lines in the journal about one run of a unit, or none if the journal does not tell in time."""
     lines: list[bytes] = []
     with contextlib.suppress(OSError, TimeoutError):
         async with asyncio.timeout(JOURNAL_TIMEOUT_S):
@@ -90,7 +96,9 @@ async def last_lines(invocation_id: bytes) -> list[bytes]:
 
 
 async def _ask_journal(invocation_id: bytes) -> list[bytes]:
-    arguments = ("--quiet", "--output=cat", f"--lines={JOURNAL_LINES_MAX}", f"_SYSTEMD_INVOCATION_ID={invocation_id.hex()}")
+    # The first field marks the lines of the unit's processes, and the second what systemd says about them.
+    matches = (f"_SYSTEMD_INVOCATION_ID={invocation_id.hex()}", "+", f"INVOCATION_ID={invocation_id.hex()}")
+    arguments = ("--quiet", "--output=cat", f"--lines={JOURNAL_LINES_MAX}", *matches)
     silent = asyncio.subprocess.DEVNULL
     process = await asyncio.create_subprocess_exec(
         "journalctl", *arguments, stdin=silent, stdout=asyncio.subprocess.PIPE, stderr=silent
@@ -100,4 +108,4 @@ async def _ask_journal(invocation_id: bytes) -> list[bytes]:
     finally:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
-    return printed.splitlines()
+    return [line for line in printed.splitlines() if not _ROUTINE_OF_SYSTEMD.match(line)]
