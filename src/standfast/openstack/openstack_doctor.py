@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum, auto
 from ipaddress import ip_address, ip_network
-from types import MappingProxyType
 from typing import NamedTuple
 
 from standfast.base.quoting import quoted
@@ -70,9 +69,14 @@ class CloudDiagnosis(NamedTuple):
 
 
 def diagnose_cloud(
-    desired: DesiredState, snapshot: CloudSnapshot, udp_ports: tuple[int, ...], local_ips: tuple[str, ...] = ()
+    desired: DesiredState,
+    snapshot: CloudSnapshot,
+    link_ports: tuple[int, ...],
+    local_ips: tuple[str, ...] = (),
+    *,
+    has_declared_files: bool = False,
 ) -> CloudDiagnosis:
-    """Run all checks. `udp_ports` are the cluster's ports, and `local_ips` this host's addresses."""
+    """Run all checks. `link_ports` are the cluster's port numbers for UDP and TCP, and `local_ips` this host's addresses."""
     found: list[Report | Repair] = [
         *_check_extensions(snapshot),
         *_check_permissions(desired, snapshot),
@@ -80,7 +84,7 @@ def diagnose_cloud(
         *_check_addresses(desired, snapshot),
         *_check_subnet_overlap(desired, snapshot),
         *_check_blocked_local_addresses(desired, snapshot, local_ips),
-        *_check_security_groups(desired, snapshot, udp_ports),
+        *_check_security_groups(desired, snapshot, link_ports, has_declared_files=has_declared_files),
         *_check_server_placement(desired, snapshot),
         *_unreadable_cloud_data_findings(snapshot),
     ]
@@ -289,40 +293,60 @@ def _check_distributed_routers(desired: DesiredState, snapshot: CloudSnapshot) -
 # ---- security groups ----------------------------------------------------------------------------------------------------
 
 
+class _Traffic(NamedTuple):
+    """What one node sends to another, and what follows if a security group drops it."""
+
+    protocol: str
+    port_number: int
+    severity: Severity
+    harm: str
+
+
+_PROTOCOL_NUMBERS = {"udp": "17", "tcp": "6"}
+
+
 def _check_security_groups(
-    desired: DesiredState, snapshot: CloudSnapshot, udp_ports: tuple[int, ...]
+    desired: DesiredState, snapshot: CloudSnapshot, link_ports: tuple[int, ...], *, has_declared_files: bool
 ) -> Iterator[Report | Repair]:
-    """Yield an error for each node whose security groups block the cluster's UDP traffic from a peer."""
+    """Yield a report for each node whose security groups block the cluster's traffic from a peer."""
     seen = snapshot.outcome.seen
     if not snapshot.groups:
         return
+    udp = Severity.ERROR, "the nodes cannot reach each other, and each assumes that the other is dead"
+    tcp = (
+        (Severity.ERROR, "the declared files are not copied, so a failover serves old ones")
+        if has_declared_files
+        else (Severity.NOTICE, "script files needs it, and so does crm report without SSH")
+    )
+    needed = [each for number in link_ports for each in (_Traffic("udp", number, *udp), _Traffic("tcp", number, *tcp))]
     for node in desired.nodes:
         for port in (port for port in seen.ports_of(node.name) if port.has_port_security is not False):
             for peer in desired.nodes:
                 sources = [p for p in seen.ports_of(peer.name, port.network) if peer.name != node.name]
-                for udp in udp_ports:
-                    if sources and not any(_security_groups_admit(port, source, udp, snapshot) for source in sources):
-                        yield _udp_blocked_finding(node.name, port, peer.name, sources[0], udp)
+                for traffic in needed:
+                    if sources and not any(_security_groups_admit(port, source, traffic, snapshot) for source in sources):
+                        yield _blocked_traffic_finding(node.name, port, peer.name, sources[0], traffic)
 
 
-def _security_groups_admit(port: Port, source: Port, udp_port: int, snapshot: CloudSnapshot) -> bool:
-    """Return True if a security group of `port` admits UDP from `source`. Ingress is denied by default."""
+def _security_groups_admit(port: Port, source: Port, traffic: _Traffic, snapshot: CloudSnapshot) -> bool:
+    """Return True if a security group of `port` admits `traffic` from `source`. Ingress is denied by default."""
     groups = [snapshot.groups[own] for own in port.security_groups if own in snapshot.groups]
     return any(
-        _security_group_rule_admits_udp(rule, source, udp_port, snapshot.address_groups)
+        _security_group_rule_admits(rule, source, traffic, snapshot.address_groups)
         for group in groups
         for rule in neutron_api.parse_object_list_field(group, "security_group_rules")
     )
 
 
-def _security_group_rule_admits_udp(
-    rule: OpenStackObject, source: Port, udp_port: int, address_groups: Mapping[str, OpenStackObject] = MappingProxyType({})
+def _security_group_rule_admits(
+    rule: OpenStackObject, source: Port, traffic: _Traffic, address_groups: Mapping[str, OpenStackObject]
 ) -> bool:
-    """Return True if `rule` admits UDP from `source`. An address group that is not in `address_groups` admits nobody."""
-    if rule.get("direction") != "ingress" or rule.get("protocol") not in (None, "udp", "17", "any"):
+    """Return True if `rule` admits `traffic` from `source`. An address group that is not in `address_groups` admits nobody."""
+    protocols = None, "any", traffic.protocol, _PROTOCOL_NUMBERS[traffic.protocol]
+    if rule.get("direction") != "ingress" or rule.get("protocol") not in protocols:
         return False
     low, high = rule.get("port_range_min"), rule.get("port_range_max")
-    if isinstance(low, int) and isinstance(high, int) and not low <= udp_port <= high:
+    if isinstance(low, int) and isinstance(high, int) and not low <= traffic.port_number <= high:
         return False
     group, prefix = rule.get("remote_group_id"), rule.get("remote_ip_prefix")
     if group is not None:
@@ -338,10 +362,10 @@ def _security_group_rule_admits_udp(
     return any(ip in ip_network(each, strict=False) for ip in ips for each in prefixes)
 
 
-def _udp_blocked_finding(node: str, port: Port, peer: str, source: Port, udp_port: int) -> Report | Repair:
-    what = f"no security group of {node}'s port lets the cluster's UDP port {udp_port} in from {peer}"
-    why = "the nodes cannot reach each other, and each assumes that the other is dead"
-    rule: OpenStackObject = {"direction": "ingress", "protocol": "udp", "port_range_min": udp_port, "port_range_max": udp_port}
+def _blocked_traffic_finding(node: str, port: Port, peer: str, source: Port, traffic: _Traffic) -> Report | Repair:
+    protocol, number, severity, harm = traffic
+    what = f"no security group of {node}'s port lets the cluster's {protocol.upper()} port {number} in from {peer}"
+    rule: OpenStackObject = {"direction": "ingress", "protocol": protocol, "port_range_min": number, "port_range_max": number}
     shared = [group for group in port.security_groups if group in source.security_groups]
     group = (shared or list(port.security_groups) or [""])[0]
     version = "IPv6" if source.addresses and ":" in source.addresses[0] else "IPv4"
@@ -353,11 +377,11 @@ def _udp_blocked_finding(node: str, port: Port, peer: str, source: Port, udp_por
         rule["remote_ip_prefix"] = source.addresses[0] if source.addresses else ""
         quoted_origin = f"--remote-ip {quoted(rule['remote_ip_prefix'])}"
     remedy = (
-        f"openstack security group rule create --ethertype {quoted(version)} --protocol udp "
-        f"--dst-port {quoted(udp_port)} {quoted_origin} {quoted(group)}"
+        f"openstack security group rule create --ethertype {quoted(version)} --protocol {quoted(protocol)} "
+        f"--dst-port {quoted(number)} {quoted_origin} {quoted(group)}"
     )
     request = HttpRequest(Service.NETWORK, "POST", "/v2.0/security-group-rules", body={"security_group_rule": rule})
-    report = error("openstack.udp-blocked", what, why, remedy)
+    report = Report("openstack.udp-blocked" if protocol == "udp" else "openstack.tcp-blocked", severity, what, harm, remedy)
     return Repair(report, request) if group else report
 
 

@@ -21,8 +21,9 @@ GROUP = {
     "id": "sg",
     "name": "cluster",
     "security_group_rules": [
-        {"direction": "ingress", "protocol": "udp", "ethertype": "IPv4", "port_range_min": 5404,
+        {"direction": "ingress", "protocol": protocol, "ethertype": "IPv4", "port_range_min": 5404,
          "port_range_max": 5406, "remote_group_id": "sg"}
+        for protocol in ("udp", "6")
     ],
 }  # fmt: skip
 ALL = ("allowed-address-pairs", "port-security", "standard-attr-revisions", "revision-if-match")
@@ -406,7 +407,19 @@ def test_doctor_finds_and_fixes_a_security_group_that_blocks_cluster_traffic(rig
 
     rig.cloud.carry_out = rules  # type: ignore[method-assign]
     assert rig.run("doctor --fix")[0]
-    assert len(made) == 1, "one rule serves both nodes"
+    assert [each.body["security_group_rule"]["protocol"] for each in made] == ["udp", "tcp"], "each rule serves both nodes"
+
+
+def test_a_closed_tcp_port_is_an_error_once_files_are_declared(rig: OpenStackShellRig) -> None:
+    rig.run("allow ha-vip")
+    rig.cloud.others["security-groups"] = [{**GROUP, "security_group_rules": GROUP["security_group_rules"][:1]}]
+    good, _, err = rig.run("doctor")
+    assert (good, "--protocol tcp --dst-port 5405" in err) == (True, True)
+    template = etree.SubElement(rig.shell.manager.find("resources"), "template", id="site", provider="standfast", type="files")
+    template.set("class", "ocf")
+    etree.SubElement(etree.SubElement(template, "instance_attributes", id="i"), "nvpair", id="p", name="path", value="/srv/site")
+    good, _, err = rig.run("doctor")
+    assert (good, "the declared files are not copied" in err) == (False, True)
 
 
 @pytest.mark.parametrize(("addresses", "is_admitted"), [(["172.16.0.0/24"], True), (["192.0.2.0/24", "2001:db8::/32"], False)])

@@ -12,6 +12,7 @@ from dataclasses import replace
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from standfast.base.declared_files import valid_declarations
 from standfast.base.exit_codes import EXIT_DISCONNECTED
 from standfast.base.quoting import shell_quote_and_join
 from standfast.base.report import Refused, Report, error, notice, warning
@@ -173,12 +174,13 @@ def query_cloud_state(worker: CloudRequestSender, desired: DesiredState, *, is_d
     return found
 
 
-def find_cloud_problems(desired: DesiredState, snapshot: CloudSnapshot) -> CloudDiagnosis:
+def find_cloud_problems(desired: DesiredState, snapshot: CloudSnapshot, root: _Element | None) -> CloudDiagnosis:
     """Return the problems that `crm openstack doctor` lists: the differences between the cloud and what the cluster needs.
 
-    The check also uses this host's addresses and the cluster's UDP ports.
+    The check also uses this host's addresses and the cluster's port numbers. `root` is the CIB, or None if no cluster runs.
     """
-    return diagnose_cloud(desired, snapshot, _cluster_udp_ports(), own_addresses())
+    has_files = root is not None and any(map(valid_declarations, root.iterchildren("configuration")))
+    return diagnose_cloud(desired, snapshot, _cluster_udp_ports(), own_addresses(), has_declared_files=has_files)
 
 
 def describe_cloud_type(desired: DesiredState, snapshot: CloudSnapshot) -> dict[str, Any]:
@@ -216,7 +218,7 @@ def is_address_in(address: str, addresses: Sequence[str]) -> bool:
 def security_rule_creation_report(request: HttpRequest, reply: HttpReply) -> Report:
     """Return a report on the outcome of a request to create a security group rule."""
     rule = (request.body or {}).get("security_group_rule", {})
-    what = f"UDP port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
+    what = f"{str(rule.get('protocol')).upper()} port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
     answer = classify_response(request, reply)
     if answer in (ResponseVerdict.DONE, ResponseVerdict.CONFLICT):
         return notice("openstack.rule-made", f"{what} is open now")

@@ -127,11 +127,11 @@ class OpenStackLevel(Level):
         changes: list[Report] = []
         with self.open_worker(found.cloud) as worker:
             survey = work.query_cloud_state(worker, found, is_deep=True)
-            listed, kind = work.find_cloud_problems(found, survey), work.describe_cloud_type(found, survey)
+            listed, kind = work.find_cloud_problems(found, survey, root), work.describe_cloud_type(found, survey)
             if wants_fix and listed.repairs:
                 changes = self._apply_safe_repairs(worker, found, listed.repairs, root)
                 _, found, root = self._read_desired_state(words, call.name)
-                listed = work.find_cloud_problems(found, work.query_cloud_state(worker, found, is_deep=True))
+                listed = work.find_cloud_problems(found, work.query_cloud_state(worker, found, is_deep=True), root)
 
         reports = listed.reports
         is_good = not any(report.severity in (Severity.ERROR, Severity.WARNING) for report in reports)
