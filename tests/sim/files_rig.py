@@ -7,6 +7,7 @@ The rules are checked from outside, on what the disks and stores hold:
   host had been offered by then. The exceptions are a host's first copy, and a `discard` on that host.
 - An entry that a host's check rejects leaves no host, and is installed on none.
 - A host that is in maintenance or in standby sends nothing.
+- A file that was written on a host that is taken out reaches no other, unless a person says so or it is a host's first copy.
 """
 
 from __future__ import annotations
@@ -45,14 +46,14 @@ class Host:
         self.replica, self.task, self.reloads, self.is_installing = None, None, 0, False
 
     def boot(self):
-        self.replica, self.task = Replica(self.name, self.world.chance.getrandbits(60) + 1, self.saved), None
+        self.replica, self.task = Replica(self.name, lambda: self.world.chance.getrandbits(60) + 1, self.saved), None
         self.heard, self.next_order, self.task_order = {}, None, None
         self.configure()
         self.scan()
 
     def configure(self):
         peers = frozenset(other for other in self.world.hosts if self.world.is_linked(self.name, other))
-        self.step(fx.Configured(self.mode, peers, self.world.source))
+        self.step(fx.Configured(self.mode, peers, self.world.source, is_taken_out=self.mode is Mode.RECEIVING))
 
     def scan(self):
         self.step(fx.Scanned((TOP,), dict(self.disk), self.mount))
@@ -86,6 +87,7 @@ class Host:
             match effect:
                 case fx.Save(lineage, mount, versions, forgotten):
                     for name, version in versions.items():
+                        self.judge_patch(name, version, event)
                         self.judge(name, version, is_agreement=isinstance(event, fx.Proceed))
                     merged = {name: each for name, each in {**self.saved.versions, **versions}.items() if name not in forgotten}
                     self.kept.update(self.saved.versions[name].entry for name in versions if name in self.saved.versions)
@@ -97,6 +99,15 @@ class Host:
                 case _:
                     self.task = effect, dict(self.disk)
         return effects
+
+    def judge_patch(self, name, version, event):
+        own, patches = self.saved.versions.get(name, NO_VERSION).entry, self.world.patches
+        if self.task_order is not None or not self.saved.lineage:
+            patches.clear()
+        elif self.is_installing:
+            assert own == version.entry or (name, version.entry) not in patches, f"{self.name} took the patch {version.entry}"
+        elif isinstance(event, fx.TaskDone) and version.entry and version.entry.kind is Kind.FILE:
+            (patches.add if self.mode is Mode.RECEIVING else patches.discard)((name, version.entry))
 
     def judge(self, name, version, is_agreement):
         """Record what a version of this host's own making descends from. One that it has taken must descend from its file."""
@@ -164,7 +175,7 @@ class World:
         self.chance, self.source = random.Random(seed), source
         self.hosts = {f"n{number}": Host(self, f"n{number}", disk) for number, disk in enumerate(disks, 1)}
         self.queues = {}
-        self.ancestors, self.discarded = defaultdict(set), set()
+        self.ancestors, self.discarded, self.patches = defaultdict(set), set(), set()
         for host in self.hosts.values():
             host.boot()
         self.heal()

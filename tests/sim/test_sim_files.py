@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import copy
+
 import pytest
 
 from standfast.base.declared_files import Hold, Mode
@@ -43,7 +45,7 @@ def test_the_rules_notice_a_stale_version_that_comes_back(monkeypatch):
     world.settle()
     world.order(n1, fx.Order.SEND)
     n1.put(a="newer")
-    monkeypatch.setattr(replica, "plan_merge", lambda *_: merge.Merge({}, dict(stale), set(), set()))
+    monkeypatch.setattr(replica, "plan_merge", lambda *_: merge.Merge({}, dict(stale), set(), set(), set()))
     n2.advance(skips_turn=True)
     with pytest.raises(AssertionError, match="lost"):
         n2.advance()
@@ -138,6 +140,77 @@ def test_the_same_upgrade_on_both_hosts_is_no_conflict():
     assert not n1.holds | n2.holds
 
 
+def patch(world, host, **texts):
+    for mode in (Mode.RECEIVING, Mode.ACTIVE):
+        host.mode = mode
+        host.configure()
+        host.put(**texts)
+        world.settle()
+
+
+def test_a_patch_reaches_no_host_until_that_has_made_it_too():
+    world, n1, n2, n3 = settled(START, START, START)
+    patch(world, n3, a="upgraded", d="added")
+    world.isolate("n3")
+    n3.boot()
+    world.heal()
+    for number in range(20):
+        n3.put(a=f"edited {number}", b="renewed" if number == 19 else "b")
+        world.settle()
+    n3.put(c="by itself")
+    world.settle()
+    assert (n1.disk, n1.holds) == (tree(a="a", b="b", c="by itself"), {Hold.UNPATCHED})
+    patch(world, n2, a="edited 19", d="added")
+    assert (n2.disk, n2.holds, n1.disk) == (n3.disk, set(), tree(a="a", b="b", c="by itself"))
+    patch(world, n1, a="edited 19", d="added")
+    n3.put(a="later")
+    world.settle()
+    assert (world.is_equal(), n1.disk[b"site/a"], n1.holds | n2.holds | n3.holds) == (True, file("later"), set())
+
+
+@pytest.mark.parametrize(
+    ("node", "order", "is_kept"), [("n2", fx.Order.SEND, True), ("n1", fx.Order.SEND, False), ("n2", fx.Order.DISCARD, False)]
+)
+def test_a_person_settles_a_patch_that_only_one_host_has(node, order, is_kept):
+    world, n1, n2 = settled()
+    patch(world, n2, a="upgraded", d="added")
+    world.order(world.hosts[node], order)
+    world.settle()
+    assert n1.disk == n2.disk == (tree(a="upgraded", b="b", c="c", d="added") if is_kept else START)
+    assert not n1.holds | n2.holds
+
+
+def test_an_edit_that_is_only_scanned_after_the_standby_has_ended_is_a_patch():
+    world, n1, n2 = settled()
+    for n2.mode in (Mode.RECEIVING, Mode.ACTIVE):
+        n2.configure()
+    n2.put(a="upgraded")
+    world.settle()
+    assert (n1.disk, n1.holds) == (START, {Hold.UNPATCHED})
+
+
+def test_the_rules_notice_a_patch_that_spreads(monkeypatch):
+    monkeypatch.setattr(merge, "unseen_changes", lambda *_: set())
+    world, _, n2 = settled()
+    with pytest.raises(AssertionError, match="took the patch"):
+        patch(world, n2, a="upgraded")
+
+
+def test_a_host_that_returns_to_a_snapshot_of_its_memory_overwrites_nothing():
+    world, n1, n2 = settled()
+    snapshot = copy.deepcopy((n2.replica, n2.saved, n2.disk))
+    n2.put(a="after the snapshot")
+    world.settle()
+    n2.replica, n2.saved, n2.disk = snapshot
+    world.isolate("n2")
+    for text in ("one", "two"):
+        n2.put(a=text)
+        world.settle()
+    world.heal()
+    world.settle()
+    assert (n1.disk[b"site/a"], n1.holds) == (file("after the snapshot"), {Hold.CONFLICT})
+
+
 def test_edits_made_in_standby_can_be_discarded_although_they_have_passed_the_check():
     world, n1, n2 = settled()
     n2.mode = Mode.RECEIVING
@@ -161,7 +234,7 @@ def test_edits_made_in_standby_can_be_discarded_although_they_have_passed_the_ch
     assert n1.disk == n2.disk == tree(a="later", b="b", c="c")
 
 
-def test_a_change_is_named_while_no_host_sends_as_in_a_roll():
+def test_a_change_is_named_while_no_host_sends():
     world, n1, n2 = settled()
     for host in (n1, n2):
         host.mode = Mode.RECEIVING
@@ -169,13 +242,6 @@ def test_a_change_is_named_while_no_host_sends_as_in_a_roll():
     n1.put(a="renewed")
     world.settle()
     assert ([(each.hold, each.files) for each in n1.replica.problems], n2.holds) == ([(Hold.PAUSED, ("site/a",))], set())
-    for mode in (Mode.ACTIVE, Mode.RECEIVING):
-        for host in (n1, n2):
-            host.mode = mode
-            host.configure()
-        world.settle()
-        assert world.is_equal()
-        assert not n1.holds
 
 
 def test_a_host_gives_up_its_first_copy_by_itself_only_for_equal_files():

@@ -26,8 +26,6 @@ FILES_AGENT = ("ocf", "standfast", "files")
 
 CHANNEL_REQUEST_ATTRIBUTE = "channel-request"
 """A new value of this private attribute on any node makes all nodes listen on the channel for a while (host/node_channel.py)."""
-KEEP_CHANGES_ATTRIBUTE = "files-keep-changes"
-"""A node on which this attribute is true sends no changes, like a node in standby. It is meant for rolling upgrades."""
 
 DECLARATIONS_MAX = 32
 ENTRIES_MAX = 20_000
@@ -72,7 +70,7 @@ class Mode(StrEnum):
     """How much a node takes part."""
 
     ACTIVE = "active"
-    RECEIVING = "receiving"  # The node is in standby or in a roll, where packages are upgraded.
+    RECEIVING = "receiving"  # The node is in standby or has its turn in a roll, where packages are upgraded.
     FROZEN = "frozen"  # The node is in maintenance, so the cluster leaves its files and services alone.
 
 
@@ -98,10 +96,15 @@ class Hold(StrEnum):
     RELOAD_FAILED = "reload-failed"
     # A change that was made on another node.
     CONFLICT = "conflict"
+    UNPATCHED = "unpatched"
     ARRIVAL_CHECK_FAILED = "arrival-check-failed"
     ARRIVAL_RELOAD_FAILED = "arrival-reload-failed"
     NOT_INSTALLED = "not-installed"
     ROLL_OUT_STOPPED = "roll-out-stopped"
+
+
+HOLDS_OF_PATCHING = (Hold.PAUSED, Hold.UNPATCHED)
+"""The holds by which hosts differ on purpose while they are patched one after the other."""
 
 
 class Problem(NamedTuple):
@@ -206,7 +209,7 @@ def decode_problems(text: str) -> dict[str, tuple[Problem, ...]]:
 def paths_not_current(root: Element, node: str) -> list[str]:
     """Return the declared paths in which the node named `node` lacks a change of another member, or may lack one.
 
-    `root` is a `cib` element. A node that only keeps its own changes, as it does during a roll, is current.
+    `root` is a `cib` element. A node that only differs by HOLDS_OF_PATCHING is current.
     """
     values = root.xpath(
         "status/node_state[@uname=$node]/transient_attributes/*/nvpair[@name=$name]/@value", node=node, name=FILES_ATTRIBUTE
@@ -218,5 +221,5 @@ def paths_not_current(root: Element, node: str) -> list[str]:
     return [
         each.path
         for each in declared
-        if each.path not in published or any(problem.hold is not Hold.PAUSED for problem in published[each.path])
+        if each.path not in published or any(problem.hold not in HOLDS_OF_PATCHING for problem in published[each.path])
     ]

@@ -126,6 +126,11 @@ class OperationRequest:
     def is_probe(self) -> bool:
         return self.action == "monitor" and not self.interval_ms
 
+    @property
+    def may_read_declared_files(self) -> bool:
+        """Return True for the start or the reload of a service, but not of a built-in agent or a fence device."""
+        return self.action in ("start", "reload") and not self.native and self.agent.standard is not AgentClass.STONITH
+
 
 class RunOwner(StrEnum):
     """A part of the manager that starts processes."""
@@ -268,9 +273,18 @@ class StartMayBeRetried:
 
 @dataclass(frozen=True, slots=True)
 class FilesAwaited:
-    """Reports the start or the end of a wait for the declared files (sharing/file_gate.py). No service starts meanwhile."""
+    """Reports the start or the end of a wait for the declared files (sharing/file_gate.py).
 
-    is_waiting: bool = False
+    Neither a service nor an address starts while `is_catching_up`. No service starts or reloads while `is_swapping`.
+    """
+
+    is_catching_up: bool = False
+    is_swapping: bool = False
+
+    def delays(self, request: OperationRequest) -> bool:
+        if self.is_swapping and request.may_read_declared_files:
+            return True
+        return self.is_catching_up and request.action == "start" and request.agent.standard is not AgentClass.STONITH
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ _WORDS_BY_HOLD = {
     Hold.INVALID: _Words("the files of {path} are not copied", "{cause}", "crm configure edit {word}"),
     Hold.UNREADABLE: _Words("{path} on {node} is not kept equal", "{cause}", "repair that on {node}"),
     Hold.BUSY: _Words(_HELD, "{files} keeps changing", "leave out what a program writes all the time, with exclude="),
-    Hold.PAUSED: _Words(_HELD, "{node} is in standby, in maintenance or in a roll: {files}", "it is sent when that ends"),
+    Hold.PAUSED: _Words(_HELD, "{node} is in standby, in maintenance or in a roll: {files}", "end that when the work is done"),
     Hold.UNREACHABLE: _Words(
         "{node} gets no changes of {path} from {peer}",
         "{cause}",
@@ -70,6 +70,11 @@ _WORDS_BY_HOLD = {
         "{path} has a conflict between {node} and {peer}",
         "both have changed {files}",
         "compare them with crm files diff {word}, then run crm files send {word} on the host that is right",
+    ),
+    Hold.UNPATCHED: _Words(
+        _NOT_TAKEN,
+        "it may be part of a package upgrade, because {peer} was out of service: {files}",
+        "upgrade {node} too; or compare them with crm files diff {word}, and run crm files send {word} on the host that is right",
     ),
     Hold.ARRIVAL_CHECK_FAILED: _Words(
         _NOT_TAKEN,

@@ -14,6 +14,7 @@
 * A stop cancels queued starts, promotes and reloads, and abandons a native start that is still in progress.
 * An operation that needs a secret stays in its queue while secrets are in transit (SecretsAwaited).
 * A start stays in its queue while this node catches up with the declared files (FilesAwaited), except that of a fence device.
+  While files are being swapped, so do the starts and reloads that may read them.
 * A monitor that gets no answer is retried (monitor_retries.py).
 * On a cluster node, a start that had to wait in the queue is not run, because the host may have been frozen meanwhile without
   its clock showing it. The start is returned (DelayedStartsDropped) and resubmitted once the cluster has confirmed it
@@ -155,7 +156,7 @@ class Executor:
         self._started = StartParameterCache(RESOURCES_MAX)
         self._stopped = StoppedResources(RESOURCES_MAX)
         self._secrets = SecretsAwaited()
-        self._awaits_files = False
+        self._files = FilesAwaited()
         self._armed_us: int | None = None
         self._stalled_us = -1
         """When an input last found the timer long overdue. Results may then be waiting behind other inputs."""
@@ -201,6 +202,9 @@ class Executor:
 
     def is_using_fence_device(self) -> bool:
         return any(run.job is not None and run.job.request.agent.standard is AgentClass.STONITH for run in self._runs.values())
+
+    def is_starting_service(self) -> bool:
+        return any(run.job is not None and run.job.request.may_read_declared_files for run in self._runs.values())
 
     def is_running_operation_of(self, resource: str) -> bool:
         queue = self._queues.get(resource)
@@ -264,7 +268,7 @@ class Executor:
         if isinstance(event, SecretsAwaited):
             self._secrets = event
         else:
-            self._awaits_files = event.is_waiting
+            self._files = event
 
     def _enqueue(self, request: OperationRequest) -> None:
         request = self._started.with_agent_used_at_start(request)
@@ -553,8 +557,7 @@ class Executor:
         return refused
 
     def _must_wait(self, request: OperationRequest) -> bool:
-        needs_files = self._awaits_files and request.action == "start" and request.agent.standard is not AgentClass.STONITH
-        return needs_files or self._secrets.delays(request.parameters) or self._must_wait_for_fencing(request)
+        return self._files.delays(request) or self._secrets.delays(request.parameters) or self._must_wait_for_fencing(request)
 
     def _must_wait_for_fencing(self, request: OperationRequest) -> bool:
         """Return True if the operation would log in to a fence device whose sessions are all needed for fencing."""

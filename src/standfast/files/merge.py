@@ -25,18 +25,24 @@ class Merge(NamedTuple):
     - `agreed` are new versions with the entry that this node has already.
     - `newer` are to be installed.
     - `conflicts` were changed on both nodes, or would leave a file without its folder.
-    - `tied` are newer too, but were changed together with a conflict. Alone they would be half a change.
+    - `patched` descend from a patch that this node has not made.
+    - `tied` are newer too, but were changed together with a conflict or a patch. Alone they would be half a change.
     """
 
     agreed: dict[Name, Version]
     newer: dict[Name, Version]
     conflicts: set[Name]
+    patched: set[Name]
     tied: set[Name]
+
+    @property
+    def held(self) -> set[Name]:
+        return self.conflicts | self.patched | self.tied
 
 
 def plan_merge(own: Mapping[Name, Version], theirs: Mapping[Name, Version], names: Iterable[Name]) -> Merge:
     """Compare the versions of `names`. If `own` is a whole tree, it is still one after taking `agreed` and `newer`."""
-    merge = Merge({}, {}, set(), set())
+    merge = Merge({}, {}, set(), set(), set())
     for name in names:
         mine, other = own.get(name, NO_VERSION), theirs[name]
         if mine == other:
@@ -45,19 +51,21 @@ def plan_merge(own: Mapping[Name, Version], theirs: Mapping[Name, Version], name
         if is_same(mine.entry, other.entry):
             if not is_known:
                 merge.agreed[name] = joined(mine, other)
+        elif any(change.is_patch for change in unseen_changes(mine, other)):
+            merge.patched.add(name)
         elif is_newer and not is_known:
             merge.newer[name] = other
         elif is_known == is_newer:
             merge.conflicts.add(name)
 
     while True:  # Each round takes names out of `newer`, so the loop ends.
-        blocked = changes_in(own, theirs, merge.conflicts | merge.tied)
+        blocked = changes_in(own, theirs, merge.held)
         tied = {name for name in merge.newer if blocked & changes_in(own, theirs, (name,))} if blocked else set()
         misfits = set() if tied else _misfits(own, merge.newer)
         if not tied and not misfits:
             return merge
         merge.tied.update(tied)
-        merge.conflicts.update(misfits)
+        (merge.tied if merge.patched else merge.conflicts).update(misfits)  # The missing folder may be part of the patch.
         for name in tied | misfits:
             del merge.newer[name]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from standfast.base.declared_files import ENTRIES_MAX, TREE_BYTES_MAX, Hold, Mode, Problem
@@ -23,6 +23,7 @@ from standfast.files.versions import (
     joined,
     parent_of,
     printable,
+    released,
     successor,
 )
 
@@ -78,12 +79,13 @@ class Replica:
     - At most one task runs, and every table is within its limit.
     - An entry is replaced only by a version that has seen it, by the first copy, or on a person's order.
     - Nothing is installed while there are edits, except by the first copy or on a person's order.
+    - A patch is installed on no other host, except by the first copy or on a person's order.
     """
 
-    def __init__(self, node: str, author: int, saved: fx.Save) -> None:
-        """`author` is a positive number that no other run on any node has had. `saved` is the sum of all earlier Save effects."""
+    def __init__(self, node: str, draw_author: Callable[[], int], saved: fx.Save) -> None:
+        """`draw_author` returns a positive number that no node has had before. `saved` is the sum of all earlier Save effects."""
         self._node = node
-        self._author = author
+        self._draw_author, self._author = draw_author, draw_author()
         self._numbers = itertools.count(1)
         self._lineage = saved.lineage
         self._saved_mount = self._mount = saved.mount
@@ -96,8 +98,10 @@ class Replica:
         self._is_scanned = False
         self._scan_fault = ""
         self._doubted: set[Name] = set()
+        self._is_patching = False
+        """True from the moment when the node is taken out until it is back and has no edits."""
         self._withheld: set[Name] = set()
-        """The names that this run has saved since it last sent. They are reported if no peer shows its files, as in a roll."""
+        """The names that this run has saved since it last sent. They are reported if no peer shows its files."""
         self._own_failure: Problem | None = None
         self._refusals: dict[frozenset[Change], Problem] = {}
         self._declined: frozenset[Change] = frozenset()
@@ -128,6 +132,9 @@ class Replica:
                 if event.mode is Mode.ACTIVE:
                     self._withheld.clear()
                 self._settings = event
+                self._is_patching |= event.is_taken_out
+            case fx.PackagesChanged():
+                self._is_patching = True
             case fx.Scanned():
                 self._on_scanned(event)
             case fx.ScanFailed(cause):
@@ -137,7 +144,8 @@ class Replica:
             case fx.OfferReceived(name, offer):
                 self._on_offer(name, offer)
             case fx.PeerLost(name):
-                self._peers.pop(name, None)
+                if self._peers.pop(name, None):  # This host may have been taken back to a snapshot of its memory.
+                    self._author = self._draw_author()
             case fx.Proceed(skips_turn):
                 assert self._task is None
                 self.problems = tuple(self._proceed(skips_turn=skips_turn))
@@ -200,7 +208,7 @@ class Replica:
                 continue
             self._set_entry_on_disk(name, entry)
             self._own_failure = None
-            if not self._is_scanned and (entry is None or fingerprint(entry) in version.earlier):
+            if not self._is_scanned and (entry is None or (version.earlier and fingerprint(entry) in version.earlier)):
                 self._doubted.add(name)  # Nobody watched this edit, and a restore from a backup would look the same.
             if not self._lineage:
                 self._unannounced = None
@@ -265,6 +273,8 @@ class Replica:
         """Begin the next task, if there is one. Yield what holds the others back."""
         order, self._order = self._order, None
         self._is_receiving = False
+        if self._is_scanned and not (self.edits or self._scan_fault or self._settings.is_taken_out):
+            self._is_patching = False
         if self._scan_fault or not self._is_scanned:
             yield Problem(Hold.UNREADABLE, cause=self._scan_fault)
         elif self._settings.mode is Mode.FROZEN:
@@ -299,13 +309,19 @@ class Replica:
             yield problem_with(Hold.PAUSED, self.edits)
         for name, peer in self._sending_peers():
             merge = plan_merge(self.versions, peer.versions, peer.open_names)
-            if names := {*merge.newer, *merge.conflicts, *merge.tied}:
+            if merge.patched:
+                yield problem_with(Hold.UNPATCHED, merge.patched, name)
+            if names := {*merge.newer, *merge.conflicts}:
                 yield problem_with(Hold.BEHIND, names, name)
 
     def _peer_that_lacks_kept_changes(self) -> str:
-        """Return a peer to which this node does not send its changes, or "". They have passed the check, so they are no edits."""
-        peers = self._sending_peers() if self._settings.mode is not Mode.ACTIVE else ()
-        return next((name for name, peer in peers if peer.offer.lineage == self._lineage and self._unsent_names(peer)), "")
+        """Return a peer that gets none of this node's changes, or lacks its patch, or "". Those are saved, and so no edits."""
+        for name, peer in self._sending_peers():
+            unsent = self._unsent_names(peer) if peer.offer.lineage == self._lineage else []
+            is_patched = any(change.is_patch for change in changes_in(peer.versions, self.versions, unsent))
+            if is_patched or (unsent and self._settings.mode is not Mode.ACTIVE):
+                return name
+        return ""
 
     def _go_back_to(self, name: str) -> None:
         """Take the peer's files with its versions, so that its next change is no conflict."""
@@ -332,13 +348,16 @@ class Replica:
         self._out.append(fx.Verify(reloads=bool(self.edits and self._lineage)))
 
     def _commit_edits(self, *, overrules_peers: bool) -> None:
-        """Make the edits one change. With `overrules_peers`, that change also replaces whatever else the peers have."""
+        """Make the edits one change. With `overrules_peers`, it also replaces what else the peers have, and releases patches."""
         bases = {name: self.versions.get(name, NO_VERSION) for name in self.edits}
         for _, peer in self._sending_peers() if overrules_peers else ():
             for name, theirs in peer.versions.items() if peer.offer.lineage == self._lineage != 0 else ():
                 if not is_same(theirs.entry, self.entry_on_disk(name)):
                     bases[name] = joined(bases.get(name) or self.versions.get(name, NO_VERSION), theirs)
-        change = Change(self._author, next(self._numbers))
+        if overrules_peers:
+            patches = {name: each for name, each in self.versions.items() if any(change.is_patch for change in each.changes)}
+            bases = {name: released(base) for name, base in (patches | bases).items()}
+        change = Change(self._author, next(self._numbers), self._is_patching and bool(self._lineage) and not overrules_peers)
         versions = {name: successor(base, self.entry_on_disk(name), change) for name, base in bases.items()}
         self._save(versions, self._lineage or self._author + change.number)
         if self._settings.mode is not Mode.ACTIVE:
@@ -422,7 +441,7 @@ class Replica:
 
     def _receive_from(self, name: str, peer: _Peer, *, skips_turn: bool) -> Iterator[Problem]:
         merge = plan_merge(self.versions, peer.versions, peer.open_names)
-        peer.open_names = {*merge.newer, *merge.conflicts, *merge.tied}
+        peer.open_names = merge.newer.keys() | merge.held
         is_full = len(self.versions) >= VERSIONS_MAX
         agreed = {each: version for each, version in merge.agreed.items() if each in self.versions or not is_full}
         if agreed and self._task is None:
@@ -431,8 +450,10 @@ class Replica:
             peer.open_names.update(agreed)
         if self._settings.mode is not Mode.ACTIVE and (kept := self._unsent_names(peer)):
             yield problem_with(Hold.PAUSED, kept, name)
+        self._declined |= changes_in(self.versions, peer.versions, merge.held)
+        if merge.patched:
+            yield problem_with(Hold.UNPATCHED, merge.patched, name)
         if merge.conflicts:
-            self._declined |= changes_in(self.versions, peer.versions, merge.conflicts | merge.tied)
             self._keep_rivals(name, peer, merge.conflicts | merge.tied)
             yield problem_with(Hold.CONFLICT, merge.conflicts, name)
         if not merge.newer:

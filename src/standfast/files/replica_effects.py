@@ -41,12 +41,16 @@ class Stage(Enum):
 
 
 class Configured(NamedTuple):
-    """`peers` are the other members. `has_other_nodes` is False only if the cluster has no other node, not even an absent one."""
+    """`peers` are the other members. `has_other_nodes` is False only if the cluster has no other node, not even an absent one.
+
+    The edits that are made while the node `is_taken_out` of service are a patch.
+    """
 
     mode: Mode
     peers: frozenset[str]
     source: str = ""
     has_other_nodes: bool = True
+    is_taken_out: bool = False
 
 
 class Scanned(NamedTuple):
@@ -61,6 +65,10 @@ class ScanFailed(NamedTuple):
     """The files cannot be read. Nothing is sent or installed until the next Scanned."""
 
     cause: str
+
+
+class PackagesChanged(NamedTuple):
+    """Packages were installed before the present edits could be sent, so those are a patch."""
 
 
 class OfferReceived(NamedTuple):
@@ -97,7 +105,7 @@ class Order(Enum):
     RETRY = auto()  # Repeat what has failed, unless that was a reload, which clients may notice.
 
 
-Event = Configured | Scanned | ScanFailed | OfferReceived | PeerLost | Proceed | TaskDone | Order
+Event = Configured | Scanned | ScanFailed | PackagesChanged | OfferReceived | PeerLost | Proceed | TaskDone | Order
 
 
 # ---- Effects ----

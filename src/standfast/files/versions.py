@@ -44,11 +44,14 @@ class Entry(Struct, frozen=True, array_like=True, gc=False):
 class Change(Struct, frozen=True, array_like=True, gc=False):
     """Identifies the edits that were checked and sent together.
 
-    `author` is drawn at random for each run of the process. A host that is restored from a backup thus never repeats a number.
+    `author` is drawn at random for each run of the process, and whenever it loses a peer. A host that is restored from a backup
+    or a snapshot thus never repeats a number. A change that `is_patch` may be part of a package upgrade, so it fits only the
+    hosts that have made it too.
     """
 
     author: int
     number: int
+    is_patch: bool = False
 
 
 class Version(Struct, frozen=True, array_like=True, gc=False):
@@ -110,7 +113,7 @@ def joined(version: Version, other: Version) -> Version:
     seen = {author: max(version.seen.get(author, 0), other.seen.get(author, 0)) for author in version.seen | other.seen}
     changes = tuple(dict.fromkeys((*version.changes, *other.changes)))
     earlier = tuple(dict.fromkeys((*version.earlier, *other.earlier)))
-    return Version(version.entry, seen, changes[-REMEMBERED_CHANGES_MAX:], earlier[-REMEMBERED_CHANGES_MAX:])
+    return Version(version.entry, seen, _remembered(changes), earlier[-REMEMBERED_CHANGES_MAX:])
 
 
 def successor(version: Version, entry: Entry | None, change: Change) -> Version:
@@ -118,4 +121,17 @@ def successor(version: Version, entry: Entry | None, change: Change) -> Version:
     earlier = version.earlier if version.entry is None else (*version.earlier, fingerprint(version.entry))
     changes = (*version.changes, change)
     seen = version.seen | {change.author: change.number}
-    return Version(entry, seen, changes[-REMEMBERED_CHANGES_MAX:], earlier[-REMEMBERED_CHANGES_MAX:])
+    return Version(entry, seen, _remembered(changes), earlier[-REMEMBERED_CHANGES_MAX:])
+
+
+def released(version: Version) -> Version:
+    """Return the version with none of its changes marked as a patch."""
+    changes = tuple(dict.fromkeys(Change(each.author, each.number) for each in version.changes))
+    return Version(version.entry, version.seen, changes, version.earlier)
+
+
+def _remembered(changes: tuple[Change, ...]) -> tuple[Change, ...]:
+    """Return the latest changes, and always the latest patch, so that further edits do not release it."""
+    latest = changes[-REMEMBERED_CHANGES_MAX:]
+    patch = next((each for each in reversed(changes) if each.is_patch), None)
+    return latest if patch is None or patch in latest else (patch, *latest[1:])

@@ -11,8 +11,10 @@ import itertools
 import os
 import pwd
 import re
+import shutil
 import stat
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from standfast.base.declared_files import ENTRIES_MAX, TOO_LARGE_CAUSE, TREE_BYTES_MAX, Declaration
 from standfast.files.messages import PIECE_BYTES
@@ -24,24 +26,40 @@ from standfast.host.atomic_file import write_all
 FILES_SYNCED_SINGLY_MAX = 64
 """More files than this are synced with their whole file system, which is faster but also waits for other programs' data."""
 FOLDER_DEPTH_MAX = 100
+PACKAGE_DATABASES = ("/var/lib/dpkg/status", "/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages", "/var/lib/rpm/Packages.db")
+"""dpkg and rpm write one of these after a package's files."""
 
 _STAGED_PREFIX = b".standfast-"
-_NEVER_COPIED = (".standfast-*", ".*.sw[a-px]", ".#*", ".certbot.lock")
+_NEVER_COPIED = (".standfast-*", ".*.sw[a-px]", ".#*", "#*#", ".certbot.lock")
 """Our staged files, the temporary files of vim, nano and Emacs, and certbot's lock."""
 _DATABASE_FILES = frozenset((b"PG_VERSION", b"ibdata1", b"aria_log_control", b"dump.rdb", b"appendonlydir", b"WiredTiger"))
 _SQLITE_MAGIC = b"SQLite format 3\0"
 _KIND_BY_FORMAT = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.FOLDER, stat.S_IFLNK: Kind.LINK}
 _FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_NO_MEMBERS = frozenset((b"", b".", b".."))
 _VANISHED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 
 Contents = Callable[[bytes], Iterable[bytes]]
 """A function that returns the pieces of the content with a given digest."""
-OnFile = Callable[[bytes, Iterable[bytes]], None]
-"""A function that gets the digest and the pieces of a file. The pieces differ from the digest if the file changes meanwhile."""
+OnFile = Callable[[bytes, bytes | Iterable[bytes]], None]
+"""A function that gets the digest of a file, and its content: whole if that is one piece, and otherwise read again in pieces.
+
+Those differ from the digest if the file changes meanwhile.
+"""
 
 
 class TreeFault(OSError):
     """The files cannot be read or written. The text is a sentence for the user."""
+
+
+class Staged(NamedTuple):
+    """What `Tree.stage` has left to do. `adjusted` are the folders that only get another mode or owner."""
+
+    renamed: list[Name]
+    removed: set[Name]
+    adjusted: dict[Name, tuple[int, tuple[int, int]]]
+    signatures: dict[Name, tuple[int, ...]]
+    removes_first: bool
 
 
 class Tree:
@@ -59,15 +77,18 @@ class Tree:
     def is_ours(self, name: Name) -> bool:
         """Return True if `name` lies within the declared path, and neither it nor one of its folders is excluded."""
         top, *parts = name.split(b"/")
-        if top != self.top or b"\0" in name or len(parts) > FOLDER_DEPTH_MAX or not {b"", b".", b".."}.isdisjoint(parts):
+        if top != self.top or b"\0" in name or len(parts) > FOLDER_DEPTH_MAX or not _NO_MEMBERS.isdisjoint(parts):
             return False
-        below = itertools.accumulate(parts, lambda folder, part: folder + b"/" + part)
-        return not any(map(self._matches_exclusion, itertools.chain(parts, below)))
+        below = b""
+        for part in parts:
+            below = below + b"/" + part if below else part
+            if self._matches_exclusion(part) or self._matches_exclusion(below):
+                return False
+        return True
 
     def _is_member_ours(self, folder: Name, member: bytes) -> bool:
         """Do the work of `is_ours` for a member that was listed in one of our folders."""
-        below = (folder + b"/" + member).partition(b"/")[2]
-        return folder.count(b"/") < FOLDER_DEPTH_MAX and not (self._matches_exclusion(member) or self._matches_exclusion(below))
+        return not (self._matches_exclusion(member) or self._matches_exclusion((folder + b"/" + member).partition(b"/")[2]))
 
     def mount_point(self) -> str:
         path = os.path.realpath(self.path)
@@ -129,6 +150,8 @@ class Tree:
         yield name, status
         if not stat.S_ISDIR(status.st_mode):
             return
+        if name.count(b"/") >= FOLDER_DEPTH_MAX:
+            raise TreeFault(f"it has more than {FOLDER_DEPTH_MAX} levels of folders")
         if name != self.top and status.st_dev != os.fstat(parent).st_dev:
             raise TreeFault(f"{self.full_path(name)} is another file system; leave it out with exclude=")
         with contextlib.suppress(FileNotFoundError, NotADirectoryError), contextlib.ExitStack() as opened:
@@ -138,6 +161,12 @@ class Tree:
             for member in map(os.fsencode, os.listdir(handle)):
                 if self._is_member_ours(name, member):
                     yield from self._walk_from(handle, member, name + b"/" + member, on_folder)
+
+    def has_change_before_packages(self, names: Iterable[Name]) -> bool:
+        """Return True if this host's package manager has run since one of the entries was written or deleted."""
+        packages_ns = max((os.stat(each).st_mtime_ns for each in PACKAGE_DATABASES if os.path.exists(each)), default=0)
+        members = self._in_folders(_sorted(names), must_exist=False)
+        return any((_status(parent, last) or os.fstat(parent)).st_ctime_ns <= packages_ns for parent, last, _ in members)
 
     def _database_fault(self, name: Name) -> TreeFault:
         return TreeFault(
@@ -169,62 +198,94 @@ class Tree:
             content = os.readlink(last, dir_fd=parent)
         elif kind is Kind.FILE:
             digest, piece = hashlib.sha256(), b""
-            with _opened_file(parent, last) as handle:
+            handle = os.open(last, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=parent)
+            try:
                 status = os.fstat(handle)  # The owner and the mode must be those of the file that is read.
-                for piece in _pieces(handle):
+                for piece in _pieces(handle, status.st_size):
                     if not size and piece.startswith(_SQLITE_MAGIC):
                         raise self._database_fault(name)
                     digest.update(piece)
                     size += len(piece)
                 content = digest.digest()
                 if on_file is not None and size:
-                    on_file(content, (piece,) if size == len(piece) else _pieces(handle))
+                    on_file(content, piece if size == len(piece) else _pieces(handle, size))
+            finally:
+                os.close(handle)
         return Entry(kind, stat.S_IMODE(status.st_mode), *accounts.names(status, expected), content, size, status.st_mtime_ns)
 
     # ---- writing ---------------------------------------------------------------------------------------------------
 
     def install(self, replacements: Mapping[Name, Replacement], contents: Contents, *, is_durable: bool = True) -> None:
-        """Make the replacements. All files are written under hidden names first, and are then renamed in one go.
+        """Make the replacements by `stage`, `swap` and `sync`. After any failure, call `undo`."""
+        self.swap(self.stage(replacements, contents, is_durable=is_durable))
+        if is_durable:
+            self.sync(replacements)
 
-        Raise TreeFault if an entry is not the one that was to be replaced. After any failure, call `undo`.
+    def stage(self, replacements: Mapping[Name, Replacement], contents: Contents, *, is_durable: bool = True) -> Staged:
+        """Write the new entries under hidden names. A new folder is written with all that it holds, and needs one rename.
+
+        Raise TreeFault if an entry is not the one that was to be replaced.
         """
         new = {name: each.after for name, each in replacements.items() if each.after}
         accounts = _Accounts()
         ids = {name: accounts.ids(entry) for name, entry in new.items()}
         signatures = self._signatures(replacements)
-        found = self.read(signatures.keys() | {n for n, r in replacements.items() if r.before}, lambda n: replacements[n].before)
+        found = self.read(signatures, lambda name: replacements[name].before)
         self._refuse_edited(name for name, each in replacements.items() if not is_same(found.get(name), each.before))
 
-        retyped = {name for name in new if name in found and is_folder(found[name]) != is_folder(new[name])}
-        doomed = retyped | (found.keys() - new.keys())
-        if retyped:
-            self._remove(doomed)
-            signatures, doomed = {name: each for name, each in signatures.items() if name not in doomed}, set()
-        for parent, last, name in self._in_folders(_sorted(name for name in new if is_folder(new[name]))):
-            _make_folder(parent, last, new[name], ids[name])
-        files = _sorted(name for name in new if not is_folder(new[name]))
+        places: dict[Name, Name] = {}
+        renamed, adjusted = [], {}
+        for name in _sorted(new):
+            parent, separator, last = name.rpartition(b"/")
+            if parent in places:
+                places[name] = places[parent] + separator + last
+            elif is_folder(new[name]) and is_folder(found.get(name)):
+                adjusted[name] = new[name].mode, ids[name]
+            else:
+                places[name] = parent + separator + _staged_name(name)
+                renamed.append(name)
         syncs_singly = is_durable and len(replacements) <= FILES_SYNCED_SINGLY_MAX
-        for parent, _, name in self._in_folders(files):
-            _stage(parent, _staged_name(name), new[name], ids[name], contents, is_synced=syncs_singly)
+        for name, (handle, last, _) in zip(places, self._in_folders(places.values()), strict=True):
+            _write_entry(handle, last, new[name], ids[name], contents, is_synced=syncs_singly)
         if is_durable and not syncs_singly:
             self._sync_file_system()
 
-        latest = self._signatures({*files, *doomed})
-        self._refuse_edited(name for name in (*files, *doomed) if latest.get(name) != signatures.get(name))
-        for parent, last, name in self._in_folders(files):
+        # What is new comes first and a link last, so that no entry refers to one that is not there yet.
+        renamed.sort(key=lambda name: (new[name].kind is Kind.LINK, name in found))
+        retyped = {name for name in new if name in found and is_folder(found[name]) != is_folder(new[name])}
+        removed = retyped | (found.keys() - new.keys())
+        return Staged(renamed, removed, adjusted, signatures, removes_first=bool(retyped))
+
+    def swap(self, staged: Staged) -> None:
+        """Put the staged entries in place. Only during this call do readers find old entries beside new ones."""
+        touched = {*staged.renamed, *staged.removed}
+        latest = self._signatures(touched)
+        self._refuse_edited(name for name in touched if latest.get(name) != staged.signatures.get(name))
+        if staged.removes_first:
+            self._remove(staged.removed)
+        for parent, last, name in self._in_folders(staged.adjusted):
+            _adjust_folder(parent, last, *staged.adjusted[name])
+        for parent, last, name in self._in_folders(staged.renamed):
             os.rename(_staged_name(name), last, src_dir_fd=parent, dst_dir_fd=parent)
-        self._remove(doomed)
-        if syncs_singly:
-            for parent, _, _ in self._in_folders({parent_of(name): name for name in replacements}.values(), must_exist=False):
-                os.fsync(parent)
-        elif is_durable:
+        if not staged.removes_first:
+            self._remove(staged.removed)
+
+    def sync(self, names: Collection[Name]) -> None:
+        """Make a `swap` of these names durable."""
+        if len(names) > FILES_SYNCED_SINGLY_MAX:
             self._sync_file_system()
+            return
+        for parent, _, _ in self._in_folders({parent_of(name): name for name in names}.values(), must_exist=False):
+            os.fsync(parent)
 
     def undo(self, replacements: Mapping[Name, Replacement], contents: Contents) -> None:
         """Take back as much of an `install` as has happened. An entry that somebody has edited since then stays."""
         for parent, _, name in self._in_folders(_sorted(replacements), must_exist=False):
             with contextlib.suppress(FileNotFoundError):
-                os.unlink(_staged_name(name), dir_fd=parent)
+                try:
+                    os.unlink(_staged_name(name), dir_fd=parent)
+                except IsADirectoryError:
+                    shutil.rmtree(os.fsdecode(_staged_name(name)), dir_fd=parent)
         found = self.read(replacements, lambda name: replacements[name].after)
         back = {}
         for name, (before, after) in replacements.items():
@@ -278,11 +339,12 @@ class _Accounts:
 
     def names(self, status: os.stat_result, expected: Entry | None) -> tuple[str, str]:
         ids = status.st_uid, status.st_gid
-        with contextlib.suppress(TreeFault):
-            if expected is not None and self.ids(expected) == ids:
-                return expected.owner, expected.group
         if ids not in self._names:
             self._names[ids] = account_names(status)
+        if expected is not None and (expected.owner, expected.group) != self._names[ids]:
+            with contextlib.suppress(TreeFault):
+                if self.ids(expected) == ids:
+                    return expected.owner, expected.group
         return self._names[ids]
 
 
@@ -315,17 +377,8 @@ def _status(parent: int, last: bytes) -> os.stat_result | None:
         return None
 
 
-@contextlib.contextmanager
-def _opened_file(parent: int, last: bytes) -> Iterator[int]:
-    handle = os.open(last, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=parent)
-    try:
-        yield handle
-    finally:
-        os.close(handle)
-
-
-def _pieces(handle: int) -> Iterator[bytes]:
-    size = min(os.fstat(handle).st_size, TREE_BYTES_MAX)
+def _pieces(handle: int, size: int) -> Iterator[bytes]:
+    size = min(size, TREE_BYTES_MAX)
     return (os.pread(handle, min(PIECE_BYTES, size - offset), offset) for offset in range(0, size, PIECE_BYTES))
 
 
@@ -333,18 +386,20 @@ def _staged_name(name: Name) -> bytes:
     return _STAGED_PREFIX + hashlib.sha256(name).hexdigest()[:24].encode()
 
 
-def _make_folder(parent: int, last: bytes, entry: Entry, ids: tuple[int, int]) -> None:
-    with contextlib.suppress(FileExistsError):
-        os.mkdir(last, 0o700, dir_fd=parent)
+def _adjust_folder(parent: int, last: bytes, mode: int, ids: tuple[int, int]) -> None:
     handle = os.open(last, _FOLDER_FLAGS, dir_fd=parent)
     try:
         os.fchown(handle, *ids)
-        os.fchmod(handle, entry.mode)
+        os.fchmod(handle, mode)
     finally:
         os.close(handle)
 
 
-def _stage(parent: int, staged: bytes, entry: Entry, ids: tuple[int, int], contents: Contents, *, is_synced: bool) -> None:
+def _write_entry(parent: int, staged: bytes, entry: Entry, ids: tuple[int, int], contents: Contents, *, is_synced: bool) -> None:
+    if entry.kind is Kind.FOLDER:
+        os.mkdir(staged, 0o700, dir_fd=parent)
+        _adjust_folder(parent, staged, entry.mode, ids)
+        return
     if entry.kind is Kind.LINK:
         os.symlink(entry.content, staged, dir_fd=parent)
         os.chown(staged, *ids, dir_fd=parent, follow_symlinks=False)

@@ -32,6 +32,8 @@ from standfast.host.system_calls import memfd_create
 
 FRAME_BYTES_MAX = 64 << 20
 """The largest message. It holds the list of all versions of one declared path."""
+READ_AHEAD_BYTES = 2 << 20
+"""With asyncio's 64 KiB, the socket would be paused and resumed many times for each message of a large copy."""
 CONNECT_TIMEOUT_S = 1.5
 HANDSHAKE_TIMEOUT_S = 10.0
 _IP_FREEBIND = 15
@@ -160,7 +162,11 @@ class ChannelEndpoint:
             connection.close()
             raise
         streams = await asyncio.open_connection(
-            sock=connection, ssl=self._client, server_hostname=_certificate_name(peer), ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S
+            sock=connection,
+            limit=READ_AHEAD_BYTES,
+            ssl=self._client,
+            server_hostname=_certificate_name(peer),
+            ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S,
         )
         return Channel(peer, *streams)
 

@@ -1,15 +1,18 @@
-"""Decides how long this node's starts wait for the declared files, and what the manager and the file worker tell each other."""
+"""Decides when this node's starts wait for the declared files, and what the manager and the file worker tell each other."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
+from standfast.base.dataclass import dataclass
 from standfast.base.declared_files import Declaration, Mode, Problem
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Report
 
 CATCH_UP_US_MAX = 30 * US_PER_S
 """After this time a service starts with the files that are there. The coordinator waits twice as long for its result."""
+SWAP_WAIT_US_MAX = 10 * US_PER_S
+"""How long a swap waits for a start, which reads its files at the beginning, and how long a start waits for a swap."""
 
 
 class WorkerSettings(NamedTuple):
@@ -22,14 +25,27 @@ class WorkerSettings(NamedTuple):
     has_other_nodes: bool
     mode: Mode
     declarations: tuple[Declaration, ...]
+    is_taken_out: bool = False
+    """True in standby, in this node's own maintenance, and during its turn in a roll."""
+
+
+@dataclass(frozen=True, slots=True)
+class SwapAllowed:
+    """The manager's answer to `WorkerNews.swap`. No service starts until the worker's news no longer name that swap."""
+
+    swap: int
 
 
 class WorkerNews(NamedTuple):
-    """The worker's message to the manager. It has installed all that it can get under the settings number `caught_up`."""
+    """The worker's message to the manager. It has installed all that it can get under the settings number `caught_up`.
+
+    `swap` is 0, or the number of a request to put several files in place, one after the other.
+    """
 
     caught_up: int
     problems: dict[str, tuple[Problem, ...]]
     reports: tuple[Report, ...] = ()
+    swap: int = 0
 
 
 class FileGate:
@@ -37,13 +53,13 @@ class FileGate:
 
     Invariants (`check`):
 
-    - The gate is closed only for the sake of a present peer, or for the first look at the disk after a boot.
+    - The gate is closed only for the sake of a present peer, or for a new worker's first look at the disk.
     - It is never closed for longer than CATCH_UP_US_MAX at a time, however often peers come and go.
     """
 
-    def __init__(self, *, is_booting: bool) -> None:
-        """After a boot, the worker may have to undo an installation that a power cut has interrupted."""
-        self._awaits_disk = is_booting
+    def __init__(self) -> None:
+        self._awaits_disk = True
+        """A new worker may have to undo an installation that a power cut or a crash has interrupted."""
         self._settings: WorkerSettings | None = None
         self._awaited: set[NodeId] = set()
         self._awaited_number = 0
@@ -76,6 +92,44 @@ class FileGate:
         if self._settings is not None and number >= self._awaited_number:
             self.open()
 
+    def on_worker_lost(self, now_us: int, *, was_swapping: bool) -> None:
+        """Wait for the next worker only if this one may have left half a change."""
+        if was_swapping and self._settings is not None:
+            self._awaits_disk = True
+            self.opens_at_us = self.opens_at_us or now_us + CATCH_UP_US_MAX
+        else:
+            self.open()
+
     def open(self) -> None:
-        """Stop waiting. The caller does so at `opens_at_us`, and if the worker dies."""
+        """Stop waiting. The caller does so at `opens_at_us`."""
         self._awaits_disk, self._awaited, self.opens_at_us = False, set(), None
+
+
+class SwapGate:
+    """Keeps the starts of services apart from the moments in which the disk has half a change.
+
+    A swap that waits holds nothing back, so it never delays a failover for the sake of another start.
+
+    Invariants:
+
+    - A swap is allowed only while no service starts, or after it has waited for SWAP_WAIT_US_MAX.
+    - The gate is closed from then until the swap has ended, and for at most SWAP_WAIT_US_MAX.
+    """
+
+    def __init__(self) -> None:
+        self._swap = 0
+        self.is_closed = False
+        self.deadline_us: int | None = None
+        """When `review` is due at the latest. None while no swap waits or holds starts back."""
+
+    def on_news(self, now_us: int, swap: int) -> None:
+        if swap != self._swap:
+            self._swap, self.is_closed, self.deadline_us = swap, False, now_us + SWAP_WAIT_US_MAX if swap else None
+
+    def review(self, now_us: int, *, is_starting: bool) -> SwapAllowed | None:
+        """Return the answer for the worker, if it is due. The caller holds starts back before it sends that."""
+        if self.deadline_us is None or (now_us < self.deadline_us and (self.is_closed or is_starting)):
+            return None
+        self.is_closed = not self.is_closed
+        self.deadline_us = now_us + SWAP_WAIT_US_MAX if self.is_closed else None
+        return SwapAllowed(self._swap) if self.is_closed else None

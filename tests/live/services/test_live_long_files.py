@@ -12,6 +12,13 @@ pytestmark = [pytest.mark.live, pytest.mark.thorough]
 
 CHECK = "! grep -r typo /srv/site && ! grep -rf /run/unwelcome /srv/site"
 RELOAD = "cat /srv/site/a /srv/site/b | xargs >> /run/reloads; ! grep -rf /run/fatal /srv/site"
+SERVICE = b"""#!/bin/sh
+case $1 in
+start) touch /run/web-starts; echo > /run/web;;
+stop) rm -f /run/web-starts;;
+status) [ -e /run/web-starts ] || exit 3;;
+esac
+"""
 
 
 def shell(host, line):
@@ -109,6 +116,9 @@ def test_a_host_that_was_away_catches_up_before_it_serves_and_a_split_loses_noth
     expect(one, "crm status", "two is in standby, in maintenance or in a roll")
     assert one.read("/srv/site/b") == "module\n"
     one.type("crm node ready two")
+    expect(two, "crm status", "it may be part of a package upgrade")
+    assert one.read("/srv/site/b") == "module\n"
+    two.type("crm files send /srv/site")
     expect(one, "cat /srv/site/b", "upgraded")
 
     lab.part()
@@ -126,6 +136,34 @@ def test_a_host_that_was_away_catches_up_before_it_serves_and_a_split_loses_noth
     wakeups = f"grep -h ^voluntary /proc/{one.type('pgrep -x sf-files').strip()}/status"
     before = one.type(wakeups)
     holds_for("the idle worker sleeps", 3, lambda: one.type(wakeups) == before)
+
+
+@pytest.mark.timeout(400)
+def test_a_patch_stays_on_its_host_between_the_halves_of_a_roll_and_after_a_cancel(pair):
+    one, two = pair
+    two.type("crm cluster roll drain; echo upgraded > /srv/site/a")
+    one.type("echo renewed > /srv/site/b")
+    expect(two, "cat /srv/site/b", "renewed")
+    two.type("crm cluster roll return")
+    expect(one, "crm status", "one lacks a change of /srv/site from two")
+    one.type("crm cluster roll drain; crm cluster roll cancel; crm node online one")
+    holds_for("the unpatched host keeps its file", 2, lambda: one.read("/srv/site/a") == "one\n")
+    one.type("crm cluster roll drain; echo upgraded > /srv/site/a; crm cluster roll return")
+    wait_until_current(one)
+
+
+def test_a_change_is_not_put_in_place_while_a_service_starts(pair):
+    one, two = pair
+    two.type("mkfifo /run/web")  # The start blocks until the pipe is read.
+    two.write("/etc/init.d/web", SERVICE, 0o755)
+    one.write("/etc/init.d/web", b"#!/bin/sh\n[ $1 != status ] || exit 3\n", 0o755)
+    one.type("printf 'primitive web lsb:web op start timeout=60s\\nlocation here web -inf: one\\ncommit\\n' | crm configure")
+    expect(two, "ls /run", "web-starts")
+    one.type("cd /srv/site; echo 2 | tee a b")
+    expect(two, "ls -A /srv/site", ".standfast-")
+    holds_for("the start sees the old files", 2, lambda: two.type("cat /srv/site/a /srv/site/b") == "one\none\n")
+    two.type("cat /run/web")
+    expect(two, "cat /run/reloads", "2 2", 8)
 
 
 def test_three_nodes_share_one_file_and_two_of_them_a_folder():

@@ -9,10 +9,10 @@ import pytest
 from lxml import etree
 
 from standfast.base.declared_files import Declaration, Hold, Mode, Problem, encode_problems, parse_declaration, paths_not_current
-from standfast.base.operations import Agent, AgentClass, FilesAwaited, RunAgent
+from standfast.base.operations import Agent, AgentClass, FilesAwaited, RunAgent, RunNativeOperation
 from standfast.base.report import Refused
 from standfast.diagnosis.file_problems import describe_problem
-from standfast.sharing.file_gate import CATCH_UP_US_MAX, FileGate, WorkerSettings
+from standfast.sharing.file_gate import CATCH_UP_US_MAX, SWAP_WAIT_US_MAX, FileGate, SwapGate, WorkerSettings
 from tests.unit.executor.executor_lab import Lab, request
 
 
@@ -44,6 +44,7 @@ def test_parameters_are_read_as_people_write_them():
         ({}, False),
         ({"/srv/a": ()}, True),
         ({"/srv/a": [Problem(Hold.PAUSED)]}, True),
+        ({"/srv/a": [Problem(Hold.UNPATCHED)]}, True),
         ({"/srv/a": [Problem(Hold.BEHIND)]}, False),
     ],
 )
@@ -68,18 +69,62 @@ def test_only_the_start_of_a_service_waits_for_the_files():
         return any(isinstance(each, RunAgent) for each in lab.step(event))
 
     lab = Lab()
-    lab.step(FilesAwaited(is_waiting=True), 0)
+    lab.step(FilesAwaited(is_catching_up=True), 0)
     assert not runs(request("web", "start"))
     assert runs(request("db", "stop"))
     assert runs(request("replica", "promote"))
     assert runs(replace(request("power", "start"), agent=Agent(AgentClass.STONITH, "", "fence_toy")))
-    assert runs(FilesAwaited(is_waiting=False))
+    assert runs(FilesAwaited())
+
+
+def test_a_swap_holds_back_services_but_no_address():
+    lab = Lab()
+    lab.step(FilesAwaited(is_swapping=True), 0)
+    assert any(isinstance(each, RunNativeOperation) for each in lab.step(replace(request("ip", "start"), native=True)))
+    for waiting in (request("web", "start"), request("proxy", "reload")):
+        assert not any(isinstance(each, RunAgent) for each in lab.step(waiting))
+    assert not lab.executor.is_starting_service()
+    lab.step(FilesAwaited())
+    assert lab.executor.is_starting_service()
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_swap_and_a_start_overlap_only_after_the_longest_wait(seed):
+    chance = random.Random(seed)
+    gate, now_us, swap, asked_us, allowed_us, is_starting = SwapGate(), 0, 0, 0, None, False
+    for number in range(1, 300):
+        now_us = min(now_us + chance.choice((1, 1000, 4_000_000)), gate.deadline_us or 1 << 60)
+        if chance.random() < 0.2:
+            swap, asked_us, allowed_us = 0 if swap else number, now_us, None
+            gate.on_news(now_us, swap)
+        elif is_starting or not gate.is_closed:
+            is_starting = chance.random() < 0.8
+        if allowed := gate.review(now_us, is_starting=is_starting):
+            assert (allowed.swap, allowed_us) == (swap, None)
+            assert not is_starting or now_us == asked_us + SWAP_WAIT_US_MAX
+            allowed_us = now_us
+        assert gate.is_closed == (allowed_us is not None and now_us < allowed_us + SWAP_WAIT_US_MAX)
+        assert not swap or allowed_us is not None or (is_starting and now_us < asked_us + SWAP_WAIT_US_MAX)
+
+
+@pytest.mark.parametrize("was_swapping", [True, False])
+def test_starts_wait_for_the_next_worker_only_if_the_last_has_died_in_a_swap(was_swapping):
+    gate = FileGate()
+    gate.on_settings(0, WorkerSettings(1, 1, "n1", {}, True, Mode.ACTIVE, (Declaration("/srv/a"),)))
+    gate.on_caught_up(1)
+    gate.on_worker_lost(5, was_swapping=was_swapping)
+    gate.on_caught_up(0)
+    gate.check(5)
+    assert (gate.opens_at_us is not None) == was_swapping
+    gate.on_caught_up(1)
+    assert gate.opens_at_us is None
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_the_gate_waits_for_each_peer_that_arrives_and_for_none_that_has_gone(seed):
     chance = random.Random(seed)
-    gate, now_us, closed_us = FileGate(is_booting=False), 0, None
+    gate, now_us, closed_us = FileGate(), 0, None
+    gate.open()
     settings = WorkerSettings(0, 1, "n1", {}, True, Mode.ACTIVE, (Declaration("/srv/a"),))
     arrived_at: dict[int, int] = {}
     for _ in range(300):
@@ -104,7 +149,7 @@ def test_the_gate_waits_for_each_peer_that_arrives_and_for_none_that_has_gone(se
 
 
 def test_a_host_that_boots_alone_waits_only_for_its_own_disk():
-    gate = FileGate(is_booting=True)
+    gate = FileGate()
     gate.on_settings(0, WorkerSettings(1, 1, "n1", {}, True, Mode.ACTIVE, (Declaration("/srv/a"),)))
     assert gate.opens_at_us is not None
     gate.on_caught_up(1)

@@ -134,10 +134,12 @@ def test_a_name_outside_the_path_or_an_excluded_one_is_not_ours(tmp_path, name):
         ({"db/PG_VERSION": "15"}, "database"),
         ({"app.db": "SQLite format 3\0"}, "database"),
         (dict.fromkeys("abcdef", ""), "DRBD or NFS"),
+        ({"a/b/c/d": ""}, "levels of folders"),
     ],
 )
 def test_a_database_or_too_many_files_are_refused(tmp_path, monkeypatch, files, said):
     monkeypatch.setattr(file_tree, "ENTRIES_MAX", 5)
+    monkeypatch.setattr(file_tree, "FOLDER_DEPTH_MAX", 3)
     with pytest.raises(TreeFault, match=said):
         scan(site(tmp_path, files))
 
@@ -148,26 +150,98 @@ def test_a_name_is_shown_on_one_line_without_control_characters(tmp_path):
     assert site(tmp_path, {}).full_path(name) == f"{tmp_path}/{shown}"
 
 
-def test_a_discard_that_can_undo_nothing_says_so_during_a_roll(tmp_path):
-    async def discard():
-        declared = DeclaredPath(Declaration(site(tmp_path, {"a": "a"}).path), around)
+@pytest.fixture
+def alone(tmp_path):
+    """Return a context manager that runs tmp_path/site as the only node does, after its first copy."""
+
+    @contextlib.asynccontextmanager
+    async def running(between_starts=contextlib.nullcontext):
+        paths = SimpleNamespace(state_dir=tmp_path, run_dir=tmp_path)
+        around = Surroundings("n1", paths, {}, lambda _offer: None, lambda _report: None, between_starts)
+        declared = DeclaredPath(Declaration(str(tmp_path / "site")), around)
         declared.step(Configured(Mode.ACTIVE, frozenset(), has_other_nodes=False))
-        await declared.obey(Order.SEND)
-        declared.step(Configured(Mode.RECEIVING, frozenset()))
-        (tmp_path / "site/a").write_text("upgraded")
-        await declared.obey(Order.RETRY)
         try:
-            await answer(LocalRequest("files.discard", declared.tree.path), [declared], Mode.RECEIVING)
+            await declared.obey(Order.RETRY)
+            yield declared
         finally:
             declared.close()
             await declared.run()
 
     (tmp_path / "files").mkdir()
-    paths = SimpleNamespace(state_dir=tmp_path, run_dir=tmp_path)
-    around = Surroundings("n1", paths, {}, lambda _offer: None, lambda _report: None)
+    return running
+
+
+def texts(folder):
+    return {each.name: each.read_text() for each in folder.iterdir() if not each.name.startswith(".")}
+
+
+def test_a_discard_that_can_undo_nothing_says_so_during_a_roll(tmp_path, alone):
+    async def discard():
+        async with alone() as declared:
+            declared.step(Configured(Mode.RECEIVING, frozenset()))
+            (tmp_path / "site/a").write_text("upgraded")
+            await declared.obey(Order.RETRY)
+            await answer(LocalRequest("files.discard", declared.tree.path), [declared], Mode.RECEIVING)
+
+    site(tmp_path, {"a": "a"})
     with pytest.raises(Refused) as refused:
         asyncio.run(discard())
     assert "crm files versions" in refused.value.reports[0].remedy
+
+
+def test_a_restored_version_undoes_all_of_its_change_and_no_service_starts_in_the_middle(tmp_path, alone):
+    @contextlib.asynccontextmanager
+    async def between_starts():
+        seen.append(texts(tmp_path / "site"))
+        yield
+        seen.append(texts(tmp_path / "site"))
+
+    async def edit_and_restore():
+        async with alone(between_starts) as declared:
+            declared.store.keep({b"site/a": declared.replica.entry_on_disk(b"site/a")}, "a failed attempt")
+            site(tmp_path, new)
+            await declared.obey(Order.RETRY)
+            request = LocalRequest("files.restore", declared.tree.path, batch=declared.store.kept()[-1].batch)
+            await answer(request, [declared], Mode.ACTIVE)
+
+    old, new, seen = {"a": "old", "b": "old"}, {"a": "new", "b": "new", "added": "new"}, []
+    site(tmp_path, old)
+    asyncio.run(edit_and_restore())
+    assert seen == [new, old]
+
+
+@pytest.mark.parametrize(("packages_after_s", "is_patch"), [(5, True), (-5, False)])
+def test_edits_on_a_stopped_node_are_a_patch_if_the_package_manager_ran(tmp_path, alone, monkeypatch, packages_after_s, is_patch):
+    async def last_change():
+        async with alone() as declared:
+            return declared.replica.versions[b"site/a"].changes[-1]
+
+    monkeypatch.setattr(file_tree, "PACKAGE_DATABASES", (tmp_path / "status",))
+    site(tmp_path, {"a": "old"})
+    asyncio.run(last_change())
+    site(tmp_path, {"a": "new"})
+    (tmp_path / "status").touch()
+    os.utime(tmp_path / "status", (0, (tmp_path / "site/a").stat().st_ctime + packages_after_s))
+    assert asyncio.run(last_change()).is_patch == is_patch
+
+
+def test_a_new_folder_appears_whole_and_a_link_never_before_its_target(tmp_path, store, monkeypatch):
+    source = site(tmp_path / "1", {"a-link": "->z/key", "b": "new", "c": "added", "z/key": "key", "z/cert": "cert"})
+    target = site(tmp_path / "2", {"a-link": "->b", "b": "old"})
+    real, renamed = os.rename, []
+    monkeypatch.setattr(os, "rename", lambda old, new, **folders: (renamed.append(new), real(old, new, **folders)))
+    target.install(replacements(scan(target), scan(source, store)), store.pieces)
+    assert renamed == [b"c", b"z", b"b", b"a-link"]
+
+
+def test_a_busy_file_pushes_out_no_part_of_another_version(tmp_path, store, monkeypatch):
+    monkeypatch.setattr(store_module, "KEPT_PER_NAME_MAX", 2)
+    entries = [scan(site(tmp_path, {"a": str(number)}), store)[b"site/a"] for number in range(5)]
+    store.keep({b"site/a": entries[0], b"site/b": entries[0]}, "")
+    for entry in entries[1:]:
+        store.keep({b"site/a": entry}, "")
+    store.tidy(())
+    assert [each.batch for each in store.kept()] == [1, 1, 4, 5]
 
 
 def test_an_owner_that_this_host_lacks_stops_the_installation(tmp_path, store):

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from standfast.base.declared_files import TOO_LARGE_CAUSE, Declaration, Hold, Problem
+from standfast.base.declared_files import TOO_LARGE_CAUSE, Declaration, Hold, Mode, Problem
 from standfast.base.report import Report, notice
 from standfast.files import replica_effects as fx
 from standfast.files.messages import Offered
@@ -41,13 +41,17 @@ DISK_FAULTS = (OSError, sqlite3.Error)
 
 
 class Surroundings(NamedTuple):
-    """What the declared paths share. `on_news` is called when a path's problems or `is_caught_up` may have changed."""
+    """What the declared paths share. `on_news` is called when a path's problems or `is_caught_up` may have changed.
+
+    The cluster starts no service on this host within `between_starts`.
+    """
 
     node: str
     paths: NodePaths
     subscriptions: Mapping[str, Subscription]
     announce: Callable[[Offered], None]
     on_news: Callable[[Report | None], None]
+    between_starts: Callable[[], contextlib.AbstractAsyncContextManager[None]]
 
 
 class DeclaredPath:
@@ -68,11 +72,13 @@ class DeclaredPath:
             opened.callback(self._watcher.close)
             self._resources = opened.pop_all()
         ours = {name: version for name, version in saved.versions.items() if self.tree.is_ours(name)}
-        self.replica = Replica(surroundings.node, secrets.randbits(62) + 1, saved._replace(versions=ours))
+        self.replica = Replica(surroundings.node, lambda: secrets.randbits(62) + 1, saved._replace(versions=ours))
         self.problems: tuple[Problem, ...] | None = None
         """None until the first round has ended."""
         self.failure_output = ""
         self.is_caught_up = self._is_closing = self._needs_whole_scan = False
+        self._is_frozen = self._was_frozen = True
+        """A stopped cluster counts as frozen too."""
         self._turn = asyncio.Lock()
         self._retries = 0
         self._retry_at_s: float | None = None
@@ -83,6 +89,9 @@ class DeclaredPath:
             # This also drops each name that would lead out of the declared path.
             ours = {name: version for name, version in event.offer.versions.items() if self.tree.is_ours(name)}
             event = event._replace(offer=msgspec.structs.replace(event.offer, versions=ours))
+        elif isinstance(event, fx.Configured):
+            self._is_frozen = event.mode is Mode.FROZEN
+            self._was_frozen |= self._is_frozen
         self.replica.step(event)
         self.is_caught_up = False
         self._wake.set()
@@ -138,11 +147,19 @@ class DeclaredPath:
         while not self._is_closing and not self._is_being_edited:
             self._scan()
             self._watcher.clear()
+            self._notice_new_packages()
             skips_turn = self._turn_ends_s is not None and time.monotonic() >= self._turn_ends_s
             if not await self._perform(self.replica.step(fx.Proceed(skips_turn))):
                 if self.store.needs_tidying and not self._needs_whole_scan:
                     self.store.tidy([*(each.entry for each in self.replica.versions.values()), *self.replica.edits.values()])
                 return
+
+    def _notice_new_packages(self) -> None:
+        """Hosts are also patched while the whole cluster is in maintenance, or is stopped on them."""
+        if self._was_frozen and not self._is_frozen and not self._needs_whole_scan:
+            self._was_frozen = False
+            if self.replica.versions and self.tree.has_change_before_packages(self.replica.edits):
+                self.replica.step(fx.PackagesChanged())
 
     def _report(self) -> float | None:
         """Publish the problems, and return when to look again even if nothing happens."""
@@ -272,14 +289,14 @@ class DeclaredPath:
         await self.fetch(task.peer, (each.after for each in replacements.values()))
         is_checked = not self.declaration.check or await self._check_preview(replacements)
         reason = f"replaced from {task.peer}" if task.peer else "discarded"
-        self.store.begin_install(replacements, reason)
+        await self._replace(replacements, reason)
         try:
-            self.tree.install(replacements, self.store.pieces)
             if not is_checked:
                 await self._check()
             await self._reload()
         except (CommandFailed, OSError) as fault:
-            self._undo_install()
+            async with self._around.between_starts():
+                self._undo_install()
             if isinstance(fault, CommandFailed) and fault.stage is fx.Stage.RELOAD:
                 with contextlib.suppress(CommandFailed):
                     await self._reload()
@@ -287,6 +304,21 @@ class DeclaredPath:
         changed = problem_with(Hold.BEHIND, replacements)
         what = f"{self.declaration.path}: {changed.total} {'entry' if changed.total == 1 else 'entries'} {reason}"
         self._around.on_news(notice("files.installed", what, ", ".join(changed.files)))
+
+    async def _replace(self, replacements: Mapping[Name, fx.Replacement], reason: str) -> None:
+        """Begin an installation, and put its entries in place. After an OSError, it has been undone."""
+        self.store.begin_install(replacements, reason)
+        async with contextlib.AsyncExitStack() as swapping:
+            try:
+                staged = self.tree.stage(replacements, self.store.pieces)
+                if len(replacements) > 1:  # One rename is atomic.
+                    await swapping.enter_async_context(self._around.between_starts())
+                self.tree.swap(staged)
+                await swapping.aclose()
+                self.tree.sync(replacements)
+            except OSError:
+                self._undo_install()
+                raise
 
     def _undo_install(self) -> None:
         if replacements := self.store.unfinished_install():
@@ -301,16 +333,11 @@ class DeclaredPath:
         if any(map(self.store.lacks, lacking.values())):
             raise TreeFault(f"{peer or 'this host'} no longer has the content")
 
-    def write(self, entries: Mapping[Name, Entry], reason: str) -> None:
+    async def write(self, entries: Mapping[Name, Entry | None], reason: str) -> None:
         """Edit the files for a person, within `between_tasks`. The edit then takes its way like any other."""
         on_disk = {name: self.replica.entry_on_disk(name) for name in entries}
         replacements = {n: fx.Replacement(on_disk[n], entry) for n, entry in entries.items() if not is_same(on_disk[n], entry)}
-        self.store.begin_install(replacements, reason)
-        try:
-            self.tree.install(replacements, self.store.pieces)
-        except OSError:
-            self._undo_install()
-            raise
+        await self._replace(replacements, reason)
         self.store.end_install()
 
     async def _check(self) -> None:

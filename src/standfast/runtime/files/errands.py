@@ -118,4 +118,4 @@ async def _write_declared_file(holder: DeclaredPath, errand: messages.WriteFile)
     entry = Entry(Kind.FILE, stat.S_IMODE(errand.mode), errand.owner, errand.group, digest, size, time.time_ns())
     async with holder.between_tasks():
         holder.store.add(digest, (errand.content[offset : offset + PIECE_BYTES] for offset in range(0, size, PIECE_BYTES)))
-        holder.write({name_within(holder, errand.path): entry}, "replaced by crm cluster copy")
+        await holder.write({name_within(holder, errand.path): entry}, "replaced by crm cluster copy")

@@ -14,7 +14,7 @@ from standfast.base.declared_files import Mode, is_within
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.files.replica_effects import Order
-from standfast.files.versions import Entry, Kind, Name, is_same, parent_of
+from standfast.files.versions import Entry, Kind, Name, is_folder, is_same, parent_of
 from standfast.runtime.files.declared_path import DeclaredPath
 from standfast.runtime.files.store import Kept
 
@@ -60,17 +60,18 @@ async def answer(request: LocalRequest, declared: Iterable[DeclaredPath], mode: 
             what = f"{request.path} has no version {request.batch} on this host"
             raise Refused(error("files.no-version", what, "", "leave the number out to list them"))
         if request.verb == "files.restore":
-            path.write(_with_folders(path, entries), f"replaced by version {request.batch}")
+            await path.write(_with_folders(path, entries), f"replaced by version {request.batch}")
             return {"count": len(entries)}
         now = {each: entry for each in entries if (entry := path.replica.entry_on_disk(each))}
-        return {"text": "".join(_compare(path, (f"version {request.batch}", entries), ("now", now)))}
+        then = {each: entry for each, entry in entries.items() if entry}
+        return {"text": "".join(_compare(path, (f"version {request.batch}", then), ("now", now)))}
 
 
 async def _refuse_blind_discard(path: DeclaredPath) -> None:
     """A host that sends nothing still saves the edits that pass the check. Only a peer's files show which those are."""
     async with path.between_tasks():
         if not path.replica.edits and not path.replica.trees_of_peers():
-            why = "no other node shows its files while it is offline, in standby or in a roll"
+            why = "no other node shows its files while it is offline, in standby or in maintenance"
             remedy = f"crm files versions {quoted(path.declaration.path)} lists what you can bring back"
             raise Refused(error("files.no-peer", "nothing was undone", why, remedy))
 
@@ -83,10 +84,10 @@ def _is_below(name: Name, folder: Name) -> bool:
     return name == folder or name.startswith(folder + b"/")
 
 
-def _with_folders(path: DeclaredPath, entries: dict[Name, Entry]) -> dict[Name, Entry]:
+def _with_folders(path: DeclaredPath, entries: dict[Name, Entry | None]) -> dict[Name, Entry | None]:
     """Add the newest kept version of each folder that the entries need, and that has been deleted."""
-    folders = {each.name: each.entry for each in path.store.kept() if each.entry.kind is Kind.FOLDER}
-    for name in list(entries):
+    folders = {each.name: each.entry for each in path.store.kept() if is_folder(each.entry)}
+    for name in [name for name, entry in entries.items() if entry]:
         parent = parent_of(name)
         while parent in folders and path.replica.entry_on_disk(parent) is None:
             entries.setdefault(parent, folders[parent])
@@ -96,7 +97,7 @@ def _with_folders(path: DeclaredPath, entries: dict[Name, Entry]) -> dict[Name, 
 
 def _list_batches(path: DeclaredPath, kept: list[Kept]) -> Iterator[str]:
     batches: dict[int, list[Kept]] = {}
-    for each in kept:
+    for each in sorted(kept, key=lambda each: (each.batch, each.entry is None, each.name)):
         batches.setdefault(each.batch, []).append(each)
     for number, (first, *rest) in batches.items():
         when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(first.at_s))

@@ -7,9 +7,11 @@ migration in `Store.__init__`, and a test with tests/unit/files/format-1.sql.
 from __future__ import annotations
 
 import hashlib
+import itertools
 import os
 import sqlite3
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -25,9 +27,9 @@ from standfast.host.file_tree import TreeFault
 FORMAT = 1
 KEPT_BYTES_MAX = TREE_BYTES_MAX
 KEPT_ENTRIES_MAX = 50_000
-"""The limits for replaced entries. The oldest go first. A whole tree fits, so one change can always be taken back."""
+"""The limits for replaced entries. The oldest batches go first. A whole tree fits, so one change can always be taken back."""
 KEPT_PER_NAME_MAX = 100
-"""A file that changes all the time must not push out the history of the others."""
+"""A batch goes once each of its names is in this many newer ones, so that a busy file pushes out no other file's history."""
 FREE_BYTES_MIN = 64 << 20
 """No content is stored on a disk with less room, because the cluster's journal is on it too."""
 TIDY_AFTER_BYTES = 16 << 20
@@ -49,19 +51,22 @@ COMMIT;
 _ENCODE = msgspec.msgpack.Encoder().encode
 _VERSION, _ENTRY, _REPLACEMENT = (
     msgspec.msgpack.Decoder(Version),
-    msgspec.msgpack.Decoder(Entry),
+    msgspec.msgpack.Decoder(Entry | None),
     msgspec.msgpack.Decoder(Replacement),
 )
 
 
 class Kept(NamedTuple):
-    """An entry that was replaced, or a rival in a conflict. The entries of one `batch` were kept together."""
+    """An entry that was replaced, or a rival in a conflict. It is None if the change has added the name.
+
+    A `batch` holds every name of one change, so that bringing it back undoes all of that change.
+    """
 
     batch: int
     at_s: int
     reason: str
     name: Name
-    entry: Entry
+    entry: Entry | None
 
 
 def store_file(state_dir: Path, declared_path: str) -> Path:
@@ -71,7 +76,10 @@ def store_file(state_dir: Path, declared_path: str) -> Path:
 class Store:
     """The database of one declared path. Methods raise sqlite3.Error or OSError.
 
-    Invariant: a digest is in `contents` only if `pieces` has all of its content, verified.
+    Invariants:
+
+    - A digest is in `contents` only if `pieces` has all of its content, verified.
+    - A batch of `kept` is there whole, or not at all.
     """
 
     def __init__(self, file: Path) -> None:
@@ -81,7 +89,7 @@ class Store:
         self._db = sqlite3.connect(file, check_same_thread=False)
         try:
             for setting in (
-                "page_size=16384",
+                "page_size=32768",
                 "locking_mode=EXCLUSIVE",
                 "journal_mode=WAL",
                 "synchronous=FULL",
@@ -113,9 +121,10 @@ class Store:
     def save(self, save: Save) -> None:
         """Store the versions, keep the entries that they replace, and end the installation, all in one transaction."""
         replaced = {}
-        for name, version in save.versions.items():
+        (has_versions,) = self._db.execute("SELECT EXISTS (SELECT * FROM versions)").fetchone()
+        for name, version in save.versions.items() if has_versions else ():
             row = self._db.execute("SELECT version FROM versions WHERE name = ?", (name,)).fetchone()
-            if row and (old := _VERSION.decode(row[0]).entry) and not is_same(old, version.entry):
+            if not is_same(old := _VERSION.decode(row[0]).entry if row else None, version.entry):
                 replaced[name] = old
         with self._db:
             self._keep(replaced, "edited here")
@@ -130,7 +139,7 @@ class Store:
     def begin_install(self, replacements: Mapping[Name, Replacement], reason: str) -> None:
         """Keep the entries that are about to be replaced, and record what a crash would leave half done."""
         with self._db:
-            self._keep({name: each.before for name, each in replacements.items() if each.before}, reason)
+            self._keep({name: each.before for name, each in replacements.items()}, reason)
             self._db.executemany("INSERT INTO installing VALUES (?, ?)", ((n, _ENCODE(r)) for n, r in replacements.items()))
 
     def unfinished_install(self) -> dict[Name, Replacement]:
@@ -146,17 +155,29 @@ class Store:
         with self._db:
             self._keep(entries, reason)
 
-    def _keep(self, entries: Mapping[Name, Entry], reason: str) -> None:
+    def _keep(self, entries: Mapping[Name, Entry | None], reason: str) -> None:
+        if not any(entry and entry.kind is not Kind.FOLDER for entry in entries.values()):
+            # Nothing is lost if names are only added. A folder is kept without them, which may be a whole first copy.
+            entries = {name: entry for name, entry in entries.items() if entry}
+        if self._is_kept_already(entries):
+            return
         (batch,) = self._db.execute("SELECT coalesce(max(batch), 0) + 1 FROM kept").fetchone()
-        newest_first = "FROM kept WHERE name = ? ORDER BY rowid DESC"
+        at_s = int(time.time())
+        rows = ((batch, at_s, reason, name, _ENCODE(entry)) for name, entry in entries.items())
+        self._db.executemany("INSERT INTO kept VALUES (?, ?, ?, ?, ?)", rows)
+        self._bytes_since_tidy += sum(4096 + (entry.size if entry else 0) for entry in entries.values())
+
+    def _is_kept_already(self, entries: Mapping[Name, Entry | None]) -> bool:
+        """Return True if one batch is the newest of all these names, and has these entries. A retry then adds no batch."""
+        newest, batches = "SELECT batch, entry FROM kept WHERE name = ? ORDER BY rowid DESC LIMIT 1", set()
         for name, entry in entries.items():
-            newest = self._db.execute(f"SELECT entry {newest_first} LIMIT 1", (name,)).fetchone()
-            if newest and is_same(_ENTRY.decode(newest[0]), entry):
+            row = self._db.execute(newest, (name,)).fetchone()
+            if row is None and entry is None:
                 continue
-            self._db.execute("INSERT INTO kept VALUES (?, ?, ?, ?, ?)", (batch, int(time.time()), reason, name, _ENCODE(entry)))
-            surplus = f"DELETE FROM kept WHERE rowid IN (SELECT rowid {newest_first} LIMIT -1 OFFSET ?)"  # noqa: S608
-            self._db.execute(surplus, (name, KEPT_PER_NAME_MAX))
-            self._bytes_since_tidy += entry.size + 4096
+            if row is None or not is_same(_ENTRY.decode(row[1]), entry):
+                return False
+            batches.add(row[0])
+        return len(batches) <= 1
 
     def kept(self) -> list[Kept]:
         """Return the kept entries, oldest first."""
@@ -168,22 +189,26 @@ class Store:
         return self._bytes_since_tidy >= TIDY_AFTER_BYTES
 
     def tidy(self, in_use: Iterable[Entry | None]) -> None:
-        """Drop the oldest kept entries beyond the limits, and all content that neither the rest nor `in_use` refers to."""
+        """Drop the oldest batches beyond the limits, and all content that neither the rest nor `in_use` refers to."""
         needed = {entry.content for entry in in_use if entry}
-        size, dropped = 0, []
-        for count, (row, data) in enumerate(self._db.execute("SELECT rowid, entry FROM kept ORDER BY rowid DESC").fetchall()):
-            entry = _ENTRY.decode(data)
-            size += 0 if entry.content in needed else entry.size
-            if count < KEPT_ENTRIES_MAX and size <= KEPT_BYTES_MAX:
-                needed.add(entry.content)
+        size, count, dropped, newer = 0, 0, [], Counter[Name]()
+        for number, members in itertools.groupby(reversed(self.kept()), lambda each: each.batch):
+            batch = {each.name: each.entry for each in members}
+            sizes = {entry.content: entry.size for entry in batch.values() if entry and entry.content not in needed}
+            is_outnumbered = all(newer[name] >= KEPT_PER_NAME_MAX for name in batch)
+            if not is_outnumbered:
+                size, count = size + sum(sizes.values()), count + len(batch)
+                newer.update(batch.keys())
+            if is_outnumbered or count > KEPT_ENTRIES_MAX or size > KEPT_BYTES_MAX:
+                dropped.append((number,))
             else:
-                dropped.append((row,))
+                needed.update(sizes)
         unused = [
             row for row in self._db.execute("SELECT digest FROM contents UNION SELECT digest FROM pieces") if row[0] not in needed
         ]
         self._digests.difference_update(digest for (digest,) in unused)
         with self._db:
-            self._db.executemany("DELETE FROM kept WHERE rowid = ?", dropped)
+            self._db.executemany("DELETE FROM kept WHERE batch = ?", dropped)
             self._db.executemany("DELETE FROM contents WHERE digest = ?", unused)
             self._db.executemany("DELETE FROM pieces WHERE digest = ?", unused)
         self._bytes_since_tidy = 0
@@ -212,16 +237,17 @@ class Store:
                 return
             number += 1
 
-    def add(self, digest: bytes, pieces: Iterable[bytes]) -> None:
-        if digest not in self._digests:
-            writer = self.writer(digest)
-            for piece in pieces:
-                writer.add(piece)
-
-    def writer(self, digest: bytes) -> ContentWriter:
-        """Begin to store a content. It becomes durable with the next transaction."""
-        self._db.execute("DELETE FROM pieces WHERE digest = ?", (digest,))
-        return ContentWriter(self, digest)
+    def add(self, digest: bytes, content: bytes | Iterable[bytes]) -> None:
+        """Store a content. The caller vouches for the digest of a single piece, while several pieces are verified."""
+        if digest in self._digests:
+            return
+        if isinstance(content, bytes):
+            self.add_piece(digest, 0, content)
+            self.mark_complete(digest)
+            return
+        writer = ContentWriter(self, digest)
+        for piece in content:
+            writer.add(piece)
 
     def add_piece(self, digest: bytes, number: int, data: bytes) -> None:
         self._bytes_since_tidy += len(data)
@@ -232,7 +258,9 @@ class Store:
                 raise TreeFault(f"the disk of {self._file.parent} is nearly full")
             self._db.commit()  # An open transaction takes its room twice.
             self._room_bytes = FREE_BYTES_MIN // 4
-        self._db.execute("INSERT INTO pieces VALUES (?, ?, ?)", (digest, number, data))
+        self._db.execute("INSERT OR REPLACE INTO pieces VALUES (?, ?, ?)", (digest, number, data))
+        if len(data) == PIECE_BYTES:  # A reader goes on after a full piece, and must not find what a failed attempt has left.
+            self._db.execute("DELETE FROM pieces WHERE digest = ? AND number > ?", (digest, number))
 
     def mark_complete(self, digest: bytes) -> None:
         self._db.execute("INSERT OR IGNORE INTO contents VALUES (?)", (digest,))
@@ -240,7 +268,7 @@ class Store:
 
 
 class ContentWriter:
-    """Stores one content, and makes it available as soon as its pieces match the digest."""
+    """Stores one content, and makes it available as soon as its pieces match the digest. The next transaction syncs it."""
 
     def __init__(self, store: Store, digest: bytes) -> None:
         self.digest = digest

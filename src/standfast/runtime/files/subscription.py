@@ -37,7 +37,7 @@ class _Fetch:
             self.received_bytes += len(piece)
             if digest in self.awaited:
                 self.awaited.remove(digest)
-                self._writer = self.store.writer(digest)
+                self._writer = ContentWriter(self.store, digest)
             if self._writer is None or self._writer.digest != digest or self.received_bytes > TREE_BYTES_MAX:
                 raise TreeFault("the other node has sent more than was asked for")
             self._writer.add(piece)

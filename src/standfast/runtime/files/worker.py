@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import fcntl
+import itertools
 import os
 import socket
 import sys
-from collections.abc import Coroutine
+from collections.abc import AsyncIterator, Coroutine
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -17,7 +18,7 @@ import msgspec
 
 from standfast.base.declared_files import Declaration, Hold, Mode, Problem
 from standfast.base.decoding import DECODE_ERRORS
-from standfast.base.ids import NodeId
+from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, Report, error, warning
 from standfast.diagnosis.file_problems import describe_problem
 from standfast.files import messages
@@ -34,12 +35,16 @@ from standfast.runtime.files.subscription import Subscription, serve_contents
 from standfast.runtime.local_host import load_config
 from standfast.runtime.node_start import NodePaths
 from standfast.runtime.supervisor import set_process_name
-from standfast.sharing.file_gate import WorkerNews, WorkerSettings
+from standfast.sharing.file_gate import SWAP_WAIT_US_MAX, SwapAllowed, WorkerNews, WorkerSettings
 
 CONNECTIONS_MAX = 128
+SETTINGS_WAITING_MAX = 64
 REOPEN_S = 10.0
 """How long to wait before the next attempt to open a store or a port."""
 FIRST_REQUEST_WAIT_S = 10.0
+SWAP_ANSWER_WAIT_S = 2 * SWAP_WAIT_US_MAX / US_PER_S
+"""A manager that takes longer to answer hangs, and starts nothing."""
+_MANAGER_MESSAGES: msgspec.json.Decoder[WorkerSettings | SwapAllowed] = msgspec.json.Decoder(WorkerSettings | SwapAllowed)
 
 
 class Worker:
@@ -56,16 +61,23 @@ class Worker:
         self._errands: set[asyncio.Task[Any]] = set()
         self._last_endpoint: tuple[list[tuple[int, int] | None], Path, ChannelEndpoint] | None = None
         self._news = WorkerNews(0, {})
-        self._around = Surroundings(settings.name, paths, self._subscriptions, self._announce, self._send_news)
+        self._swap, self._swap_numbers = 0, itertools.count(1)
+        self._swap_turn, self._may_swap = asyncio.Lock(), asyncio.Event()
+        self._has_manager = True
+        self._around = Surroundings(
+            settings.name, paths, self._subscriptions, self._announce, self._send_news, self._between_starts
+        )
         self._api = JsonLineServer(paths.run_dir / "files.sock", 0o600, self._on_local_request, lambda _caller: None)
 
     async def run(self, lines: asyncio.StreamReader) -> None:
         """Follow the manager's settings until it closes the pipe. Then finish the tasks and errands that have begun."""
         await self._api.start()
         self._in_background(self._listen())
+        waiting: asyncio.Queue[WorkerSettings | None] = asyncio.Queue(SETTINGS_WAITING_MAX)
+        self._in_background(self._read_messages(lines, waiting))
         await self._follow(self._settings)
-        while line := await lines.readline():
-            await self._follow(msgspec.json.decode(line, type=WorkerSettings))
+        while settings := await waiting.get():
+            await self._follow(settings)
         await self._follow(self._settings._replace(declarations=(), peers={}))
         await asyncio.gather(*self._errands, return_exceptions=True)
         for task in self._background:
@@ -78,6 +90,33 @@ class Worker:
         task.add_done_callback(self._background.discard)
 
     # ---- settings and news -----------------------------------------------------------------------------------------
+
+    async def _read_messages(self, lines: asyncio.StreamReader, waiting: asyncio.Queue[WorkerSettings | None]) -> None:
+        """Take an answer at once. New settings may have to wait for the installation that waits for it."""
+        while line := await lines.readline():
+            if isinstance(message := _MANAGER_MESSAGES.decode(line), WorkerSettings):
+                await waiting.put(message)
+            elif message.swap == self._swap:
+                self._may_swap.set()
+        self._has_manager = False
+        self._may_swap.set()
+        await waiting.put(None)
+
+    @contextlib.asynccontextmanager
+    async def _between_starts(self) -> AsyncIterator[None]:
+        """Wait until the cluster starts no service on this host, and keep it from starting one during the block."""
+        async with self._swap_turn:
+            self._swap = next(self._swap_numbers)
+            self._may_swap.clear()
+            self._send_news(None)
+            try:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(SWAP_ANSWER_WAIT_S if self._has_manager else 0):
+                        await self._may_swap.wait()
+                yield
+            finally:
+                self._swap = 0
+                self._send_news(None)
 
     async def _follow(self, settings: WorkerSettings) -> None:
         ended = self._running.keys() - settings.declarations
@@ -105,7 +144,7 @@ class Worker:
     def _configure(self, path: DeclaredPath) -> None:
         settings, declaration = self._settings, path.declaration
         peers = frozenset(filter(declaration.is_for, settings.peers.values()))
-        path.step(fx.Configured(settings.mode, peers, declaration.source, settings.has_other_nodes))
+        path.step(fx.Configured(settings.mode, peers, declaration.source, settings.has_other_nodes, settings.is_taken_out))
 
     async def _keep_path(self, declaration: Declaration) -> None:
         while declaration in self._running:
@@ -130,7 +169,7 @@ class Worker:
             each.path in self._faults or (each.path in self._declared and self._declared[each.path].is_caught_up)
             for each in self._settings.declarations
         )
-        news = WorkerNews(self._settings.number if is_caught_up else self._news.caught_up, problems)
+        news = WorkerNews(self._settings.number if is_caught_up else self._news.caught_up, problems, swap=self._swap)
         reports = [report] if report else []
         for name, each in problems.items():
             for problem in set(each).difference(self._news.problems.get(name, ())):

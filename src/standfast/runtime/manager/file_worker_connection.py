@@ -19,13 +19,13 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.base.operations import FilesAwaited
 from standfast.base.report import Refused, Report, error, warning
-from standfast.base.roll_record import read_roll
+from standfast.base.roll_record import RollStep, read_roll
 from standfast.compat.xml_text import PRIVATE_SET_TAG
 from standfast.controller import cib_queries
 from standfast.controller.controller import Controller
 from standfast.runtime.node_start import NodePaths
 from standfast.runtime.supervisor import CHILD_UPTIME_TO_RESET_BACKOFF_S, RESTART_DELAYS_S
-from standfast.sharing.file_gate import FileGate, WorkerNews, WorkerSettings
+from standfast.sharing.file_gate import FileGate, SwapAllowed, SwapGate, WorkerNews, WorkerSettings
 
 CHANNEL_OPEN_S = 60.0
 """How long a node without declared files listens after a request."""
@@ -43,12 +43,15 @@ class FileWorkerConnection:
     def __init__(
         self,
         controller: Controller,
+        is_starting_service: Callable[[], bool],
         paths: NodePaths,
         to_manager: Callable[[SetNodeAttribute | FilesAwaited], None],
         on_report: Callable[[Report], None],
     ) -> None:
         self._controller, self._paths, self._to_manager, self._log = controller, paths, to_manager, on_report
-        self._gate = FileGate(is_booting=not controller.identity.is_node_started)
+        self._is_starting_service = is_starting_service
+        self._gate, self._swap_gate = FileGate(), SwapGate()
+        self._awaited = FilesAwaited()
         self._gate_timer: asyncio.TimerHandle | None = None
         self._reviewed: tuple[object, ...] = ()
         self._declared_at: tuple[object, ...] = ()
@@ -64,6 +67,8 @@ class FileWorkerConnection:
 
     def review(self) -> None:
         """Act on the changes of the CIB and of the membership. Call this after each event of the manager."""
+        if self._swap_gate.deadline_us is not None:
+            self._follow_gates()
         controller = self._controller
         cib, members, is_synced = controller.cib, controller.managers.members, controller.is_cib_synced
         if (state := (cib.version, members, is_synced)) == self._reviewed:
@@ -109,39 +114,38 @@ class FileWorkerConnection:
         has_other_nodes = bool(peers) or len(cib_queries.configured_nodes(self._controller.cib.root)) > 1
         valid = (each for each in self._declared.values() if isinstance(each, Declaration))
         declarations = tuple(each for each in valid if each.is_for(managers.name(managers.local)))
+        is_frozen = self._is_set("maintenance") or managers.settings.option("maintenance-mode") == "true"
+        is_taken_out = self._is_set("maintenance") or self._is_set("standby") or self._has_turn_in_roll()
         settings = WorkerSettings(
             last.number if last else 0,
             managers.local,
             managers.name(managers.local),
             peers,
             has_other_nodes,
-            self._mode(),
+            Mode.FROZEN if is_frozen else Mode.RECEIVING if is_taken_out else Mode.ACTIVE,
             declarations,
+            is_taken_out,
         )
         if settings != last:
             self._settings = settings._replace(number=settings.number + 1)
-            self._write_settings()
-            self._gate.on_settings(time.monotonic_ns() // 1000, self._settings)
-            self._follow_gate()
+            self._write(self._settings)
+            self._gate.on_settings(_now_us(), self._settings)
+            self._follow_gates()
         self._publish()
 
-    def _mode(self) -> Mode:
-        managers, root = self._controller.managers, self._controller.cib.root
-        permanent = merge_attribute_sets(root.iterfind(f"configuration/nodes/node[@id='{managers.local}']/instance_attributes"))
-        attributes = permanent, cib_queries.transient_attributes(root, managers.local)
+    def _is_set(self, attribute: str) -> bool:
+        local, root = self._controller.managers.local, self._controller.cib.root
+        permanent = merge_attribute_sets(root.iterfind(f"configuration/nodes/node[@id='{local}']/instance_attributes"))
+        return any(is_true(each.get(attribute, "")) for each in (permanent, cib_queries.transient_attributes(root, local)))
 
-        def is_set(name: str) -> bool:
-            return any(is_true(each.get(name, "")) for each in attributes)
+    def _has_turn_in_roll(self) -> bool:
+        """A turn goes on after the standby, while the services start for the first time with the new packages."""
+        managers, roll = self._controller.managers, read_roll(self._controller.cib.root)
+        return roll is not None and roll.node == managers.name(managers.local) and roll.step is not RollStep.CHECK
 
-        if is_set("maintenance") or managers.settings.option("maintenance-mode") == "true":
-            return Mode.FROZEN
-        # A host that a roll has patched is online again while the next host still has the old packages.
-        keeps_changes = is_set("standby") or is_set(declared_files.KEEP_CHANGES_ATTRIBUTE) or read_roll(root) is not None
-        return Mode.RECEIVING if keeps_changes else Mode.ACTIVE
-
-    def _write_settings(self) -> None:
-        if self._input is not None and self._settings is not None and not self._input.is_closing():
-            self._input.write(msgspec.json.encode(self._settings) + b"\n")
+    def _write(self, message: WorkerSettings | SwapAllowed | None) -> None:
+        if self._input is not None and message is not None and not self._input.is_closing():
+            self._input.write(msgspec.json.encode(message) + b"\n")
 
     # ---- from the worker to the manager ----------------------------------------------------------------------------
 
@@ -150,7 +154,8 @@ class FileWorkerConnection:
             self._log(report)
         self._problems = news.problems
         self._gate.on_caught_up(news.caught_up)
-        self._follow_gate()
+        self._swap_gate.on_news(_now_us(), news.swap)
+        self._follow_gates()
         self._publish()
 
     def _publish(self) -> None:
@@ -165,21 +170,23 @@ class FileWorkerConnection:
             self._published = value
             self._to_manager(SetNodeAttribute(FILES_ATTRIBUTE, value))
 
-    def _follow_gate(self) -> None:
-        opens_at_us = self._gate.opens_at_us
-        if opens_at_us is not None and self._gate_timer is None:
-            self._gate_timer = asyncio.get_running_loop().call_at(opens_at_us / 1e6, self._on_gate_overdue)
-            self._to_manager(FilesAwaited(is_waiting=True))
-        elif opens_at_us is None and self._gate_timer is not None and not self._is_closed:
+    def _follow_gates(self) -> None:
+        """Tell the executor what must wait, and only then let the worker swap."""
+        now_us = _now_us()
+        if self._gate.opens_at_us is not None and now_us >= self._gate.opens_at_us:
+            what = "services may start here although the declared files are not current yet"
+            self._log(warning("files.late", what, "catching up takes too long", "crm files status"))
+            self._gate.open()
+        allowed = self._swap_gate.review(now_us, is_starting=self._is_starting_service())
+        if self._gate_timer is not None:
             self._gate_timer.cancel()
-            self._gate_timer = None
-            self._to_manager(FilesAwaited(is_waiting=False))
-
-    def _on_gate_overdue(self) -> None:
-        what = "services may start here although the declared files are not current yet"
-        self._log(warning("files.late", what, "catching up takes too long", "crm files status"))
-        self._gate.open()
-        self._follow_gate()
+        due_us = min(filter(None, (self._gate.opens_at_us, self._swap_gate.deadline_us)), default=None)
+        self._gate_timer = None if due_us is None else asyncio.get_running_loop().call_at(due_us / 1e6, self._follow_gates)
+        awaited = FilesAwaited(self._gate.opens_at_us is not None, self._swap_gate.is_closed)
+        if awaited != self._awaited and not self._is_closed:
+            self._awaited = awaited
+            self._to_manager(awaited)
+        self._write(allowed)
 
     # ---- the process -----------------------------------------------------------------------------------------------
 
@@ -202,11 +209,10 @@ class FileWorkerConnection:
                     error("files.worker", "the process that copies the declared files has failed", fault, "it is started again")
                 )
                 failure = (Problem(Hold.UNREADABLE, cause="the process that copies the files has failed"),)
+                self._gate.on_worker_lost(_now_us(), was_swapping=self._swap_gate.is_closed)
                 self._on_news(
                     WorkerNews(0, {each.path: failure for each in self._declared.values() if isinstance(each, Declaration)})
                 )
-                self._gate.open()
-                self._follow_gate()
                 deaths = 1 if time.monotonic() - began_s > CHILD_UPTIME_TO_RESET_BACKOFF_S else deaths + 1
                 await asyncio.sleep(RESTART_DELAYS_S[min(deaths, len(RESTART_DELAYS_S) - 1)])
         self._task = None
@@ -224,7 +230,7 @@ class FileWorkerConnection:
         assert process.stdin is not None
         assert process.stdout is not None
         self._input = process.stdin
-        self._write_settings()
+        self._write(self._settings)
         self._start_or_stop_worker()
         with contextlib.closing(process.stdin), contextlib.suppress(ValueError, *DECODE_ERRORS):
             while line := await process.stdout.readline():
@@ -232,3 +238,7 @@ class FileWorkerConnection:
         self._input = None
         code = await process.wait()
         return f"exit code {code}" if code else ""
+
+
+def _now_us() -> int:
+    return time.monotonic_ns() // 1000

@@ -168,7 +168,9 @@ class ManagerProcessRunner:
         self._secrets = SecretAccess(SecretLedger(state_dir), self._handle_manager_event)
         self._tickler = ClientTickler(self._handle_manager_event, on_report)
         paths = NodePaths(config_file, run_dir, state_dir)
-        self._files = FileWorkerConnection(node.controller, paths, self._handle_manager_event, on_report)
+        self._files = FileWorkerConnection(
+            node.controller, node.executor.is_starting_service, paths, self._handle_manager_event, on_report
+        )
         self._late_renewals = 0
         self._leaves_cluster_at_exit = False
         self._wire = PacketCaptureService()

@@ -138,7 +138,11 @@ def _keep_old_file(path: Path, suffix: str, undo: Undo) -> SettingsFile | None:
 def _read(place: Path) -> tuple[Entry | None, SettingsFile | None]:
     """Return what is at `place`, and also its contents if it is a file."""
     tree, pieces = Tree(Declaration(str(place))), list[bytes]()
-    entry = tree.read([tree.top], lambda _: None, lambda _, found: pieces.extend(found)).get(tree.top)
+
+    def collect(_digest: bytes, content: bytes | Iterable[bytes]) -> None:
+        pieces.extend([content] if isinstance(content, bytes) else content)
+
+    entry = tree.read([tree.top], lambda _: None, collect).get(tree.top)
     if entry is None or entry.kind is not Kind.FILE:
         return entry, None
     return entry, SettingsFile(str(place), b"".join(pieces), entry.mode, entry.owner, entry.group)

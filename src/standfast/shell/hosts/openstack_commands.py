@@ -218,7 +218,9 @@ def is_address_in(address: str, addresses: Sequence[str]) -> bool:
 def security_rule_creation_report(request: HttpRequest, reply: HttpReply) -> Report:
     """Return a report on the outcome of a request to create a security group rule."""
     rule = (request.body or {}).get("security_group_rule", {})
-    what = f"{str(rule.get('protocol')).upper()} port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
+    what = (
+        f"{str(rule.get('protocol')).upper()} port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
+    )
     answer = classify_response(request, reply)
     if answer in (ResponseVerdict.DONE, ResponseVerdict.CONFLICT):
         return notice("openstack.rule-made", f"{what} is open now")

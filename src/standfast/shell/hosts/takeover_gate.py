@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.cluster_status import ObservedClusterState
-from standfast.base.declared_files import Hold, paths_not_current
+from standfast.base.declared_files import HOLDS_OF_PATCHING, paths_not_current
 from standfast.base.report import Refused, Severity
 from standfast.client.daemon_connection import engine_status
 from standfast.client.readiness_requests import ReadinessRequester
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
 
 POLL_INTERVAL_S = 1.0
-_CODES_THAT_ARE_NO_OBSTACLE = (STANDBY_CODE, ROLL_STOPPED_CODE, f"files.{Hold.PAUSED}")
+_CODES_THAT_ARE_NO_OBSTACLE = (STANDBY_CODE, ROLL_STOPPED_CODE, *(f"files.{hold}" for hold in HOLDS_OF_PATCHING))
 """A host is in standby, and keeps its changed files to itself, on purpose. `handover_obstacles` says if the others can do
 without it.
 """
