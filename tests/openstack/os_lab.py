@@ -27,10 +27,14 @@ TIMEOUT_MS = 60_000
 
 
 class Session:
-    """An API client with one set of credentials. `wire` records all HTTP requests, including those for a token."""
+    """An API client with one set of credentials. `wire` records all HTTP requests, including those for a token.
 
-    def __init__(self, cloud: str) -> None:
-        self.cloud = CloudApiClient(cloud)
+    It leaves out the reads beside a watched update, whose number depends on how long that takes.
+    """
+
+    def __init__(self, cloud: str, neutron_port: int = 0) -> None:
+        more = {"network_endpoint_override": f"http://127.0.0.1:{neutron_port}"} if neutron_port else None
+        self.cloud = CloudApiClient(cloud, more=more)
         self.calls = 0
         self.wire: list[str] = []
         self._threads = ThreadPoolExecutor(4)
@@ -42,7 +46,8 @@ class Session:
         wire = self.wire
 
         def send(session: Any, prepared: Any, **more: Any) -> Any:
-            wire.append(f"{prepared.method} {prepared.path_url}")
+            if prepared.method != "GET" or f"{neutron_api.PORTS_PATH}/" not in prepared.path_url:
+                wire.append(f"{prepared.method} {prepared.path_url}")
             return original(session, prepared, **more)
 
         http.Session.send = send  # type: ignore[method-assign, assignment, unused-ignore]
@@ -65,6 +70,7 @@ class Session:
             "query": request.query,
             "body": request.body,
             "revision": request.revision,
+            "is_watched": request.is_watched,
             "timeout_ms": TIMEOUT_MS,
         }
         return parse_worker_reply(self.cloud.call(given))

@@ -66,10 +66,8 @@ def story(cloud: OpenStackLab, rig: Rig, other: Rig) -> None:
     for name in NODES:
         cli("port", "set", cloud.ports()[name].id, "--allowed-address", "ip-address=10.7.0.1")
     ours = (VIP, OTHER_VIP, "172.16.0.160")
-    settled_s = until(
-        "nothing foreign is lost, ours is back",
-        lambda: all(shown(cloud, name) == sorted((*last[name], "10.7.0.1", *ours)) for name in NODES),
-    )
+    wanted = {name: {*last[name], "10.7.0.1", *ours} for name in NODES}
+    settled_s = until_pairs_are("nothing foreign is lost, ours is back", cloud, wanted)
     gap_s = rig.probe.outage_s(start_s)
     print(f"\n{WRITES} whole lists in {time.monotonic() - start_s:.0f} s, met ours erased {undone} times; ", end="")
     print(f"all there {settled_s:.1f} s after the last; longest gap {gap_s} s", flush=True)
@@ -79,14 +77,24 @@ def story(cloud: OpenStackLab, rig: Rig, other: Rig) -> None:
 
     two.type("crm configure property openstack-allow=")
     two.type("crm resource stop other-vip; crm -w configure delete other-vip")
-    until(
-        "the second cluster takes its own along, and nothing else",
-        lambda: all(shown(cloud, name) == sorted((*last[name], "10.7.0.1", VIP)) for name in NODES),
-    )
+    wanted = {name: {*last[name], "10.7.0.1", VIP} for name in NODES}
+    until_pairs_are("the second cluster takes its own along, and nothing else", cloud, wanted)
 
 
-def shown(cloud: OpenStackLab, name: str) -> list[str]:
-    return sorted(pair.ip for pair in cloud.ports()[name].pairs)
+def until_pairs_are(what: str, cloud: OpenStackLab, wanted: dict[str, set[str]]) -> float:
+    try:
+        return until(what, lambda: not wrong_pairs(cloud, wanted))
+    except TimeoutError:
+        pytest.fail(f"{what}: {'; '.join(wrong_pairs(cloud, wanted))}")
+
+
+def wrong_pairs(cloud: OpenStackLab, wanted: dict[str, set[str]]) -> list[str]:
+    wrong = []
+    for name, port in cloud.ports().items():
+        found = {pair.ip for pair in port.pairs}
+        wrong += [f"{ip} is missing on {name}" for ip in sorted(wanted[name] - found)]
+        wrong += [f"{ip} is left over on {name}" for ip in sorted(found - wanted[name])]
+    return wrong
 
 
 def all_allow(cloud: OpenStackLab, *ips: str) -> bool:

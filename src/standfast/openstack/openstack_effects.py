@@ -35,7 +35,7 @@ class HttpRequest:
 
     `revision` makes a Neutron update fail if the object has changed meanwhile. It is sent as `If-Match:
     revision_number=N`. Requests with the same `lane` share a rate limit of one call per second. A lane is usually a node
-    name, or "" for the local node.
+    name, or "" for the local node. With `is_watched`, the object is also read while the update is under way.
     """
 
     service: Service
@@ -45,6 +45,7 @@ class HttpRequest:
     body: OpenStackObject | None = None
     revision: int | None = None
     lane: str = ""
+    is_watched: bool = False
 
     @property
     def is_write(self) -> bool:
@@ -78,6 +79,8 @@ class HttpReply:
     fault: HttpFault | None = None
     detail: str = ""
     retry_after_s: int | None = None
+    meanwhile: tuple[OpenStackObject, ...] = ()
+    """The bodies of the reads beside a watched update."""
 
 
 RequestBatch = tuple[HttpRequest, ...]
@@ -284,6 +287,8 @@ def worker_request_fields(request: HttpRequest, timeout_ms: int) -> OpenStackObj
         given["body"] = request.body
     if request.revision is not None:
         given["revision"] = request.revision
+    if request.is_watched:
+        given["is_watched"] = True
     return given
 
 
@@ -296,6 +301,7 @@ def parse_worker_reply(json_object: OpenStackObject) -> HttpReply:
         HttpFault(fault) if fault else None,
         str(json_object.get("detail") or ""),
         json_object.get("retry_after_s"),
+        tuple(json_object.get("meanwhile") or ()),
     )
 
 

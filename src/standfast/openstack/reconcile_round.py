@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report
-from standfast.openstack import address_moves, cloud_reports, neutron_api
+from standfast.openstack import address_moves, cloud_reports, crossed_writes, neutron_api
 from standfast.openstack.cloud_reports import CloudCache, ReconcileRoundOutcome
 from standfast.openstack.neutron_api import (
     API_OUTAGE_VERDICTS,
@@ -319,6 +319,8 @@ class ReconcileRound:
                     self._record_api_outage(answer, reply)
                 elif answer is ResponseVerdict.DONE:
                     self._on_write_done(action, reply)
+                    if isinstance(action, SetPortAddresses) and request.is_watched and request.revision is not None:
+                        yield from self._repair_crossed_write(action, reply)
                 else:
                     self._on_write_rejected(action, request, reply, answer)
             if self.outcome.outage is not None:
@@ -326,6 +328,12 @@ class ReconcileRound:
 
         self.outcome.troubles += plan(self.desired, seen, self._blocked).troubles
         yield from self._reattach_floating_ips()
+
+    def _repair_crossed_write(self, action: SetPortAddresses, reply: HttpReply) -> RequestBatchGenerator[None]:
+        ours = {*action.gives, *action.takes, *(item.address for item in self.desired.addresses)}
+        port, reports = yield from self._run_batches(crossed_writes.repair(action.node, action.port, reply, ours))
+        self.outcome.seen.replace(port)
+        self.outcome.done += reports
 
     def _read_ports_of_other_devices(self) -> RequestBatchGenerator[None]:
         """Read the ports in the nodes' networks that belong to no node. Skip this until every node's ports are known."""
@@ -388,6 +396,7 @@ class ReconcileRound:
                 if action.description is not None:
                     more["description"] = action.description
                 request = neutron_api.set_port_addresses_request(port, node, pairs, fixed_ips, **more)
+                request = replace(request, is_watched=pairs is not None)
             case DeleteVipPort(port):
                 return neutron_api.delete_port_request(port)
         return request if self.memory.has_revisions else replace(request, revision=None)

@@ -67,6 +67,9 @@ Fencing reads the events of server actions, and 2.51 is the first version that s
 API_RESULT_PAGES_MAX = 200
 RESPONSE_BODY_BYTES_MAX = 32 * 1024 * 1024
 
+WATCH_PAUSE_S, WATCH_PAUSE_GROWTH = 0.05, 1.2
+"""The pauses between the reads beside a watched update. They allow 8 reads in the first second, and 20 in ten seconds."""
+
 
 class CloudApiClient:
     """The API sessions of one OpenStack cloud, shared between threads. Calls never raise: errors are part of the reply."""
@@ -88,6 +91,8 @@ class CloudApiClient:
         """Send one API request to OpenStack and return the reply. Both use the JSON format that the module docstring shows."""
         try:
             adapter = self._adapter(given["service"])
+            if given.get("is_watched"):
+                return _send_watched_update(adapter, given)
             return fetch_all_pages(lambda each: _reply_from_response(_send_http_request(adapter, each)), given)
         except Exception as fault:
             return _reply_from_exception(fault)
@@ -110,6 +115,29 @@ class CloudApiClient:
                     status_code_retries=0,
                 )
             return self._adapters[service]
+
+
+def _send_watched_update(adapter: Any, request: OpenStackObject) -> OpenStackObject:
+    """Send an update, and read its object until the reply is there (openstack/crossed_writes.py). No read delays the reply."""
+    is_answered = threading.Event()
+    bodies: list[OpenStackObject] = []
+
+    def watch() -> None:
+        read = {"service": request["service"], "method": "GET", "path": request["path"], "timeout_ms": request["timeout_ms"]}
+        pause_s = WATCH_PAUSE_S
+        with contextlib.suppress(Exception):  # The update reports an outage.
+            while not is_answered.wait(pause_s):
+                reply = _reply_from_response(_send_http_request(adapter, read))
+                if reply["status"] != 200 or reply["body"] is None:
+                    return
+                bodies.append(reply["body"])
+                pause_s *= WATCH_PAUSE_GROWTH
+
+    threading.Thread(target=watch, daemon=True).start()
+    try:
+        return _reply_from_response(_send_http_request(adapter, request)) | {"meanwhile": bodies[:]}
+    finally:
+        is_answered.set()
 
 
 def _load_cloud_region(name: str, cloud_entry: OpenStackObject | None, overrides: OpenStackObject) -> Any:

@@ -6,6 +6,7 @@ steps. `has_gap` models Neutron since Wallaby, where a database retry stores a w
 
 from __future__ import annotations
 
+import copy
 import random
 from collections.abc import Callable
 from dataclasses import replace
@@ -79,7 +80,12 @@ class Neutron:
             self.answers(cluster, number, self.cloud.carry_out(request))
             return
         unchecked = replace(request, revision=None)
-        self.later(lambda: self.answers(cluster, number, self.stores(unchecked)))
+
+        def store() -> None:
+            meanwhile = ({"port": copy.deepcopy(port)},) if request.is_watched else ()
+            self.answers(cluster, number, replace(self.stores(unchecked), meanwhile=meanwhile))
+
+        self.later(store)
 
     def stores(self, request: HttpRequest) -> HttpReply:
         held = {own: set(self.cloud.pairs(own)) & self.foreign[own] for own in self.foreign}
@@ -174,6 +180,26 @@ def test_concurrent_port_update_by_another_tool_loses_no_address_pairs(how: str)
         model.run(45)
         assert model.is_right(*ADDRESSES.values()), f"before step {step}"
         assert "10.8.0.1" in model.cloud.pairs(model.ports["a"])
+
+
+@pytest.mark.parametrize("how", ["terraform", "command line"])
+def test_pair_that_our_write_erases_in_spite_of_if_match_is_put_back(how: str) -> None:
+    erased = 0
+    for step in range(1, 40):
+        model = begun(1, has_gap=True)
+        model.want("two")
+
+        def cut_in(number: int, model: Neutron = model, step: int = step) -> None:
+            if number == step and how == "terraform":
+                model.terraform("a", "10.8.0.1")
+            elif number == step:
+                model.command_line("a", "10.8.0.1")
+
+        model.before = cut_in
+        model.run(45)
+        assert model.is_right(ADDRESSES["one"]), f"before step {step}"
+        erased += model.overwritten
+    assert erased
 
 
 @pytest.mark.slow
