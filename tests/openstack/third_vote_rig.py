@@ -24,9 +24,9 @@ quorum {{
 
 
 def locks(cloud: OpenStackLab, network: str) -> list[neutron_api.Port]:
-    return list(neutron_api.parse_ports(cloud.owner.call(neutron_api.find_lock_port_request(network, LOCK_IP))))
+    return list(neutron_api.parse_ports(cloud.owner.call(neutron_api.find_port_request(network, LOCK_IP))))
 
 
 def drop_locks(cloud: OpenStackLab, network: str) -> None:
     for port in locks(cloud, network):
-        cloud.owner.call(neutron_api.delete_lock_port_request(port.id))
+        cloud.owner.call(neutron_api.delete_port_by_id_request(port.id))

@@ -36,6 +36,7 @@ _ALL_SETUPS = {
     **SETUPS,
     **PLAIN_PAIRS,
     **LAX_POLICIES,
+    "neutron": replace(SETUPS["qnetd"], votes_in_neutron=True),
     "fenced pair, wait_for_all: 0": replace(SETUPS["fenced pair"], boots_alone=True),
 }
 FAILOVER_MS, BOOT_MS = 8000, 16_000

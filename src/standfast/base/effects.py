@@ -6,8 +6,12 @@ The effect `LogReport` is in report.py instead, because the command-line tools i
 from __future__ import annotations
 
 from enum import Enum, auto
+from typing import TYPE_CHECKING
 
 from standfast.base.dataclass import dataclass
+
+if TYPE_CHECKING:
+    from standfast.base.data_record import WitnessNote
 
 
 class Timer(Enum):
@@ -76,6 +80,7 @@ class QuorumDeviceAnswer:
     - `is_first` means that the other node has never had the vote since the two lost contact. This node may then keep its
       running resources even before `from_us`.
     - `is_lost` means that the device has voted against this node. It is False if the device has merely not answered.
+    - `note` is what the device remembered of who has the newest data when this node got the vote, or None if it cannot know.
     """
 
     until_us: int
@@ -83,3 +88,4 @@ class QuorumDeviceAnswer:
     reason: str
     is_first: bool = False
     is_lost: bool = False
+    note: WitnessNote | None = None

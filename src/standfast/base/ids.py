@@ -1,7 +1,8 @@
-"""Basic types and constants: node ids, the source of randomness, and time units."""
+"""Basic types and constants: node ids, MACs, the source of randomness, and time units."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import NewType
 
@@ -16,3 +17,8 @@ NODES_MAX = 384
 
 US_PER_MS = 1_000
 US_PER_S = 1_000_000
+
+
+def is_mac_address(text: str) -> bool:
+    """Return True if `text` is a MAC in lower case, with colons."""
+    return re.fullmatch(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}", text) is not None

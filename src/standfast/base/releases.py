@@ -26,6 +26,7 @@ NEWEST_PROTOCOL_LEVEL = 8
 CHANGE_RULES_LEVEL = 7  # A change obeys the document's limits, and matches by `id-ref`. 0.9.0 sends 6 while a manager is away.
 ROLL_LEVEL = 8  # A manager takes its host's turn in `crm cluster roll`.
 EXACT_RECORD_LEVEL = 8  # The servers of a built-in database say who is current (`WriterFacts` in base/data_record.py).
+DEVICE_NOTE_LEVEL = 8  # Neutron keeps a note. An older node would serve alone, and leave that note in place.
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0 or 0.8.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""

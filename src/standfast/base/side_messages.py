@@ -44,6 +44,11 @@ class PiggybackedMessageCodec(Generic[MessageT]):
             self._envelope_type(msgspec.msgpack.encode(message), sender, 0, view)
         )
 
+    def view_of(self, payload: bytes) -> int:
+        """Return the number of the view in which a payload was written. `decode` must have accepted it."""
+        envelope: Any = self._envelope_decoder.decode(payload[1:])
+        return int(envelope.view)
+
     def decode(self, payload: bytes) -> MessageT:
         """Decode a payload that starts with `prefix`. Raise Malformed if it is invalid."""
         try:

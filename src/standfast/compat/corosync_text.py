@@ -326,4 +326,5 @@ def _qdevice_quorum_status_lines(status: Status, nodes: list[int]) -> list[str]:
 def qdevice_summary_line(device: Mapping[str, Any]) -> str:
     """Return a one-line summary of the quorum device: its host, connection state and fault."""
     why = f" ({device['fault']})" if device["fault"] else ""
-    return f"corosync-qnetd at {device['host']}: {device['state'].lower()}{why}"
+    server = "Neutron of the cloud" if device.get("model") == "openstack" else "corosync-qnetd at"
+    return f"{server} {device['host']}: {device['state'].lower()}{why}"

@@ -287,6 +287,25 @@ def has_explicit_node_ids(text: str) -> bool:
     return any(item.key == "nodeid" for node in _node_sections(text) for item in node.pairs())
 
 
+def with_openstack_device(text: str, config: ClusterConfig, cloud: str, network: str, address: str) -> str:
+    """Return the `text` of a plain pair with Neutron as its third vote."""
+    text = set_value(set_value(text, "quorum.provider", "corosync_votequorum"), "quorum.device.model", "openstack")
+    for key, value in (("cloud", cloud), ("network", network), ("address", address)):
+        text = set_value(text, f"quorum.device.openstack.{key}", value)
+    if config.quorum.expected_votes is not None:
+        text = set_value(text, "quorum.expected_votes", "3")
+    return set_value(text, "quorum.two_node", None)
+
+
+def without_quorum_device(text: str, config: ClusterConfig) -> str:
+    """Return the `text` of two nodes with a quorum device as that of a plain pair."""
+    lines = text.split("\n")
+    for section in reversed(parse_section_tree(text, "corosync.conf")[0].sections("quorum", "device")):
+        del lines[section.line - 1 : section.end_line]
+    text = set_value("\n".join(lines), "quorum.two_node", "1")
+    return text if config.quorum.expected_votes is None else set_value(text, "quorum.expected_votes", "2")
+
+
 def _adjust_quorum_settings(text: str, before: ClusterConfig, *, nodes: int, votes: int) -> str:
     """Return `text` with two_node and an explicit expected_votes adjusted for a change in the number of nodes and votes."""
     quorum = before.quorum
@@ -400,14 +419,14 @@ def setting_digests(config: ClusterConfig, *, is_whole: bool = False) -> tuple[t
     )
 
 
-def _adds_or_removes_qnetd(running_config: ClusterConfig, new: ClusterConfig) -> bool:
-    """Return True if the new configuration adds a corosync-qnetd quorum device to a two-node cluster, or removes one.
+def _adds_or_removes_device(running_config: ClusterConfig, new: ClusterConfig) -> bool:
+    """Return True if the new configuration adds a quorum device to a two-node cluster, or removes one.
 
     Unlike other changes of the quorum device, this one is applied without a restart. The reason is that pcs turns `two_node`
     off and adds the device in a single reload. Until a restart, neither node could otherwise run alone.
     """
     used = [device for device in (running_config.quorum.device, new.quorum.device) if device is not None and device.is_usable]
-    return len(new.nodelist) == 2 and [device.model for device in used] == ["net"]
+    return len(new.nodelist) == 2 and len(used) == 1
 
 
 def config_after_reload(running_config: ClusterConfig, new: ClusterConfig, *, is_relisted: bool = False) -> ClusterConfig:
@@ -423,7 +442,7 @@ def config_after_reload(running_config: ClusterConfig, new: ClusterConfig, *, is
     if is_relisted:
         quorum = (
             new.quorum
-            if _adds_or_removes_qnetd(running_config, new)
+            if _adds_or_removes_device(running_config, new)
             else replace(new.quorum, device=running_config.quorum.device)
         )
     # A new link is not opened until a restart, so drop the nodes' addresses on new links.
@@ -467,7 +486,7 @@ def changed_setting_names(
         if links_wait and name.endswith(".addresses"):
             return False
         if name == _QUORUM_DEVICE_PATH:
-            return is_relisted and _adds_or_removes_qnetd(running_config, new)
+            return is_relisted and _adds_or_removes_device(running_config, new)
         return (
             name in LIVE_RELOAD_KEYS
             or name.startswith("logging.")

@@ -281,7 +281,7 @@ DEVICE_NET: Mapping[str, KeyDefinition] = {
 DEVICE_OPENSTACK: Mapping[str, KeyDefinition] = {
     "cloud": _define_text_key("", "name in clouds.yaml, or envvars; required"),
     "network": _define_text_key("", "id of a network of this project; required"),
-    "address": _define_text_key("", "a free address in it, outside its allocation pools; required"),
+    "address": _define_text_key("", "an unused MAC, or a free address outside its allocation pools; required"),
     "hold": _define_number_key("u32", 15_000, 5_000, 600_000, note="ms for which a vote stays valid"),
 }
 

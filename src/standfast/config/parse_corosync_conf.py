@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Literal
 
 from standfast.base.exit_codes import EXIT_CONFIG
+from standfast.base.ids import is_mac_address
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.config import cluster_config
 from standfast.config.check_keys import CheckedCorosyncConf
@@ -257,8 +258,9 @@ def _check_openstack_device(conf: CheckedCorosyncConf, position: Place) -> None:
         if not conf.text(f"quorum.device.openstack.{name}"):
             remedy = f"add openstack {{ {name}: ... }}, each on its line"
             conf.add_error("device", f"quorum.device.openstack has no {name}", "", remedy, position)
-    if (address := conf.text("quorum.device.openstack.address")) and is_host_name(address):
-        conf.add_error("device", f"quorum.device.openstack.address {address!r} is not an address", "", "", position)
+    if (address := conf.text("quorum.device.openstack.address")) and is_host_name(address) and not is_mac_address(address):
+        what = f"quorum.device.openstack.address {address!r} is not an address"
+        conf.add_error("device", what, "", "an IP address, or a MAC in lower case", position)
     if (engine := conf.text("standfast.engine", "embedded")) != "embedded":
         why = f"engine: {engine} determines quorum itself"
         conf.add_error("device", "model: openstack needs engine: embedded", why, "remove one of the two", position)

@@ -114,6 +114,10 @@ class Quorum:
     flags: tuple[str, ...] = ()  # as corosync-quorumtool names them: 2Node, Quorate, WaitForAll, ...
     is_sole: bool = False
     """True if no other partition can be quorate, however few votes this one has. Only the etcd engine guarantees that."""
+    keeps_note: bool = False
+    """True if the quorum device keeps a note like a witness. It needs a record in each view."""
+    note: WitnessNote | None = None
+    """That note, while this node has the device's vote. None if the device cannot know."""
 
 
 # ---- events from the provider to its client ---------------------------------------------------------------------------
@@ -380,7 +384,7 @@ class PeerStatus:
 
 @dataclass(frozen=True, slots=True)
 class QuorumDeviceStatus:
-    """The status of a quorum device of `model: net`, as `corosync-qdevice-tool` shows it.
+    """The status of a quorum device, as `corosync-qdevice-tool` shows it. With `model: openstack`, `host` names the cloud.
 
     `state` is Connected, Connecting or Connect failed. `vote` is the server's latest vote on the current view. `fault` is the
     reason why there is no connection.
@@ -393,6 +397,7 @@ class QuorumDeviceStatus:
     vote: str
     members: tuple[int, ...]
     fault: str
+    model: str = "net"
 
 
 @dataclass(frozen=True, slots=True)

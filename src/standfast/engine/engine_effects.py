@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, structs
 
+from standfast.base.data_record import WitnessNote
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import NodeId
@@ -216,6 +217,7 @@ class LinkCheckResult(Struct, frozen=True):
 class StateFileReadBack(Struct, frozen=True):
     """Reply to ReadBackStateFile. `data` is empty if there is no such file, and None if it cannot be read."""
 
+    name: str
     data: bytes | None
 
 
@@ -317,6 +319,7 @@ class RequestThirdVote(Struct, frozen=True):
     None if that is unknown. `nodes` lists all configured nodes. `peer_acked_us` is when this node sent the latest heartbeat
     that the peer acknowledged in a shared view, or 0. The runtime adds `serving`, the keeper's latest report.
     `held_until_us` is until when a vote is still valid that this node had before its engine crashed, or 0.
+    For a device that keeps a note, the effect is repeated with the `note` of each record of this view.
     """
 
     free_us: int | None
@@ -325,6 +328,7 @@ class RequestThirdVote(Struct, frozen=True):
     peer_acked_us: int
     serving: ServingState = ServingState()
     held_until_us: int = 0
+    note: WitnessNote | None = None
 
 
 class ReleaseThirdVote(Struct, frozen=True):
@@ -332,12 +336,15 @@ class ReleaseThirdVote(Struct, frozen=True):
 
     `lease_us` is how long a silent member keeps its resources. The effect is repeated if that changes.
     With `is_keepalive`, nothing has changed. The peer has just been heard, so a packet to the device would probably arrive.
+    It has acknowledged the heartbeat of `peer_acked_us`. `note` is that of this view's last record, if the device keeps one.
     """
 
     view: ViewId
     nodes: tuple[NodeId, ...]
     lease_us: int
     is_keepalive: bool = False
+    peer_acked_us: int = 0
+    note: WitnessNote | None = None
 
 
 class ReadAndValidateConfFile(Struct, frozen=True):

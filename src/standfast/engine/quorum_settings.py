@@ -44,6 +44,7 @@ class QuorumSettings:
     expected_votes_tracking: bool = False
     device_votes: int = 0
     """The votes of the quorum device, or 0 if there is none. The device is used only in two-node clusters."""
+    device_keeps_note: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +63,7 @@ class EffectiveQuorumRules:
     allow_downscale: bool
     tracks_expected_votes: bool
     device_votes: int = 0
+    device_keeps_note: bool = False
 
 
 def quorum_device_votes(settings: QuorumSettings, node_count: int) -> int:
@@ -91,6 +93,7 @@ def resolve_quorum_rules(
         allow_downscale=settings.allow_downscale,
         tracks_expected_votes=settings.expected_votes_tracking or settings.allow_downscale,
         device_votes=device_votes,
+        device_keeps_note=bool(device_votes) and settings.device_keeps_note,
     )
     return _resolve_contradictory_rules(rules, votes_by_node)
 

@@ -22,11 +22,13 @@ from typing import Any, TypeVar
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
+from standfast.base.ids import is_mac_address
 from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest, OpenStackObject, Service
 
 PORTS_PATH = "/v2.0/ports"
 FLOATING_IPS_PATH = "/v2.0/floatingips"
 LOCK_DEVICE_OWNER = "standfast:lock"
+NOTE_DEVICE_OWNER = "standfast:note"
 FILTERS_PER_REQUEST_MAX = 100
 """The most filters in one list request. 100 UUIDs keep the URL under 5 KB, which every server accepts."""
 
@@ -96,13 +98,15 @@ def create_vip_port_request(network: str, ip: str, cluster: str, name: str, desc
     return _create_port_request(network, ip, name, VIP_DEVICE_OWNER, cluster, description)
 
 
-def _create_port_request(network: str, ip: str, name: str, owner: str, device: str, description: str) -> HttpRequest:
+def _create_port_request(network: str, address: str, name: str, owner: str, device: str, description: str) -> HttpRequest:
     """Build a request that creates a disabled port without a server. Octavia, OpenStack's load balancer, reserves
-    VIPs that way.
+    VIPs that way. `address` is an IP address, a MAC, or empty.
     """
+    is_mac = is_mac_address(address)
     port: OpenStackObject = {
         "network_id": network,
-        "fixed_ips": [{"ip_address": ip}] if ip else [],
+        "fixed_ips": [{"ip_address": address}] if address and not is_mac else [],
+        **({"mac_address": address} if is_mac else {}),
         "name": name,
         "device_owner": owner,
         "device_id": device,
@@ -144,37 +148,35 @@ def set_port_addresses_request(
 
 
 def delete_port_request(port: Port) -> HttpRequest:
-    return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS_PATH}/{port.id}")
+    return delete_port_by_id_request(port.id)
 
 
-def create_lock_port_request(network: str, ip: str, holder: str, description: str) -> HttpRequest:
+def delete_port_by_id_request(port_id: str) -> HttpRequest:
+    return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS_PATH}/{port_id}")
+
+
+def create_lock_port_request(network: str, address: str, holder: str, description: str) -> HttpRequest:
     """Build a request that takes the tie-breaker lock of a two-node cluster by creating a Neutron port.
 
-    The node that holds the lock gets a third quorum vote. The port works as a lock because Neutron allows only one port with
-    the address `ip` in a network.
+    The port works as a lock because Neutron allows only one port with `address`, an IP address or a MAC, in a network.
     """
-    return _create_port_request(network, ip, "standfast-lock", LOCK_DEVICE_OWNER, holder, description)
+    return _create_port_request(network, address, "standfast-lock", LOCK_DEVICE_OWNER, holder, description)
 
 
-def find_lock_port_request(network: str, ip: str) -> HttpRequest:
-    return HttpRequest(Service.NETWORK, "GET", PORTS_PATH, (("network_id", network), ("fixed_ips", f"ip_address={ip}")))
+def create_note_port_request(network: str, mac: str) -> HttpRequest:
+    """Build a request that creates the port for the third vote's note. It is blank, because the request may arrive late."""
+    return _create_port_request(network, mac, "standfast-note", NOTE_DEVICE_OWNER, "", "")
 
 
-def renew_lock_port_request(port_id: str, description: str) -> HttpRequest:
-    """Build a request that renews the tie-breaker lock by updating the description of the Neutron port that represents it.
+def find_port_request(network: str, address: str) -> HttpRequest:
+    """Build a request for the port that has `address`, an IP address or a MAC."""
+    wanted = ("mac_address", address) if is_mac_address(address) else ("fixed_ips", f"ip_address={address}")
+    return HttpRequest(Service.NETWORK, "GET", PORTS_PATH, (("network_id", network), wanted))
 
-    The request is a write, because a read could be answered by a database replica that lags behind. It needs no revision
-    check: a node that takes the lock over creates a new port, which has another id.
-    """
+
+def describe_port_request(port_id: str, description: str) -> HttpRequest:
+    """Build a request that replaces a port's description, whatever its revision is."""
     return HttpRequest(Service.NETWORK, "PUT", f"{PORTS_PATH}/{port_id}", body={"port": {"description": description}})
-
-
-def delete_lock_port_request(port_id: str) -> HttpRequest:
-    """Build a request that releases the tie-breaker lock by deleting the Neutron port that represents it.
-
-    This is safe even if another node has taken the lock meanwhile, because that node's port has another id.
-    """
-    return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS_PATH}/{port_id}")
 
 
 # ---- answers as typed values -----------------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ from standfast.base.report import LogReport, Report, error
 from standfast.clouds.cloud_contract import CloudCall, CloudReply
 from standfast.clouds.route_reconciler import CallProvider, ProviderReplied
 from standfast.clouds.routed_addresses import RouteReport
+from standfast.engine.engine_contract import QuorumDeviceStatus
 from standfast.engine.engine_effects import ReleaseThirdVote, RequestThirdVote
 from standfast.openstack.openstack_effects import (
     CallCloudApi,
@@ -30,7 +31,7 @@ from standfast.openstack.openstack_effects import (
     parse_worker_identity_reply,
     parse_worker_reply,
 )
-from standfast.openstack.third_vote_lock import ArbiterInput, NeutronLockArbiter, PeerIsMember, PeerLost
+from standfast.openstack.third_vote_lock import ArbiterInput, LockState, NeutronLockArbiter, PeerHeard, PeerIsMember, PeerLost
 from standfast.runtime.route_drivers.driver_contract import READ_TIMEOUT_S, ROUTE_TIMEOUT_S
 
 WORKER_IDLE_TIMEOUT_S = 120.0
@@ -175,6 +176,13 @@ def _failure_reply(effect: CloudCall, reason: str) -> CloudReply:
     return CloudIdentityReceived(CloudIdentity())
 
 
+def lock_event(effect: RequestThirdVote | ReleaseThirdVote) -> PeerLost | PeerIsMember | PeerHeard:
+    """Translate what the engine tells a quorum device for the lock in Neutron."""
+    if isinstance(effect, RequestThirdVote):
+        return PeerLost(effect.free_us, effect.note)
+    return PeerHeard(effect.peer_acked_us, effect.note) if effect.is_keepalive else PeerIsMember()
+
+
 class NeutronQuorumDevice:
     """A quorum device that gives a two-node cluster its tie-breaking vote through a lock in OpenStack Neutron.
 
@@ -197,16 +205,16 @@ class NeutronQuorumDevice:
         self._timer: asyncio.TimerHandle | None = None
 
     def perform(self, effect: RequestThirdVote | ReleaseThirdVote) -> None:
-        if isinstance(effect, RequestThirdVote):
-            self._step_lock_state_machine(PeerLost(effect.free_us))
-        elif not effect.is_keepalive:
-            self._step_lock_state_machine(PeerIsMember())
+        self._step_lock_state_machine(lock_event(effect))
 
-    def status(self) -> None:
-        """Return None, because this quorum device, unlike a qnetd server, has no status of its own to display.
-
-        Users see who holds the Neutron lock in the explanation of the quorum state instead.
-        """
+    def status(self) -> QuorumDeviceStatus:
+        fault, is_ready = self._arbiter.fault, self._arbiter.is_ready
+        is_preparing = self._arbiter.state is LockState.TOGETHER and not is_ready
+        state = "Connect failed" if fault else "Connecting" if is_preparing else "Connected"
+        vote = "ACK" if is_ready else "NACK"
+        return QuorumDeviceStatus(
+            self._arbiter.cloud, 0, state, is_encrypted=False, vote=vote, members=(), fault=fault, model="openstack"
+        )
 
     async def close(self) -> None:
         if self._timer is not None:

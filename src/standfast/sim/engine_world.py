@@ -275,7 +275,7 @@ class EngineWorld:
                 self.write_to_disk(host, name, data)
             case ReadBackStateFile(name):
                 life = host.life
-                self.at(US_PER_MS, lambda: self._deliver_now(host, life, StateFileReadBack(host.disk.get(name, b""))))
+                self.at(US_PER_MS, lambda: self._deliver_now(host, life, StateFileReadBack(name, host.disk.get(name, b""))))
             case RequestThirdVote() | ReleaseThirdVote() if self.device is not None:
                 self.device.on_vote_request(host, effect)
             case HaltEngine(report, None):

@@ -24,4 +24,5 @@ def quorum_settings(section: QuorumSection) -> QuorumSettings:
         allow_downscale=section.allow_downscale,
         expected_votes_tracking=section.expected_votes_tracking,
         device_votes=1 if section.device is not None and section.device.is_usable else 0,
+        device_keeps_note=section.device is not None and section.device.model == "openstack",
     )

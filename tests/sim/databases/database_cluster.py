@@ -31,6 +31,8 @@ SETUPS = {
     "fenced pair": replace(_PAIR, two_node=True, fencing=True, delay="base"),
     "plain pair": replace(_PAIR, two_node=True, policy="ignore"),
 }
+NEUTRON = "neutron"
+ALL_SETUPS = {**SETUPS, NEUTRON: replace(_PAIR, qnetd=True, votes_in_neutron=True)}
 
 
 class WriteLost(AssertionError):
@@ -53,7 +55,7 @@ class DatabaseCluster:
     """
 
     def __init__(self, kind: str, setup: str = "witness", *, seed: int = 1, old_level: int = 0, mode: str = "sync") -> None:
-        self.world = world = _World(seed, replace(SETUPS[setup], old_level=old_level), NetworkConditions())
+        self.world = world = _World(seed, replace(ALL_SETUPS[setup], old_level=old_level), NetworkConditions())
         world.is_judged_at_end = True
         nodes = world.members if setup == "three servers" else world.members[:2]
         world.servers = self.servers = {

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from standfast.base.database_reports import State
 from standfast.base.ids import NodeId
-from tests.sim.databases.database_cluster import DATABASE, SETUPS, DatabaseCluster
+from tests.sim.databases.database_cluster import ALL_SETUPS, DATABASE, NEUTRON, SETUPS, DatabaseCluster
 
 PAUSES_MS = (0, 20, 60, 150, 400, 1000, 1700, 2500, 4000, 7000)
 RECOVERY_MS = 100_000
@@ -72,6 +72,36 @@ UPSETS: tuple[tuple[str | int, ...], ...] = (
 )
 """What may leave a replica behind the primary. The fault S strikes the primary if the replica's host has yet to learn that."""
 AFTERMATH: tuple[str | int, ...] = (3500, "ambush off", "rejoin R", "start R", "server R mend", 4000)
+NEUTRON_SEEDS_FROM = 100_000
+"""All seeds from this one on have Neutron as the third vote. Below it, every eighth has."""
+NEUTRON_INCIDENTS: tuple[tuple[str | int, ...], ...] = (
+    ("qnetd away",),
+    ("qnetd away", 1000, "power X", 6000, "qnetd works", 18_000),
+    ("qnetd slow",),
+    ("qnetd works",),
+    ("qnetd cut X",),
+    ("neutron late",),
+    ("neutron delete note",),
+    ("cut P R", 4000, "neutron delete lock", "qnetd cut P", 18_000),
+    ("qnetd cut R", "cut P R", 4000, "neutron delete lock", "neutron delete note", "qnetd cut P", "qnetd mend R", 18_000),
+    ("power R", 4000, "power P", "start R", 38_000),
+    ("power R", 9000, "power P", "neutron delete lock", "start R", 22_000),
+    ("neutron late", "power R", 6000, "power P", "start R", 45_000),
+    ("power P", "power R", 200, "start R", 22_000, "power R", "neutron delete lock", "start P", 22_000),
+    (
+        "qnetd away",
+        "kill-manager R",
+        "pause R manager",
+        "server R kill",
+        9000,
+        "power P",
+        "power R",
+        "qnetd works",
+        "start R",
+        22_000,
+    ),
+)
+"""The commands for qnetd work on Neutron too. The long pauses let a host that has booted alone get the vote."""
 OPENINGS: tuple[tuple[str | int, ...], ...] = (
     (),
     (),
@@ -101,8 +131,12 @@ def draw_day(seed: int) -> Day:
     incidents = [(*chance.choice(INCIDENTS), chance.choice(PAUSES_MS)) for _ in range(chance.randint(1, 5))]
     if chance.random() < 0.5:  # An ambush finds most while the pair is still whole.
         incidents.insert(chance.choice((0, 0, 1)), (*chance.choice(UPSETS), *AFTERMATH))
+    if seed >= NEUTRON_SEEDS_FROM or seed % 8 == 0:
+        setup = NEUTRON
+        for _ in range(chance.randint(1, 2)):
+            incidents.insert(chance.choice((0, 0, 1, 2)), (*chance.choice(NEUTRON_INCIDENTS), chance.choice(PAUSES_MS)))
     if old_level:
-        for node in chance.sample(range(1, SETUPS[setup].host_count + 1), 2):
+        for node in chance.sample(range(1, ALL_SETUPS[setup].host_count + 1), 2):
             incidents.insert(chance.randrange(len(incidents)), (f"upgrade {node}", chance.choice(PAUSES_MS)))
     elif opening := chance.choice(OPENINGS):
         incidents.insert(0, (*opening, 5000))
@@ -139,7 +173,7 @@ def _repair(cluster: DatabaseCluster) -> None:
     No old data is accepted.
     """
     world = cluster.world
-    cluster.play("mend")
+    cluster.play("mend", "qnetd works")
     for node, machine in world.machines.items():
         machine.interruption = None
         cluster.play(f"rejoin {node}", f"disk {node} none", f"start {node}")

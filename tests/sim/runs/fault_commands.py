@@ -31,6 +31,7 @@
     openstack N allow|revoke IP         somebody types that on it
     fence-device works|down|hangs|slow|mute|lies      the power switch (mute: acts, reports failure; lies: only reports success)
     qnetd away|works|slow|old | qnetd cut N | qnetd mend N      the third vote's server (old: 3.0.0), and a node's way to it
+    neutron late | neutron delete lock|note                     if that server is Neutron: late writes, a port deleted by hand
     agent N fails=3 hangs=stop lies=monitor stubborn=1 slow_ms=2000 | agent N | crash N      how svc's agent behaves; svc fails
     stranger on|off                     a host outside the cluster has the address
     switch plain|suppress|stale|proxy   it answers ARP for whom it has seen, unicast too; a gateway answers for every address
@@ -69,6 +70,7 @@ from tests.checker.trace import Fault, Seen, Trace
 from tests.sim.world.checked_cluster import UPLINK_PORT, CheckedCluster
 from tests.sim.world.faulty_agents import AgentBehaviour, SwitchBehaviour
 from tests.sim.world.faulty_neutron import ApiFault, CloudUsers
+from tests.sim.world.neutron_vote import NeutronVote
 from tests.sim.world.simulated_people import SERVICE, VIP
 
 RELEASED_NAMES = {
@@ -177,6 +179,7 @@ class FaultCommands:
             "fence-device": self._fence_device,
             "cloud": self._cloud,
             "qnetd": self._qnetd,
+            "neutron": self._neutron,
             "foreign-write": self._foreign_write,
             "port-security": lambda words: self._in_cloud(
                 lambda u: u.switch_port_security(_node(words[0]), is_on=words[1] == "on")
@@ -415,6 +418,13 @@ class FaultCommands:
             device.stop()
         if words[0] != "away":
             device.start(is_old=words[0] == "old")
+
+    def _neutron(self, words: list[str]) -> None:
+        device: object = self.world.device
+        if isinstance(device, NeutronVote) and words[0] == "delete":
+            device.delete_ports(f"standfast:{words[1]}")
+        elif isinstance(device, NeutronVote):
+            device.has_late_writes = True
 
     def _foreign_write(self, words: list[str]) -> None:
         if self.world.neutron is not None:

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from typing import cast
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
@@ -29,6 +30,7 @@ from tests.sim.world.engine_disk import EngineDisk
 from tests.sim.world.engine_invariants import EngineInvariants
 from tests.sim.world.faulty_agents import DATABASE, PowerSwitch
 from tests.sim.world.faulty_neutron import NET, CloudUsers, FaultyNeutron
+from tests.sim.world.neutron_vote import NeutronVote
 from tests.sim.world.routing_provider import RoutingProvider
 from tests.sim.world.simulated_people import SimulatedPeople
 from tests.sim.world.simulated_watchdog import SimulatedWatchdog
@@ -60,7 +62,7 @@ class ClusterSettings:
     - `disks`: the fence device cuts a node's disk access instead of its power, so the node keeps running.
     - `watchdog`: there is no fence device, and each host is reset by its own watchdog.
     - `cloud`: openstack-mode, or "" outside a cloud.
-    - `qnetd`: two nodes get a third vote from corosync-qnetd.
+    - `qnetd`: two nodes get a third vote from corosync-qnetd. With `votes_in_neutron`, Neutron takes its place.
     - `mixed`: the nodes start with different releases (CheckedEngines.mix_releases).
     - `boots_alone`: `wait_for_all: 0` is set together with `two_node`.
     - `quorum_option`: one further votequorum option that is enabled.
@@ -91,6 +93,7 @@ class ClusterSettings:
     watchdog: bool = False
     cloud: str = ""
     qnetd: bool = False
+    votes_in_neutron: bool = False
     mixed: bool = False
     boots_alone: bool = False
     quorum_option: str = ""
@@ -169,6 +172,7 @@ class ClusterSettings:
             allow_downscale=option == "allow_downscale",
             expected_votes_tracking=option == "expected_votes_tracking",
             device_votes=int(self.qnetd),
+            device_keeps_note=self.votes_in_neutron,
         )
 
     @property
@@ -206,7 +210,9 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         )
         for witness in self.hosts.keys() - self.members:
             self.segment.remove_host(witness)
-        if settings.qnetd:
+        if settings.votes_in_neutron:
+            self.device = cast(SimulatedQuorumDevice, NeutronVote(self, seed))
+        elif settings.qnetd:
             self.device = SimulatedQuorumDevice(
                 self,
                 lambda node: ADDRESS in self.machines[node].kernel.held,

@@ -249,7 +249,9 @@ class FakeCloud:
     def _make(self, fields: OpenStackObject) -> HttpReply:
         if self.ports_max is not None and self._ports_used() >= self.ports_max:
             return _error(409, "OverQuota", "Quota exceeded for resources: ['port'].")
-        network = fields["network_id"]
+        network, mac = fields["network_id"], fields.get("mac_address")
+        if any((port["network_id"], port["mac_address"]) == (network, mac) for port in self.ports.values()):
+            return _error(409, "MacAddressInUse", f"The mac address {mac} is in use.")
         automatic = {subnet["id"]: subnet["cidr"] for subnet in self.subnets if subnet["ipv6_address_mode"] == "slaac"}
         if not fields["fixed_ips"]:  # Neutron adds an address from each SLAAC subnet, derived from the port's MAC.
             mine = [str(ip_network(cidr)[0x200000000000000 + self._number]) for cidr in automatic.values()]

@@ -2,30 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 
-from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, Quorum, QuorumChanged, View, ViewInstalled
-from standfast.engine.engine_effects import EngineEffect, ReleaseThirdVote, RequestThirdVote, ToClient
+from standfast.engine.engine_effects import EngineEffect, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, HttpReply
-from standfast.openstack.third_vote_lock import (
-    ARBITER_CALL_TAG,
-    ArbiterInput,
-    LockSettings,
-    NeutronLockArbiter,
-    PeerIsMember,
-    PeerLost,
-)
+from standfast.openstack.neutron_api import LOCK_DEVICE_OWNER
 from tests.sim.world.checked_engines import CheckedEngines
 from tests.sim.world.engine_invariants import EngineInvariants
-from tests.sim.world.simulated_neutron import FakeCloud
+from tests.sim.world.neutron_vote import NeutronVote
 
 A, B = NodeId(1), NodeId(2)
-NAMES = {A: "a", B: "b"}
 
 
 class LockVouches(EngineInvariants):
@@ -48,17 +36,10 @@ class WithDevice(CheckedEngines):
 class Pair:
     """Two simulated engines with a fake Neutron. Tracks the view size, quorum and lease end that each manager would see."""
 
-    def __init__(self, latency_us: int = 80 * US_PER_MS) -> None:
-        self.world = WithDevice(7, 2, quorum=QuorumSettings(two_node=True, device_votes=1))
-        self.cloud = FakeCloud()
-        self.cloud.add_subnet("net", "10.0.0.0/24")
-        self.latency_us = dict.fromkeys((A, B), latency_us)
-        self.is_away = dict.fromkeys((A, B), False)
-        self.arbiters = {
-            node: NeutronLockArbiter(LockSettings("lab", "net", "10.0.0.9"), NAMES[node], "demo:1") for node in (A, B)
-        }
-        self.timers = dict.fromkeys((A, B), 0)
-        self.calls: list[str] = []
+    def __init__(self) -> None:
+        self.world = WithDevice(7, 2, quorum=QuorumSettings(two_node=True, device_votes=1, device_keeps_note=True))
+        self.neutron = self.world.device = NeutronVote(self.world, 7)
+        self.neutron.delay_us = 20 * US_PER_MS
         self.quorate: dict[NodeId, list[tuple[int, bool]]] = {A: [], B: []}
         self.members: dict[NodeId, int] = {A: 0, B: 0}
         self.confirmation_us = dict.fromkeys((A, B), 0)
@@ -71,10 +52,6 @@ class Pair:
     def heard(self, _now_us: int, node: NodeId, effect: EngineEffect) -> None:
         now_us = self.world.now_us
         match effect:
-            case RequestThirdVote(free_us):
-                self.soon(0, lambda: self.step(node, PeerLost(free_us)))
-            case ReleaseThirdVote():
-                self.soon(0, lambda: self.step(node, PeerIsMember()))
             case ToClient(ViewInstalled(view, quorum)):
                 self.members[node] = len(view.members)
                 self.quorate[node].append((now_us, quorum.quorate))
@@ -87,31 +64,9 @@ class Pair:
             case _:
                 pass
 
-    def soon(self, delay_us: int, what: Callable[[], None]) -> None:
-        self.world.at(delay_us, what)
-
-    def step(self, node: NodeId, event: ArbiterInput) -> None:
-        host = self.world.hosts[node]
-        for effect in self.arbiters[node].step(host.to_host_time_us(self.world.now_us), event):
-            match effect:
-                case CallCloudApi(_, number, _, request):
-                    self.calls.append(str(request))
-                    reply = HttpReply(fault=HttpFault.TIMEOUT) if self.is_away[node] else self.cloud.call(request)
-                    self.soon(
-                        self.latency_us[node], lambda n=number, r=reply: self.step(node, CloudApiReplied(ARBITER_CALL_TAG, n, r))
-                    )  # type: ignore[misc]
-                case SetTimer(at_us):
-                    self.timers[node] += 1
-                    mine, delay_us = self.timers[node], max(0, host.to_simulation_time_us(at_us) - self.world.now_us)
-                    self.soon(delay_us, lambda n=mine: self.fired(node, n))  # type: ignore[misc]
-                case QuorumDeviceAnswer():
-                    self.world.give(node, effect)
-                case _:
-                    pass
-
-    def fired(self, node: NodeId, number: int) -> None:
-        if number == self.timers[node]:
-            self.step(node, TimerFired())
+    @property
+    def locks(self) -> list[str]:
+        return [own for own, port in self.neutron.cloud.ports.items() if port["device_owner"] == LOCK_DEVICE_OWNER]
 
     def cut(self) -> None:
         self.world.network.cut(1, 2, 0)
@@ -125,7 +80,7 @@ class Pair:
 @pytest.mark.slow
 def test_connected_pair_keeps_quorum_while_neutron_is_unreachable() -> None:
     pair = Pair()
-    pair.is_away = dict.fromkeys((A, B), True)
+    pair.neutron.cuts = dict.fromkeys((A, B), True)
     pair.world.run(60 * US_PER_S)
     assert pair.holds(A)
     assert pair.holds(B)
@@ -152,7 +107,7 @@ def test_after_a_partition_one_node_keeps_quorum_without_a_gap_and_the_other_los
 
 def test_neutron_lock_holder_gets_quorum_only_after_the_lease_of_its_peer_expires() -> None:
     pair = Pair()
-    pair.is_away[A] = True
+    pair.neutron.cuts[A] = True
     pair.cut()
     until_us = 0
     while not (pair.members[B] == 1 and pair.quorate[B][-1][1]):
@@ -167,14 +122,15 @@ def test_neutron_lock_holder_gets_quorum_only_after_the_lease_of_its_peer_expire
 
 def test_partitioned_nodes_both_lose_quorum_if_neutron_does_not_answer() -> None:
     pair = Pair()
-    pair.is_away = dict.fromkeys((A, B), True)
+    pair.neutron.stop()
     pair.cut()
     pair.world.run(3 * US_PER_S)
     for node in (A, B):
         assert not pair.quorate[node][-1][1]
         assert pair.confirmation_us[node] <= pair.world.now_us
     assert "Neutron does not answer" in pair.reason
-    pair.is_away[B] = False
+    pair.neutron.cuts[A] = True
+    pair.neutron.start()
     pair.world.run(10 * US_PER_S)
     assert pair.holds(B), "an answer that comes late still counts"
 
@@ -185,10 +141,10 @@ def test_lone_node_keeps_quorum_during_a_neutron_outage_only_until_its_lock_expi
     pair.world.kill(B, power=True)
     pair.world.run(5 * US_PER_S)
     assert pair.holds(A)
-    pair.is_away[A] = True
+    pair.neutron.cuts[A] = True
     pair.world.run(away_s * US_PER_S)
     assert pair.holds(A) == (away_s < 15)
-    pair.is_away[A] = False
+    pair.neutron.cuts[A] = False
     pair.world.run(10 * US_PER_S)
     assert pair.holds(A)
 
@@ -197,13 +153,13 @@ def test_neutron_lock_is_released_after_a_partition_heals() -> None:
     pair = Pair()
     pair.cut()
     pair.world.run(10 * US_PER_S)
-    assert len(pair.cloud.ports) == 1
+    assert len(pair.locks) == 1
     pair.world.network.heal()
     pair.world.run(3 * US_PER_S)
     assert pair.members == {A: 2, B: 2}
     assert pair.holds(A)
     assert pair.holds(B)
-    assert not pair.cloud.ports
+    assert not pair.locks
 
 
 def test_survivor_gets_quorum_through_the_neutron_lock_about_two_seconds_after_a_crash() -> None:
@@ -214,3 +170,31 @@ def test_survivor_gets_quorum_through_the_neutron_lock_about_two_seconds_after_a
     at_us, quorate = pair.quorate[A][-1]
     assert quorate
     assert at_us - died_us < 2_200 * US_PER_MS
+
+
+def test_takeover_needs_three_calls_to_neutron() -> None:
+    pair = Pair()
+    pair.neutron.cloud.log.clear()
+    pair.world.kill(B, power=True)
+    while not pair.locks:
+        pair.world.run(10 * US_PER_MS)
+    pair.world.run(180 * US_PER_MS)
+    pair.neutron.cuts[A] = True
+    # The last call makes the new note port. Nothing waits for it.
+    assert [call.split()[0] for call in pair.neutron.cloud.log] == ["POST", "DELETE", "PUT", "POST"]
+    pair.world.run(2 * US_PER_S)
+    assert pair.holds(A)
+
+
+def test_lock_that_is_deleted_by_hand_does_not_let_the_other_node_win_too() -> None:
+    pair = Pair()
+    pair.neutron.cuts[B] = True
+    pair.cut()
+    pair.world.run(4 * US_PER_S)
+    assert pair.holds(A)
+    pair.neutron.delete_ports(LOCK_DEVICE_OWNER)
+    pair.neutron.cuts = {A: True, B: False}
+    for _ in range(250):
+        pair.world.run(100 * US_PER_MS)
+        assert not (pair.holds(A) and pair.holds(B))
+    assert pair.holds(B)

@@ -1,20 +1,24 @@
 """Tests the quorum lock in Neutron, which gives a two-node cluster its third vote.
 
 The first tests drive one node, and interrupt each of its steps. A random simulation then checks that two nodes never hold the
-lock at once.
+lock at once, and that its note never misleads one.
 """
 
 from __future__ import annotations
 
+import copy
 import random
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
 
+from standfast.base.data_record import Stamp, WitnessNote
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
-from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport, Report
+from standfast.openstack.neutron_api import LOCK_DEVICE_OWNER, NOTE_DEVICE_OWNER
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, HttpReply, HttpRequest
 from standfast.openstack.third_vote_lock import (
     ARBITER_CALL_TAG,
@@ -22,9 +26,11 @@ from standfast.openstack.third_vote_lock import (
     LockSettings,
     LockState,
     NeutronLockArbiter,
+    PeerHeard,
     PeerIsMember,
     PeerLost,
 )
+from standfast.openstack.third_vote_note import NOTE_CALL_TIMEOUT_MS, describe_note, note_port_mac, read_note
 from tests.repeats import repeats
 from tests.sim.world.simulated_neutron import FakeCloud
 
@@ -40,6 +46,10 @@ def cloud() -> FakeCloud:
     return made
 
 
+def ports_of(neutron: FakeCloud, owner: str) -> list[str]:
+    return [own for own, port in neutron.ports.items() if port["device_owner"] == owner]
+
+
 @dataclass
 class Talk:
     """Drives one arbiter against a fake cloud that replies after 20 ms."""
@@ -52,7 +62,7 @@ class Talk:
     def __post_init__(self) -> None:
         self.machine = NeutronLockArbiter(LOCK, self.node, self.life)
         self.timer_us: int | None = None
-        self.coming: list[tuple[int, int, HttpReply]] = []
+        self.coming: list[tuple[int, CloudApiReplied]] = []
         self.opinions: list[QuorumDeviceAnswer] = []
         self.reports: list[Report] = []
         self.made: list[tuple[int, str]] = []
@@ -62,11 +72,11 @@ class Talk:
         for effect in self.machine.step(self.now_us, event):
             match effect:
                 case CallCloudApi(owner, number, cloud_name, request, timeout_ms):
-                    assert (owner, cloud_name) == (ARBITER_CALL_TAG, "lab")
-                    assert 0 < timeout_ms <= 3_000
+                    assert cloud_name == "lab"
+                    assert 0 < timeout_ms <= (3_000 if owner == ARBITER_CALL_TAG else 10_000)
                     self.made.append((self.now_us, request.method))
                     if not self.is_cut:
-                        self.coming.append((self.now_us + 20_000, number, self.cloud.call(request)))
+                        self.coming.append((self.now_us + 20_000, CloudApiReplied(owner, number, self.cloud.call(request))))
                 case SetTimer(at_us):
                     self.timer_us = at_us
                 case LogReport(report):
@@ -78,18 +88,27 @@ class Talk:
     def run(self, seconds: float) -> None:
         end_us = self.now_us + int(seconds * US_PER_S)
         while True:
-            self.coming.sort(key=lambda item: item[:2])
+            self.coming.sort(key=lambda item: item[0])
             at = [c[0] for c in self.coming[:1]] + ([self.timer_us] if self.timer_us is not None else [])
             if not at or min(at) > end_us:
                 self.now_us = end_us
                 return
             self.now_us = max(self.now_us, min(at))
             if self.coming and self.coming[0][0] <= self.now_us:
-                _, number, reply = self.coming.pop(0)
-                self.say(CloudApiReplied(ARBITER_CALL_TAG, number, reply))
+                self.say(self.coming.pop(0)[1])
             else:
                 self.timer_us = None
                 self.say(TimerFired())
+
+    def be_together(self, seconds: int = 1, note: WitnessNote | None = None) -> None:
+        self.say(PeerIsMember())
+        for _ in range(4 * seconds):
+            self.run(0.25)
+            self.say(PeerHeard(self.now_us, note))
+
+    @property
+    def locks(self) -> list[str]:
+        return ports_of(self.cloud, LOCK_DEVICE_OWNER)
 
     def lose_peer(self) -> None:
         self.say(PeerLost(self.now_us + LEASE_US))
@@ -105,15 +124,32 @@ class Talk:
 
 def test_quorum_lock_grants_its_vote_only_after_the_lease_of_the_lost_peer_expires() -> None:
     talk = Talk()
-    talk.say(PeerIsMember())
-    talk.run(1)
-    lost_us = talk.now_us
+    talk.be_together()
+    lost_us, talk.made = talk.now_us, []
     talk.lose_peer()
-    talk.run(0.1)
-    assert talk.made[-1] == (lost_us, "POST")
+    talk.run(0.06)
+    assert talk.made[:3] == [(lost_us, "POST"), (lost_us + 20_000, "DELETE"), (lost_us + 40_000, "PUT")]
     assert talk.opinions[-1] == QuorumDeviceAnswer(
-        lost_us + HOLD_S * US_PER_S, lost_us + LEASE_US, "this node has the lock in Neutron", is_first=True
+        lost_us + 40_000 + HOLD_S * US_PER_S, lost_us + LEASE_US, "this node has the lock in Neutron", is_first=True
     )
+
+
+def test_only_one_node_wins_if_the_lock_is_deleted_and_both_deletions_of_the_note_port_succeed() -> None:
+    one = Talk()
+    one.be_together()
+    two = Talk(one.cloud, "b")
+    two.be_together()
+    (note,) = ports_of(one.cloud, NOTE_DEVICE_OWNER)
+    snapshot = one.cloud.ports[note]
+    one.lose_peer()
+    one.run(0.03)
+    del one.cloud.ports[one.locks[0]]
+    one.cloud.ports[note] = snapshot  # The first DELETE has not committed when the second one reads the port.
+    two.lose_peer()
+    two.run(0.1)
+    one.run(0.1)
+    assert two.opinions[-1].is_first
+    assert not any(opinion.until_us for opinion in one.opinions)
 
 
 def test_second_node_to_request_the_quorum_lock_gets_http_409_and_loses_the_vote_at_once() -> None:
@@ -149,7 +185,7 @@ def test_node_that_replaces_a_stale_quorum_lock_waits_two_lock_periods_for_its_v
     dead = Talk()
     dead.lose_peer()
     dead.run(0.1)
-    (old,) = dead.cloud.ports
+    (old,) = dead.locks
     taker = Talk(dead.cloud, "b")
     taker.lose_peer()
     begun_us = taker.now_us
@@ -181,7 +217,7 @@ def test_lost_reply_to_creating_the_quorum_lock_is_resolved_by_reading_the_lock(
     talk.cloud.inject(lose)
     talk.lose_peer()
     talk.run(0.5)
-    assert [method for _, method in talk.made] == ["POST", "GET", "PUT"]
+    assert [method for _, method in talk.made[:3]] == ["POST", "GET", "PUT"]
     assert len(lost) == 1
     assert talk.holds
 
@@ -190,10 +226,10 @@ def test_quorum_lock_is_deleted_when_the_peer_rejoins_and_recreated_at_the_next_
     talk = Talk()
     talk.lose_peer()
     talk.run(1)
-    (first,) = talk.cloud.ports
+    (first,) = talk.locks
     talk.say(PeerIsMember())
     talk.run(1)
-    assert not talk.cloud.ports
+    assert not talk.locks
     talk.lose_peer()
     talk.run(1)
     assert talk.holds
@@ -204,7 +240,7 @@ def test_quorum_lock_that_could_not_be_deleted_is_replaced_at_the_next_partition
     talk = Talk()
     talk.lose_peer()
     talk.run(1)
-    (first,) = talk.cloud.ports
+    (first,) = talk.locks
     talk.is_cut = True
     talk.say(PeerIsMember())
     talk.is_cut = False
@@ -271,9 +307,96 @@ def test_node_takes_over_the_quorum_lock_of_a_dead_peer_despite_an_interrupted_r
         talk.lose_peer()
     else:
         talk.coming.clear()
-    talk.run(4 * HOLD_S)
+    talk.run(4 * HOLD_S + NOTE_CALL_TIMEOUT_MS / 1000 * (how == "silence"))
     assert talk.holds
     assert talk.opinions[-1].from_us <= talk.now_us
+
+
+# ---- the note ---------------------------------------------------------------------------------------------------------
+
+BOTH = WitnessNote(Stamp(0, 7, 3), (NodeId(1), NodeId(2)))
+ONLY_A = WitnessNote(Stamp(0, 8, 4), (NodeId(1),))
+
+
+def note_after_boot(neutron: FakeCloud, node: str, life: str = "2") -> WitnessNote | None:
+    talk = Talk(neutron, node, life)
+    talk.say(PeerLost(None))
+    talk.run(4 * HOLD_S)
+    assert talk.holds
+    return talk.opinions[-1].note
+
+
+def test_note_keeps_its_stored_format() -> None:
+    stored = "standfast note 1 00000000000000000000000000000007000000000000000300020000000100000002"
+    assert describe_note(BOTH) == stored
+    assert read_note(stored, "a") == read_note(f"{stored} for ca978112ca1bbdca", "a") == BOTH
+    assert note_port_mac(ADDRESS) == "02:91:ec:0c:3b:3f"
+    for unusable in ("", stored[:-2], f"{stored}00", stored.replace("note 1", "note 2"), f"{stored} for ca978112ca1bbdca"):
+        assert read_note(unusable, "b") is None
+
+
+def test_node_that_boots_alone_gets_the_note_of_the_last_common_view_or_lone_run() -> None:
+    talk = Talk()
+    talk.be_together(2, BOTH)
+    assert note_after_boot(copy.deepcopy(talk.cloud), "b") == BOTH
+    talk.say(PeerLost(talk.now_us + LEASE_US, ONLY_A))
+    talk.run(3)
+    assert note_after_boot(talk.cloud, "b") == ONLY_A
+
+
+def test_seized_note_is_put_back_only_for_the_node_that_has_seized_it() -> None:
+    talk = Talk()
+    talk.be_together(2, BOTH)
+    assert note_after_boot(talk.cloud, "a") == BOTH
+    assert note_after_boot(talk.cloud, "a", life="3") == BOTH
+    assert note_after_boot(talk.cloud, "b") is None, "a may have served meanwhile"
+
+
+def test_deleted_note_port_is_a_lost_note_and_forbids_a_quick_takeover() -> None:
+    talk = Talk()
+    talk.be_together(2, BOTH)
+    talk.cloud.ports.clear()
+    talk.lose_peer()
+    talk.run(1)
+    vote = talk.opinions[-1]
+    assert (vote.note, vote.is_first) == (None, False)
+    assert vote.from_us > talk.now_us + (HOLD_S - 1) * US_PER_S
+
+
+def test_deleted_note_port_is_reported_and_written_again_while_the_nodes_are_together() -> None:
+    talk = Talk()
+    talk.be_together(2, BOTH)
+    talk.cloud.ports.clear()
+    for _ in range(17):
+        talk.run(1)
+        talk.say(PeerHeard(talk.now_us, BOTH))
+    talk.run(1)
+    assert talk.codes == ["openstack.note-lost"]
+    assert talk.machine.is_ready
+    assert note_after_boot(talk.cloud, "b") == BOTH
+
+
+def test_expired_credential_is_a_fault_before_any_failover() -> None:
+    talk = Talk()
+    talk.be_together()
+    assert not talk.machine.fault
+    talk.cloud.access_rules = []
+    talk.run(16)
+    assert "401" in talk.machine.fault
+    assert talk.codes == ["openstack.lock-unanswered"]
+
+
+def test_lock_that_the_peer_has_left_behind_is_deleted_while_the_nodes_are_together() -> None:
+    peer = Talk(node="b")
+    peer.lose_peer()
+    peer.run(1)
+    talk = Talk(peer.cloud)
+    talk.say(PeerIsMember())
+    talk.run(1)
+    assert talk.locks, "the peer may have left the view again"
+    talk.say(PeerHeard(talk.now_us))
+    talk.run(1)
+    assert not talk.locks
 
 
 # ---- simulation of two nodes with network faults, pauses and crashes -------------------------------------------------
@@ -286,6 +409,9 @@ class Side:
         self.model, self.name, self.rate, self.lives = model, name, rate, 0
         self.pause_until_us = 0
         self.pair_until_us = 0
+        self.id = NodeId(1 + (name == "b"))
+        self.data = self.view = 0
+        """The number of the last record whose data this node has, and of its view."""
         self.begin()
 
     def begin(self) -> None:
@@ -302,8 +428,8 @@ class Side:
     def say(self, at_us: int, event: ArbiterInput) -> None:
         for effect in self.arbiter.step(self.clock(at_us), event):
             match effect:
-                case CallCloudApi(_, number, _, request, timeout_ms):
-                    self.model.send(self, number, request, timeout_ms)
+                case CallCloudApi():
+                    self.model.send(self, effect)
                 case SetTimer(due_us):
                     self.timer_us = due_us
                 case QuorumDeviceAnswer() as opinion:
@@ -328,7 +454,11 @@ class Side:
 
 
 class Model:
-    """Two nodes and a simulated Neutron. Requests and replies may be delayed or lost. Requests are never duplicated."""
+    """Two nodes and a simulated Neutron. Requests and replies may be delayed or lost. Requests are never duplicated.
+
+    API workers handle requests in any order, and some read from a replica that lags. Somebody deletes ports by hand. The nodes
+    write a record whenever they may serve, and a lone one serves whenever a note, or its last record, says that it may.
+    """
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
@@ -341,6 +471,11 @@ class Model:
         self.sides = (Side(self, "a", 1 + spread), Side(self, "b", 1 - spread))
         self.is_cut = True
         self.held_by: set[str] = set()
+        self.replica = cloud()
+        self.record, self.writers = 0, set(self.sides)
+        """The number of the newest record, and the nodes that have it."""
+        self.was_alone_last = dict.fromkeys(self.sides, False)
+        self.seen: Counter[str] = Counter()
         self.join()
 
     def post(self, delay_us: int, kind: str, what: Any) -> None:
@@ -350,16 +485,16 @@ class Model:
     def delay_us(self, method: str = "") -> int:
         """Return a random network delay.
 
-        Most delays are short, but half of the DELETE requests and a tenth of the other messages are very late.
+        Most delays are short, but many writes and some other messages are very late.
         """
-        if self.chance.random() < (0.5 if method == "DELETE" else 0.1):
-            return int(self.chance.uniform(0.5, 12) * US_PER_S)
+        if self.chance.random() < (0.3 if method in ("DELETE", "PUT") else 0.08):
+            return int(self.chance.uniform(0.5, self.chance.choice((3, 12, 40))) * US_PER_S)
         return int(self.chance.expovariate(1 / 0.08) * US_PER_S)
 
-    def send(self, side: Side, number: int, request: HttpRequest, _timeout_ms: int) -> None:
+    def send(self, side: Side, call: CallCloudApi) -> None:
         if self.is_api_away[side.name] or self.chance.random() < 0.05:
             return
-        self.post(self.delay_us(request.method), "arrives", (side, side.lives, number, request))
+        self.post(self.delay_us(call.request.method), "arrives", (side, side.lives, call))
 
     # ---- membership, with the guarantees of engine/embedded/membership_lease.py --------------------------------------
 
@@ -397,18 +532,24 @@ class Model:
             return
         now_us = side.clock(self.now_us)
         was_pair, side.is_pair = side.is_pair, False
-        side.was_pair = True
+        side.was_pair, side.view = True, side.view + 1
         side.opinion = side.opinion if not was_pair else QuorumDeviceAnswer(0, 0, "")
         side.say(self.now_us, PeerLost(now_us + LEASE_US + LEASE_US // 100 if was_pair else None))
 
     def happens(self) -> None:
         chance, side = self.chance.random(), self.chance.choice(self.sides)
-        if chance < 0.25:
+        if chance < 0.2:
             self.cut()
         elif chance < 0.35:
             self.join()
-        elif chance < 0.6:
-            self.is_api_away[side.name] = not self.is_api_away[side.name]
+        elif chance < 0.43:
+            for owner in self.chance.choice(([LOCK_DEVICE_OWNER], [NOTE_DEVICE_OWNER], [LOCK_DEVICE_OWNER, NOTE_DEVICE_OWNER])):
+                for own in ports_of(self.cloud, owner):
+                    del self.cloud.ports[own]
+        elif chance < 0.5:
+            self.replica.ports = copy.deepcopy(self.cloud.ports)
+        elif chance < 0.63:
+            self.is_api_away[side.name] = self.chance.random() < 0.3
         elif chance < 0.7 and not side.is_dead:
             side.is_dead = True  # only the engine dies; the address stays until its lease expires
             side.pair_until_us = max(side.pair_until_us, min(side.clock(self.now_us) + LEASE_US, side.opinion.until_us))
@@ -442,16 +583,45 @@ class Model:
                     side.timer_us = None
                     side.say(self.now_us, TimerFired())
             self.look()
+            if self.now_us % (500 * US_PER_MS) == 0:
+                self.serve()
+
+    def serve(self) -> None:
+        if not self.is_cut and all(side.is_pair and self.runs(side) for side in self.sides):
+            if len(self.writers) == 1 or self.chance.random() < 0.1:
+                self.write_record(*self.sides)
+            for side in self.sides:
+                heard = PeerHeard(side.clock(self.now_us), self.note)
+                self.post(int(self.chance.expovariate(1 / 0.05) * US_PER_S), "heard", (side, side.lives, side.view, heard))
+        for side in (side for side in self.sides if self.runs(side) and side.may_act(self.now_us)):
+            note = side.opinion.note
+            is_cleared = note is not None and note.stamp.changes <= side.data
+            if is_cleared or side.opinion.is_first:
+                assert side in self.writers, f"{side.name} has missed record {self.record}, and is told {side.opinion}"
+            self.seen["first" if side.opinion.is_first else "cleared" if is_cleared else "accused" if note else "lost"] += 1
+            if (is_cleared or side.opinion.is_first or self.was_alone_last[side]) and self.chance.random() < 0.3:
+                self.write_record(side)
+                side.say(self.now_us, PeerLost(None, self.note))
+
+    def write_record(self, *writers: Side) -> None:
+        self.record, self.writers = self.record + 1, set(writers)
+        for side in writers:
+            side.data, self.was_alone_last[side] = self.record, len(writers) == 1
+
+    @property
+    def note(self) -> WitnessNote:
+        return WitnessNote(Stamp(changes=self.record), tuple(sorted(side.id for side in self.writers)))
 
     def runs(self, side: Side) -> bool:
         return self.now_us >= side.pause_until_us
 
     def deliver(self, kind: str, what: Any) -> None:
         if kind == "arrives":
-            side, life, number, request = what
-            reply = self.cloud.carry_out(request)
+            side, life, call = what
+            is_stale = call.request.method == "GET" and self.chance.random() < 0.2
+            reply = CloudApiReplied(call.owner, call.number, (self.replica if is_stale else self.cloud).carry_out(call.request))
             if self.chance.random() > 0.05:
-                self.post(self.delay_us(), "answered", (side, life, number, reply))
+                self.post(self.delay_us(), "answered", (side, life, reply))
             return
         side = what if kind == "install" else what[0]
         if not self.runs(side):
@@ -459,11 +629,15 @@ class Model:
             return
         if kind == "answered":
             if side.lives == what[1] and not side.is_dead:
-                side.say(self.now_us, CloudApiReplied(ARBITER_CALL_TAG, what[2], what[3]))
+                side.say(self.now_us, what[2])
+        elif kind == "heard":
+            if (side.lives, side.view) == what[1:3] and not side.is_dead:
+                side.say(self.now_us, what[3])
         elif kind == "alone":
             self.alone(side, what[1])
         elif not self.is_cut and not side.is_dead:
             side.is_pair = side.was_pair = True
+            side.view += 1
             side.opinion = QuorumDeviceAnswer(0, 0, "")
             side.say(self.now_us, PeerIsMember())
 
@@ -477,7 +651,7 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", repeats(range(60), quick=3))
-def test_two_nodes_never_hold_the_neutron_quorum_lock_at_once(seed: int) -> None:
+def test_two_nodes_never_have_the_vote_at_once_and_no_note_clears_a_node_that_has_missed_a_record(seed: int) -> None:
     Model(seed).run(240)
 
 
@@ -485,8 +659,14 @@ def test_two_nodes_never_hold_the_neutron_quorum_lock_at_once(seed: int) -> None
 def test_quorum_lock_simulation_lets_each_node_win_at_least_once() -> None:
     """The mutual exclusion test above proves nothing unless both nodes win the lock, whether it is free or must be taken over."""
     held: set[str] = set()
-    for seed in range(6):
+    seen: set[str] = set()
+    outcomes = {"first", "cleared", "accused", "lost"}
+    for seed in range(60):
         model = Model(seed)
         model.run(240)
         held |= model.held_by
+        seen |= model.seen.keys()
+        if len(held) == 2 and seen == outcomes:
+            break
     assert held == {"a", "b"}
+    assert seen == outcomes

@@ -98,6 +98,7 @@ class DataRecorder:
         self._has_kept_quorum = False
         self._exclusive_view_seq = 0
         self._has_told_witness = False
+        self._told_quorum: Quorum | None = None
         self._shown: DataCopies | None = None
         """What this node has proposed for the CIB, until the CIB says so."""
         self._reviewed: tuple[object, ...] = ()
@@ -115,7 +116,7 @@ class DataRecorder:
 
     def on_view_installed(self, view: View) -> None:
         self._has_kept_quorum &= not view.has_witness_joined
-        self._has_told_witness = False
+        self._has_told_witness, self._told_quorum = False, None
         self._joined_us = {node: self._joined_us.get(node, 0) for node in view.members}
         self._joined_us |= dict.fromkeys(view.joined, self._out.now.us)
         self._started = {(name, node) for name, node in self._started if node in view.members and node not in view.joined}
@@ -239,7 +240,7 @@ class DataRecorder:
             is_exclusive=is_sole,
             has_arbiter=self._managers.has_arbiter,
             exclusive_view_seq=self._exclusive_view_seq,
-            note=view.witness_note,
+            note=view.witness_note or quorum.note,
         )
 
     # ---- The coordinator's part ----
@@ -396,13 +397,14 @@ class DataRecorder:
         return any(next(self._requests(each), None) for each in self._resources.listed if each.is_built_in)
 
     def _send(self, record: DataRecord) -> None:
-        """Send `record` if it is new, or if the witness has joined without it."""
-        view = self._managers.view
+        """Send `record` if it is new, or if the witness or a quorum device that keeps a note may lack it."""
+        view, quorum = self._managers.view, self._managers.quorum
         assert view is not None
         is_witness_behind = view.has_witness and (view.witness_note is None or view.witness_note.stamp < record.stamp)
-        if record.stamp > self._record.stamp or (is_witness_behind and not self._has_told_witness):
+        is_device_behind = quorum is not None and quorum.keeps_note and quorum != self._told_quorum
+        if record.stamp > self._record.stamp or (is_witness_behind and not self._has_told_witness) or is_device_behind:
             self._log_changes(self._record, record)
-            self._newest, self._has_told_witness = record, True
+            self._newest, self._has_told_witness, self._told_quorum = record, True, quorum
             self._out.add(ToEngine(Broadcast(DATA_RECORD_CODEC.encode(record, self._managers.local, view.id.seq))))
 
     def _accept_old_data_if_asked(self) -> None:

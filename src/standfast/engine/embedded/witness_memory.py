@@ -2,6 +2,8 @@
 
 Two quorate views of a pair may share only the witness. The note is how a node that returns alone learns that it has missed
 something. The witness takes it from the records that pass through the total order, and announces it with each promise of a view.
+
+Beside a quorum device that keeps a note, each node remembers one too. The device then need not hear of a record at once.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ class WitnessMemory:
     Nothing waits for the disk, so a failing disk blocks no failover. The file may then be out of date. A new engine therefore
     writes the file again, and forgets the note if that write fails.
 
-    Invariant: the stamp of `note` never decreases, except that the note from the file may be forgotten.
+    Invariant: on a witness, the stamp of `note` never decreases, except that the note from the file may be forgotten.
     """
 
     def __init__(self, stored: bytes | None, boot: int, output: StepOutput) -> None:
@@ -51,13 +53,12 @@ class WitnessMemory:
             self._forget(f"the file {WITNESS_NOTE_FILE} cannot be written, so it may be out of date")
 
     def on_message_delivered(self, payload: bytes) -> None:
-        if not payload.startswith(DATA_RECORD_CODEC.prefix):
-            return
-        try:
-            note = DATA_RECORD_CODEC.decode(payload).note
-        except Malformed:
-            return  # The managers log the message, and ignore it too.
-        if self.note is None or note.stamp > self.note.stamp:
+        if (note := note_in_message(payload)) is not None and (self.note is None or note.stamp > self.note.stamp):
+            self.remember(note)
+
+    def remember(self, note: WitnessNote) -> None:
+        """Replace the note with one that is known to be the newest, whatever its stamp is."""
+        if note != self.note:
             self._is_note_from_file = False
             self._store(note)
 
@@ -68,8 +69,18 @@ class WitnessMemory:
     def _forget(self, why: str) -> None:
         self.note = None
         self._output.persist_file(WITNESS_NOTE_FILE, b"")
-        what = "this witness does not know which node has the newest data"
-        self._output.log(warning("quorum.witness-forgot", what, why, "check the disk; the nodes tell the witness again"))
+        what = "this host has lost its note of which node has the newest data"
+        self._output.log(warning("quorum.witness-forgot", what, why, "check the disk; the cluster writes the note again"))
+
+
+def note_in_message(payload: bytes) -> WitnessNote | None:
+    """Return the note of the record that a manager's message carries, if any."""
+    if not payload.startswith(DATA_RECORD_CODEC.prefix):
+        return None
+    try:
+        return DATA_RECORD_CODEC.decode(payload).note
+    except Malformed:
+        return None  # The managers log the message, and ignore it too.
 
 
 def encode_note_file(note: WitnessNote, boot: int) -> bytes:

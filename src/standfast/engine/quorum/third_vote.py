@@ -9,9 +9,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from msgspec import structs
+
 from standfast.base.assumptions import BLIP_US_MAX, SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
+from standfast.base.data_record import WitnessNote
 from standfast.base.effects import QuorumDeviceAnswer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.releases import DEVICE_NOTE_LEVEL
 from standfast.engine.engine_contract import Quorum, View, ViewId
 from standfast.engine.engine_effects import ReleaseThirdVote, RequestThirdVote, StepOutput
 from standfast.engine.quorum.votequorum import VoteQuorum
@@ -92,6 +96,8 @@ class QuorumDeviceVoteRequester:
         self._free_us: int | None = None
         self._held_back_until_us: int | None = None
         self._view: ViewId | None = None
+        self._request: RequestThirdVote | None = None
+        self._note_of_view: WitnessNote | None = None
 
     def prepare_for_new_view(
         self, now_us: int, view: ViewId, members: Sequence[NodeId], peer: PeerDeadlines | None = None
@@ -103,7 +109,7 @@ class QuorumDeviceVoteRequester:
         """
         if not self._quorum.has_quorum_device:
             return
-        self._view = view
+        self._view, self._note_of_view = view, self._note_of_view if view == self._view else None
         if len(members) == 1:
             self._free_us = self._decision_due_us = None
             if self._is_peer_present:
@@ -154,10 +160,28 @@ class QuorumDeviceVoteRequester:
     def on_heartbeat_acknowledged(self, sent_us: int) -> None:
         """Record that the peer was in this node's view when it acknowledged the heartbeat that was sent at `sent_us`."""
         self._peer_acked_us = max(self._peer_acked_us, sent_us)
-        rides_out_blips = self._quorum.has_quorum_device and self._is_peer_present and self._lease_us > BLIP_US_MAX
-        if rides_out_blips and self._view is not None and sent_us >= self._next_keepalive_us:
+        rides_out_blips = self._quorum.has_quorum_device and self._lease_us > BLIP_US_MAX
+        is_wanted = self._is_peer_present and (rides_out_blips or self._quorum.device_keeps_note)
+        if is_wanted and self._view is not None and sent_us >= self._next_keepalive_us:
             self._next_keepalive_us = sent_us + KEEPALIVE_INTERVAL_US
-            self._output.add_effect(ReleaseThirdVote(self._view, self._quorum.nodes, self._lease_us, is_keepalive=True))
+            nodes, note = self._quorum.nodes, self._note_of_view if self._uses_note else None
+            self._output.add_effect(
+                ReleaseThirdVote(self._view, nodes, self._lease_us, is_keepalive=True, peer_acked_us=sent_us, note=note)
+            )
+
+    def on_record_of_view(self, note: WitnessNote) -> None:
+        """Pass on the note of a record that was written in the present view. No partition has a newer one.
+
+        The device may keep a lone node's note for longer than it is the newest, so that note never calls the peer complete.
+        """
+        self._note_of_view = note
+        if self._is_asked and self._request is not None and self._uses_note:
+            own = WitnessNote(note.stamp, tuple(node for node in note.complete if node == self._quorum.local))
+            self._output.add_effect(structs.replace(self._request, note=own))
+
+    @property
+    def _uses_note(self) -> bool:
+        return self._quorum.device_keeps_note and self._output.level >= DEVICE_NOTE_LEVEL
 
     def on_lease_changed(self, lease_us: int) -> None:
         """Tell the quorum device how long the membership lease now lasts, so that it waits about as long for a silent node."""
@@ -190,8 +214,8 @@ class QuorumDeviceVoteRequester:
         self._held_back_until_us = None
         self._output.release_deferred_events(None)
 
-    def on_answer(self, now_us: int, answer: QuorumDeviceAnswer) -> Quorum | None:
-        """Apply the quorum device's answer to the request for its vote.
+    def on_answer(self, now_us: int, answer: QuorumDeviceAnswer, own_note: WitnessNote | None = None) -> Quorum | None:
+        """Apply the quorum device's answer to the request for its vote. `own_note` is what this engine remembers.
 
         Return the new quorum state if the caller must report it to the manager. Otherwise return None.
         """
@@ -200,6 +224,11 @@ class QuorumDeviceVoteRequester:
         if answer.until_us and not answer.is_first:
             # A device counts only the peer's earlier vote then, and the peer's membership lease may last longer.
             answer = replace(answer, from_us=max(answer.from_us, self._free_us or 0))
+        if answer.note is None or own_note is None or not self._uses_note:
+            answer = replace(answer, note=None)
+        else:
+            # The device may lack the last records of a common view, which this engine has seen. So it takes both notes.
+            answer = replace(answer, note=max(own_note, answer.note, key=lambda note: note.stamp))
         self._answer = answer
         if answer.is_lost and self._held_back_until_us is not None:
             self._held_back_until_us = now_us
@@ -222,7 +251,7 @@ class QuorumDeviceVoteRequester:
         if is_news:
             self._has_vote = counts
             self._reason = self._answer.reason
-            self._quorum.set_device_vote(votes=counts, reason=self._reason)
+            self._quorum.set_device_vote(votes=counts, reason=self._reason, note=self._answer.note)
 
         show_us = self._view_delivery_deadline_us
         if show_us is not None and now_us >= show_us:
@@ -241,7 +270,8 @@ class QuorumDeviceVoteRequester:
             self._answer = QuorumDeviceAnswer(held_until_us, now_us, "this node still has the third vote")
         self._held_back_until_us = self._decision_due_us
         nodes = self._quorum.nodes
-        self._output.add_effect(RequestThirdVote(self._free_us, view, nodes, self._peer_acked_us, held_until_us=held_until_us))
+        self._request = RequestThirdVote(self._free_us, view, nodes, self._peer_acked_us, held_until_us=held_until_us)
+        self._output.add_effect(self._request)
         if self._held_back_until_us is not None:
             self._output.defer_client_events()
 

@@ -22,6 +22,7 @@ from copy import deepcopy
 from dataclasses import replace
 from enum import Enum, auto
 
+from standfast.base.data_record import WitnessNote
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error, node_name_or_id, notice, warning
@@ -122,6 +123,7 @@ class VoteQuorum:
         """When `on_timer` must be called next, or None."""
         self._has_device_vote = False
         self._device_reason = ""
+        self._device_note: WitnessNote | None = None
 
         self._history = QuorumHistory()
         self._view_seq = 0
@@ -137,7 +139,10 @@ class VoteQuorum:
         """Return the current quorum. Before the first view, only the local node's votes count."""
         votes, _ = self._total_votes_and_member_count()
         reason = self._device_reason + self._explain_quorum(votes)
-        return Quorum(self._quorate, votes, self._needed, self._local_node.expected_votes, reason, self._quorumtool_flags())
+        expected, flags = self._local_node.expected_votes, self._quorumtool_flags()
+        return Quorum(
+            self._quorate, votes, self._needed, expected, reason, flags, keeps_note=self.device_keeps_note, note=self._device_note
+        )
 
     def _explain_quorum(self, votes: int) -> str:
         """Return a sentence for the operator that explains why this partition is or is not quorate."""
@@ -289,10 +294,14 @@ class VoteQuorum:
     def has_quorum_device(self) -> bool:
         return self._rules.device_votes > 0
 
-    def set_device_vote(self, *, votes: bool, reason: str) -> Quorum:
+    @property
+    def device_keeps_note(self) -> bool:
+        return self._rules.device_keeps_note
+
+    def set_device_vote(self, *, votes: bool, reason: str, note: WitnessNote | None = None) -> Quorum:
         """Record whether the quorum device votes for this partition, and return the new quorum. `reason` is shown to users."""
         self._device_reason = f"{reason}; " if reason else ""
-        self._has_device_vote = votes
+        self._has_device_vote, self._device_note = votes, note if votes else None
         self._recalculate()
         return self.current_quorum
 

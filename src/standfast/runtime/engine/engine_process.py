@@ -344,8 +344,7 @@ class EngineProcessRunner:
                 case PersistStateFile(name, data):
                     self._files.store(name, data)
                 case ReadBackStateFile(name):
-                    reading = self._files.thread.call(_read_state_file, self._files.folder / name)
-                    reading.add_done_callback(lambda done: self._step_engine(StateFileReadBack(done.result())))
+                    self._read_back(name)
                 case RequestThirdVote() | ReleaseThirdVote():
                     self._send_to_quorum_device(effect)
                 case ReadConfFileForPeer() | PeerFileReceived():
@@ -354,6 +353,10 @@ class EngineProcessRunner:
                     self._perform_reload_effect(effect)
                 case HaltEngine():
                     self._halt(effect)
+
+    def _read_back(self, name: str) -> None:
+        reading = self._files.thread.call(_read_state_file, self._files.folder / name)
+        reading.add_done_callback(lambda done: self._step_engine(StateFileReadBack(name, done.result())))
 
     def _check_links(self) -> LinkCheckResult:
         interfaces, is_dark = read_interfaces([ip for ip, _ in self._binds]), self._engine.serving.has_dark_link

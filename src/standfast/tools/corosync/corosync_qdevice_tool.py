@@ -33,7 +33,7 @@ def _run_qdevice_tool(argv: Sequence[str]) -> int:
         return EXIT_REFUSED
     with connect("Can't connect to QDevice socket (is QDevice running?)") as engine:
         status = engine_status(engine)
-    if not status.get("device"):
+    if not status.get("device") or status["device"].get("model") == "openstack":
         sys.stderr.write("corosync-qdevice-tool: this cluster asks no corosync-qnetd (quorum.device in corosync.conf)\n")
         return EXIT_ABSENT
     say(qdevice_status_text(status, verbose="v" in options))
