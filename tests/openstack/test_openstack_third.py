@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import queue
 import random
@@ -19,10 +20,17 @@ from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied
-from standfast.openstack.third_vote_lock import ArbiterInput, LockSettings, NeutronLockArbiter, PeerIsMember, PeerLost
+from standfast.openstack.third_vote_lock import (
+    ARBITER_CALL_TAG,
+    ArbiterInput,
+    LockSettings,
+    NeutronLockArbiter,
+    PeerIsMember,
+    PeerLost,
+)
 from tests.openstack.cloud_hosts import prepare
 from tests.openstack.faulty_api import FaultyApi
-from tests.openstack.os_lab import PATIENCE_S, OpenStackLab, Session
+from tests.openstack.os_lab import PATIENCE_S, VIP, OpenStackLab, Session, until
 from tests.openstack.third_vote_rig import DEVICE, LOCK_IP, drop_locks, locks
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
@@ -30,6 +38,7 @@ RACES, TAKE_OVERS = 27, 3
 HOLD_MS = 15_000
 """The default hold time. A call may take only a fifth of it, and the Neutron that all tests share is slow."""
 LEASE_US = 1_500_000
+PATIENT_TOTEM = "totem {\n  token: 10000"
 
 
 class Contender:
@@ -83,7 +92,7 @@ class Contender:
                 match effect:
                     case CallCloudApi(owner, number, _, request):
                         (reply,) = self._session.ask((request,))
-                        if request.method == "POST":
+                        if request.method == "POST" and owner == ARBITER_CALL_TAG:
                             self.created += reply.status == 201
                             self.refused += reply.status == 409
                         self.say(CloudApiReplied(owner, number, reply))
@@ -165,6 +174,45 @@ def test_one_of_two_partitioned_nodes_survives_with_neutron_and_neither_without_
         finally:
             relay.close()
             drop_locks(cloud, network)
+
+
+def test_one_command_turns_the_vote_on_in_a_running_pair_and_one_turns_it_off(
+    own_network: OpenStackLab, network: str, tmp_path: Path
+) -> None:
+    if not lab_network.is_possible():
+        pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
+    base = int(os.environ["OPENSTACK_BASE_PORT"])
+
+    def vote_ports() -> list[str]:
+        found = neutron_api.parse_ports(own_network.owner.call(neutron_api.list_ports_request("network_id", [network])))
+        return sorted(port.name for port in found if port.owner in (neutron_api.LOCK_DEVICE_OWNER, neutron_api.NOTE_DEVICE_OWNER))
+
+    with contextlib.closing(Relay(tmp_path, (base, base + 1, base + 2))) as relay, Rig(Standfast) as rig:
+        one, two = rig.lab.hosts.values()
+        for host, port in zip((one, two), own_network.ports().values(), strict=True):
+            prepare(host, port.mac, relay)
+            host.write("/etc/default/pacemaker", b"STANDFAST_METADATA_URL=http://127.0.0.1:9\n")
+            host.write(engine_clusters.CONF_PATH, engine_clusters.COROSYNC_CONF.replace("totem {", PATIENT_TOTEM).encode())
+        rig.stack.boot()
+        rig.stack.configure()
+        one.type("crm configure property openstack-cloud=lab-owner")
+        until("the ports are known", lambda: all(port.has_address_pair_for(VIP) for port in own_network.ports().values()))
+        print(one.type("crm openstack third-vote on"), flush=True)
+        assert "no-quorum-policy=stop" in two.type("crm configure show")
+        assert vote_ports() == ["standfast-note"]
+        until("the other host is ready", lambda: "Neutron of the cloud lab-owner: connected" in two.type("crm status"))
+
+        def logs() -> str:
+            return "".join(rig.stack.log(host).read_text() for host in (one, two))
+
+        rig.lab.silence(two.name)
+        until("a node has the vote", lambda: "Neutron votes for this node" in logs())
+        print(*(line for line in logs().splitlines() if "Neutron" in line), sep="\n", flush=True)
+        rig.lab.hear(two.name)
+        until("both see each other again", rig.stack.is_settled)
+        print(two.type("crm openstack third-vote off"), flush=True)
+        assert vote_ports() == []
+        assert all("2Node" in host.type("corosync-quorumtool -s") for host in (one, two))
 
 
 def parted(rig: Rig, api: FaultyApi) -> None:

@@ -23,7 +23,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Report, error
 from standfast.crm_language.configuration import Configuration, outermost_container, referenced_resource_ids
 from standfast.crm_language.missing_protection import NO_NOTIFY_CODE, UNCHECKED_REPLICA_CODE, unprotected_replica_warnings
-from standfast.crm_language.split_brain import OBEY_VOTE_COMMAND
+from standfast.crm_language.split_brain import OBEY_VOTE_COMMAND, third_vote_command
 from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOURCES, option_value
 
 SCRIPTS_WITH_UNIT = frozenset(("service", "database"))
@@ -137,7 +137,7 @@ def _second_copy(
     if voters < 3:
         cause = "with neither a third vote nor fencing"
         vote = "first add the second node, and then a third vote" if voters == 1 else "add a third vote"
-        remedy = f"{vote}: crm cluster invite --witness; or fencing: {surroundings.fitting_fencing()}"
+        remedy = f"{vote}: {third_vote_command(configuration.root)}; or fencing: {surroundings.fitting_fencing()}"
     elif policy in QUORUM_POLICIES_THAT_KEEP_RESOURCES:
         cause, remedy = f"with no-quorum-policy={policy} and no fencing", OBEY_VOTE_COMMAND
     else:

@@ -11,9 +11,12 @@ from standfast.scheduler.old_data import guarded_resources, resources_with_prima
 
 SPLIT_BRAIN_CODE = "cluster.split-brain"
 OBEY_VOTE_COMMAND = "crm configure property no-quorum-policy=stop"
-_WAYS_TO_FAILOVER = (
-    "add a third vote: crm cluster invite --witness, a third node, or qnetd (docs/third-vote.md); or fencing (docs/fencing.md)"
-)
+
+
+def third_vote_command(root: Element) -> str:
+    """Return the command that most easily gives this pair a third vote."""
+    is_on_openstack = any(root.xpath("configuration/crm_config//nvpair[@name='openstack-cloud']/@value"))
+    return "crm openstack third-vote on" if is_on_openstack else "crm cluster invite --witness"
 
 
 def split_brain_warning(root: Element, *, is_two_node: bool, has_third_vote: bool = False) -> Report | None:
@@ -35,7 +38,7 @@ def split_brain_warning(root: Element, *, is_two_node: bool, has_third_vote: boo
         return manual._replace(why=f"{manual.why}; in a split, both nodes run all other services")
     vote = "a third vote with no-quorum-policy=stop" if ignores_quorum else "a third vote"
     fencing = "crm cluster init sbd -s DISK, with a disk that both reach (docs/fencing.md)"
-    return warning(SPLIT_BRAIN_CODE, what, why, f"add {vote}: crm cluster invite --witness; or {fencing}")
+    return warning(SPLIT_BRAIN_CODE, what, why, f"add {vote}: {third_vote_command(root)}; or {fencing}")
 
 
 def manual_failover_warning(root: Element) -> Report | None:
@@ -46,7 +49,8 @@ def manual_failover_warning(root: Element) -> Report | None:
         return None
     what = f"failover of {', '.join(names)} is by hand: if the primary's host falls silent, the replica waits for you"
     why = "fencing is off, and there is no third vote, so nothing can tell whether that host still takes writes"
-    return warning(SPLIT_BRAIN_CODE, what, why, _WAYS_TO_FAILOVER)
+    votes = f"{third_vote_command(root)}, a third node, or qnetd (docs/third-vote.md)"
+    return warning(SPLIT_BRAIN_CODE, what, why, f"add a third vote: {votes}; or fencing (docs/fencing.md)")
 
 
 def two_primaries_warning(root: Element) -> Report | None:

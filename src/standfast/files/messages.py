@@ -77,6 +77,13 @@ class MakeReport(Struct, frozen=True, tag="report"):
     has_system_log: bool
 
 
+class TryThirdVote(Struct, frozen=True, tag="third-vote"):
+    """Asks the node to try whether it could get Neutron's vote, with its own credentials for `cloud`."""
+
+    cloud: str
+    network: str
+
+
 class Answer(Struct, frozen=True, tag="answer"):
     """A part of the output. The last part has an `exit_code`."""
 
@@ -85,7 +92,7 @@ class Answer(Struct, frozen=True, tag="answer"):
     error: str = ""
 
 
-Errand = ReadFile | WriteFile | ReadLog | MakeReport
+Errand = ReadFile | WriteFile | ReadLog | MakeReport | TryThirdVote
 
 REQUESTS: msgspec.msgpack.Decoder[Subscribe | Errand] = msgspec.msgpack.Decoder(Subscribe | Errand)
 WANTS = msgspec.msgpack.Decoder(Want)

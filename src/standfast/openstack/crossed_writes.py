@@ -37,7 +37,7 @@ def repair(node: str, before: Port, reply: HttpReply, ours: Collection[str]) -> 
 
     The addresses in `ours` are left to the caller.
     """
-    reports = []
+    reports: list[Report] = []
     for _ in range(REPAIRS_MAX):
         after = neutron_api.parse_port_from_write_response(reply.body)
         if (after.revision or 0) <= (before.revision or 0) + 1:

@@ -98,7 +98,7 @@ class Reconciler:
 
     One such pass is called a round. The next round begins RECONCILE_INTERVAL_US after a round without changes, and
     RECONCILE_DELAY_AFTER_CHANGE_US after a change. During an API outage the reconciler backs off. It makes at most one API
-    call per second and node.
+    call per second and node, besides the reads of crossed_writes.py.
 
     Invariants: a round runs only while there is a desired state, calls are made only during a round, and at most
     PENDING_API_CALLS_MAX calls are pending.

@@ -97,6 +97,8 @@ class HostFacts(NamedTuple):
 def _lost_quorum_device(host: HostFacts) -> Iterator[Finding]:
     if (device := host.engine.get("device")) and device["fault"]:
         advice = Advice("start it there, before a node is lost: then its vote decides")
+        if device.get("model") == "openstack":
+            advice = Advice("mend that before a node is lost; to find the cause", ("crm openstack third-vote try",))
         yield Finding("quorum.device-lost", qdevice_summary_line(device), advice)
 
 

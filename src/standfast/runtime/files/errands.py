@@ -36,6 +36,9 @@ async def run_errand(channel: Channel, errand: messages.Errand, declared: Iterab
         if isinstance(errand, messages.ReadLog):
             since = ("--since", str(errand.since_s)) if errand.since_s else ()
             await _send_output_of(channel, paths, "standfast.shell.main", "history", "log", *since)
+        elif isinstance(errand, messages.TryThirdVote):
+            place = f"--cloud={errand.cloud}", f"--network={errand.network}"
+            await _send_output_of(channel, paths, "standfast.shell.main", "openstack", "third-vote", "try", "--here", *place)
         elif isinstance(errand, messages.MakeReport):
             options = ["-S", "-f", str(errand.from_s), "-t", str(errand.to_s), *(() if errand.has_system_log else ("-M",))]
             options += ("-p", errand.pattern) if errand.pattern else ()

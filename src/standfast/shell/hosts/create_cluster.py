@@ -44,6 +44,7 @@ from standfast.shell.hosts.own_networks import (
 from standfast.shell.hosts.ssh_logins import without_user
 from standfast.shell.levels.corosync import read_cluster_config, read_corosync_conf
 
+OPENSTACK_CREDENTIALS_PATH = "/etc/openstack/clouds.yaml"
 DEFAULT_CLUSTER_NAME = "hacluster"
 """The default name of a new cluster, the same as in crmsh."""
 
@@ -169,6 +170,9 @@ def create(
         write(f"The cluster is running. Its key is {DEFAULT_AUTHKEY_PATH}, its configuration {CONFIG_FILE}.")
         _commit_initial_configuration(session, wanted, first, token)
     write(f"To undo this, run: crm cluster remove {quoted(name)}")
+    if os.path.exists(OPENSTACK_CREDENTIALS_PATH):  # A new cluster has no property yet that would name its cloud.
+        commands = "crm configure property openstack-cloud=NAME; crm openstack third-vote on"
+        session.output.info(f"on OpenStack, two servers need no witness. Once the second has joined, run: {commands}")
     return True
 
 

@@ -207,7 +207,7 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
     replace_corosync_conf_on_members(session, removal.conf_after)
     _add_unloaded_nodes(session, removal)
     if is_witness and parse_conf_without_dns(removal.conf_after).quorum.two_node:
-        _allow_lone_boot(session)
+        allow_lone_boot(session)
     if is_witness or not is_in_cib:
         _report_removal(session, removal.name, has_secrets=not is_witness)
         return True
@@ -351,8 +351,8 @@ def _report_removal(session: CommandContext, name: str, *, has_secrets: bool = T
         session.output.say(risk)
 
 
-def _allow_lone_boot(session: CommandContext) -> None:
-    """Let a host that boots alone serve the addresses. The witness may have ended the no-quorum-policy that allowed that."""
+def allow_lone_boot(session: CommandContext) -> None:
+    """Let a host that boots alone serve the addresses. A third vote may have ended the no-quorum-policy that allowed that."""
     root = session.cluster.configuration().root
     policy, choice = (option_value_in_section(root, "crm_config", name) for name in ("no-quorum-policy", "lone-boot"))
     if policy != "ignore" and choice is None:

@@ -18,6 +18,7 @@ from standfast.openstack.openstack_effects import HttpRequest
 from standfast.openstack.wanted_addresses import DesiredState
 from standfast.shell.command_table import CommandCall, Level, command, split_flags, split_output_option, usage_error
 from standfast.shell.hosts import openstack_commands as work
+from standfast.shell.hosts import openstack_third_vote as third_vote
 
 OPTIONS = ("--cloud", "--nodes")
 CLUSTER_ID_BYTES = 4
@@ -132,6 +133,7 @@ class OpenStackLevel(Level):
                 changes = self._apply_safe_repairs(worker, found, listed.repairs, root)
                 _, found, root = self._read_desired_state(words, call.name)
                 listed = work.find_cloud_problems(found, work.query_cloud_state(worker, found, is_deep=True), root)
+            listed.reports.extend(third_vote.vote_problems(worker, survey))
 
         reports = listed.reports
         is_good = not any(report.severity in (Severity.ERROR, Severity.WARNING) for report in reports)
@@ -145,6 +147,25 @@ class OpenStackLevel(Level):
         self._print_diagnosis(listed)
         return is_good
 
+    @command(
+        "third-vote on|off|try [--network ID] [--cloud NAME] [--here]",
+        "let Neutron decide between two nodes that have lost each other, end that, or only try it",
+    )
+    def do_third_vote(self, call: CommandCall) -> bool:
+        """Nothing restarts. `try` works from both hosts, or with --here only from this one."""
+        words, is_here = split_flags(call.words, "--here")
+        left, given = self._split_options(words, call.name, ("--cloud", "--network"))
+        if left not in (["on"], ["off"], ["try"]) or (is_here and left != ["try"]) or (given and left == ["off"]):
+            raise usage_error(self.table[call.name].usage)
+        vote = third_vote.ThirdVote(self.session, self.open_worker, given.get("--cloud", ""), given.get("--network", ""))
+        if left == ["on"]:
+            vote.turn_on()
+        elif left == ["off"]:
+            vote.turn_off()
+        else:
+            vote.try_out(is_only_here=is_here)
+        return True
+
     # ---- Helpers ----
 
     def _read_desired_state(self, words: Sequence[str], verb: str) -> tuple[list[str], DesiredState, Any]:
@@ -152,13 +173,20 @@ class OpenStackLevel(Level):
 
         Return the remaining arguments, that desired state, and the CIB (None if no cluster is running).
         """
+        left, given = self._split_options(words, verb, OPTIONS)
+        nodes = [name for name in given.get("--nodes", "").split(",") if name]
+        found, root = work.read_desired_state(self.session.cluster, given.get("--cloud", ""), nodes)
+        return left, found, root
+
+    def _split_options(self, words: Sequence[str], verb: str, options: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+        """Return the other arguments, and the values of the `options` that are given."""
         given: dict[str, str] = {}
         left: list[str] = []
         rest = list(words)
         while rest:
             word = rest.pop(0)
             name, has_value, value = word.partition("=")
-            if name in OPTIONS:
+            if name in options:
                 if not has_value and not rest:
                     raise usage_error(self.table[verb].usage, f"{name} needs a value")
                 given[name] = value if has_value else rest.pop(0)
@@ -166,9 +194,7 @@ class OpenStackLevel(Level):
                 raise usage_error(self.table[verb].usage, f"unknown option {word}")
             else:
                 left.append(word)
-        nodes = [name for name in given.get("--nodes", "").split(",") if name]
-        found, root = work.read_desired_state(self.session.cluster, given.get("--cloud", ""), nodes)
-        return left, found, root
+        return left, given
 
     def _with_cluster_id(self, desired: DesiredState, root: Any) -> DesiredState:
         """Return `desired` with the cluster's unique id filled in. If the cluster has no id yet, generate and store one.
