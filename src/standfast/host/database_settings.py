@@ -78,8 +78,6 @@ def postgresql_corrections(ask: Session, *, is_synchronous: bool) -> Iterator[Co
         yield Correction("hot_standby", "on", "a replica cannot be monitored")
     if now["restart_after_crash"] == "on":
         yield Correction("restart_after_crash", "off", "the cluster does not notice a crash")
-    if now["wal_sender_timeout"] in ("0", "60000"):
-        yield Correction("wal_sender_timeout", "5s", "writes wait a minute for a lost replica")
     if now["recovery_min_apply_delay"] != "0":
         yield Correction("recovery_min_apply_delay", "0", "the replica stays behind")
     yield from (Correction(name, None, "the replica stops there", loses_writes=True) for name in RECOVERY_TARGETS if now[name])

@@ -32,18 +32,15 @@ def test_postgresql_replica_that_streams_but_is_behind_is_not_recorded_as_synchr
         def recorded() -> str:
             return primary.must(f"crm_attribute -l forever -N {replica.name} -n postgresql-data-status -G -q").strip()
 
-        primary.must(
-            "runuser -u postgres -- psql -c \"alter system set wal_sender_timeout = '5min'\" -c 'select pg_reload_conf()'"
-        )
         cluster.waits.until("the replica is in sync", START_S, lambda: recorded() == "STREAMING|SYNC")
-        receiver = replica.must("runuser -u postgres -- psql -Atc 'select pid from pg_stat_wal_receiver'").strip()
-        replica.must(f"kill -STOP {receiver}")
+        sender = primary.must("runuser -u postgres -- psql -Atc 'select pid from pg_stat_replication'").strip()
+        primary.must(f"kill -STOP {sender}")  # A stopped receiver would soon be disconnected.
         cluster.waits.until("the replica is dropped", START_S, lambda: recorded() == "DISCONNECT")
         alone_s = time.monotonic()
         cluster.waits.until("the primary acknowledges alone", START_S, lambda: cluster.has_served(alone_s))
 
         holds_for("the replica is not trusted", ATTEMPTS_S, lambda: recorded() == "DISCONNECT")
-        replica.must(f"kill -CONT {receiver}")
+        primary.must(f"kill -CONT {sender}")
         cluster.waits.until("the replica is in sync again", START_S, lambda: recorded() == "STREAMING|SYNC")
         primary.must("crm database switchover --yes")
         assert_nothing_is_lost(cluster)

@@ -244,6 +244,7 @@ class PostgresqlDriver(Driver):
         given = self._parameters
         options, environment = split_password(given.get("primary_conninfo_opt", ""))
         words = {"host": host, "port": given["pgport"], "user": given["repuser"], "application_name": self._node.lower()}
+        words["options"] = "-c wal_sender_timeout=5s"  # For this link only: a backup's client may stall for longer.
         if environment:
             words["passfile"] = str(self._files.write_password(environment["PGPASSWORD"]))
         return " ".join([*(f"{key}={literal(value)}" for key, value in words.items()), options])

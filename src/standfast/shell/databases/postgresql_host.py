@@ -174,6 +174,7 @@ class PostgresqlHost:
         """The copy comes from `master_ip`, because a hand-made login is known to work only for that address."""
         given = self._parameters
         source = f"connect_timeout=10 {self._options} host={given['master_ip']} port={self.port} user={given['repuser']}"
+        source = f"options='-c wal_sender_timeout=60s' {source}"  # Release 0.9.0 has set 5 s for the whole server.
         command = [str(self.instance.programs / "pg_basebackup"), "-d", source, f"-D{folders.new(self.data)}", "-wP", "-cfast"]
         for path in description.tablespaces.values():
             command.append("-T" + "=".join(str(each).replace("=", r"\=") for each in (path, folders.new(Path(path)))))
