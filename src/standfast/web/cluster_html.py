@@ -30,6 +30,7 @@ from standfast.web.cluster_view import (
     ServiceView,
     Stopped,
 )
+from standfast.web.database_html import render_databases
 from standfast.web.page_frame import (
     STATUS_SYMBOLS,
     Action,
@@ -52,7 +53,7 @@ from standfast.web.page_frame import (
 )
 from standfast.web.timeline_html import SHOWN_ADDRESSES_MAX, render_timeline
 
-SECTIONS_BY_COLUMN = ("services", "failovers"), ("nodes", "events")
+SECTIONS_BY_COLUMN = ("services", "databases", "failovers"), ("nodes", "events")
 START_BUTTONS_MAX, UNCOLLAPSED_PROBLEMS_MAX = 3, 10
 """Limits of the overview page: how many stopped resources get a Start button, and how many problems are shown uncollapsed."""
 
@@ -69,6 +70,7 @@ def sections(view: ClusterView, range_name: str = "") -> dict[str, Html]:
         "troubles": _render_problems(view),
         "timeline": render_timeline(view, range_name),
         "services": _render_service_list(view.services),
+        "databases": render_databases(view.databases),
         "nodes": _render_nodes(view),
         "failovers": _render_failovers(view),
         "events": _render_events(view),

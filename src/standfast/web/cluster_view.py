@@ -26,6 +26,7 @@ from standfast.compat.status_text_resources import (
 )
 from standfast.crm_language.move_constraints import move_and_ban_constraints
 from standfast.diagnosis.cluster_summary import cluster_status_headline, is_local_node_isolated, is_only_changing, silent_nodes
+from standfast.diagnosis.database_overview import Overview, server_overviews
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.fault_reports import seconds_until_rejoin_by_node_id
@@ -155,6 +156,7 @@ class ClusterView:
     is_at_risk: bool = False
     """True if a service is predicted to suffer should a host fail. The field `proof` describes the prediction for the user."""
     witnesses: tuple[NodeView, ...] = ()
+    databases: tuple[Overview, ...] = ()
     entries: tuple[Entry, ...] = ()
     """The event history from which the view was built, oldest first."""
 
@@ -231,6 +233,7 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter, *, is_fail
         proof=failure_prediction_line(status),
         is_at_risk=any(kind == "host" for kind, *_ in (status.get("proof") or {}).get("harms", ())),
         witnesses=tuple(_witness_view(peer) for peer in (sources.engine or {}).get("peers", ()) if peer.get("is_witness")),
+        databases=tuple(server_overviews(status, situation)),
         entries=entries,
     )
     return _without_alarm(view) if is_only_changing(found) else view

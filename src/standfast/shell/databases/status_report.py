@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from standfast.base.quoting import quoted
-from standfast.base.report import Refused, Report, Severity, error
+from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.diagnosis.database_overview import Server
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.databases.database_status import Database, DatabaseStatus, configured_databases, read_status
@@ -34,12 +34,20 @@ def show_status(session: CommandContext, database: Database) -> bool:
     for row in rows:
         session.output.write(("  " + "  ".join(map(str.ljust, row, widths))).rstrip())
     session.output.print_reports([each._replace(severity=Severity.WARNING) for each in _problems(database, answers)])
+    is_asked = _can_examine(database) and database.has_replication_key
+    if is_asked and (silent := sorted((status.running & status.online) - answers.keys())):
+        what, why = f"{english_list(silent)} has not answered in time", "the settings there were not compared"
+        session.output.say(warning("database.no-answer", what, why, "run this again"))
     return bool(status.primary and status.ready_replicas)
+
+
+def _can_examine(database: Database) -> bool:
+    return os.geteuid() == 0 and has_server_host(database)
 
 
 def _examine(session: CommandContext, database: Database, status: DatabaseStatus) -> dict[str, Answer]:
     """Return what the running servers say about themselves. Only root can ask them."""
-    if os.geteuid() == 0 and has_server_host(database):
+    if _can_examine(database):
         from standfast.shell.databases.peer_requests import Examine, ask_nodes
 
         with contextlib.suppress(Refused, OSError):
