@@ -256,6 +256,10 @@ def test_init_keeps_the_other_node_banned_and_doctor_asks_for_its_copy(host: Hos
         (("ip=300.1.1.1",), "300.1.1.1"),
         (("ip=192.0.2.10", f"nodes={TWO}"), f"{ONE} is not in nodes="),
         (("ip=192.0.2.10", "password=it's"), "the password may only have"),
+        (("ip=192.0.2.10", "app=shop"), "clients= needs one address or network"),
+        (("ip=192.0.2.10", "app=shop", "clients=fe80::1%all trust"), "clients= needs one address or network"),
+        (("ip=192.0.2.10", "app=a;b", "clients=192.0.2.0/24"), "app= needs a name"),
+        (("ip=192.0.2.10", "app=shop", "user=shop", "clients=192.0.2.0/24"), "app= needs another name"),
         (("ip=192.0.2.10", "mdoe=async"), "has no parameter mdoe"),
     ],
 )
@@ -591,7 +595,7 @@ def test_source_is_refused_while_the_cluster_may_run_the_database(monkeypatch: p
 def stopped_pair(host: Host, monkeypatch: pytest.MonkeyPatch) -> tuple[Shell, SchedulingManager]:
     for name, value in {"require_root": None, "local_server": host, "next_user": "standfast_replication"}.items():
         monkeypatch.setattr(new_source, name, lambda *_, value=value: value)
-    monkeypatch.setattr(new_source, "_rebuild_others", lambda *_: True)
+    monkeypatch.setattr(new_source, "rebuild_others", lambda *_: True)
     shell, manager = pair(ONE)
     assert shell.run("resource", "stop", "pg-clone")[0]
     return shell, manager

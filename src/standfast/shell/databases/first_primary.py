@@ -36,6 +36,7 @@ from standfast.crm_language.statement_parser import parse_text
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import providers
 from standfast.shell.databases import credentials, mariadb_server, postgresql_server
+from standfast.shell.databases.application import APPLICATION_PARAMETERS, wanted_application
 from standfast.shell.databases.database_status import (
     Database,
     add_copy_ban,
@@ -46,6 +47,7 @@ from standfast.shell.databases.database_status import (
 from standfast.shell.databases.host_names import addresses_of
 from standfast.shell.databases.host_preparation import own_addresses, require_root
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
+from standfast.shell.databases.rebuild import rebuild_others
 from standfast.shell.databases.server_host import LocalServer, Login, Survey
 from standfast.shell.databases.undo import Undo, all_or_nothing, uninterrupted
 from standfast.shell.editing import configuration_attributes as attributes
@@ -68,9 +70,13 @@ _LOGIN_PATTERN = re.compile(r"[\w.+/@:,%-]+", re.ASCII)
 """The characters of a user or a password that both agents pass through a shell unharmed."""
 
 
-def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str, str], *, is_agreed: bool) -> bool:
-    """Prepare this host's server, run the script `kind` with the parameters `given`, and wait until the cluster has it."""
+def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str, str], *, is_agreed: bool, copies: bool) -> bool:
+    """Prepare this host's server, run the script `kind` with the parameters `given`, and wait until the cluster has it.
+
+    If it `copies`, the other hosts are rebuilt afterwards. The primary stays even if that fails.
+    """
     require_root()
+    application = wanted_application(given)
     local, configuration = session.cluster.status()["local_node"], session.cluster.configuration()
     name, nodes = given.get("id", kind), _nodes(configuration, given, local)
     if configuration.find(name) is not None:
@@ -92,13 +98,20 @@ def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str,
         if errors and not session.options.is_forced:
             raise Refused(*errors)
         risk = split_brain_warning(level.edit.now.root, is_two_node=is_two_node(), has_third_vote=has_third_vote())
-        session.output.progress("\n".join([f"To make {local} the primary of {name}: {survey.title}", *adoption.plan(survey)]))
+        more = [f"copy the data and the settings to {english_list(nodes[1:])}, and set the old ones there aside"] * copies
+        if application:
+            server.check_application(application)
+            more.insert(0, f"create the database and the user {application.name}, who connects from {application.clients}")
+        heading = f"To make {local} the primary of {name}: {survey.title}"
+        session.output.progress("\n".join([heading, *adoption.plan(survey, more)]))
         if risk:
             session.output.say(risk)
         if not adoption.is_agreed(survey, given, is_agreed=is_agreed):
             return False
         credentials.create_credentials(session, name, server.secret_parameter, server.secret(login))
         adoption.prepare(survey, undo)
+        if application:
+            server.create_application(application, undo)
         adoption.record_as_last_primary(undo)
         undo.add(partial(_remove_new_objects, session, configuration, list(level.edit.changed_ids)))
         if not level.leave() or session.cluster.configuration().find(name) is None:
@@ -106,8 +119,12 @@ def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str,
         adoption.await_takeover()
         undo.keep_changes()
 
-    session.cluster.wait(COMMAND_TIMEOUT_S)
     session.output.write(f"{local} is the primary of {name}.")
+    if application:
+        session.output.write(f"The password of {application.name}, which is shown only now: {application.password}")
+    session.cluster.wait(COMMAND_TIMEOUT_S)
+    if copies:
+        return rebuild_others(session, require_database(session.cluster.configuration(), name), nodes[1:])
     session.output.write(f"Next, on {english_list(nodes[1:])}: {rebuild_command(name)}")
     return True
 
@@ -133,10 +150,10 @@ class Adoption:
         user = f"create the database user {self._login.user}, who replicates over TLS from {english_list(self._login.addresses)}"
         return [*map(str, survey.corrections), user]
 
-    def plan(self, survey: Survey) -> list[str]:
+    def plan(self, survey: Survey, more: Sequence[str] = ()) -> list[str]:
         steps = [*self.changes(survey), *["restart the server"] * survey.needs_restart]
         steps.append("put the server under the cluster's control; it no longer starts at boot")
-        return [*(f"  {step}" for step in steps), *survey.notes]
+        return [*(f"  {step}" for step in (*steps, *more)), *survey.notes]
 
     def is_agreed(self, survey: Survey, given: Mapping[str, str], *, is_agreed: bool) -> bool:
         """Ask the user. `--yes` does not cover the tables whose rows would be lost, because a script may never show them."""
@@ -258,7 +275,8 @@ def _add_script(level: ConfigureLevel, kind: str, given: Mapping[str, str], othe
     """Add the script's objects to the pending edit. They have the script's defaults until the server has been asked."""
     if given.get(VOLATILE_CONSENT, "lose") != "lose":
         raise Refused(error("database.usage", f"{VOLATILE_CONSENT} can only be lose"), exit_code=EXIT_USAGE)
-    values = {name: value for name, value in given.items() if name not in (*SELECTORS, VOLATILE_CONSENT, "password")}
+    own = (*SELECTORS, *APPLICATION_PARAMETERS, VOLATILE_CONSENT, "password")
+    values = {name: value for name, value in given.items() if name not in own}
     values |= {"password": SECRET_FILE_PLACEHOLDER} if kind == "mariadb" else {}
     steps = run_script.steps_for_cluster(level.session, run_script.ScriptFiles("").load(kind), values)
     bans = (f"location {awaited_copy_constraint_id(given['id'], node)} {given['id']}-clone -inf: {node}" for node in others)

@@ -24,9 +24,10 @@ from standfast.host.other_user import process_options
 from standfast.host.replication_tls import install_tls_files, tls_files
 from standfast.host.system_calls import spawn_in_new_session
 from standfast.shell.databases import server_process
+from standfast.shell.databases.application import Application
 from standfast.shell.databases.mariadb_copy import refuse_files_elsewhere
 from standfast.shell.databases.programs import run
-from standfast.shell.databases.server_host import Login, Survey, refusal, require_no_corrections
+from standfast.shell.databases.server_host import Login, Survey, name_is_taken, refusal, require_no_corrections
 from standfast.shell.databases.server_process import ServerProcess
 from standfast.shell.databases.settings_files import contents_of, replace_file
 from standfast.shell.databases.undo import Undo
@@ -221,6 +222,18 @@ class MariadbServer:
         with self._session() as ask:
             ask("STOP SLAVE")
             ask("RESET SLAVE ALL")
+            now = mariadb_settings(ask)
+        marks = Path(now["datadir"]).glob("*_upgrade_info")
+        if version_of(now["version"]) not in [version_of(contents_of(mark).decode(errors="replace")) for mark in marks]:
+            self._upgrade_system_tables(now["socket"])
+
+    def _upgrade_system_tables(self, socket: str) -> None:
+        """Debian's unit does this too, but in the background, where the handover would cut it short."""
+        command = ["mariadb-upgrade", f"--socket={socket}"]
+        try:
+            run(command, timeout_s=None)
+        except Refused:  # Root may have a password that is stored nowhere.
+            run([*command, f"--user={self._instance.user}"], timeout_s=None, **process_options(self._instance.user))
 
     def secret(self, login: Login) -> str:
         return login.password
@@ -354,6 +367,28 @@ class MariadbServer:
         with self._session() as ask:
             _drop_accounts(ask, user)
 
+    def check_application(self, application: Application) -> None:
+        _host_pattern(application)
+        taken = "SELECT 1 FROM mysql.user WHERE user = %s UNION SELECT 1 FROM information_schema.schemata WHERE schema_name = %s"
+        with self._session() as ask:
+            if ask(taken, application.name, application.name):
+                raise name_is_taken(application)
+
+    def create_application(self, application: Application, undo: Undo) -> None:
+        name, host = application.name, _host_pattern(application)
+
+        def drop() -> None:
+            with self._session() as ask:
+                _drop_accounts(ask, name)
+                ask(f"DROP DATABASE `{name}`")
+
+        with self._session() as ask:
+            ask(f"CREATE DATABASE `{name}`")
+            undo.add(drop)
+            create_account(ask, name, host, application.password, "USAGE")
+            pattern = name.replace("_", r"\_")  # In a grant, a plain underscore stands for any character.
+            ask(f"GRANT ALL ON `{pattern}`.* TO %s@%s", name, host)
+
     def check_result(self, login: Login) -> None:
         with mariadb_session(self._parameters | {"replication_passwd": login.password}) as ask:
             now = mariadb_settings(ask)
@@ -367,6 +402,15 @@ class MariadbServer:
         self._instance.keep_from_starting_at_boot(undo)
         server_process.leave_to_cluster(self._unit, "SIGTERM", undo)
         undo.add(lambda: None if self.is_running() else self.start())
+
+
+def _host_pattern(application: Application) -> str:
+    clients = application.clients
+    if clients.num_addresses == 1 or not clients.prefixlen:
+        return str(clients.network_address) if clients.prefixlen else "%"
+    if clients.version == 6:
+        raise refusal("MariaDB cannot admit an IPv6 network", "", "give one address in clients=, or create the user yourself")
+    return clients.with_netmask
 
 
 def server_id_of(node: str) -> int:

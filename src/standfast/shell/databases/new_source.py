@@ -7,12 +7,11 @@ other copy can be promoted before it has been rebuilt. The start comes last, so 
 from __future__ import annotations
 
 import os
-import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from standfast.base.database_records import awaited_copy_constraint_id, rebuild_command
+from standfast.base.database_records import awaited_copy_constraint_id
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.primitive_settings import meta_attributes_of
 from standfast.base.quoting import quoted
@@ -32,9 +31,10 @@ from standfast.shell.databases.database_status import (
 )
 from standfast.shell.databases.first_primary import SELECTORS, Adoption, local_server, new_login
 from standfast.shell.databases.host_preparation import has_server_host, next_user, present_login, require_root
-from standfast.shell.databases.peer_requests import ANSWER_TIMEOUT_S, Rebuild, RebuildResult, require_answers
+from standfast.shell.databases.peer_requests import ANSWER_TIMEOUT_S
 from standfast.shell.databases.postgresql_server import forget_role
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
+from standfast.shell.databases.rebuild import rebuild_others
 from standfast.shell.databases.server_process import wait_until
 from standfast.shell.databases.undo import Undo, all_or_nothing
 from standfast.shell.editing.configuration_attributes import require_resource
@@ -42,8 +42,6 @@ from standfast.shell.editing.node_attributes import NodeAttributes
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
-
-REBUILD_POLL_INTERVAL_S = 2.0
 
 
 def stop_database(session: CommandContext, database: Database, *, is_agreed: bool) -> bool:
@@ -114,7 +112,7 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
     adoption.await_takeover()
     session.cluster.wait(COMMAND_TIMEOUT_S)
     session.output.write(f"{local} is the primary of {database.id}.")
-    return _rebuild_others(session, require_database(session.cluster.configuration(), database.id), others)
+    return rebuild_others(session, require_database(session.cluster.configuration(), database.id), others)
 
 
 def present_server(database: Database) -> dict[str, str]:
@@ -136,16 +134,3 @@ def _replace_record(session: CommandContext, database: Database, node: str) -> N
     except BaseException:
         statuses.remove([node], DECLARED_SOURCE_ATTRIBUTE)
         raise
-
-
-def _rebuild_others(session: CommandContext, database: Database, nodes: Sequence[str]) -> bool:
-    for node in sorted(read_status(session, database).online.intersection(nodes)):
-        session.output.progress(f"Copying the data to {node}")
-        require_answers(session, database, [node], Rebuild())
-        while not (lines := require_answers(session, database, [node], RebuildResult())[node].lines):
-            time.sleep(REBUILD_POLL_INTERVAL_S)
-        session.output.write("\n".join(f"{node}: {line}" for line in lines))
-    if failed := sorted(set(nodes) - read_status(session, database).running):
-        remedy = f"later, there: {rebuild_command(database.id)}"
-        raise Refused(error("database.no-replica", f"{english_list(failed)} has no copy of {database.id} yet", "", remedy))
-    return True

@@ -10,6 +10,7 @@ import os
 import pwd
 import re
 import shlex
+import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -31,8 +32,9 @@ from standfast.host.postgresql_login import split_password
 from standfast.host.replication_tls import install_tls_files, tls_files
 from standfast.host.trusted_paths import pinned_folder
 from standfast.shell.databases import server_process
+from standfast.shell.databases.application import Application
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, run
-from standfast.shell.databases.server_host import Login, Survey, refusal, require_no_corrections
+from standfast.shell.databases.server_host import Login, Survey, name_is_taken, refusal, require_no_corrections
 from standfast.shell.databases.server_process import ServerProcess
 from standfast.shell.databases.settings_files import contents_of, remember_file, replace_file
 from standfast.shell.databases.undo import Undo
@@ -121,7 +123,11 @@ class Instance(NamedTuple):
             if self.is_debian_cluster and not DEBIAN_SOCKET_FOLDER.exists():
                 run(["install", "-d", "-m2775", "-o", self.user, DEBIAN_SOCKET_FOLDER])
             self.control("start", "-l", str(log), "-o", shlex.join([f"--config-file={self.config}", *options]))
-        if self.process() is None:  # Debian's unit reports success in any case.
+        self.require_running(unit)
+
+    def require_running(self, unit: str) -> None:
+        """Debian's unit reports success in any case."""
+        if self.process() is None:
             remedy = f"journalctl -u {quoted(unit)}" if unit else "see its log"
             raise Refused(error("database.start", "PostgreSQL has not started", "", remedy))
 
@@ -219,14 +225,26 @@ class PostgresqlServer:
         self._launch = instance.launch()  # A restart must find the server as it was, although its process is gone then.
         self._is_synchronous = own["rep_mode"] == "sync"
         self._parameters: dict[str, str] = {}
+        self._start_job: subprocess.Popen[bytes] | None = None
 
     def is_running(self) -> bool:
         return self._instance.process() is not None
 
     def start(self) -> None:
-        self._instance.start(self._launch)
+        """Debian's unit waits for another two seconds once the server answers. Only `stop` needs that job to have ended."""
+        if self._launch.unit.startswith("postgresql@"):
+            job = self._start_job = server_process.begin_start(self._launch.unit)
+            server_process.wait_until("PostgreSQL has not started", lambda: self._is_ready() or job.poll() is not None)
+            self._instance.require_running(self._launch.unit)
+        else:
+            self._instance.start(self._launch)
+
+    def _is_ready(self) -> bool:
+        return "".join(_pid_file(self._instance.data)[7:8]).strip() == "ready" and self.is_running()
 
     def stop(self) -> None:
+        if self._start_job is not None:
+            self._start_job.wait()
         self._instance.stop()
 
     def start_as_source(self) -> None:
@@ -397,6 +415,24 @@ class PostgresqlServer:
         self._in_database_postgres(f"REVOKE ALL ON FUNCTION {', '.join(_REWIND_FUNCTIONS)} FROM {_identifier(user)}")
         self._execute(f"DROP ROLE {_identifier(user)}")
 
+    def check_application(self, application: Application) -> None:
+        taken = "SELECT 1 FROM pg_roles WHERE rolname = %s UNION SELECT 1 FROM pg_database WHERE datname = %s"
+        with self._session() as ask:
+            if ask(taken, application.name, application.name):
+                raise name_is_taken(application)
+
+    def create_application(self, application: Application, undo: Undo) -> None:
+        """The way back comes after each step here, so that it never drops what somebody else has created meanwhile."""
+        name = _identifier(application.name)
+        with self._session() as ask:
+            ask(f"CREATE ROLE {name} LOGIN PASSWORD '{_scram_verifier(application.password)}'")
+            undo.add(partial(self._execute, f"DROP ROLE {name}"))
+            ask(f"CREATE DATABASE {name} OWNER {name}")
+            undo.add(partial(self._execute, f"DROP DATABASE {name}"))
+            rules = Path(postgresql_settings(ask)["hba_file"])
+        replace_file(rules, f"host {name} {name} {application.clients} scram-sha-256\n".encode() + contents_of(rules), undo)
+        self._reload_if_running()
+
     def _execute(self, sql: str, database: str = "template1") -> None:
         with self._session(database) as ask:
             ask(sql)
@@ -422,8 +458,7 @@ class PostgresqlServer:
         self._instance.keep_from_starting_at_boot(undo)
         # The lock marks a former primary, as after a promotion by the agent.
         replace_file(Path(self._parameters["tmpdir"], PGSQL_LOCK_FILE), b"", undo)
-        process = self._instance.process()
-        server_process.leave_to_cluster(process.unit() if process else "", "SIGINT", undo)
+        server_process.leave_to_cluster(self._launch.unit, "SIGINT", undo)
         undo.add(self._start_as_primary)
 
     def _start_as_primary(self) -> None:

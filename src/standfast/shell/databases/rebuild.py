@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,6 +26,7 @@ from standfast.base.database_records import (
     LATEST,
     UNVERIFIED_SUFFIX,
     awaited_copy_constraint_id,
+    rebuild_command,
 )
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
@@ -42,7 +43,7 @@ from standfast.shell.databases.database_status import (
     wait_for_status,
 )
 from standfast.shell.databases.host_preparation import install_certificate, old_suffix, own_addresses, server_host
-from standfast.shell.databases.peer_requests import Admit, Describe, Peer, require_answers
+from standfast.shell.databases.peer_requests import Admit, Describe, Peer, Rebuild, RebuildResult, require_answers
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress, ServerHost
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
 RESERVE_BYTES = 256 * 2**20
 """The room that a copy must leave on its disk, for the log that the replica receives while it catches up."""
 PROGRESS_INTERVAL_S = 5.0
+REBUILD_POLL_INTERVAL_S = 2.0
 CATCH_UP_TIMEOUT_S = 600.0
 
 
@@ -100,6 +102,20 @@ def rebuild_replica(session: CommandContext, database: Database, *, is_agreed: b
             host.finish_copy(description, folders.old(host.data))
     _end_doubt_about_copies(session, database)
     return _start_replica(session, database, node)
+
+
+def rebuild_others(session: CommandContext, database: Database, nodes: Sequence[str]) -> bool:
+    """Let each of the `nodes` run `crm database rebuild`, one after the other. Raise Refused unless all have a replica then."""
+    for node in sorted(read_status(session, database).online.intersection(nodes)):
+        session.output.progress(f"Copying the data to {node}")
+        require_answers(session, database, [node], Rebuild())
+        while not (lines := require_answers(session, database, [node], RebuildResult())[node].lines):
+            time.sleep(REBUILD_POLL_INTERVAL_S)
+        session.output.write("\n".join(f"{node}: {line}" for line in lines))
+    if failed := sorted(set(nodes) - read_status(session, database).running):
+        remedy = f"later, there: {rebuild_command(database.id)}"
+        raise Refused(error("database.no-replica", f"{english_list(failed)} has no copy of {database.id} yet", "", remedy))
+    return True
 
 
 def _where_the_old_data_is(database: Database, old: list[Path], folders: NewFolders) -> str:

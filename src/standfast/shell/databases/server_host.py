@@ -11,6 +11,7 @@ from standfast.base.report import Refused, error
 if TYPE_CHECKING:
     from standfast.host.database_health import Health
     from standfast.host.database_settings import Correction
+    from standfast.shell.databases.application import Application
     from standfast.shell.databases.data_folders import NewFolders
     from standfast.shell.databases.peer_requests import Peer
     from standfast.shell.databases.server_description import Description
@@ -87,6 +88,11 @@ class LocalServer(Protocol):
 
     def drop_login(self, user: str) -> None: ...
 
+    def check_application(self, application: Application) -> None:
+        """Raise Refused if `create_application` could not succeed, or would change what exists."""
+
+    def create_application(self, application: Application, undo: Undo) -> None: ...
+
     def check_result(self, login: Login) -> None:
         """Raise Refused unless all corrections are in force, and the replication user can log in."""
 
@@ -145,6 +151,10 @@ class ServerHost(Protocol):
 def refusal(what: str, why: str = "", remedy: str = "") -> Refused:
     """Return the refusal of a server that cannot be used as it is."""
     return Refused(error("database.unfit", what, why, remedy))
+
+
+def name_is_taken(application: Application) -> Refused:
+    return refusal(f"a user or a database {application.name} exists", "", "leave app= and clients= out, or choose another name")
 
 
 def require_no_corrections(left: Sequence[Correction]) -> None:

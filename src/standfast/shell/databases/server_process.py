@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import subprocess
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
@@ -85,6 +86,12 @@ def running_servers(program_names: Collection[str]) -> Iterator[ServerProcess]:
 def control_unit(verb: str, unit: str) -> None:
     """Start or stop a unit. Ctrl-C at the terminal does not reach systemctl, which would end before systemd's job."""
     run(["systemctl", verb, "--", unit], start_new_session=True)
+
+
+def begin_start(unit: str) -> subprocess.Popen[bytes]:
+    """Return the process that waits for the start of a unit."""
+    command, quiet = ["systemctl", "start", "--", unit], subprocess.DEVNULL
+    return subprocess.Popen(command, stdin=quiet, stdout=quiet, stderr=quiet, start_new_session=True)
 
 
 def existing_unit(name: str) -> str:

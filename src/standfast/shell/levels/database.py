@@ -9,7 +9,7 @@ from standfast.shell.databases.database_status import Database, configured_datab
 from standfast.shell.editing.configuration_attributes import require_node_name
 from standfast.shell.editing.new_databases import SELF_COPYING_AGENTS, ScriptedDatabase, scripted_databases
 
-_INIT_USAGE = "init postgresql|mariadb|redis|galera ip=ADDRESS [NAME=VALUE...] [--yes]"
+_INIT_USAGE = "init postgresql|mariadb|redis|galera ip=ADDRESS [NAME=VALUE...] [--copy] [--yes]"
 _REBUILD_USAGE = "rebuild [RSC] [--yes]"
 _SECURE_USAGE = "secure [RSC] [--yes]"
 _RELOAD_USAGE = "reload [RSC] [--yes]"
@@ -27,18 +27,26 @@ class DatabaseLevel(Level):
 
     @command(_INIT_USAGE, "make this host's server the primary of a new replicated database", destructive=True)
     def do_init(self, call: CommandCall) -> bool:
-        """Prepare this host, and configure the cluster. The parameters are those of `crm script show` for that name."""
+        """Prepare this host, and configure the cluster. The parameters are those of `crm script show` for that name.
+
+        For PostgreSQL and MariaDB, `--copy` also rebuilds the other hosts. `app=NAME clients=NETWORK` creates a database and its
+        user, and prints the password.
+        """
         from standfast.shell.databases.first_primary import KINDS, set_up_first_primary
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.self_copying import set_up_source
 
-        words, is_agreed = self._parse(call, _INIT_USAGE)
+        words, is_agreed = self._parse(call, _INIT_USAGE, "--copy")
+        words, copies = split_flags(words, "--copy")
         pairs = [word.partition("=") for word in words[1:]]
-        if not words or words[0] not in (*KINDS, *SELF_COPYING_AGENTS) or not all(name and equals for name, equals, _ in pairs):
+        kinds = KINDS if copies else (*KINDS, *SELF_COPYING_AGENTS)
+        if not words or words[0] not in kinds or not all(name and equals for name, equals, _ in pairs):
             raise usage_error(_INIT_USAGE)
-        set_up = set_up_source if words[0] in SELF_COPYING_AGENTS else set_up_first_primary
+        given = {name: value for name, _, value in pairs}
         with reporting_file_errors():
-            return set_up(self.session, words[0], {name: value for name, _, value in pairs}, is_agreed=is_agreed)
+            if words[0] in SELF_COPYING_AGENTS:
+                return set_up_source(self.session, words[0], given, is_agreed=is_agreed)
+            return set_up_first_primary(self.session, words[0], given, is_agreed=is_agreed, copies=copies)
 
     @command(
         _REBUILD_USAGE,
@@ -174,10 +182,10 @@ class DatabaseLevel(Level):
             raise usage_error(usage)
         return require_database(self.cluster.configuration(), "".join(words))
 
-    def _parse(self, call: CommandCall, usage: str) -> tuple[list[str], bool]:
-        """Return the words without `--yes`, and whether the user has agreed in advance."""
+    def _parse(self, call: CommandCall, usage: str, *flags: str) -> tuple[list[str], bool]:
+        """Return the words without `--yes`, and whether the user has agreed in advance. Other `flags` stay among them."""
         words, is_agreed = split_flags(call.words, "--yes", "-y")
-        if any(word.startswith("-") for word in words):
+        if any(word.startswith("-") and word not in flags for word in words):
             raise usage_error(usage)
         require_running_cluster()
         return words, is_agreed or self.session.options.is_forced
