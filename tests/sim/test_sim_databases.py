@@ -60,6 +60,19 @@ def test_switchover_does_not_revive_a_failure_from_which_the_primary_has_recover
     assert cluster.servers[old].run == run
 
 
+@pytest.mark.parametrize("delay_ms", [0, 300, 5000])
+def test_replica_takes_over_although_its_primary_has_got_higher_limits(delay_ms: int) -> None:
+    cluster = DatabaseCluster("pgsql")
+    small, large = cluster.primary, cluster.replica
+    cluster.play(f"server {large} raise-limit", f"server {large} kill", 5000, f"prefer 1 {large} INFINITY")
+    cluster.wait_until(lambda: cluster.servers[small].run and cluster.servers[small].is_outgrown, 5000)
+    cluster.play(delay_ms, f"power {large}")
+    served_by(cluster, small, 4000)
+    attributes = cluster.world.machines[small].node.controller.cib.root.xpath(f"status/*[@uname='n{small}']//nvpair/@name")
+    assert attributes
+    assert not [name for name in attributes if name.startswith("fail-count")]
+
+
 def test_primary_with_a_full_disk_stays_if_its_replica_is_no_better() -> None:
     cluster = DatabaseCluster("pgsql")
     primary = cluster.primary

@@ -48,6 +48,14 @@ KEPT_WAL_FILE = "kept_wal.conf"
 """The file in `tmpdir` that says how much WAL the server keeps (runtime/databases/kept_logs.py)."""
 KEPT_WAL_INCLUDE = f"include_if_exists '{KEPT_WAL_FILE}'\n".encode()
 """The line by which the other files in `tmpdir` make the server read that one."""
+REPLICA_LIMITS = {
+    "max_connections": "max_connections setting",
+    "max_locks_per_transaction": "max_locks_per_xact setting",
+    "max_prepared_transactions": "max_prepared_xacts setting",
+    "max_wal_senders": "max_wal_senders setting",
+    "max_worker_processes": "max_worker_processes setting",
+}
+"""A PostgreSQL replica replays nothing while one of these is lower than its primary's. The values are pg_controldata's labels."""
 OWN_BINARY_LOG = "standfast-bin"
 """The name of MariaDB's binary log if `crm database init` has turned it on. Only such a log is ever purged."""
 

@@ -13,11 +13,6 @@ from standfast.host.database_sessions import Session, mariadb_session, postgresq
 
 WAL_SENDERS_MIN = 10
 """PostgreSQL's default. A copy takes two senders, beside the replicas and the user's own tools."""
-REPLICA_LIMITS = (
-    *("max_connections", "max_prepared_transactions", "max_locks_per_transaction"),
-    *("max_wal_senders", "max_worker_processes"),
-)
-"""A PostgreSQL replica does not run while one of these is lower than its primary's."""
 _WAITS_FOR_REPLICA = ("on", "true", "yes", "1", "remote_apply")
 _SET_BY_THE_CLUSTER = ("primary_conninfo", "primary_slot_name", "synchronous_standby_names", "restore_command")
 RECOVERY_TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))

@@ -19,6 +19,7 @@ import pg8000.native
 import pymysql
 
 from standfast.agents.database.contract import Command, DriveServer, Observed, Process, Verb
+from standfast.base.database_records import REPLICA_LIMITS
 from tests.sim.databases.model_server import ModelServer
 
 POSTGRESQL_PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
@@ -59,6 +60,9 @@ class Model(Server):
 
     def hold_replay(self) -> None:
         self._model.is_replay_held = True
+
+    def raise_limits(self) -> None:
+        self._model.limit_in_files += 1
 
     def back_up(self) -> None:
         self._backup = self._model.disk.copied()
@@ -149,6 +153,10 @@ class Real(Server):
 
     def hold_replay(self) -> None:
         self.sql("SELECT pg_wal_replay_pause()" if self._kind == "pgsql" else "FLUSH TABLES WITH READ LOCK", self.connect())
+
+    def raise_limits(self) -> None:
+        with (self.folder / "server.conf").open("a") as settings:
+            settings.writelines(f"{name} = 120\n" for name in REPLICA_LIMITS)
 
     def back_up(self) -> None:
         subprocess.run(["cp", "-a", self.data, self.folder / "backup"], check=True)

@@ -144,7 +144,7 @@ def test_promotion_applies_what_a_held_replica_has_confirmed_and_ends_its_confir
     guard(primary, replica)
     replica.hold_replay()
     commit(primary, 1)
-    until(replica, lambda seen: not seen.copy.contains(seen.received))
+    assert not until(replica, lambda seen: not seen.copy.contains(seen.received)).is_outgrown
     promote(replica)
     assert 1 in replica.values()
     leave_waiting(primary, 2)
@@ -234,6 +234,22 @@ def test_lost_postgresql_primary_has_diverged_and_follows_after_a_rewind(pair: P
     assert old.values() - {0} == {1, 3}
     if folder := getattr(old, "folder", None):
         assert list(folder.glob("tmp/rewound-*/0*"))
+
+
+@on("pgsql")
+def test_replica_whose_primary_has_higher_limits_is_outgrown_until_its_next_start(pair: Pair) -> None:
+    primary, replica = pair
+    stop(primary)
+    primary.raise_limits()
+    promote(primary)
+    guard(primary, replica)
+    commit(primary, 1)
+    until(replica, lambda seen: seen.is_outgrown)
+    crash(primary)
+    stop(replica)
+    assert not start(replica).is_outgrown
+    promote(replica)
+    assert 1 in replica.values()
 
 
 @on("mysql")

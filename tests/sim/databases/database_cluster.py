@@ -263,6 +263,8 @@ class DatabaseCluster:
                 server.is_crowded = bool(server.run)
             case "localhost":
                 server.will_listen_locally = True
+            case "raise-limit":
+                server.limit_in_files += 1
             case "lag":
                 server.apply_per_tick = 0
             case "slow-start":

@@ -36,11 +36,13 @@ class Disk:
     is_clean_primary: bool = True
     unacknowledged: int = 0
     """How many entries at the end were still waiting for a replica when the server last ran."""
+    primarys_limit: int = 0
+    """The max_connections of the last primary whose log has arrived."""
     readable: int = sys.maxsize
     """Where PostgreSQL has begun to append the records of another history. It never replays past that."""
 
     def copied(self) -> Disk:
-        return Disk(self.origin, list(self.log), is_clean_primary=False)
+        return Disk(self.origin, list(self.log), is_clean_primary=False, primarys_limit=self.primarys_limit)
 
 
 class ModelServer:
@@ -65,6 +67,8 @@ class ModelServer:
         """True while the server serves its clients and its replicas, but has no connection left for the driver."""
         self.will_listen_locally = self.listens_locally = False
         """The setting that shuts all other hosts out, and whether this run of the server has started with it."""
+        self.limit_in_files = self.limit = 0
+        """PostgreSQL's max_connections as it is set on this host, and as this run has it."""
         self.latency_ticks = 0
         self._in_flight: deque[int] = deque()
         """The length of the source's log at each of the last `latency_ticks` ticks."""
@@ -79,6 +83,10 @@ class ModelServer:
     @property
     def is_up(self) -> bool:
         return bool(self.run) and not self.busy_ticks and not self.is_frozen
+
+    @property
+    def is_outgrown(self) -> bool:
+        return self.is_postgresql and not self.is_primary and self.limit < self.disk.primarys_limit
 
     def write(self, value: int) -> None:
         if self.is_up and self.is_primary and not (self.is_full or self.listens_locally):
@@ -150,6 +158,7 @@ class ModelServer:
         if self.is_postgresql and theirs[own - 1] != tip:
             self.disk.readable = min(self.disk.readable, own)
         self._upstream, source.replicas[self.name] = source, self
+        self.disk.primarys_limit = source.limit if source.is_primary else source.disk.primarys_limit
         self._in_flight.append(len(theirs))
         arrived = own
         while len(self._in_flight) > (0 if waits_for_all else self.latency_ticks):
@@ -160,7 +169,7 @@ class ModelServer:
             source._acknowledge(arrived)
 
     def _apply(self) -> None:
-        if self.is_replay_held:
+        if self.is_replay_held or self.is_outgrown:
             return
         self.disk.log += self.relay[: self.apply_per_tick]
         del self.relay[: self.apply_per_tick]
@@ -183,6 +192,7 @@ class ModelServer:
         self.run, self.busy_ticks, self.applied = f"{self.name}-{next(self._numbers)}", self.start_ticks, len(self.disk.log)
         self.disk.is_clean_primary, self.disk.unacknowledged, self.is_draining = False, 0, False
         self.listens_locally, self.is_crowded = self.will_listen_locally, False
+        self.limit = self.limit_in_files
 
     def _drop_unreadable(self) -> None:
         del self.disk.log[self.disk.readable :]
@@ -194,6 +204,7 @@ class ModelServer:
             if command.may_discard and not self.is_postgresql and disk.unacknowledged:
                 del disk.log[-disk.unacknowledged :]
             self._launch()
+            self.limit = max(self.limit, disk.primarys_limit)
             self.source, self.awaited = (command.address, NOBODY) if self.is_postgresql else ("", "")
             self.confirms = self.is_postgresql or command.may_discard
         elif command.verb is Verb.PROMOTE and self.is_postgresql and disk.is_clean_primary:
@@ -210,6 +221,8 @@ class ModelServer:
                 self._disconnect()
                 self.is_draining, self.is_replay_held = bool(self.relay), False
                 self.source = self.source if self.relay else ""
+            case Verb.PROMOTE if self.is_outgrown:
+                self.end()
             case Verb.PROMOTE if not self.is_primary:
                 self._promote(command.node)
             case Verb.BRANCH:
@@ -271,5 +284,6 @@ class ModelServer:
             source="" if self.is_draining else self.source,
             is_receiving=self._upstream is not None,
             confirms=self.confirms,
+            is_outgrown=self.is_outgrown,
             trouble=trouble,
         )

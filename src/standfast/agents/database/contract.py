@@ -39,7 +39,8 @@ class Observed(Struct, frozen=True):
     - `copy` is what the server has applied, or None while it still replays its own log. A server that is DOWN has a `copy`
       only if it can resume as the primary without any recovery.
     - `received` includes what a replica has yet to apply. `is_durable` is False while a restart could lose some of that.
-    - `source` is the address that a replica is set to follow.
+    - `source` is the address that a replica is set to follow. One that `is_outgrown` has lower limits than its primary, such as
+      max_connections. It applies nothing until its next start, which raises them.
     - `awaited` is the replica without which a primary acknowledges nothing, in lower case. `confirming` counts the connected
       replicas whose word would do. `confirmed` grows with each of their confirmations.
     - `paused_jobs` are checksums of the names of a primary's disabled events. MariaDB does not replicate that.
@@ -56,6 +57,7 @@ class Observed(Struct, frozen=True):
     source: str = ""
     is_receiving: bool = False
     confirms: bool = False
+    is_outgrown: bool = False
     awaited: str = ""
     confirming: int = 0
     confirmed: int = 0

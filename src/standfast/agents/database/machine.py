@@ -438,6 +438,11 @@ class DatabaseMachine:
         writer = self._around.record.writer if self._is_replaced else ""
         return Command(Verb.START, writer, self._around.address_of(writer), may_discard=self._is_replaced)
 
+    def _restart(self) -> Command:
+        """Stop the replica. It is started again as soon as it is seen DOWN, and the cluster learns of no failure."""
+        self._launch = _Launch.OWED
+        return Command(Verb.STOP)
+
     def _promote(self) -> NativeOperationDone | Command | None:
         seen, around, requests = self._seen, self._around, self._requests
         if seen.process is Process.UP and seen.is_primary and self._is_writer:
@@ -453,6 +458,8 @@ class DatabaseMachine:
             return None
         if self._failure or not self._is_fit:
             return self._answer(Rc.UNKNOWN_ERROR, self._failure or "it may lack writes that the last primary has acknowledged")
+        if seen.is_outgrown:
+            return self._restart()
         if not seen.is_durable:
             return Command(Verb.DRAIN)
 
@@ -579,6 +586,8 @@ class DatabaseMachine:
                 self._rewinds_left -= 1
                 return self._rewind(around)
             return Command(Verb.FOLLOW, may_discard=not is_current) if seen.source else None
+        if seen.is_outgrown:
+            return self._restart()
         is_chosen = is_current or (primary is not None and primary.replica == self.node)
         confirms = self.traits.names_replica or len(around.addresses) <= 2 or is_chosen
         is_served = primary is not None and primary.state.is_serving

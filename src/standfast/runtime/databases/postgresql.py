@@ -7,8 +7,9 @@ import re
 import shlex
 import signal
 import socket
+import subprocess
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ from standfast.base.exit_reasons import NEEDS_COPY_REASON
 from standfast.host.postgresql_login import split_password
 from standfast.runtime.databases.driver import QUERY_TIMEOUT_S, CommandFailed, DiskProbe, Driver, is_unreachable, wait_until
 from standfast.runtime.databases.postgresql_files import (
+    CONTROL_TIMEOUT_S,
     MODE_FILE,
     RECOVERY_FILE,
     RECOVERY_TARGETS,
@@ -82,6 +84,10 @@ class PostgresqlDriver(Driver):
         self._system = ""
         self._replayed_run = ""
         """The run in which the server was seen to have replayed all its own log."""
+        self._has_launched = False
+        """True from a launch until the server is next seen DOWN."""
+        self._raised_limits: dict[str, int] = {}
+        """What the last launch has taken from the primary, because this host's settings are too low for a replica."""
         self._followed: tuple[str, str] = ("", "")
         """The address that the server was last told to follow, and the host that was chosen for it."""
 
@@ -147,6 +153,8 @@ class PostgresqlDriver(Driver):
     def _look_at_stopped_server(self) -> Observed:
         if self._rewind.is_running:
             return Observed(Process.BUSY)
+        if self._relaunch_with_primarys_limits():
+            return Observed(Process.BUSY, self._server.run())
         failure = self._rewind.failure or self._server.failure_of_start()
         return Observed(Process.DOWN, copy=self._files.resumable_copy(), failure=failure)
 
@@ -187,8 +195,31 @@ class PostgresqlDriver(Driver):
         timeline = self._files.newest_timeline()
         applied, stored = (self._files.copy_at(self._system, timeline, int(at)) for at in (replayed, max(replayed, received)))
         return Observed(
-            Process.UP, run, copy=applied, received=stored, source=source or "", is_receiving=link == "streaming", confirms=True
+            Process.UP,
+            run,
+            copy=applied,
+            received=stored,
+            source=source or "",
+            is_receiving=link == "streaming",
+            confirms=True,
+            is_outgrown=wait_event == "RecoveryPause" and bool(self._lacking_limits(self._present_setting)),
         )
+
+    def _lacking_limits(self, setting: Callable[[str], str]) -> dict[str, int]:
+        """Return the primary's limits that exceed this server's. `setting` gives one of the latter, or "" if it is unknown."""
+        limits = self._files.limits_of_primary()
+        return {name: needed for name, needed in limits.items() if needed > int(setting(name) or needed)}
+
+    def _present_setting(self, name: str) -> str:
+        return str(self._query("SELECT current_setting(:name)", name=name)[0][0])
+
+    def _setting_at_launch(self, name: str) -> str:
+        program, *options = self._command_line()
+        command = [program, "-C", name, *options]
+        try:
+            return subprocess.check_output(command, stderr=subprocess.DEVNULL, text=True, timeout=CONTROL_TIMEOUT_S)
+        except (OSError, subprocess.SubprocessError):
+            return ""
 
     # ---- Commands ----
 
@@ -228,17 +259,34 @@ class PostgresqlDriver(Driver):
         self._set_source(address)
         self._files.write_settings(MODE_FILE, self._mode(NOBODY))
         (self._files.data / STANDBY_SIGNAL).touch(0o600)
-        self._launch()
+        self._launch({})
 
-    def _launch(self) -> None:
+    def _launch(self, raised_limits: dict[str, int]) -> None:
+        files = self._files
+        self._rewind.failure, self._raised_limits = "", raised_limits
+        if found := re.search(r"(?m)^\s*stats_temp_directory\s*=\s*'([^']+)'", files.config.read_text(errors="replace")):
+            (files.data / found[1]).mkdir(0o700, exist_ok=True)  # Up to version 14, Debian keeps this folder under /run.
+        self._server.launch(self._command_line())
+        self._has_launched = True
+
+    def _relaunch_with_primarys_limits(self) -> bool:
+        """Go on with a start that has just failed for too low limits. They only grow, so this ends.
+
+        To compare them before each launch would prolong every switchover, because that takes a process for each.
+        """
+        has_just_failed, self._has_launched = self._has_launched and self._server.failure_of_start(), False
+        if has_just_failed and (lacking := self._lacking_limits(self._setting_at_launch)):
+            with contextlib.suppress(OSError):
+                self._launch(self._raised_limits | lacking)
+        return self._has_launched
+
+    def _command_line(self) -> list[str]:
         files, given = self._files, self._parameters
-        self._rewind.failure = ""
         options = ["-D", str(files.data), "-c", f"config_file={files.config}", "-c", "hot_standby=on", "-p", given["pgport"]]
         if host := given.get("pghost"):
             options += ["-h", host]
-        if found := re.search(r"(?m)^\s*stats_temp_directory\s*=\s*'([^']+)'", files.config.read_text(errors="replace")):
-            (files.data / found[1]).mkdir(0o700, exist_ok=True)  # Up to version 14, Debian keeps this folder under /run.
-        self._server.launch([str(files.programs / "postgres"), *options, *shlex.split(given.get("start_opt", ""))])
+        raised = (f"--{name}={value}" for name, value in self._raised_limits.items())
+        return [str(files.programs / "postgres"), *options, *shlex.split(given.get("start_opt", "")), *raised]
 
     def _login(self, host: str) -> str:
         given = self._parameters
@@ -271,7 +319,7 @@ class PostgresqlDriver(Driver):
                 raise CommandFailed("the server needs a recovery, and cannot resume")
             self._files.write_settings(RECOVERY_FILE, {})
             self._files.write_settings(MODE_FILE, self._mode(replica))
-            self._launch()
+            self._launch({})
         elif self._query(_ROLE)[0][0]:
             self._set_awaited(replica)
             self._create_slots()

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from standfast.base.database_copy import BRANCHES_MAX, Copy
-from standfast.base.database_records import KEPT_WAL_INCLUDE
+from standfast.base.database_records import KEPT_WAL_INCLUDE, REPLICA_LIMITS
 from standfast.host.atomic_file import write_file
 
 MODE_FILE, RECOVERY_FILE = "rep_mode.conf", "recovery.conf"
@@ -90,6 +90,11 @@ class PostgresqlFiles:
         except (OSError, subprocess.SubprocessError):
             return {}
         return self._control[1]
+
+    def limits_of_primary(self) -> dict[str, int]:
+        """Return the REPLICA_LIMITS that the primary had when it wrote the last log that this copy has replayed."""
+        control = self.control_data()
+        return {name: int(control[label]) for name, label in REPLICA_LIMITS.items() if label in control}
 
     def resumable_copy(self) -> Copy | None:
         """Return the copy of a primary that was shut down cleanly, or None if a start would need any recovery."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 from collections import deque
@@ -13,12 +14,12 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from standfast.base.database_records import PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS
+from standfast.base.database_records import PGSQL_LOCK_FILE, PGSQL_PARAMETER_DEFAULTS, REPLICA_LIMITS
 from standfast.base.report import Refused, error
 from standfast.host import replication_tls
 from standfast.host.database_health import Health, postgresql_health
 from standfast.host.database_sessions import Session, postgresql_session
-from standfast.host.database_settings import REPLICA_LIMITS, postgresql_settings
+from standfast.host.database_settings import postgresql_settings
 from standfast.host.other_user import acting_as, process_options
 from standfast.host.postgresql_login import split_password
 from standfast.shell.databases import server_process
@@ -142,7 +143,10 @@ class PostgresqlHost:
             self.instance.control("reload")
 
     def restart_in_place(self) -> None:
-        self.instance.control("restart", "--mode=fast", "-l", self._parameters.get("logfile", os.devnull))
+        """A server that has started as a replica may have a former primary's limits on its command line. They end here."""
+        raised = tuple(f"--{name}=" for name in REPLICA_LIMITS)
+        options = shlex.join(word for word in self.instance.launch().arguments if not word.startswith(raised))
+        self.instance.control("restart", "--mode=fast", "-l", self._parameters.get("logfile", os.devnull), "-o", options)
 
     def write_own_settings(self, _primary: Description, undo: Undo) -> None:
         self.instance.keep_from_starting_at_boot(undo)
