@@ -42,6 +42,8 @@ from tests.openstack_lab.service_processes import Services
 
 HERE = Path(__file__).parent
 REQUIREMENTS = HERE / "requirements.txt"
+SYSTEM_PYTHON = "/usr/bin/python3"
+"""OpenStack's servers run on the distribution's Python, because their libraries have no builds for the newest one."""
 EXIT_FAILED, EXIT_USAGE, EXIT_SKIPPED = 1, 64, 77
 KEPT_S = 30 * 24 * 3600
 """How long unused folders in the cache are kept. They belong to older versions of the lab."""
@@ -87,7 +89,7 @@ def install(venv: Path) -> str:
         return ""
     say(f"installing OpenStack into {venv} (once: 130 MB)")
     shutil.rmtree(venv, ignore_errors=True)
-    subprocess.run([sys.executable, "-m", "venv", str(venv)], check=True)
+    subprocess.run([SYSTEM_PYTHON, "-m", "venv", str(venv)], check=True)
     pip = [str(venv / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     done = subprocess.run(
         [*pip, "--no-compile", "--no-deps", "--require-hashes", "-r", str(REQUIREMENTS)],
