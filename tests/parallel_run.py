@@ -118,7 +118,16 @@ class Group:
         """Run pytest and wait for it. If pytest itself aborts, record that as an extra failure."""
         has_own_session = self.niceness == LOWEST_PRIORITY
         with tempfile.NamedTemporaryFile("r") as outcome_file:
-            command = ["nice", "-n", str(self.niceness), sys.executable, "-m", "pytest", "-vv", "--no-header", "-rfE"]
+            command = [
+                "nice",
+                "-n",
+                str(self.niceness),
+                sys.executable,
+                "-m",
+                "pytest",
+                "-vv",
+                "-rfE",
+            ]  # The header counts the tests.
             command += ["-n", str(self.workers), "-m", self.marks, f"--outcome-file={outcome_file.name}"]
             command += [*self.options, *self.paths, *arguments]
             pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}

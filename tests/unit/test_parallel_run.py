@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import skips
-from tests.parallel_run import FOLDERS, LOGIC_FOLDERS, groups_for, is_path, usable_cores
+from tests.parallel_run import FOLDERS, LOGIC_FOLDERS, Group, groups_for, is_path, usable_cores
 
 ROOT = Path(__file__).parents[2]
 FAILS_ONCE = """
@@ -40,6 +40,19 @@ def test_failure_or_timeout_fails_the_run_even_if_a_second_try_would_pass(tmp_pa
 
     assert done.returncode == 1
     assert done.stdout.splitlines()[-1].startswith("1 failed in ")
+
+
+@pytest.mark.slow
+def test_progress_says_how_many_tests_a_group_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shutil.copy(ROOT / "tests" / "conftest.py", tmp_path)
+    (tmp_path / "test_sample.py").write_text("def test_it(): pass")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    group = Group("sample", ["test_sample.py"], "not slow", workers=1)
+
+    group.run([])
+
+    assert group.progress() == "sample: 1 of 1"
 
 
 @pytest.mark.slow

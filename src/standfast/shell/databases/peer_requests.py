@@ -192,7 +192,9 @@ def sealing_key(database: Database) -> bytes:
     except (Refused, OSError) as fault:
         if not password or database.parameters.get(name) != SECRET_FILE_PLACEHOLDER:
             what = f"the nodes share neither a cluster key nor a secret password for {database.id}"
-            remedy = f"give all nodes the same {DEFAULT_AUTHKEY_PATH}, or run: cibsecret stash {quoted(database.id)} {name}"
+            remedy = (
+                f"give all nodes the same {DEFAULT_AUTHKEY_PATH}, or run: cibsecret stash {quoted(database.id)} {quoted(name)}"
+            )
             raise Refused(error("database.no-key", what, "", remedy)) from fault
         cluster_key = b""
     return hmac.digest(cluster_key, f"database {database.id} {password}".encode(), "sha256")
