@@ -30,6 +30,7 @@ from tests.packages import (
     try_recoveries,
     try_rpm,
     try_services,
+    try_web_page,
 )
 from tests.packages.systems import DIST, OWN_RELEASE, ROLLING_COMMITS, say
 
@@ -48,6 +49,7 @@ PARTS = {
     "keepalived": try_keepalived.try_keepalived,
     **{name: partial(try_keepalived_twins.try_twins, site) for name, site in try_keepalived_twins.SITES_BY_PART.items()},
     "service": try_first_service.try_first_service,
+    "page": try_web_page.try_web_page,
     **{
         name: partial(try_procedures.try_procedures, kind, steps)
         for module, kind in ((try_procedures, try_procedures.Procedures), (try_recoveries, try_recoveries.Recoveries))
