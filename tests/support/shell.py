@@ -137,8 +137,8 @@ class _Link:
         return self._cluster.answer(self._node, verb, arguments)
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
-        if verb == "resource.log":
-            raise unreadable_log_error(self._node, "a simulated host keeps no log")
+        if verb in ("resource.log", "node.networks"):
+            raise unreadable_log_error(self._node, "a simulated host has no log and no interfaces")
         sent = json.loads(json.dumps(arguments))
         reply = self.reply_to(verb, **sent) if verb == "wait" else self._cluster.ask(self._node, verb, **sent)
         if not reply["ok"]:

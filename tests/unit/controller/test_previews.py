@@ -14,7 +14,6 @@ from standfast.base.report import Refused
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.shell.editing import configuration_faults
 from standfast.shell.editing.change_preview import PlanChanged, Preview, ShellChange, commit_change, preview_change
-from standfast.shell.hosts import changed_address_checks
 from standfast.web import changes, crm_commands
 from standfast.web.page_frame import Action
 from standfast.web.resource_changes import SHOWN_FIELD_PREFIX
@@ -196,7 +195,6 @@ def test_preview_asks_every_host_for_the_network_of_an_address(
         return {"interfaces": ["eth0", f"eth{number}"], "connected": ["10.0.0.0/24", f"10.{number}.0.0/24"]}
 
     monkeypatch.setattr(link, "call", call)
-    monkeypatch.setattr(changed_address_checks, "_addresses_of_this_node", tuple)
     metadata = AgentMetadata("IPaddr2", parameters=(Parameter("ip"), Parameter("nic")))
     monkeypatch.setattr(configuration_faults, "cached_metadata", lambda *_: metadata)
     try:

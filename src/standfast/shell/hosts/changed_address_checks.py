@@ -62,9 +62,11 @@ def changed_address_problems(
 def _address_problems(
     session: CommandContext, before: Configuration, after: Configuration, own: Sequence[Interface] | None, *, is_declared: bool
 ) -> Iterator[Report]:
-    """Yield the problems of the addresses that the change brings. `own` is None if the cluster does not run on this host."""
+    """Yield the problems of the addresses that the change brings. `own` is None unless this process has a node's network."""
     changed = _changed_addresses(before, after)
-    hosts = _networks_by_host(session) if changed and own is not None else {}
+    hosts = _networks_of_members(session) if changed and not selected_cib_file() else {}
+    if changed and not hosts and own is not None and (networks := read_host_networks()):
+        hosts = {"this host": networks}
     earlier = {each.resource: each for each in failover_addresses(before.configuration)}
     dependent = _resources_that_may_find_a_network(after)
     for address, parameters in changed:
@@ -170,11 +172,11 @@ def _addresses_of_this_node() -> Sequence[Interface] | None:
     return addresses if has_host_names or not listed.isdisjoint(str(each.ip) for each in addresses) else None
 
 
-def _networks_by_host(session: CommandContext) -> dict[str, HostNetworks]:
-    """Return the networks of the online members that tell them, or else those of this host. An earlier release tells none."""
+def _networks_of_members(session: CommandContext) -> dict[str, HostNetworks]:
+    """Return the networks of the online members that tell them. An earlier release tells none."""
     found = {}
     for name in session.cluster.cib().xpath("status/node_state[@crmd='online']/@uname"):
         with contextlib.suppress(Refused):
             if "connected" in (reply := session.cluster.call("node.networks", node=str(name))):
                 found[str(name)] = HostNetworks(tuple(reply["interfaces"]), tuple(reply["connected"]))
-    return found or ({"this host": own} if (own := read_host_networks()) else {})
+    return found
