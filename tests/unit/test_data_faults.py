@@ -9,7 +9,7 @@ import pytest
 
 from tests.live.data_faults import histories
 from tests.live.data_faults.guide import Guide, Typed, Unreadable
-from tests.live.data_faults.histories import DATABASES, ENDINGS, Action, Fact, History, Role, SetUp, draw, parse
+from tests.live.data_faults.histories import CLOUD_ACTIONS, DATABASES, ENDINGS, Action, Fact, History, Role, SetUp, draw, parse
 from tests.live.data_faults.verdict import Evidence, Result, disagreement, judge
 
 ROOT = Path(__file__).parents[2]
@@ -39,7 +39,15 @@ def test_drawn_history_has_three_to_six_events(drawn: list[History]) -> None:
 def test_seeds_draw_every_action_with_every_set_up(drawn: list[History]) -> None:
     seen = {(history.set_up, step.action) for history in drawn for step in history.steps}
 
-    assert seen == {(set_up, action) for set_up in SetUp for action in Action}
+    assert seen == {(set_up, action) for set_up in set(SetUp) - {SetUp.NEUTRON} for action in set(Action) - CLOUD_ACTIONS}
+
+
+def test_each_history_with_neutron_has_a_fault_of_it_and_the_seeds_reach_all_of_them() -> None:
+    drawn = [draw(seed, "postgresql", SetUp.NEUTRON) for seed in range(1, 31)]
+    faults = [CLOUD_ACTIONS.intersection(step.action for step in history.steps) for history in drawn]
+    assert all(faults)
+    assert frozenset().union(*faults) == CLOUD_ACTIONS
+    assert all(parse(str(history)) == history for history in drawn)
 
 
 def test_seeds_often_lose_the_primary_after_it_has_served_without_its_replica(drawn: list[History]) -> None:

@@ -41,6 +41,11 @@ def main() -> int:
         return 0
     if os.geteuid():
         parser.error("hosts with systemd need root")
+    if any(history.set_up == SetUp.NEUTRON for history in chosen.values()):
+        if options.jobs > 1:
+            parser.error(f"the set-up {SetUp.NEUTRON} needs --jobs 1, because the hosts of all jobs have the same addresses")
+        if "OPENSTACK_PYTHON" not in os.environ:
+            os.execv(sys.executable, [sys.executable, "-m", "tests.openstack_lab", sys.executable, *sys.orig_argv[1:]])
     try:
         results = _play_all(chosen, product.prepare(options.commit, options.release), options)
     except (RuntimeError, Unreadable) as error:

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from operator import methodcaller
 
 from tests.live.data_faults.clients import Client, Pace, Write
+from tests.live.data_faults.cloud import CLOUD, Cloud
 from tests.live.data_faults.guide import Guide
 from tests.live.data_faults.histories import TRIOS, SetUp
 from tests.live.data_faults.machines import SWITCH_FOLDER, Machine, Site
@@ -58,6 +59,7 @@ class Cluster:
         self.servers = site.machines if database in TRIOS else site.machines[:2]
         """The hosts that run a database server."""
         self.clients = [Client(space, self.server, pace) for space in site.clients[: 1 if pace else None]]
+        self.cloud: Cloud | None = None
         self._values = itertools.count(1)
         self._addresses: list[str] = []
         self._silence_ms = 0
@@ -65,6 +67,8 @@ class Cluster:
     def close(self) -> None:
         for client in self.clients:
             client.close()
+        if self.cloud is not None:
+            self.cloud.close()
 
     def create(self, silence_ms: int = 0) -> None:
         """Create the cluster and the database, and start the clients. Raise RuntimeError or TimeoutError if a step fails."""
@@ -155,8 +159,10 @@ class Cluster:
         return [write.value for write in self.writes() if write.sent_s > since_s and write.acknowledged_s < until_s]
 
     def _form_cluster(self) -> None:
-        """Follow docs/getting-started.md, and then docs/third-vote.md or docs/fencing.md."""
+        """Follow docs/getting-started.md, and then docs/third-vote.md, docs/fencing.md or docs/openstack.md."""
         first, second, *third = self.site.machines
+        if self.set_up == SetUp.NEUTRON:
+            self.cloud = Cloud(self.site)
         _join(second, first.must("crm cluster init --yes"))
         match self.set_up:
             case SetUp.WITNESS | SetUp.WITNESS_IGNORE:
@@ -167,6 +173,9 @@ class Cluster:
                 self._use_qnetd(third[0])
             case SetUp.FENCING:
                 first.must(_FENCING)
+            case SetUp.NEUTRON:
+                first.must(f"crm configure property no-quorum-policy=ignore openstack-cloud={CLOUD}")
+                first.must("crm openstack third-vote on")
 
     def _use_qnetd(self, server: Machine) -> None:
         """Add qnetd's vote. The hosts have no SSH to distribute certificates, and TLS does not change a vote, so it is off."""

@@ -28,6 +28,8 @@ WITH_CHORES = ("postgresql", "mariadb")
 """The databases whose servers also suffer the actions in `_SERVER_WEIGHTS`."""
 
 FEWEST_EVENTS, MOST_EVENTS = 3, 6
+MOST_EVENTS_WITH_NEUTRON = 4
+"""These histories are shorter, because a host may wait half a minute for Neutron's vote."""
 LONG_SILENCE_MS = 9000
 """A cluster timeout that an owner may choose. It exceeds the timeouts that the guide sets in the servers."""
 
@@ -44,10 +46,12 @@ class SetUp(enum.StrEnum):
     PAIR_IGNORE = "pair-ignore"
     WITNESS_IGNORE = "witness-ignore"
     """Like the set-ups without the suffix, but the owner has then set no-quorum-policy=ignore, as the tutorial does."""
+    NEUTRON = "neutron"
+    """The tutorial's pair on OpenStack, after `crm openstack third-vote on`."""
 
     @property
     def has_third_host(self) -> bool:
-        return self not in (SetUp.FENCING, SetUp.PAIR, SetUp.PAIR_IGNORE)
+        return self not in (SetUp.FENCING, SetUp.PAIR, SetUp.PAIR_IGNORE, SetUp.NEUTRON)
 
 
 class Fact(enum.StrEnum):
@@ -67,7 +71,7 @@ class Role(enum.StrEnum):
     PRIMARY = "primary"
     REPLICA = "replica"
     THIRD = "third"
-    """The witness, the qnetd server or the third node."""
+    """The witness, the qnetd server, the third node or Neutron."""
 
 
 class Action(enum.StrEnum):
@@ -113,6 +117,16 @@ class Action(enum.StrEnum):
     """The same, but the start is left to the cluster, which must keep the replica's later writes."""
     REINSTALL = "reinstall"
     """Replaces the host by a new one with an empty server, which joins under the same name."""
+    CLOUD_DOWN = "cloud-down"
+    CLOUD_UP = "cloud-up"
+    CLOUD_SLOW = "cloud-slow"
+    """Delays Neutron's requests and replies. Some writes arrive long after their sender has given up."""
+    CLOUD_QUICK = "cloud-quick"
+    CLOUD_CUT = "cloud-cut"
+    """Drops the host's requests to Neutron."""
+    CLOUD_MEND = "cloud-mend"
+    DELETE_LOCK = "delete-lock"
+    DELETE_NOTE = "delete-note"
 
 
 ENDINGS = {
@@ -129,6 +143,9 @@ ENDINGS = {
     Action.TAKE_CONNECTIONS: Action.FREE_CONNECTIONS,
     Action.HOLD_REPLAY: Action.RELEASE_REPLAY,
     Action.MAINTAIN: Action.MANAGE,
+    Action.CLOUD_DOWN: Action.CLOUD_UP,
+    Action.CLOUD_SLOW: Action.CLOUD_QUICK,
+    Action.CLOUD_CUT: Action.CLOUD_MEND,
 }
 """The action that ends each lasting event."""
 
@@ -161,6 +178,17 @@ _SERVER_WEIGHTS = {
     (Action.PUT_BACK, Role.PRIMARY): 8,
     (Action.REINSTALL, Role.REPLICA): 14,
 }
+_CLOUD_WEIGHTS = {
+    (Action.CLOUD_DOWN, Role.THIRD): 6,
+    (Action.CLOUD_SLOW, Role.THIRD): 8,
+    (Action.CLOUD_CUT, Role.PRIMARY): 3,
+    (Action.CLOUD_CUT, Role.REPLICA): 2,
+    (Action.DELETE_LOCK, Role.THIRD): 8,
+    (Action.DELETE_NOTE, Role.THIRD): 3,
+}
+CLOUD_ACTIONS = frozenset(each for action, _ in _CLOUD_WEIGHTS for each in (action, ENDINGS.get(action, action)))
+_WEIGHTS_WITH_NEUTRON = {Action.POWER_CUT: 7, Action.SPLIT: 3, Action.PART: 4, Action.PAUSE: 2, Action.KILL: 1, Action.STANDBY: 1}
+"""Nearly all of these ask Neutron for its vote. After `part`, both hosts do."""
 _NEEDS_WHOLE_CLUSTER = frozenset({Action.RESTORE, Action.PUT_BACK, Action.REINSTALL})
 """These destroy a copy. At any other time it might be the only one with some acknowledged write."""
 _SEQUELS = {
@@ -212,13 +240,20 @@ class History:
         """Raise ValueError if the history cannot be played."""
         if self.database not in DATABASES:
             raise ValueError(f"the database must be one of {', '.join(DATABASES)}")
-        if self.set_up not in set_ups_of(self.database):
+        if self.database in TRIOS and self.set_up != SetUp.THREE_NODES:
             raise ValueError(f"{self.database} needs the set-up {SetUp.THREE_NODES}")
         if not self.steps or self.steps[0].fact != Fact.WHOLE:
             raise ValueError(f"the first step must wait for `{Fact.WHOLE}`")
         owed: list[tuple[Action, Role]] = []
         for step in self.steps:
-            if step.role not in _roles_of(self.set_up):
+            if step.action in CLOUD_ACTIONS:
+                is_for_host = step.action in (Action.CLOUD_CUT, Action.CLOUD_MEND)
+                if self.set_up != SetUp.NEUTRON or is_for_host == (step.role == Role.THIRD):
+                    target = "a database host" if is_for_host else f"the role {Role.THIRD}"
+                    raise ValueError(f"{step}: this needs the set-up {SetUp.NEUTRON}, and {target}")
+            elif step.action == Action.REINSTALL and self.set_up == SetUp.NEUTRON:
+                raise ValueError(f"{step}: the new host would have no credentials")
+            elif step.role not in _roles_of(self.set_up):
                 raise ValueError(f"{step}: this set-up has no such host")
             if owed and step.fact == Fact.WHOLE:
                 raise ValueError(f"{step}: the cluster cannot be whole before `{' '.join(owed[0])}`")
@@ -237,7 +272,8 @@ class History:
 
 
 def set_ups_of(database: str) -> tuple[SetUp, ...]:
-    return (SetUp.THREE_NODES,) if database in TRIOS else tuple(SetUp)
+    """Return the set-ups that are played in turn. Neutron must be asked for, because it starts an OpenStack."""
+    return (SetUp.THREE_NODES,) if database in TRIOS else tuple(each for each in SetUp if each != SetUp.NEUTRON)
 
 
 def _roles_of(set_up: SetUp) -> tuple[Role, ...]:
@@ -265,8 +301,11 @@ def draw(seed: int, database: str, set_up: SetUp | None = None) -> History:
     set_up = set_up or set_ups[seed % len(set_ups)]
     chance = random.Random(f"{seed} {database} {set_up}")
     drawing = _Drawing(chance, database, set_up)
-    for _ in range(chance.randint(FEWEST_EVENTS, MOST_EVENTS)):
-        drawing.add_event()
+    if set_up == SetUp.NEUTRON:
+        drawing.add_events_with_neutron()
+    else:
+        for _ in range(chance.randint(FEWEST_EVENTS, MOST_EVENTS)):
+            drawing.add_event()
     drawing.end_events(keep=0)
     history = History(database, set_up, tuple(drawing.steps), LONG_SILENCE_MS if chance.random() < 0.2 else 0)
     history.check()
@@ -281,7 +320,8 @@ class _Drawing:
         self._chance = chance
         self._is_trio = database in TRIOS
         self._is_asynchronous = database in ASYNCHRONOUS
-        self._has_chores = database in WITH_CHORES
+        self._has_neutron = set_up == SetUp.NEUTRON
+        self._has_chores = database in WITH_CHORES and not self._has_neutron
         self._roles = _roles_of(set_up)
         self._lasting: list[Step] = []
 
@@ -291,13 +331,48 @@ class _Drawing:
             self.steps.append(sequel)
             self._lasting.append(sequel)
             return
-        if len(self._lasting) > 1:
+        if self.steps and self.steps[-1].action in CLOUD_ACTIONS:
+            pass  # Neutron's trouble matters only if something else happens meanwhile.
+        elif len(self._lasting) > 1:
             self.end_events(keep=self._chance.choice((0, 0, 1, 2)))
         elif self._chance.random() < 0.45:
             self.end_events(keep=0)
         if not self._candidates():
             self.end_events(keep=0)
-        candidates = self._candidates()
+        self._add_one_of(self._candidates())
+
+    def add_events_with_neutron(self) -> None:
+        """Add all events of a history, of which one or two are faults of Neutron."""
+        if self._chance.random() < 0.25:
+            self._add_lone_boot_with_old_data()
+            return
+        count = self._chance.randint(FEWEST_EVENTS, MOST_EVENTS_WITH_NEUTRON)
+        of_cloud = {self._chance.randrange(count - 1), self._chance.choice((None, self._chance.randrange(count)))}
+        for number in range(count):
+            if number in of_cloud:
+                self._add_cloud_event()
+            else:
+                self.add_event()
+
+    def _add_lone_boot_with_old_data(self) -> None:
+        """Let a host that has missed writes boot alone, for long enough to get the vote. The note must keep it waiting."""
+        stale, current = self._chance.sample(self._roles, 2)
+        self.steps.append(Step(Fact.WHOLE, self._seconds(0.5, 2), Action.POWER_CUT, stale))
+        self.steps.append(Step(Fact.SERVED, self._seconds(1, 8), Action.POWER_CUT, current))
+        fault = self._chance.choice((Action.CLOUD_SLOW, Action.DELETE_LOCK, Action.DELETE_NOTE))
+        self.steps.append(Step(Fact.NOW, 0.0, fault, Role.THIRD))
+        self.steps += [Step(Fact.NOW, 0.0, Action.BOOT, stale), Step(Fact.SERVED, 0.0, Action.BOOT, current)]
+        if fault in ENDINGS:
+            self.steps.append(Step(Fact.NOW, 0.0, ENDINGS[fault], Role.THIRD))
+
+    def _add_cloud_event(self) -> None:
+        """Add a fault of Neutron, while all earlier events last."""
+        lasting = {step.action for step in self._lasting}
+        has_lock = bool(self._away()) or Action.PART in lasting
+        impossible = lasting if has_lock else lasting | {Action.DELETE_LOCK}
+        self._add_one_of({event: weight for event, weight in _CLOUD_WEIGHTS.items() if event[0] not in impossible})
+
+    def _add_one_of(self, candidates: dict[tuple[Action, Role], int]) -> None:
         ((action, role),) = self._chance.choices(list(candidates), list(candidates.values()))
         if self._lasting or (self.steps and self._chance.random() < 0.2 and action not in _NEEDS_WHOLE_CLUSTER):
             step = Step(*self._moment(), action, role)
@@ -329,7 +404,7 @@ class _Drawing:
         """Return the events that can begin now, with their weights."""
         away = self._away()
         candidates = {}
-        for action, weight in _WEIGHTS.items():
+        for action, weight in (_WEIGHTS_WITH_NEUTRON if self._has_neutron else _WEIGHTS).items():
             if any(step.action == action for step in self._lasting) and action not in _TAKES_HOST_AWAY:
                 continue
             if action in _OF_THE_PAIR:
@@ -352,6 +427,9 @@ class _Drawing:
 
     def _moment(self) -> tuple[Fact, float]:
         """Draw a moment: after the cluster has reacted, at once, around its timeout, or well after that."""
+        lasting = {step.action for step in self._lasting}
+        if Action.CLOUD_DOWN in lasting and (self._away() or Action.PART in lasting):
+            return Fact.NOW, self._seconds(*self._chance.choice(((4, 10), (15, 20))))  # The latter outlasts a vote.
         is_stopped = len(self._away()) >= 2
         if not is_stopped and self._chance.random() < 0.65:
             # A stale replica shows only if it has missed more than an asynchronous database may lose anyway.

@@ -37,7 +37,9 @@ COMMAND_S_MAX = 300
 _HIERARCHIES = [path for name in ("systemd", "unified") if (path := Path("/sys/fs/cgroup", name)).is_dir()]
 _HIERARCHIES = _HIERARCHIES or [Path("/sys/fs/cgroup")]
 """The hierarchies of control groups that packaging/host_with_systemd uses. The last is of version 2."""
-_ENVIRONMENT = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8", "TERM": "dumb"}
+NO_METADATA_URL = "http://127.0.0.1:9"
+"""A closed port of the host itself, which stands in for a cloud's metadata service."""
+_ENVIRONMENT = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8", "TERM": "dumb", "STANDFAST_METADATA_URL": NO_METADATA_URL}
 
 
 class Answer(NamedTuple):
@@ -186,7 +188,7 @@ class Site:
         drops_page_cache: bool = False,
         waits_for_disk: bool = False,
     ) -> None:
-        self._layers, self._log, self._drops_page_cache, self._waits_for_disk = layers, log, drops_page_cache, waits_for_disk
+        self._layers, self.log, self._drops_page_cache, self._waits_for_disk = layers, log, drops_page_cache, waits_for_disk
         self._disks: dict[Machine, Disk] = {}
         self._folder = BUILD / "hosts" / f"site-{uuid.uuid4().hex[:8]}"
         self.machines = [Machine(name, f"172.16.0.{10 * n}", self._folder / name, log) for n, name in enumerate(names, 1)]
@@ -330,7 +332,7 @@ class Site:
 
     def _wire(self, space: Space, address: str) -> None:
         """Give the namespace a card with this address. The card's MAC stays the same across reboots."""
-        port, mac = switch_port_name(space.name, 0), f"02:00:00:00:00:{int(address.rpartition('.')[2]):02x}"
+        port, mac = switch_port_name(space.name, 0), mac_of(address)
         self._configure_switch(f"link add {port} up type veth peer name eth0 address {mac} netns {space.pid}")
         space.run(["ip", "-batch", "-"], stdin=f"address add {address}/24 brd + dev eth0\nlink set eth0 up\n")
 
@@ -398,7 +400,7 @@ class Site:
         """Turn halted hosts off, act as the power switch, and log which hosts have the address."""
         for machine in self.machines:
             if machine.has_halted:
-                self._log(f"{machine.name} has shut down")
+                self.log(f"{machine.name} has shut down")
                 self._cut_power(machine)
             if self._reboots_s.get(machine, float("inf")) < time.monotonic():
                 self._boot(machine)
@@ -408,16 +410,20 @@ class Site:
         holders = [machine.name for machine in self.machines if machine.holds_address()]
         if holders != self._holders:
             self._holders = holders
-            self._log(f"the address is on {' and '.join(holders) or 'no host'}")
+            self.log(f"the address is on {' and '.join(holders) or 'no host'}")
 
     def _fence(self, target: Machine, asker: Machine) -> None:
         """Reboot a host. One that has lost its power, or was shut down, stays off."""
-        self._log(f"{asker.name} fences {target.name}")
+        self.log(f"{asker.name} fences {target.name}")
         if target.is_on:
             self._cut_power(target)
             self.fenced_s.append(time.monotonic())
             self._reboots_s[target] = time.monotonic() + FIRMWARE_S
         (_switch_folder(asker) / f"{target.name}.off").touch()
+
+
+def mac_of(address: str) -> str:
+    return f"02:00:00:00:00:{int(address.rpartition('.')[2]):02x}"
 
 
 def _switch_folder(machine: Machine) -> Path:

@@ -10,10 +10,12 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from standfast.openstack.neutron_api import LOCK_DEVICE_OWNER, NOTE_DEVICE_OWNER
 from tests.live.data_faults.chores import CHORES, END_SESSIONS
+from tests.live.data_faults.cloud import Ailment
 from tests.live.data_faults.cluster import LAG_S, Cluster, names_of
 from tests.live.data_faults.guide import Guide
-from tests.live.data_faults.histories import FAILURES, Action, Fact, History, Role, Step
+from tests.live.data_faults.histories import CLOUD_ACTIONS, FAILURES, Action, Fact, History, Role, Step
 from tests.live.data_faults.machines import Machine, Site
 from tests.live.data_faults.owner import Owner
 from tests.live.data_faults.product import Product
@@ -182,6 +184,9 @@ class _Player:
         return ""
 
     def _act(self, step: Step) -> None:
+        if step.action in CLOUD_ACTIONS:
+            self._act_on_cloud(step)
+            return
         site, host, clone = self._site, self._hosts[step.role], f"{self._cluster.guide.resource}-clone"
         self._log(f"=== {step.action} {step.role} ({host.name})")
         if step.action in FAILURES:
@@ -226,6 +231,20 @@ class _Player:
                 self._cluster.replace(host)
             case _:
                 self._act_on_server(step.action, host)
+
+    def _act_on_cloud(self, step: Step) -> None:
+        cloud = self._cluster.cloud
+        assert cloud is not None
+        self._log(f"=== {step.action} {step.role}")
+        match step.action:
+            case Action.CLOUD_DOWN | Action.CLOUD_UP:
+                cloud.ailments ^= {Ailment.DOWN}
+            case Action.CLOUD_SLOW | Action.CLOUD_QUICK:
+                cloud.ailments ^= {Ailment.SLOW}
+            case Action.CLOUD_CUT | Action.CLOUD_MEND:
+                cloud.unheard ^= {self._hosts[step.role].address}
+            case Action.DELETE_LOCK | Action.DELETE_NOTE:
+                cloud.delete_ports(LOCK_DEVICE_OWNER if step.action == Action.DELETE_LOCK else NOTE_DEVICE_OWNER)
 
     def _act_on_server(self, action: Action, host: Machine) -> None:
         site, chores, process = self._site, CHORES[self._cluster.guide.resource], self._cluster.server.process

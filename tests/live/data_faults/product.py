@@ -37,7 +37,7 @@ _INSTALL_SOURCE = """
 cd /tmp; tar -xf source.tar
 packages=$(echo /usr/lib/standfast/lib/python3*/site-packages)
 rm -r "$packages/standfast"; cp -r src/standfast "$packages"
-python3 -m compileall -qq -x '/standfast/(lab|openstack|clouds)/' "$packages/standfast"
+python3 -m compileall -qq -x '/standfast/(lab|clouds)/' "$packages/standfast"
 cp -r packaging/ocf/. /usr/lib/ocf/resource.d/standfast
 cp packaging/systemd/* /lib/systemd/system
 rm -r source.tar src packaging
