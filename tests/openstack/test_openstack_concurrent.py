@@ -33,6 +33,7 @@ def test_two_clusters_and_terraform_can_share_ports_without_losing_address_pairs
             for each in (rig, other):
                 for host, port in zip(each.lab.hosts.values(), cloud.ports().values(), strict=True):
                     prepare(host, port.mac, relay)
+                    host.write("/etc/default/pacemaker", b"STANDFAST_METADATA_URL=http://127.0.0.1:9\n")
             for host in other.lab.hosts.values():
                 text = engine_clusters.CRM.replace("ha-vip", "other-vip").replace(VIP, OTHER_VIP)
                 host.write(engine_clusters.CRM_PATH, text.encode())

@@ -187,9 +187,16 @@ def test_one_command_turns_the_vote_on_in_a_running_pair_and_one_turns_it_off(
         found = neutron_api.parse_ports(own_network.owner.call(neutron_api.list_ports_request("network_id", [network])))
         return sorted(port.name for port in found if port.owner in (neutron_api.LOCK_DEVICE_OWNER, neutron_api.NOTE_DEVICE_OWNER))
 
-    with contextlib.closing(Relay(tmp_path, (base, base + 1, base + 2))) as relay, Rig(Standfast) as rig:
+    ports = (base, base + 1, base + 2)
+    (tmp_path / "two").mkdir()
+    with (
+        FaultyApi(base + 1) as api,
+        contextlib.closing(Relay(tmp_path, ports)) as direct,
+        contextlib.closing(Relay(tmp_path / "two", ports, {base + 1: api.port})) as faulty,
+        Rig(Standfast) as rig,
+    ):
         one, two = rig.lab.hosts.values()
-        for host, port in zip((one, two), own_network.ports().values(), strict=True):
+        for host, port, relay in zip((one, two), own_network.ports().values(), (direct, faulty), strict=True):
             prepare(host, port.mac, relay)
             host.write("/etc/default/pacemaker", b"STANDFAST_METADATA_URL=http://127.0.0.1:9\n")
             host.write(engine_clusters.CONF_PATH, engine_clusters.COROSYNC_CONF.replace("totem {", PATIENT_TOTEM).encode())
@@ -201,6 +208,15 @@ def test_one_command_turns_the_vote_on_in_a_running_pair_and_one_turns_it_off(
         assert "no-quorum-policy=stop" in two.type("crm configure show")
         assert vote_ports() == ["standfast-note"]
         until("the other host is ready", lambda: "Neutron of the cloud lab-owner: connected" in two.type("crm status"))
+
+        def doctor() -> str:
+            return one.type("crm doctor", check=False)
+
+        assert "Neutron" not in doctor()
+        api.break_down("401")
+        until("doctor names the other host", lambda: f"on {two.name}: Neutron of the cloud lab-owner: connect failed" in doctor())
+        api.break_down("")
+        until("the other host is ready again", lambda: "connected" in two.type("crm openstack third-vote status", check=False))
 
         def logs() -> str:
             return "".join(rig.stack.log(host).read_text() for host in (one, two))

@@ -84,6 +84,10 @@ class TryThirdVote(Struct, frozen=True, tag="third-vote"):
     network: str
 
 
+class ReadThirdVote(Struct, frozen=True, tag="third-vote-status"):
+    """Asks whether the node's engine reaches Neutron. The exit code is 1 if it does not."""
+
+
 class Answer(Struct, frozen=True, tag="answer"):
     """A part of the output. The last part has an `exit_code`."""
 
@@ -92,7 +96,7 @@ class Answer(Struct, frozen=True, tag="answer"):
     error: str = ""
 
 
-Errand = ReadFile | WriteFile | ReadLog | MakeReport | TryThirdVote
+Errand = ReadFile | WriteFile | ReadLog | MakeReport | TryThirdVote | ReadThirdVote
 
 REQUESTS: msgspec.msgpack.Decoder[Subscribe | Errand] = msgspec.msgpack.Decoder(Subscribe | Errand)
 WANTS = msgspec.msgpack.Decoder(Want)

@@ -179,6 +179,8 @@ class NotePort:
             return self._open[1] + NOTE_CALL_TIMEOUT_MS * US_PER_MS
         if self._goal is _Goal.NONE:
             return None
+        if self.seizure is not None and self._entitled_us < self.seizure.at_us:
+            return None  # The takeover waits for a renewal of the lock, and a call beside it would slow that down.
         has_work = self._goal is _Goal.SEIZE or self._known is None or (self._is_outdated and self._is_entitled)
         return self._not_before_us if has_work else max(self._not_before_us, self._poll_us)
 

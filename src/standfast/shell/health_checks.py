@@ -94,11 +94,14 @@ class HostFacts(NamedTuple):
     is_for_drill: bool
 
 
-def _lost_quorum_device(host: HostFacts) -> Iterator[Finding]:
-    if (device := host.engine.get("device")) and device["fault"]:
+def _lost_quorum_device(host: HostFacts) -> Iterator[Finding | Report]:
+    device = host.engine.get("device") or {}
+    if device.get("model") == "openstack":
+        from standfast.shell.hosts.openstack_third_vote import connection_problems  # Few clusters need these modules.
+
+        yield from connection_problems(host.session, host.engine)
+    elif device.get("fault"):
         advice = Advice("start it there, before a node is lost: then its vote decides")
-        if device.get("model") == "openstack":
-            advice = Advice("mend that before a node is lost; to find the cause", ("crm openstack third-vote try",))
         yield Finding("quorum.device-lost", qdevice_summary_line(device), advice)
 
 

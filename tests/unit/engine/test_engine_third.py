@@ -179,9 +179,8 @@ def test_takeover_needs_three_calls_to_neutron() -> None:
     while not pair.locks:
         pair.world.run(10 * US_PER_MS)
     pair.world.run(180 * US_PER_MS)
-    pair.neutron.cuts[A] = True
-    # The last call makes the new note port. Nothing waits for it.
-    assert [call.split()[0] for call in pair.neutron.cloud.log] == ["POST", "DELETE", "PUT", "POST"]
+    pair.neutron.stop()
+    assert [call.split()[0] for call in pair.neutron.cloud.log] == ["POST", "DELETE", "PUT"]
     pair.world.run(2 * US_PER_S)
     assert pair.holds(A)
 

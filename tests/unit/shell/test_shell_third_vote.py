@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
+from types import SimpleNamespace
+
 import pytest
 
 from standfast.config.parse_corosync_conf import parse_config
@@ -38,7 +41,7 @@ class Pair(OpenStackShellRig):
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         super().__init__(monkeypatch)
         self.conf, self.peer = PAIR, Answer(b"", 0)
-        self.device = {"state": "Connected", "fault": ""}
+        self.device = {"state": "Connected", "fault": "", "model": "openstack", "host": "lab"}
         self.ports = dict(self.cloud.ports)
         stand_ins = {
             "read_corosync_conf": lambda: self.conf,
@@ -110,3 +113,15 @@ def test_vote_that_fails_from_the_other_host_is_refused(pair: Pair) -> None:
 def test_vote_that_the_engine_cannot_reach_is_taken_back(pair: Pair) -> None:
     pair.device = {"state": "Connect failed", "fault": "there is no clouds.yaml"}
     assert "there is no clouds.yaml" in pair.refusal()
+
+
+def test_trial_warns_only_if_the_calls_outlast_the_wait_of_a_lone_host(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "will stop its services" not in pair.run("third-vote try")[2]
+    monkeypatch.setattr(third_vote, "time", SimpleNamespace(monotonic=itertools.count().__next__))
+    assert "needs 3.0 s for a vote, and a host waits for 1.75 s" in pair.run("third-vote try")[2]
+
+
+def test_status_fails_if_this_host_cannot_reach_neutron(pair: Pair) -> None:
+    assert pair.run("third-vote status")[:2] == (True, "Neutron of the cloud lab: connected\n")
+    pair.device |= {"state": "Connect failed", "fault": "HTTP 401"}
+    assert pair.run("third-vote status")[:2] == (False, "Neutron of the cloud lab: connect failed (HTTP 401)\n")

@@ -39,6 +39,8 @@ async def run_errand(channel: Channel, errand: messages.Errand, declared: Iterab
         elif isinstance(errand, messages.TryThirdVote):
             place = f"--cloud={errand.cloud}", f"--network={errand.network}"
             await _send_output_of(channel, paths, "standfast.shell.main", "openstack", "third-vote", "try", "--here", *place)
+        elif isinstance(errand, messages.ReadThirdVote):
+            await _send_output_of(channel, paths, "standfast.shell.main", "openstack", "third-vote", "status")
         elif isinstance(errand, messages.MakeReport):
             options = ["-S", "-f", str(errand.from_s), "-t", str(errand.to_s), *(() if errand.has_system_log else ("-M",))]
             options += ("-p", errand.pattern) if errand.pattern else ()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
 import time
@@ -11,12 +12,16 @@ from typing import Any, NamedTuple
 from standfast.base.releases import DEVICE_NOTE_LEVEL
 from standfast.base.report import Refused, Report, error, warning
 from standfast.client.daemon_connection import engine_status
+from standfast.compat.corosync_text import qdevice_summary_line
 from standfast.compat.sbd_times import watchdog_fencing_errors
 from standfast.config.cluster_config import ClusterConfig
 from standfast.config.corosync_conf_edit import with_openstack_device, without_quorum_device
 from standfast.crm_language.split_brain import manual_failover_warning
+from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.findings.finding import Finding
 from standfast.openstack import neutron_api, third_vote_trial
 from standfast.openstack.cloud_survey import CloudSnapshot
+from standfast.openstack.openstack_effects import HttpReply, HttpRequest
 from standfast.openstack.third_vote_note import note_port_mac
 from standfast.openstack.wanted_addresses import cluster_property
 from standfast.shell.command_context import CommandContext
@@ -29,6 +34,7 @@ READY_TIMEOUT_S = 45.0
 """How long the engine may take to start its worker, get a token and create the note port."""
 SETTLE_S = 2.0
 """How long a call of an engine may still be under way after the vote was turned off."""
+PEER_ANSWER_TIMEOUT_S = 10.0
 POLICY = "no-quorum-policy"
 
 
@@ -46,6 +52,21 @@ def configured_place(config: ClusterConfig) -> Place | None:
         return None
     given = dict(device.settings)
     return Place(given["openstack.cloud"], given["openstack.network"], given["openstack.address"])
+
+
+class _Stopwatch:
+    """Passes requests on, and keeps in `took_s` how long the last one of each method has taken."""
+
+    def __init__(self, worker: work.CloudRequestSender) -> None:
+        self.calls = 0
+        self.took_s: dict[str, float] = {}
+        self._worker = worker
+
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[HttpReply, ...]:
+        begun_s = time.monotonic()
+        replies = self._worker.ask(batch)
+        self.calls, self.took_s[batch[0].method] = self._worker.calls, time.monotonic() - begun_s
+        return replies
 
 
 class ThirdVote:
@@ -101,13 +122,15 @@ class ThirdVote:
         from standfast.files.messages import TryThirdVote
         from standfast.shell.hosts.without_ssh import send_errand  # TLS is slow to import.
 
-        in_use = configured_place(read_cluster_config()) or Place("", "", "")
+        config = read_cluster_config()
+        in_use = configured_place(config) or Place("", "", "")
         cloud, network = self._cloud or in_use.cloud, self._network or in_use.network
         cloud = cloud or work.read_desired_state(self._session.cluster, "", ())[0].cloud
         with self._open_worker(cloud) as worker:
             place = Place(cloud, network or self._common_network(worker, cloud), _new_mac())
+            watch = _Stopwatch(worker)
             try:
-                work.run_request_generator(worker, third_vote_trial.try_third_vote(place.network, place.address))
+                work.run_request_generator(watch, third_vote_trial.try_third_vote(place.network, place.address))
             except (Refused, KeyboardInterrupt):
                 self._delete_ports(worker, place)
                 raise
@@ -119,7 +142,20 @@ class ThirdVote:
                 why = " ".join(answer.error.replace("ERROR: ", "").split())
                 raise Refused(error("openstack.no-lock", f"the vote does not work from {peer}", why))
         self._session.output.write(f"The vote works from {' and '.join(sorted((local, *peers)))}.")
+        took_s, limit_s = sum(watch.took_s[method] for method in ("POST", "DELETE", "PUT")), config.own.lease_ms / 1000
+        if took_s > limit_s:
+            what = "if a host is lost, the other one will stop its services for some seconds, until it has the vote"
+            why = f"this Neutron needs {took_s:.1f} s for a vote, and a host waits for {limit_s:g} s"
+            self._session.output.say(warning("openstack.slow-vote", what, why, "a witness is quicker: docs/third-vote.md"))
         return place
+
+    def show_status(self) -> bool:
+        """Print whether this host's engine reaches Neutron, and return that."""
+        device = engine_status().get("device") or {}
+        if device.get("model") != "openstack":
+            raise Refused(error("openstack.no-lock", "Neutron is not the third vote", "", "crm openstack third-vote on"))
+        self._session.output.write(qdevice_summary_line(device))
+        return not device["fault"]
 
     def _common_network(self, worker: work.CloudRequestSender, cloud: str) -> str:
         """Return a network in which both nodes have a port. Only its owner may choose a MAC, so prefer one of their project."""
@@ -158,6 +194,26 @@ class ThirdVote:
         except Refused as refused:
             what = f"ports with the addresses {place.address} and {note_port_mac(place.address)} may be left in Neutron"
             self._session.output.say(warning("openstack.ports-left", what, refused.reports[0].why, "openstack port list --long"))
+
+
+def connection_problems(session: CommandContext, engine: Mapping[str, Any]) -> Iterator[Finding | Report]:
+    """Yield a finding if an engine cannot reach Neutron. The peer is asked too, because a takeover needs its credential."""
+    from standfast.files.messages import ReadThirdVote
+    from standfast.shell.hosts.without_ssh import send_errand  # TLS is slow to import.
+
+    advice = Advice("mend that before a node is lost; to find the cause", ("crm openstack third-vote try",))
+    if engine["device"]["fault"]:
+        yield Finding("quorum.device-lost", qdevice_summary_line(engine["device"]), advice)
+        return
+    if os.geteuid() != 0 or engine["level"] < DEVICE_NOTE_LEVEL or not any(peer["member"] for peer in engine["peers"]):
+        return
+    peers, _ = selected_nodes_and_local_name(session.cluster, (), without_local=True)
+    for peer, answer in send_errand(session.cluster, peers, ReadThirdVote, PEER_ANSWER_TIMEOUT_S).items():
+        if not answer.output:
+            what = f"it is unknown whether {peer} reaches Neutron"
+            yield warning("quorum.device-unchecked", what, answer.error, "run crm doctor there")
+        elif answer.exit_code != 0:
+            yield Finding("quorum.device-lost", f"on {peer}: {answer.output.decode(errors='replace').strip()}", advice)
 
 
 def vote_problems(worker: work.CloudRequestSender, snapshot: CloudSnapshot) -> Iterator[Report]:

@@ -33,7 +33,9 @@ def errand_to_copy(path: str) -> WriteFile:
     return WriteFile(path, content, status.st_mode, *account_names(status))
 
 
-def send_errand(cluster: RunningCluster, nodes: Sequence[str], make_errand: Callable[[], Errand]) -> dict[str, Answer]:
+def send_errand(
+    cluster: RunningCluster, nodes: Sequence[str], make_errand: Callable[[], Errand], timeout_s: float = ERRAND_TIMEOUT_S
+) -> dict[str, Answer]:
     """Return each node's whole answer. If it was not reached, the answer has no exit code, and its error says why."""
     if os.geteuid() != 0:
         return dict.fromkeys(nodes, Answer(b"", error="only root may use it"))
@@ -51,20 +53,21 @@ def send_errand(cluster: RunningCluster, nodes: Sequence[str], make_errand: Call
                 config = parse_config(file.read(), CONFIG_FILE, resolve_host_name, local_source_address, awaits_names=True)
             endpoint = ChannelEndpoint(config, NodeId(int(cluster.call("node.local")["node"])))
             cluster.call("attribute.update", name=CHANNEL_REQUEST_ATTRIBUTE, value=secrets.token_hex(8), private=True)
-            answers |= asyncio.run(_ask_all(endpoint, wanted, errand))
+            answers |= asyncio.run(_ask_all(endpoint, wanted, errand, timeout_s))
     except (Refused, OSError) as fault:
         return dict.fromkeys(nodes, Answer(b"", error=str(fault)))
     return answers
 
 
-async def _ask_all(endpoint: ChannelEndpoint, nodes: Mapping[str, NodeId], errand: Errand) -> dict[str, Answer]:
-    return dict(zip(nodes, await asyncio.gather(*(_ask(endpoint, node, errand) for node in nodes.values())), strict=True))
+async def _ask_all(endpoint: ChannelEndpoint, nodes: Mapping[str, NodeId], errand: Errand, timeout_s: float) -> dict[str, Answer]:
+    answers = await asyncio.gather(*(_ask(endpoint, node, errand, timeout_s) for node in nodes.values()))
+    return dict(zip(nodes, answers, strict=True))
 
 
-async def _ask(endpoint: ChannelEndpoint, node: NodeId, errand: Errand) -> Answer:
+async def _ask(endpoint: ChannelEndpoint, node: NodeId, errand: Errand, timeout_s: float) -> Answer:
     parts = []
     try:
-        async with asyncio.timeout(ERRAND_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             with contextlib.closing(await _connect(endpoint, node)) as channel:
                 await channel.send(errand)
                 while (answer := await channel.receive(ANSWERS)).exit_code is None:

@@ -148,16 +148,19 @@ class OpenStackLevel(Level):
         return is_good
 
     @command(
-        "third-vote on|off|try [--network ID] [--cloud NAME] [--here]",
+        "third-vote on|off|try|status [--network ID] [--cloud NAME] [--here]",
         "let Neutron decide between two nodes that have lost each other, end that, or only try it",
     )
     def do_third_vote(self, call: CommandCall) -> bool:
-        """Nothing restarts. `try` works from both hosts, or with --here only from this one."""
+        """Nothing restarts. `try` works from both hosts, or with --here only from this one. `status` is about this host."""
         words, is_here = split_flags(call.words, "--here")
         left, given = self._split_options(words, call.name, ("--cloud", "--network"))
-        if left not in (["on"], ["off"], ["try"]) or (is_here and left != ["try"]) or (given and left == ["off"]):
+        is_valid = left == ["try"] or (not is_here and (left == ["on"] or (left in (["off"], ["status"]) and not given)))
+        if not is_valid:
             raise usage_error(self.table[call.name].usage)
         vote = third_vote.ThirdVote(self.session, self.open_worker, given.get("--cloud", ""), given.get("--network", ""))
+        if left == ["status"]:
+            return vote.show_status()
         if left == ["on"]:
             vote.turn_on()
         elif left == ["off"]:
