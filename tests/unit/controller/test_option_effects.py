@@ -560,6 +560,7 @@ def shots_at_a_remote_node_without_quorum(setting: str) -> object:
 # ---- the list of options ----
 
 TESTED_ELSEWHERE = {
+    "replication": "test_only_a_database_with_its_own_agent_starts_on_a_remote_node",
     "replication-key": "test_new_redis_gets_secrets_unless_its_owner_declines",
     "enable-acl": "test_haclient_members_are_unrestricted_when_acls_are_disabled",
     "have-watchdog": "test_have_watchdog_property_reflects_only_the_watchdog_of_the_coordinator",

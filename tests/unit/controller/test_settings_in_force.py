@@ -52,8 +52,14 @@ def test_address_stays_without_quorum_if_a_rule_sets_the_policy() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("leaves", [SimulatedCluster.lose, SimulatedCluster.shut_down])
-@pytest.mark.parametrize("release", ["node ready n1", "node clearstate n1"])
+@pytest.mark.parametrize(
+    ("leaves", "release"),
+    [
+        (SimulatedCluster.lose, "node ready n1"),
+        (SimulatedCluster.lose, "node clearstate n1"),
+        (SimulatedCluster.shut_down, "node clearstate n1"),
+    ],
+)
 def test_service_of_an_absent_node_in_maintenance_starts_elsewhere_only_when_released(leaves, release: str) -> None:
     cluster = crm_cluster(service("db", on="n1"))
     cluster.shell.force("node maintenance n1")
@@ -62,6 +68,16 @@ def test_service_of_an_absent_node_in_maintenance_starts_elsewhere_only_when_rel
     assert "crm node ready n1" in cluster.shell.force("resource why db")
     cluster.shell.force(release)
     assert [call.node for call in cluster.part(Services).calls("start")] == ["n1", "n2"]
+
+
+@pytest.mark.slow
+def test_end_of_maintenance_does_not_release_a_service_that_a_stopped_node_has_left_running() -> None:
+    cluster = crm_cluster(service("db", on="n1"))
+    cluster.shell.force("node maintenance n1")
+    cluster.shut_down("n1")
+    cluster.shell.force("node ready n1")
+    assert len(cluster.part(Services).calls("start")) == 1
+    assert "crm node clearstate n1" in cluster.shell.force("resource why db")
 
 
 @pytest.mark.slow

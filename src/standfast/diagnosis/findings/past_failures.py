@@ -5,18 +5,22 @@ from __future__ import annotations
 from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.exit_reasons import ReasonCode
+from standfast.base.operations import Rc
 from standfast.compat.status_text_resources import all_primitives
 
 REPETITION_S = 600
 """A resource that has failed more than once counts as unsteady for this long after its last failure."""
 _RCS_THAT_BAN_THE_NODE = range(2, 7)
 """From OCF_ERR_ARGS to OCF_ERR_CONFIGURED."""
+_RCS_WITHOUT_RECOVERY = (Rc.DEGRADED, Rc.DEGRADED_PROMOTED)
 _REASONS_WITHOUT_RECOVERY = frozenset({ReasonCode.SUSPENDED, ReasonCode.CHECK_FAILED, ReasonCode.NOTIFY_FAILED})
 """The resource counts as running during these faults, so that says nothing about their end."""
 
 
 def is_past(failure: OperationStatus, situation: ObservedClusterState, now_s: float) -> bool:
     """Return True for a failed monitor from which the resource has recovered, and which keeps it off no node."""
+    if failure.rc in _RCS_WITHOUT_RECOVERY:
+        return False
     if failure.task != "monitor" or not _REASONS_WITHOUT_RECOVERY.isdisjoint(failure.parsed_exit_reason.codes):
         return False
     name = failure.resource.partition(":")[0]
