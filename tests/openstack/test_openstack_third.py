@@ -229,6 +229,12 @@ def test_one_command_turns_the_vote_on_in_a_running_pair_and_one_turns_it_off(
         print(two.type("crm openstack third-vote off"), flush=True)
         assert vote_ports() == []
         assert all("2Node" in host.type("corosync-quorumtool -s") for host in (one, two))
+        until("one host has the address", lambda: len(rig.watch.holders()) == 1)
+        (holder,) = rig.watch.holders()
+        rig.stack.kill_all(rig.lab.hosts[holder])
+        rig.lab.cut(holder)
+        until("the other host serves alone", lambda: set(rig.watch.holders()) - {holder})
+        assert vote_ports() == []
 
 
 def parted(rig: Rig, api: FaultyApi) -> None:

@@ -283,7 +283,8 @@ def _obstacle_to_removal(engine: Mapping[str, Any], node: NodeConfig, after: Clu
     if device := engine["device"]:
         if device["state"] == "Connected":
             return None
-        return "the third vote is not connected, so this node would lose quorum", "corosync-qdevice-tool -s"
+        status = "crm openstack third-vote status" if device.get("model") == "openstack" else "corosync-qdevice-tool -s"
+        return "the third vote is not connected, so this node would lose quorum", status
     votes = sum(peer["votes"] for peer in others if peer["member"])
     if absent and votes < engine["quorum"]["votes_needed"]:
         return "the other nodes would lose quorum", f"start {absent}, or remove it first"
