@@ -28,6 +28,12 @@ def assert_no_writes_for(cluster: DatabaseCluster, duration_ms: int) -> None:
     assert len(cluster.acknowledged) == before
 
 
+def assert_has_never_failed(cluster: DatabaseCluster, node: NodeId) -> None:
+    attributes = cluster.world.machines[node].node.controller.cib.root.xpath(f"status/*[@uname='n{node}']//nvpair/@name")
+    assert attributes
+    assert not [name for name in attributes if name.startswith("fail-count")]
+
+
 @both
 def test_lost_primary_is_replaced_and_rejoins_by_itself(kind: str) -> None:
     cluster = DatabaseCluster(kind)
@@ -68,9 +74,15 @@ def test_replica_takes_over_although_its_primary_has_got_higher_limits(delay_ms:
     cluster.wait_until(lambda: cluster.servers[small].run and cluster.servers[small].is_outgrown, 5000)
     cluster.play(delay_ms, f"power {large}")
     served_by(cluster, small, 4000)
-    attributes = cluster.world.machines[small].node.controller.cib.root.xpath(f"status/*[@uname='n{small}']//nvpair/@name")
-    assert attributes
-    assert not [name for name in attributes if name.startswith("fail-count")]
+    assert_has_never_failed(cluster, small)
+
+
+def test_former_primary_has_not_failed_while_its_driver_is_starting_it() -> None:
+    cluster = DatabaseCluster("pgsql")
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"server {old} slow-launch", f"prefer 1 {new} INFINITY", 8000)
+    assert (cluster.primary, cluster.is_whole) == (new, True)
+    assert_has_never_failed(cluster, old)
 
 
 def test_primary_with_a_full_disk_stays_if_its_replica_is_no_better() -> None:

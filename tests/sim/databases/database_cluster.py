@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import count
 
-from standfast.agents.database.contract import SILENT_LOOK_US, DriverAnswered, DriveServer
+from standfast.agents.database.contract import SILENT_LOOK_US, DriverAnswered, DriveServer, Verb
 from standfast.base.database_reports import ServerReport, State, read_reports
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.cib.data_copies import ACCEPT_OLD_DATA_ATTRIBUTE
@@ -67,6 +67,7 @@ class DatabaseCluster:
         self._values = count(1)
         self._backups: dict[NodeId, Disk] = {}
         self._cut_links: set[NodeId] = set()
+        self._slow_launchers: set[NodeId] = set()
         self._ambush: str | None = None
         self._last_value = 0
         self._thinks_itself_current = dict.fromkeys(nodes, False)
@@ -113,14 +114,14 @@ class DatabaseCluster:
     def _drive(self, node: NodeId, effect: DriveServer) -> None:
         """A command is still carried out if only the manager dies meanwhile."""
         machine, server = self.world.machines[node], self.servers[node]
-        life = machine.life
+        life, is_slow = machine.life, node in self._slow_launchers and not server.run and effect.command.verb is Verb.START
 
         def perform() -> None:
             if machine.is_frozen:
                 self.world.at(TICK_US, perform)
             elif machine.host.is_powered and machine.life == life:
                 answer = DriverAnswered(effect.resource, server.perform(effect.command))
-                machine.deliver_soon(answer, SILENT_LOOK_US if server.is_frozen else DRIVER_US)
+                machine.deliver_soon(answer, SILENT_LOOK_US if server.is_frozen or is_slow else DRIVER_US)
 
         self.world.at(DRIVER_US, perform)
 
@@ -269,6 +270,8 @@ class DatabaseCluster:
                 server.apply_per_tick = 0
             case "slow-start":
                 server.start_ticks = int(words[0])
+            case "slow-launch":  # The driver writes files before it starts the server, and may wait for the disk.
+                self._slow_launchers.add(node)
             case "back-up":
                 self._backups[node] = server.disk.copied()
             case "restore":  # As an administrator does during maintenance, who thereby gives up the later writes.

@@ -59,6 +59,7 @@ INCIDENTS: tuple[tuple[str | int, ...], ...] = (
     ("server P localhost", "server P kill", 4000),
     ("server R localhost", "server R kill", 2000, "power P", 4000),
     ("server R raise-limit", "server R kill", 3000, "prefer X R INFINITY", 1000, "power-after X K"),
+    ("server P slow-launch", "prefer X R INFINITY"),
 )
 UPSETS: tuple[tuple[str | int, ...], ...] = (
     ("ambush S", "server R cut"),

@@ -332,7 +332,8 @@ class DatabaseMachine:
     @property
     def _health(self) -> tuple[Rc, str]:
         """Return the exit code and the reason of a monitor."""
-        if self._seen.process is Process.DOWN and self._launch is not _Launch.OWED and not self._is_rewind_due:
+        is_launching = self._launch is _Launch.UNDER_WAY and self._in_progress is not None  # The last look came before that.
+        if self._seen.process is Process.DOWN and not (self._launch is _Launch.OWED or is_launching or self._is_rewind_due):
             return Rc.NOT_RUNNING, self._failure
         limit_us = HUNG_US if self._is_primary and self._successor else HUNG_WITHOUT_SUCCESSOR_US
         if self._signs.silence_us >= limit_us:
