@@ -43,6 +43,7 @@ from standfast.shell.databases import (
     switchover,
 )
 from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.database_status import read_status, require_database
 from standfast.shell.databases.peer_requests import Answer, Peer
 from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress, Login, Survey
@@ -584,6 +585,21 @@ def test_doctor_asks_to_secure_a_pair_that_an_earlier_init_has_made_and_no_other
 
     assert remedies("user=standfast_replication") == ["on the host of its primary, run: crm database secure pg"]
     assert remedies("user=repl") == []
+
+
+@pytest.mark.parametrize("node", [ONE, TWO])
+def test_old_failure_does_not_look_new_when_the_servers_stop(node: str) -> None:
+    shell, manager = pair()
+    root = manager.question().root
+    (monitor,) = root.xpath(f"//node_state[@uname='{node}']//lrm_resource[@id='pg']/*[@interval!='0']")
+    monitor.addprevious(failure := deepcopy(monitor))
+    failure.attrib.update({"id": "pg_last_failure_0", "call-id": "0", "rc-code": "7", "transition-magic": ""})
+    manager.store(root)
+    database = require_database(shell.session.cluster.configuration(), "pg")
+    before = read_status(shell.session, database).failures
+    assert shell.run("resource", "stop", "pg-clone")[0]
+    assert len(before) == 1
+    assert read_status(shell.session, database).failures == before
 
 
 def test_source_is_refused_while_the_cluster_may_run_the_database(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from lxml import etree
@@ -101,12 +102,14 @@ def read_status(session: CommandContext, database: Database) -> DatabaseStatus:
     if not known:
         raise Refused(error("database.none", f"{database.id} is no longer configured"), exit_code=EXIT_NO_SUCH_OBJECT)
     overview = overview_of(known[0], situation)
+    failures = (each for each in situation.failures if each.resource.partition(":")[0] == database.id)
     return DatabaseStatus(
         situation,
         status["local_node"],
         overview,
         running=frozenset(node for each in servers for node in each.nodes),
-        failures=frozenset(each for each in situation.failures if each.resource.partition(":")[0] == database.id),
+        # The number of a node's instance can change, which must not make an old failure look new.
+        failures=frozenset(replace(each, resource=database.id) for each in failures),
         online=frozenset(node.name for node in situation.nodes if node.online and not node.unclean),
     )
 
