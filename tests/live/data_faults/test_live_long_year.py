@@ -2,88 +2,267 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import re
+import tempfile
 import time
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 import pytest
 
-from tests.live.data_faults import test_live_long_written_histories
-from tests.live.data_faults.cluster import START_S, Cluster
-from tests.live.data_faults.owner import Owner
-from tests.live.data_faults.servers import SERVERS
-from tests.live.data_faults.test_live_long_database_agents import assert_nothing_is_lost, pair_with_witness
+from tests.live.data_faults import product, test_live_long_written_histories
+from tests.live.data_faults.cluster import NAMES, START_S, Cluster
+from tests.live.data_faults.guide import Guide, Typed
+from tests.live.data_faults.histories import SetUp
+from tests.live.data_faults.machines import Machine, Site
+from tests.live.data_faults.player import Log
+from tests.live.data_faults.waits import Waits
+from tests.live.rigs.databases import ADDRESS
+from tests.packages import systems
 
 pytestmark = test_live_long_written_histories.pytestmark
 
-
-class Habits(NamedTuple):
-    """The shell lines of an administrator. The first runs on both hosts, long before the cluster comes."""
-
-    unusual_settings: str
-    raise_connections: str
-    show_connections: str
-    back_up: str
-    restore: str
-
-
-_PG_ETC, _PG_DATA = "$(echo /etc/postgresql/*/main)", "$(echo /var/lib/postgresql/*/main)"
-HABITS = {
-    "postgresql": Habits(
-        f"printf 'synchronous_commit = local\\nmax_connections = 150\\n' >> {_PG_ETC}/postgresql.conf",
-        f"echo 'max_connections = 222' >> {_PG_ETC}/postgresql.conf",
-        "runuser -u postgres -- psql -Atc 'show max_connections'",
-        "runuser -u postgres -- pg_basebackup -c fast -D /var/lib/postgresql/backup",
-        f"data={_PG_DATA}; mv $data $data.lost; mv /var/lib/postgresql/backup $data",
-    ),
-    "mariadb": Habits(
-        "printf '[mysqld]\\nlog_bin = own-name\\nbinlog_format = STATEMENT\\n' > /etc/mysql/conf.d/own.cnf",
-        "echo 'max_connections = 222' >> /etc/mysql/conf.d/own.cnf",
-        "mariadb -Ne 'select @@max_connections'",
-        "mariadb-backup --backup --target-dir=/root/backup && mariadb-backup --prepare --target-dir=/root/backup",
-        "mv /var/lib/mysql /var/lib/mysql.lost; mariadb-backup --copy-back --target-dir=/root/backup;"
-        " chown -R mysql: /var/lib/mysql",
-    ),
-}
+_NEXT_RELEASE = """
+printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d
+apt-get install -y pgbackrest
+printf '[global]\\nrepo1-path=/srv/backup\\n[main]\\npg1-path=/var/lib/postgresql/15/main\\n' > /etc/pgbackrest.conf
+echo 'deb http://deb.debian.org/debian trixie main' > /etc/apt/sources.list.d/trixie.list; apt-get update
+apt-get install -y -o Dpkg::Options::=--force-confold postgresql-17
+apt-get install -y --download-only mariadb-server mariadb-backup
+[ ! -d /etc/postgresql/17/main ] || pg_dropcluster 17 main
+rm /usr/sbin/policy-rc.d; systemctl disable postgresql
+"""
+"""Debian 13's PostgreSQL beside that of Debian 12, and the packages of its MariaDB, which a host installs itself."""
 
 
-@pytest.mark.parametrize("database", HABITS)
-def test_pair_lives_through_a_year_and_loses_only_what_a_restore_gives_up(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    habits, server = HABITS[database], SERVERS[database]
-    monkeypatch.setattr(server, "before_set_up", f"{server.before_set_up}\n{habits.unusual_settings}")
-    with pair_with_witness(database, "year") as (cluster, first, second):
-        second.must(habits.raise_connections)
-        assert "crm database reload" in first.type("crm doctor").output
-        second.must("crm database reload --yes && crm database restart --yes")
-        assert [host.must(habits.show_connections).split()[-1] for host in (first, second)] == ["222", "222"]
-        assert_nothing_is_lost(cluster)
+class Year:
+    """The events that are the same for both servers. A subclass has the shell lines of its administrator."""
 
-        lose_the_primary(cluster)
-        assert_nothing_is_lost(cluster)
+    unusual_settings = log_in = raise_connections = show_connections = show_version = ""
 
-        source, in_backup = cluster.primary(), {write.value for write in cluster.writes()}
-        source.must(habits.back_up)
-        backed_up_s = time.monotonic()
-        cluster.waits.until("there are writes to give up", START_S, lambda: cluster.has_served(backed_up_s))
-        given_up = max(cluster.writes(), key=lambda write: write.sent_s).value
-        source.must("crm database stop --yes")
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self._given_up_s: list[tuple[float, float]] = []
+
+    def events(self) -> list:
+        faults = [self.lose_the_primary, self.lose_the_primary, self.reinstall_the_replica]
+        return [self.let_the_application_in, self.change_a_setting, self.back_up, *faults, self.restore, self.upgrade]
+
+    def let_the_application_in(self) -> None:
+        primary, replica = self.roles()
+        replica.must(self.log_in.format(re.findall(r"shown only now: (\w+)", primary.must("cat /root/init.out"))[0]))
+
+    def change_a_setting(self) -> None:
+        primary, replica = self.roles()
+        replica.must(self.raise_connections)
+        assert "crm database reload" in primary.type("crm doctor").output
+        assert "crm database restart" in replica.must("crm database reload --yes")
+        self._until_metric("pending_restart", "1.0")
+        replica.must("crm database restart --yes")
+        assert [host.must(self.show_connections).split()[-1] for host in self.roles()] == ["222", "222"]
+        self._until_metric("pending_restart", "0.0")
+
+    def lose_the_primary(self) -> None:
+        """It rejoins without any command."""
+        lost = self.roles()[0]
+        self.cluster.site.flush_disks()
+        self.cluster.site.cut_power(lost)
+        self.await_writes()
+        self.cluster.site.boot(lost)
+
+    def reinstall_the_replica(self) -> None:
+        replica = self.roles()[1]
+        self.cluster.site.reinstall(replica)
+        self.await_writes()
+        self.cluster.replace(replica)
+        replica.must("crm database rebuild --yes")
+
+    def back_up(self) -> None:
+        raise NotImplementedError
+
+    def restore(self) -> None:
+        raise NotImplementedError
+
+    def upgrade(self) -> None:
+        raise NotImplementedError
+
+    def roles(self) -> tuple[Machine, Machine]:
+        primary = self.cluster.primary()
+        return primary, next(host for host in self.cluster.servers if host is not primary)
+
+    def await_writes(self) -> None:
+        since_s = time.monotonic()
+        self.cluster.waits.until("a write is acknowledged", START_S, lambda: self.cluster.has_served(since_s))
+
+    def stop_and_give_up(self, host: Machine, since_s: float) -> int:
+        """Stop the database. Return a value that was written since `since_s`, and may now be lost like all of those."""
+        self.await_writes()
+        last = max(self.cluster.writes(), key=lambda write: write.sent_s).value
+        host.must("crm database stop --yes")
+        self._given_up_s.append((since_s, time.monotonic()))
+        return last
+
+    def assert_nothing_else_is_lost(self) -> set[int]:
+        """Return the values that the primary has."""
+        self.await_writes()
+        kept = {w.value for w in self.cluster.writes() if not any(a < w.acknowledged_s < b for a, b in self._given_up_s)}
+        served = self.cluster.served() or set()
+        assert kept - served == set()
+        return served
+
+    def assert_is_whole(self) -> None:
+        self.cluster.wait_until_whole()
+        primary = self.roles()[0]
+        self.cluster.waits.until("a failover is safe", START_S, lambda: "lose no" in primary.type("crm database status").output)
+        assert "Failed" not in primary.must("crm_mon -1")
+        self.assert_nothing_else_is_lost()
+
+    def versions(self, *hosts: Machine) -> list[str]:
+        return [host.must(self.show_version).split(".")[0] for host in hosts]
+
+    def _until_metric(self, name: str, value: str) -> None:
+        def values() -> list[str]:
+            self.cluster.waits.sleep(3)  # Each call of the exporter takes a second of the processor.
+            return re.findall(rf"(?m)^standfast_database_{name}\S+ (\S+)", host.type(scrape, is_logged=False).output)
+
+        host, scrape = self.roles()[0], "standfast-exporter --once"
+        self.cluster.waits.until(f"{name} is {value} on both", START_S, lambda: values() == [value, value])
+
+
+class PostgresqlYear(Year):
+    _PSQL, _CONF = "runuser -u postgres -- psql -Atc", "/etc/postgresql/15/main/postgresql.conf"
+    _PGBACKREST = "runuser -u postgres -- pgbackrest --stanza=main"
+    unusual_settings = f"""cat >> {_CONF} <<END
+synchronous_commit = local
+max_connections = 150
+archive_mode = on
+archive_command = 'pgbackrest --stanza=main archive-push %p'
+END"""
+    log_in = f"PGPASSWORD={{}} psql -h {ADDRESS} -U my_shop my_shop -c 'create table orders (n int)'"
+    raise_connections, show_connections = f"echo 'max_connections = 222' >> {_CONF}", f"{_PSQL} 'show max_connections'"
+    show_version = f"{_PSQL} 'show server_version'"
+
+    def back_up(self) -> None:
+        """Afterwards the primary ceases to archive, so only its successor can close the gap that the restore must cross."""
+        primary = self.roles()[0]
+        primary.must(f"{self._PGBACKREST} stanza-create && {self._PGBACKREST} backup --start-fast")
+        primary.must(f"{self._PGBACKREST} stop; for _ in 1 2; do sleep 0.3; {self._PSQL} 'select pg_switch_wal()'; done")
+
+    def restore(self) -> None:
+        primary = self.roles()[0]
+        primary.must(f"{self._PGBACKREST} start")
+        target_s, target = time.monotonic(), primary.must("date '+%F %T.%6N%z'").strip()
+        self.await_writes()
+        primary.must(f"{self._PGBACKREST} check")
+        later = self.stop_and_give_up(primary, target_s)
+        primary.must(f"{self._PGBACKREST} restore --delta --type=time --target='{target}'")
+        primary.must("crm database source --yes")
+        assert later not in self.assert_nothing_else_is_lost()
+
+    def upgrade(self) -> None:
+        primary, replica = self.roles()
         stopped_s = time.monotonic()
-        source.must(habits.restore)
-        source.must("crm database source --yes")
-        cluster.wait_until_whole()
-        assert "would lose no acknowledged write" in source.must("crm database status")
+        primary.must("crm database stop --yes")
+        primary.must("pg_upgradecluster 15 main")
+        primary.must("crm database source version=17 --yes")
+        self.assert_is_whole()
+        self.lose_the_primary()
+        self.assert_is_whole()
+        assert self.versions(primary, replica) == ["17", "17"]
 
-        lose_the_primary(cluster)
-        since_restore = {write.value for write in cluster.writes() if write.acknowledged_s > stopped_s}
-        served = cluster.served() or set()
-        assert (in_backup | since_restore) - served == set()
-        assert given_up not in served
+        self.stop_and_give_up(replica, stopped_s)
+        replica.must("crm database source version=15 --yes")
+        assert self.versions(primary, replica) == ["15", "15"]
 
 
-def lose_the_primary(cluster: Cluster) -> None:
-    """Cut the primary's power until its replica serves. After its return, the owner does what doctor says."""
-    lost = cluster.primary()
-    cluster.site.cut_power(lost)
-    lost_s = time.monotonic()
-    cluster.waits.until("the replica has taken over", START_S, lambda: cluster.has_served(lost_s))
-    cluster.site.boot(lost)
-    assert Owner(cluster, print).make_whole() == ""
+class MariadbYear(Year):
+    _UPGRADE = "DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-download mariadb-server mariadb-backup"
+    _BACKUP = "mariadb-backup --target-dir=/srv/backup/full"
+    unusual_settings = "printf '[mysqld]\\nlog_bin = own-name\\nbinlog_format = STATEMENT\\n' > /etc/mysql/conf.d/own.cnf"
+    log_in = f"mariadb -h {ADDRESS} -u my_shop -p{{}} my_shop -e 'create table orders (n int)'"
+    raise_connections = "echo 'max_connections = 222' >> /etc/mysql/conf.d/own.cnf"
+    show_connections, show_version = "mariadb -Ne 'select @@max_connections'", "mariadb -Ne 'select version()'"
+
+    def back_up(self) -> None:
+        self._backed_up_s = time.monotonic()
+        self.roles()[0].must(f"{self._BACKUP} --backup && {self._BACKUP} --prepare")
+
+    def restore(self) -> None:
+        primary = self.roles()[0]
+        later = self.stop_and_give_up(primary, self._backed_up_s)
+        primary.must(f"mv /var/lib/mysql /var/lib/mysql.lost; {self._BACKUP} --copy-back; chown -R mysql: /var/lib/mysql")
+        primary.must("crm database source --yes")
+        assert later not in self.assert_nothing_else_is_lost()
+
+    def upgrade(self) -> None:
+        primary, replica = self.roles()
+        stopped_s = time.monotonic()
+        primary.must("crm database stop --yes")
+        primary.must(self._UPGRADE)
+        assert "install that version here" in primary.type("crm database source --yes").output
+        self.assert_nothing_else_is_lost()
+
+        self.stop_and_give_up(replica, stopped_s)
+        replica.type("crm database source --yes")
+        self.assert_nothing_else_is_lost()
+        assert self.versions(replica) == ["10"]
+
+        replica.must("crm database stop --yes")
+        replica.must(self._UPGRADE)
+        replica.must("crm database source --yes")
+        self.assert_is_whole()
+        self.lose_the_primary()
+        self.assert_is_whole()
+        assert self.versions(primary, replica) == ["11", "11"]
+
+
+YEARS = {"postgresql": PostgresqlYear, "mariadb": MariadbYear}
+
+
+@pytest.mark.parametrize("database", YEARS)
+def test_pair_lives_through_a_year_and_loses_only_what_a_restore_gives_up(database: str) -> None:
+    with new_pair(database) as year:
+        for event in year.events():
+            event()
+            year.assert_is_whole()
+
+
+class ShortestWay(Guide):
+    """Sets a pair up with the one command of the manual's table, on servers that have unusual settings."""
+
+    def set_up(self, addresses: Mapping[str, str], **_: bool) -> list[Typed]:
+        init = f"crm database init {self.resource} ip={ADDRESS} app=my_shop clients=172.16.0.0/24 --copy --yes"
+        hosts = tuple(addresses)
+        return [Typed(hosts, YEARS[self.resource].unusual_settings), Typed(hosts[:1], f"{init} > /root/init.out")]
+
+
+class SiteWithBackups(Site):
+    """All hosts have the same folder `backups` at /srv/backup, as they would over NFS."""
+
+    backups: Path
+
+    def _mount_root(self, machine: Machine) -> None:
+        super()._mount_root(machine)
+        systems.run_quietly("mount", "--mkdir", "--bind", self.backups, machine.root / "srv/backup")
+
+
+@contextlib.contextmanager
+def new_pair(database: str) -> Iterator[Year]:
+    tested = product.prepare()
+    source, *below = tested.layers
+    layers = (source, product._layer(below, _NEXT_RELEASE, {}), *below)
+    logs = systems.BUILD / "data-faults" / tested.name / f"year-of-{database}"
+    logs.mkdir(parents=True, exist_ok=True)
+    site = SiteWithBackups(NAMES, layers, Log(logs / "played.log"), drops_page_cache=True)
+    with tempfile.TemporaryDirectory() as backups:
+        os.chmod(backups, 0o777)
+        site.backups = Path(backups)
+        guide = ShortestWay(tested.guide, database)
+        with site, contextlib.closing(Cluster(site, guide, database, SetUp.WITNESS, Waits())) as pair:
+            try:
+                pair.create()
+                yield YEARS[database](pair)
+            finally:
+                site.save_logs(logs)
