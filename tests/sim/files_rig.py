@@ -44,6 +44,7 @@ class Host:
         self.saved, self.kept, self.mode, self.mount = NOTHING_SAVED, set(), Mode.ACTIVE, "/"
         self.rejects = {fx.Stage.CHECK: b"typo", fx.Stage.RELOAD: b"crash"}
         self.replica, self.task, self.reloads, self.is_installing = None, None, 0, False
+        self.is_unreadable = False
 
     def boot(self):
         self.replica, self.task = Replica(self.name, lambda: self.world.chance.getrandbits(60) + 1, self.saved), None
@@ -56,7 +57,7 @@ class Host:
         self.step(fx.Configured(self.mode, peers, self.world.source, is_taken_out=self.mode is Mode.RECEIVING))
 
     def scan(self):
-        self.step(fx.Scanned((TOP,), dict(self.disk), self.mount))
+        self.step(fx.ScanFailed("unreadable") if self.is_unreadable else fx.Scanned((TOP,), dict(self.disk), self.mount))
 
     def write(self, name, entry):
         """Replace or delete an entry, with all that is below it."""
@@ -260,12 +261,14 @@ def play(seed):
 
 
 def _disturb(world, host, backups, has_person):
-    kind = world.chance.choice(("reboot", "backup", "restore", "reinstall", "mode", "retry", "send", "discard"))
+    kind = world.chance.choice(("reboot", "backup", "restore", "reinstall", "mode", "unreadable", "retry", "send", "discard"))
     if kind == "backup":
         backups[host.name] = dict(host.disk), host.saved
     elif kind == "mode":
         host.mode = world.chance.choice((Mode.ACTIVE, *Mode))
         host.configure()
+    elif kind == "unreadable":
+        host.is_unreadable = not host.is_unreadable
     elif kind in ("retry", "send", "discard"):
         world.order(host, fx.Order[kind.upper()] if has_person else fx.Order.RETRY)
     else:
@@ -281,7 +284,7 @@ def _disturb(world, host, backups, has_person):
 def _judge_the_end(world):
     hosts = list(world.hosts.values())
     for host in hosts:
-        host.mode = Mode.ACTIVE
+        host.mode, host.is_unreadable = Mode.ACTIVE, False
         host.configure()
         host.step(fx.Order.RETRY)
     world.heal()

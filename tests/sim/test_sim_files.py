@@ -78,6 +78,22 @@ def test_a_node_in_standby_gets_the_first_copy_only_from_a_named_source(source, 
     assert world.hosts["n2"].disk == disk
 
 
+@pytest.mark.parametrize(("source", "has_first_copy"), [("n1", True), ("", False)])
+def test_a_new_host_that_cannot_read_its_folder_says_so_and_is_not_taken_for_empty(source, has_first_copy):
+    world = World((START, START), source=source)
+    n1, n2 = world.hosts.values()
+    world.isolate("n2")
+    n2.is_unreadable = True
+    n2.boot()
+    world.heal()
+    world.settle()
+    assert n1.replica.has_heard("n2"), "the starts on n1 would wait for n2"
+    assert (bool(n1.saved.lineage), n2.holds) == (has_first_copy, {Hold.UNREADABLE})
+    n2.is_unreadable = False
+    world.settle()
+    assert n1.saved.lineage == n2.saved.lineage != 0
+
+
 def test_a_reinstalled_source_only_receives():
     world, n1, n2 = settled(START, {}, source="n1")
     world.isolate("n1")

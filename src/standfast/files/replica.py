@@ -138,9 +138,7 @@ class Replica:
             case fx.Scanned():
                 self._on_scanned(event)
             case fx.ScanFailed(cause):
-                self._scan_fault = cause
-                if not self._lineage:
-                    self._unannounced = None
+                self._set_scan_fault(cause)
             case fx.OfferReceived(name, offer):
                 self._on_offer(name, offer)
             case fx.PeerLost(name):
@@ -161,7 +159,7 @@ class Replica:
 
     def whole_offer(self) -> fx.Offer | None:
         """Return the first offer for a peer that begins to listen, or None if this node does not know yet what it has."""
-        if not self._lineage and (not self._is_scanned or self._scan_fault):
+        if not (self._lineage or self._is_scanned or self._scan_fault):
             return None
         return self._offer(None)
 
@@ -212,7 +210,13 @@ class Replica:
                 self._doubted.add(name)  # Nobody watched this edit, and a restore from a backup would look the same.
             if not self._lineage:
                 self._unannounced = None
-        self._is_scanned, self._scan_fault, self._mount = True, "", scan.mount
+        self._is_scanned, self._mount = True, scan.mount
+        self._set_scan_fault("")
+
+    def _set_scan_fault(self, cause: str) -> None:
+        if not self._lineage and cause != self._scan_fault:
+            self._unannounced = None
+        self._scan_fault = cause
 
     def _set_entry_on_disk(self, name: Name, entry: Entry | None) -> None:
         self._doubted.discard(name)
@@ -525,7 +529,8 @@ class Replica:
         self._out.append(fx.Save(lineage, self._mount, versions, forgotten))
 
     def _offer(self, names: Collection[Name] | None) -> fx.Offer:
-        is_sending = self._settings.mode is Mode.ACTIVE
+        is_listable = bool(self._lineage) or not self._scan_fault  # Before the first copy, an offer lists the disk.
+        is_sending = self._settings.mode is Mode.ACTIVE and is_listable
         if not is_sending:
             versions = {}
         elif not self._lineage:

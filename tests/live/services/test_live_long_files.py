@@ -94,6 +94,7 @@ def test_changes_arrive_whole_and_mistakes_stay_on_their_host(pair):
     one.type("crm files discard /srv/site; echo 3 > /srv/site/a")
     expect(two, "cat /srv/site/a", "3")
 
+    assert "name the folder that holds it" in shell(two, r"crm files versions /srv/site/$'\xff'")
     number = two.type("crm files versions /srv/site/c").split()[-6]
     two.type(f"crm files versions /srv/site/c {number} --restore")
     expect(one, "cat /srv/site/c", "one")

@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import os
 import sqlite3
+import subprocess
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -14,14 +16,15 @@ import pytest
 from standfast.base.declared_files import Declaration, Hold, Mode
 from standfast.base.report import Refused
 from standfast.files.replica import problem_with
-from standfast.files.replica_effects import Configured, Order, Replacement, Save
-from standfast.files.versions import Change, Entry, Kind, Version
+from standfast.files.replica_effects import Configured, Offer, OfferReceived, Order, Replacement, Save
+from standfast.files.versions import Change, Entry, Kind, Version, successor
 from standfast.host import file_tree
 from standfast.host.file_tree import Tree, TreeFault
 from standfast.runtime.files import store as store_module
 from standfast.runtime.files.declared_path import DeclaredPath, Surroundings
 from standfast.runtime.files.local_requests import LocalRequest, answer
 from standfast.runtime.files.store import Store
+from standfast.runtime.files.watcher import Watcher
 
 
 @pytest.fixture
@@ -173,6 +176,82 @@ def alone(tmp_path):
 
 def texts(folder):
     return {each.name: each.read_text() for each in folder.iterdir() if not each.name.startswith(".")}
+
+
+def watched(tree, edit):
+    """Return the names to scan after `edit`, and whether the wait for its end is longer than the declared one."""
+
+    async def watch():
+        with contextlib.closing(Watcher(tree, 1, lambda: None)) as watcher:
+            tree.walk([tree.top], watcher.watch)
+            watcher.clear()
+            edit()
+            watcher.read_events()
+            return set(watcher.roots()), watcher.settled_at_s > time.monotonic() + 1
+
+    return asyncio.run(watch())
+
+
+def test_only_a_file_that_is_still_open_prolongs_the_wait_for_the_edits_to_end(tmp_path):
+    site(tmp_path / "new", {"folder/a": "new", "link": "->folder/a"})
+    tree, untar = site(tmp_path, {"b": "b"}), "tar -C new -c site | tar -x"
+    assert watched(tree, lambda: subprocess.check_call(untar, shell=True, cwd=tmp_path)) == (
+        {b"site/folder", b"site/link"},
+        False,
+    )
+    with (tmp_path / "site/b").open("ab", buffering=0) as file:
+        assert watched(tree, lambda: file.write(b"half")) == ({b"site/b"}, True)
+
+
+@pytest.mark.parametrize("edit", [lambda path: path.write_text("new"), lambda path: path.chmod(0o600)], ids=["write", "chmod"])
+def test_an_edit_of_a_hard_link_is_found_under_its_other_names(tmp_path, edit):
+    tree = site(tmp_path, {"a": "old"})
+    (tmp_path / "site/b").hardlink_to(tmp_path / "site/a")
+    assert watched(tree, lambda: edit(tmp_path / "site/a")) == ({b"site"}, False)
+
+
+def edit_unnoticed(folder):
+    """Write to site/a through a hard link in another folder, of which inotify says nothing."""
+    (folder / "files/link").hardlink_to(folder / "site/a")
+    (folder / "files/link").write_text("unnoticed")
+
+
+def test_a_send_takes_what_is_on_the_disk_although_no_event_has_named_it(tmp_path, alone):
+    async def send():
+        async with alone() as declared:
+            edit_unnoticed(tmp_path)
+            await declared.obey(Order.SEND)
+            return declared.replica.versions[b"site/a"].entry.size
+
+    site(tmp_path, {"a": "a"})
+    assert asyncio.run(send()) == len("unnoticed")
+
+
+def test_an_unnoticed_edit_in_the_way_of_a_peers_change_becomes_a_conflict(tmp_path, alone):
+    async def receive():
+        async with alone() as declared:
+            edit_unnoticed(tmp_path)
+            offer = declared.replica.whole_offer()
+            versions = offer.versions | {b"site/a": successor(offer.versions[b"site/a"], None, Change(1, 1))}
+            declared.step(OfferReceived("n2", Offer(offer.lineage, versions, is_whole=True, is_sending=True, is_receiving=True)))
+            await declared._work()
+            return [each.hold for each in declared.replica.problems]
+
+    site(tmp_path, {"a": "a"})
+    assert asyncio.run(receive()) == [Hold.CONFLICT]
+
+
+def test_a_comparison_shows_control_characters_as_text(tmp_path, alone):
+    async def compare():
+        async with alone() as declared:
+            site(tmp_path, {"a": "\tone\r\n\x1b[2J\n", "link": "->\x1b[2J"})
+            await declared.obey(Order.RETRY)
+            return (await answer(LocalRequest("files.versions", declared.tree.path, batch=1), [declared], Mode.ACTIVE))["text"]
+
+    site(tmp_path, {"a": "\tone\n"})
+    text = asyncio.run(compare())
+    assert "-\tone\n+\tone\\r\n+\\x1b[2J\n" in text
+    assert "a link to \\x1b[2J" in text
 
 
 def test_a_discard_that_can_undo_nothing_says_so_during_a_roll(tmp_path, alone):

@@ -115,10 +115,10 @@ class DeclaredPath:
 
     @contextlib.asynccontextmanager
     async def between_tasks(self) -> AsyncIterator[None]:
-        """Let a person's request work on files that have just been scanned."""
+        """Let a person's request work on files that have all just been read, because inotify does not report every edit."""
         async with self._turn:
             self._watcher.read_events()
-            self._scan()
+            self._scan(is_whole=True)
             try:
                 yield
             finally:
@@ -198,12 +198,12 @@ class DeclaredPath:
         self._around.on_news(None)
         return min(timers, default=None)
 
-    def _scan(self) -> None:
-        """Read the dirty entries, and store their content, so that a peer later gets what the check has seen."""
-        if not self._watcher.dirty:
+    def _scan(self, *, is_whole: bool = False) -> None:
+        """Read the dirty entries or all, and store their content, so that a peer later gets what the check has seen."""
+        if not (is_whole or self._watcher.dirty):
             return
         tree, replica = self.tree, self.replica
-        roots = (tree.top,) if self._needs_whole_scan else self._watcher.roots()
+        roots = (tree.top,) if is_whole or self._needs_whole_scan else self._watcher.roots()
         try:
             names = tree.walk(roots, self._watcher.watch)
             if tree.top in roots:
@@ -245,9 +245,9 @@ class DeclaredPath:
             done = await self._run_task(task)
             await self._perform(self.replica.step(done))
             if isinstance(task, fx.Install):
-                self._watcher.dirty.update(
-                    name for name, each in task.replacements.items() if is_folder(each.before) and not each.after
-                )
+                # A folder stays if it holds excluded files, and an edit that inotify has missed fails the installation.
+                kept = (name for name, each in task.replacements.items() if is_folder(each.before) and not each.after)
+                self._watcher.dirty.update(task.replacements if done.failed_at is fx.Stage.FILES else kept)
                 self._watcher.read_events()
                 self._scan()
             if not self.replica.edits and not self._needs_whole_scan:

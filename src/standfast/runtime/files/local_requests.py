@@ -14,7 +14,7 @@ from standfast.base.declared_files import Mode, is_within
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.files.replica_effects import Order
-from standfast.files.versions import Entry, Kind, Name, is_folder, is_same, parent_of
+from standfast.files.versions import Entry, Kind, Name, is_folder, is_same, parent_of, printable
 from standfast.runtime.files.declared_path import DeclaredPath
 from standfast.runtime.files.store import Kept
 
@@ -144,7 +144,7 @@ def _describe(entry: Entry | None) -> str:
     what = {
         Kind.FILE: f"{entry.size:,} bytes",
         Kind.FOLDER: "a folder",
-        Kind.LINK: f"a link to {entry.content.decode(errors='backslashreplace')}",
+        Kind.LINK: f"a link to {printable(entry.content)}",
     }[entry.kind]
     return f"{what}, {entry.owner}:{entry.group}, mode {entry.mode:04o}"
 
@@ -156,4 +156,7 @@ def _lines(entry: Entry | None, contents: Callable[[bytes], Iterable[bytes]]) ->
     if entry.kind is not Kind.FILE or entry.size > COMPARED_BYTES_MAX:
         return None
     content = b"".join(contents(entry.content))
-    return None if b"\0" in content else content.decode(errors="backslashreplace").splitlines()
+    if b"\0" in content:
+        return None
+    lines = content.removesuffix(b"\n").split(b"\n") if content else []
+    return ["\t".join(map(printable, line.split(b"\t"))) for line in lines]

@@ -7,6 +7,7 @@ import contextlib
 import errno
 import os
 import select
+import stat
 import struct
 import time
 from collections.abc import Callable
@@ -92,8 +93,8 @@ class Watcher:
             self._mark(self._tree.top)
         if folder is None or not member or not self._tree.is_ours(name := folder + b"/" + member if folder else member):
             return
-        if mask & _MODIFY:
-            self._open_files.add(name)
+        if mask & (_MODIFY | _ATTRIB) and name not in self._open_files:
+            self._on_changed_in_place(name, is_written=bool(mask & _MODIFY))
         elif mask & (_CLOSE_WRITE | _DELETE | _MOVED_FROM | _MOVED_TO):
             self._open_files.discard(name)
         if mask & _IS_FOLDER and mask & (_CREATE | _MOVED_TO):
@@ -101,6 +102,16 @@ class Watcher:
             with contextlib.suppress(OSError):
                 self._tree.walk((name,), self.watch)
         self._mark(name)
+
+    def _on_changed_in_place(self, name: Name, *, is_written: bool) -> None:
+        with contextlib.suppress(OSError):  # The entry has gone since, and that event follows.
+            status = os.lstat(os.path.join(self._tree.parent, name))
+            if not stat.S_ISREG(status.st_mode):
+                return  # tar sets the time of each folder and link. That counts as a write, but no close follows.
+            if is_written:
+                self._open_files.add(name)
+            if status.st_nlink > 1:  # The file's other names get no event.
+                self._mark(self._tree.top)
 
     def _mark(self, name: Name) -> None:
         self._last_edit_s = time.monotonic()
