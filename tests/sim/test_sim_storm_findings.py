@@ -131,7 +131,8 @@ def stop_in_maintenance_until(end_ms: int) -> Trace:
 
 def test_node_stops_its_services_if_maintenance_ends_just_before_its_permission_to_leave_arrives() -> None:
     (shutdown,) = stop_in_maintenance_until(3999).entries(Fault.SHUTDOWN)
-    trace = stop_in_maintenance_until(int(shutdown.end_s * 1000) - 3)
+    # After the permission, the node needs one more round of messages to record what it leaves running.
+    trace = stop_in_maintenance_until(int(shutdown.end_s * 1000) - 4)
     assert not trace.entries(Seen.FENCING)
     assert len(starts_s(trace, "fs")) == 2
     assert trace.entries(Fault.SHUTDOWN)[0].end_s < 3
@@ -178,3 +179,39 @@ def test_only_replica_is_promoted_again_after_it_has_crashed_during_its_promotio
     trace = trace_without_findings("""nodes=2 resources=vip+db+pair
         at 3s cast db; at 3s slow db promote 2000; at 3s standby A A on; at 4s crash-service B db; safety 9s""")
     assert [call.exit_code for call in trace.entries(Seen.CALL, subject="db") if call.action == "promote"] == [0, 7, 0]
+
+
+def test_new_engine_that_hears_most_peers_but_not_its_keeper_does_not_go_on_alone() -> None:
+    """Only the keeper, which is short of CPU time, could tell the engine that it continues after a crash."""
+    trace = trace_without_findings("""nodes=4 policy=ignore resources=vip+vm; at 3s cast vm
+        at 4s pause B keeper until 4600ms resume B; at 4s restart-engine B 100; at 4s cut B C until 4800ms mend B C; safety 7s""")
+    assert len(starts_s(trace, "vm")) == 1
+
+
+def test_peer_that_returns_just_in_time_and_dies_at_once_costs_no_address() -> None:
+    """The holder's lease still dates from before the first power cut, and the peer dies before the next heartbeat."""
+    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+app
+        at 3s cast vip; at 4s power B until 9070ms start B; at 9190ms power B; safety 16s""")
+    assert len(trace.entries(Seen.ADDRESS)) == 1
+
+
+@pytest.mark.parametrize("quorum", ["policy=stop", "policy=ignore"])
+@pytest.mark.parametrize("restarted", ["A", "C"])
+def test_new_engine_that_a_majority_hears_waits_for_the_timeout_of_a_frozen_bystander(quorum: str, restarted: str) -> None:
+    run = play_day(f"""nodes=3 {quorum} resources=vip+vm
+        at 4s cast vm; at 5s restart-engine {restarted} 1700; at 6600ms freeze B; safety 14s""")
+    calls = run.world.recorder.trace.entries(Seen.CALL, subject="vm")
+    assert [call.action for call in calls if call.action != "monitor"] == ["start"]
+
+
+@pytest.mark.parametrize("resources", ["vip", "vip+db"])
+def test_host_that_boots_while_its_peers_engine_restarts_leaves_the_routed_address_alone(resources: str) -> None:
+    trace = trace_without_findings(f"""nodes=2 two_node=yes resources={resources} clients=0 parts=routing-provider setup=init
+        at 3s cast vip; at 3s power B until 6255ms start B; at 6187ms restart-engine A 700; safety 9s""")
+    assert len(trace.entries(Seen.ADDRESS)) == 1
+
+
+def test_call_of_a_dead_fence_device_is_no_shot_even_if_its_caller_is_fenced_meanwhile() -> None:
+    trace = trace_without_findings("""nodes=2 two_node=yes fencing=yes delay=base first_level=fails resources=vip+db
+        at 4s cut 1 2; at 11100ms power 2; safety 13s""")
+    assert all(each.exit_code for each in trace.entries(Seen.FENCING, node="n1"))

@@ -17,11 +17,13 @@ class ServingState(Struct, frozen=True):
     """Whether this node holds a failover IP, and whether it lacks a link to the clients of one.
 
     `link_answered_us` is when a host first answered on a link to the other nodes after that link had come back, or 0.
+    `carrier_count` is the number of interfaces that have a carrier. A change tells a cut-off engine to read its links again.
     """
 
     is_serving: bool = False
     has_dark_link: bool = False
     link_answered_us: int = 0
+    carrier_count: int = 0
 
     @property
     def rank(self) -> int:

@@ -69,6 +69,7 @@ class AddressKeeper:
         self._has_manager = False
         self._link_state = ip.ClusterLinkState()
         self._link_answered_us = 0
+        self._carrier_count = 0
         self._addresses_known_us = 0
         # Counts how often this node has started or stopped suspecting that its peer has failed.
         # The manager's request to prepare a takeover includes the count that the manager last saw.
@@ -132,7 +133,7 @@ class AddressKeeper:
 
     def serving_state(self, *, is_serving: bool) -> ServingState:
         """Return the report for the engine. `is_serving` says whether the file of held addresses lists any."""
-        return ServingState(is_serving, self.has_dark_link, self._link_answered_us)
+        return ServingState(is_serving, self.has_dark_link, self._link_answered_us, self._carrier_count)
 
     @property
     def late_renewals(self) -> int:
@@ -250,6 +251,8 @@ class AddressKeeper:
         dark_links = self._ips.reach.dark_links
         if dark_links != before.dark_links and (dark_links or before.dark_links or now_us >= self._addresses_known_us):
             self._link_state = replace(before, dark_links=dark_links)
+        if isinstance(event, ip.NetworkChanged):
+            self._carrier_count = sum(link.carrier for link in event.state.interfaces)
         if isinstance(event, ip.NetworkChanged | ip.ReachabilitySurveyDone):
             self._link_answered_us = self._ips.cluster_link_answered_us
             self._link_state = replace(self._link_state, is_network_empty=self._ips.is_network_empty(now_us))

@@ -101,7 +101,8 @@ class FaultyAgents(SimulatedAgents):
     def _speak_to_switch(self, life: int, effect: RunAgent) -> None:
         assert self.switch is not None
         action, host = asked(effect)
-        process = self.processes[life, effect.run] = AgentProcess(effect.run, life, AGENT, f"{effect.run}")
+        device = DEAD_DEVICE if DEAD_DEVICE.encode() in effect.stdin else AGENT
+        process = self.processes[life, effect.run] = AgentProcess(effect.run, life, device, f"{effect.run}")
         if action in ("off", "reboot"):
             self._record_wait_for_device()
             self._world.recorder.on_call(self._node, process, fencing_target=host)
@@ -115,7 +116,7 @@ class FaultyAgents(SimulatedAgents):
                 recorder.trace.begin(Seen.CALL, begin_s, f"n{self._node}", AGENT, action).end_s = recorder.now_s
             self._exit(life, effect.run, rc, output)
 
-        if action != "metadata" and DEAD_DEVICE.encode() in effect.stdin:
+        if action != "metadata" and device == DEAD_DEVICE:
             self._at(DEAD_DEVICE_US, lambda: on_answer(ON if action == "monitor" else FAILED, b""))
         else:
             self.switch.run(effect, on_answer)
@@ -133,7 +134,8 @@ class FaultyAgents(SimulatedAgents):
 
     def power_off(self) -> None:
         for process in self.processes.values():
-            self._world.recorder.on_exit(process, None)
+            # A call that is cut short may have had its effect, unless its device never has any.
+            self._world.recorder.on_exit(process, FAILED if process.resource == DEAD_DEVICE else None)
         super().power_off()
 
     def _exit(self, incarnation: int, run_id: int, rc: int, output: bytes) -> None:

@@ -51,7 +51,9 @@ class Absence(NamedTuple):
     since_us: int = 0
     """Since when this manager has known the standing. It is 0 for a node that has come back."""
     heard_us: int = 0
-    """By when the node answers probes for its addresses, if only a blip hides it."""
+    """By when the node is heard, if only a blip or a restart of its engine hides it."""
+    is_left_to_probes: bool = False
+    """True if only routed addresses wait for that. The others start as soon as the node leaves their probes unanswered."""
     reported_us: int = 0
     """By when the node has reported what it runs, if it is up."""
     services_gone_us: int = 0
@@ -149,10 +151,12 @@ def _as_unseen(root: Element, managers: PresentManagers, lost: Absence) -> Absen
     until_us = since_us + managers.settings.duration_ms("dc-deadtime") * US_PER_MS
     unseen = lost._replace(standing=Standing.UNSEEN, since_us=since_us, fenceable_us=max(lost.fenceable_us, until_us))
     has_majority = managers.quorum is not None and managers.quorum.quorate and not managers.has_two_node_quorum
-    if has_majority or managers.settings.stake is None:
+    if has_majority or not (managers.settings.stake or managers.settings.has_routed_address):
         return unseen
-    heard_us = 0 if serves_without_peer(root, managers) else min(until_us, since_us + managers.timeout_us)
-    return unseen._replace(heard_us=heard_us, reported_us=until_us)
+    heard_us = min(until_us, since_us + managers.timeout_us)
+    if managers.settings.stake is None:
+        return unseen._replace(heard_us=heard_us, is_left_to_probes=True, reported_us=heard_us)
+    return unseen._replace(heard_us=heard_us, is_left_to_probes=serves_without_peer(root, managers), reported_us=until_us)
 
 
 def is_alone_since_boot(root: Element, managers: PresentManagers) -> bool:

@@ -44,6 +44,7 @@ _REASONS = {
     Wait.REPORT: HoldReason.MEMBER_IS_LATE,
     Wait.HOLDER: HoldReason.MEMBER_IS_LATE,
     Wait.BLIP: HoldReason.MEMBER_IS_LATE,
+    Wait.TIMEOUT: HoldReason.MEMBER_IS_LATE,
     Wait.VERDICT: HoldReason.NODE_IS_BEING_FENCED,
     Wait.GRACE: HoldReason.MEMBER_IS_LATE,
 }

@@ -51,6 +51,8 @@ class Wait(Flag):
     """The same, but only for a node that last had the address. A late bystander delays no takeover."""
     BLIP = auto()
     """A blip is over, in which the node would miss the probes."""
+    TIMEOUT = auto()
+    """The same, even after a lone boot. Without probes, nothing else protects a node that is silent for a moment."""
     VERDICT = auto()
     """The fencing of the node on which the work is to run has ended."""
     GRACE = auto()
@@ -64,19 +66,19 @@ class Wait(Flag):
 def _table() -> dict[tuple[Standing, Work], Wait]:
     catch_up, stop, lease, report, holder = Wait.CATCH_UP, Wait.STOP, Wait.LEASE, Wait.REPORT, Wait.HOLDER
     blip, verdict, grace, release, back = Wait.BLIP, Wait.VERDICT, Wait.GRACE, Wait.RELEASE, Wait.RETURN
-    no = Wait(0)
+    timeout, no = Wait.TIMEOUT, Wait(0)
     # fmt: off
     rows = {
-        #                        LATE     UNSEEN         STOPPING  MAY_SERVE  DOWN   BEING_FENCED  BEHIND
-        Work.SERVICE:           (report,  stop | report, stop,     no,        no,    verdict,      catch_up),
-        Work.HARMLESS_CLONE:    (report,  stop,          stop,     no,        no,    verdict,      catch_up),
-        Work.MIGRATION:         (no,      no,            no,       no,        no,    verdict,      catch_up),
-        Work.PROBED_ADDRESS:    (holder,  blip,          no,       no,        no,    verdict,      catch_up),
-        Work.FOLLOWING_ADDRESS: (holder,  report,        no,       no,        no,    verdict,      catch_up),
-        Work.ROUTED_ADDRESS:    (no,      lease,         lease,    no,        no,    no,           no),
-        Work.HANDOVER:          (release, release,       release,  release,   no,    no,           no),
-        Work.ROUTE_MOVE:        (back,    back,          back,     back,      no,    no,           no),
-        Work.FENCING:           (grace,   grace,         grace,    grace,     grace, no,           no),
+        #                        LATE     UNSEEN           STOPPING  MAY_SERVE  DOWN   BEING_FENCED  BEHIND
+        Work.SERVICE:           (report,  stop | report,   stop,     no,        no,    verdict,      catch_up),
+        Work.HARMLESS_CLONE:    (report,  stop,            stop,     no,        no,    verdict,      catch_up),
+        Work.MIGRATION:         (no,      no,              no,       no,        no,    verdict,      catch_up),
+        Work.PROBED_ADDRESS:    (holder,  blip,            no,       no,        no,    verdict,      catch_up),
+        Work.FOLLOWING_ADDRESS: (holder,  report,          no,       no,        no,    verdict,      catch_up),
+        Work.ROUTED_ADDRESS:    (no,      lease | timeout, lease,    no,        no,    no,           no),
+        Work.HANDOVER:          (release, release,         release,  release,   no,    no,           no),
+        Work.ROUTE_MOVE:        (back,    back,            back,     back,      no,    no,           no),
+        Work.FENCING:           (grace,   grace,           grace,    grace,     grace, no,           no),
     }
     # fmt: on
     return {(standing, work): wait for work in Work for standing, wait in zip(Standing, rows[work], strict=True)}
@@ -102,7 +104,8 @@ def _end_us(wait: Wait, node: Absence) -> int:
         Wait.LEASE: node.address_gone_us,
         Wait.REPORT: node.reported_us,
         Wait.HOLDER: node.reported_us,
-        Wait.BLIP: node.heard_us,
+        Wait.BLIP: 0 if node.is_left_to_probes else node.heard_us,
+        Wait.TIMEOUT: node.heard_us,
         Wait.GRACE: node.fenceable_us,
         Wait.RELEASE: node.services_gone_us,
     }.get(wait, NEVER_US)

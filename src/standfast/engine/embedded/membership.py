@@ -201,8 +201,7 @@ class Membership:
         self._hears_us: dict[NodeId, int] = {}
 
         self._alone_us = 0
-        self.first_lone_view_us_min = 0
-        """The earliest time for a first view that has only this node. It is set after a crash of the engine."""
+        self._first_lone_view_us_min = 0
         self._rival_us = 0
         self._changes_seen = -1
         self._moves_seen = -1
@@ -227,6 +226,10 @@ class Membership:
         self._alone_us = now_us + alone_us
         self._consider_us = self._alone_us
         self._reserve_view_number(output, self.seq + 1)
+
+    def postpone_first_lone_view(self, until_us: int) -> None:
+        """Form no first view that has only this node before `until_us`, because the peers may still count it as a member."""
+        self._first_lone_view_us_min = max(self._first_lone_view_us_min, until_us)
 
     def handlers_by_record_type(self, output: StepOutput) -> dict[type, Callable[[int, Incarnation, Any], None]]:
         """Return the handler for each type of message that a view change uses after the initial proposal."""
@@ -449,7 +452,7 @@ class Membership:
         if self.view == NO_VIEW and not is_joining and len(members) < len(self.configured):
             wait_us = max(wait_us, self._alone_us)
             if len(members) == 1:
-                wait_us = max(wait_us, self.first_lone_view_us_min)
+                wait_us = max(wait_us, self._first_lone_view_us_min)
             if len(members) == 1 and not self._level.may_form_view_alone(now_us):
                 wait_us = max(wait_us, now_us + US_PER_S)
         return wait_us

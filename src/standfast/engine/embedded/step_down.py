@@ -9,7 +9,8 @@ step: neither a pending view change, nor the wait for readmission, nor a peer th
 so the manager is told the deadline as soon as the acknowledgements are overdue (engine_outage.py).
 
 A restarted engine may have to wait for its first view until a silent third node has timed out. Meanwhile the acknowledgements of
-the peers that still count this node as a member postpone the manager's deadline, just as they would for the former engine.
+the peers that still count this node as a member postpone the manager's deadline and the engine's view of its own, just as they
+would for the former engine.
 """
 
 from __future__ import annotations
@@ -118,7 +119,7 @@ class StepDownTimer:
         Pings extend nothing here, because no engine would be left to send them.
         """
         if not self._has_view:
-            return StepDownTerms(due_us=self._deadline_before_first_view_us(times, votes, votes_needed))
+            return StepDownTerms(due_us=self.deadline_before_first_view_us(times, votes, votes_needed))
         if now_us < self._on_time_until_us:
             return StepDownTerms(times.engine_outage_us_max)
         acknowledged_us = {node: self._acknowledged_us[node] for node in self._members if node in votes}
@@ -129,7 +130,7 @@ class StepDownTimer:
         due_us = 0 if now_us < self._on_time_until_us else latest_us + times.step_down_us
         return StepDownTerms(times.engine_outage_us_max, due_us)
 
-    def _deadline_before_first_view_us(self, times: EngineTimeouts, votes: Mapping[NodeId, int], votes_needed: int) -> int:
+    def deadline_before_first_view_us(self, times: EngineTimeouts, votes: Mapping[NodeId, int], votes_needed: int) -> int:
         """Return until when the peers take nothing over from a node whose engine is new, or 0 if no majority has heard it.
 
         The result grows in steps, because each new value wakes the manager.
