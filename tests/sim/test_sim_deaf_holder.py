@@ -17,3 +17,13 @@ def test_holder_yields_to_a_deaf_holder_whose_engine_has_no_session_with_it(deaf
     trace = world.recorder.trace
     assert 6 in trace.times(Seen.ADDRESS, node="n1") & trace.times(Seen.ADDRESS, node="n2")
     assert [node for node, machine in world.machines.items() if machine.kernel.held] == [deaf]
+
+
+@pytest.mark.parametrize(("nodes", "cuts"), [(2, "at 5s cut A -> B"), (3, "at 5s cut A -> B; at 5s cut C -> B")])
+def test_clients_stay_with_the_holder_if_a_host_boots_that_hears_no_peer_and_knows_no_neighbour(nodes: int, cuts: str) -> None:
+    """Neither node may give the address up (ADR 0004), so the holder answers each announcement of the newcomer."""
+    run = play_day(f"nodes={nodes} policy=ignore clients=1; at 3s cast vip; at 3s power B until 5s start B; {cuts}; safety 35s")
+    trace = run.world.recorder.trace
+    holder, newcomer = trace.entries(Seen.ADDRESS)
+    assert 34 in trace.times(Seen.ADDRESS, node=newcomer.node)
+    assert [each.node for each in trace.entries(Seen.REACHED)] == [holder.node]
