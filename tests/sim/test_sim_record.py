@@ -145,6 +145,13 @@ DAYS = {
         ; at 5s cast vip; at 5s crash-service B proxy; at 40s sick A until 60s cure A; safety 60s""",
     "silent member that is not declared down yet": """nodes=3 fencing=yes watchdog=yes addresses=1 clients=1 resources=vip+app
         ; at 10s restart-manager 2 9829 until 19830ms start 2; safety 22s""",
+    "carrier that returns just before that of the peer": """nodes=2 two_node=yes clients=0 parts=routing-provider
+        ; at 6s carrier 1 off until 14600ms carrier 1 on; at 6s carrier 2 off until 14200ms carrier 2 on; safety 16s""",
+    "witness that only the other node has lost": f"{APP_BESIDE_WITNESS}; at 4s cut 1 3 until 16s mend 1 3; safety 17s",
+    "unplugged replica": f"""{PAIR} resources=vip+db setup=init
+        ; at 6s cast db; at 6s carrier B off until 20s carrier B on; safety 21s""",
+    "hung engine of the holder, and then of its successor": """nodes=3 resources=vip+clone clients=1 fencing=yes addresses=1
+        ; at 10s cast vip; at 10s pause A engine; at 14782ms pause B engine until 21380ms resume B; safety 32s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -237,7 +237,7 @@ class TenureReader:
         if release and tenure.has_never_served:
             return release._replace(earliest_us=tenure.began_us, latest_us=tenure.began_us)
         if successor and (claim := tenure.claim_in(successor)):
-            return self._corrected_claim(tenure, claim, release, over_us)
+            return self._corrected_claim(tenure, successor, claim, release, over_us)
         if release and release.latest_us <= over_us:
             return release
         end = self._fell_silent(tenure, successor, over_us)
@@ -264,7 +264,7 @@ class TenureReader:
         is_alive = holder.has_outlived(at_us) or parted_us > at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX
         return is_alive and holder.boots.first_after(parted_us) > at_us
 
-    def _corrected_claim(self, tenure: Tenure, claim: End, release: End | None, over_us: int) -> End:
+    def _corrected_claim(self, tenure: Tenure, successor: Entry, claim: End, release: End | None, over_us: int) -> End:
         """Return `claim`, corrected if its node has missed later service behind a split, or an earlier fault."""
         was_alive = claim.cause == LOST and (
             (release is not None and release.latest_us <= over_us)
@@ -280,7 +280,9 @@ class TenureReader:
             return self._served_behind_split(tenure, claim, over_us)
         if release is None or tenure.release is None:
             return self._with_earlier_reboots(tenure, claim)
-        may_be_late = tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
+        # An engine that resumes after a hang dates its peers' last heartbeats by that moment, when they were no members.
+        is_misdated = not self._nodes[successor.node].view_at(claim.earliest_us).may_have(tenure.node)
+        may_be_late = is_misdated or tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
         if not (tenure.is_lapsed or (may_be_late and release.earliest_us + RANGE_US_MIN < claim.earliest_us)):
             return claim
         blamed = claim if release.cause == MOVED or (release.cause, claim.cause) in _SAME_FAULTS else release

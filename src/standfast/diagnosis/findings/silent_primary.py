@@ -9,10 +9,14 @@ from standfast.compat.status_text_resources import all_primitives, is_promotable
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.findings.network import CUT_OFF_CODE
 
 
 def with_waiting_replicas_first(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
-    """Return `findings`, beginning with the outages of the clones that wait. Their states then name the awaited nodes."""
+    """Return `findings`, beginning with the outages of the clones that wait. Their states then name the awaited nodes.
+
+    Only this host's own isolation stays before them, because the awaited nodes may then be serving.
+    """
     down = {each.resource for each in findings if each.is_outage}
     clones = [top for top in facts.situation.resources if top.id in down and is_promotable(top)]
     if not clones or facts.cib is None:
@@ -26,4 +30,4 @@ def with_waiting_replicas_first(facts: Facts, findings: Sequence[Finding]) -> li
             return finding
         return finding._replace(state=f"{finding.state}: the replica waits for {english_list(nodes)}", awaits_operator=True)
 
-    return sorted(map(with_wait, findings), key=lambda each: not each.awaits_operator)
+    return sorted(map(with_wait, findings), key=lambda each: (each.code != CUT_OFF_CODE, not each.awaits_operator))

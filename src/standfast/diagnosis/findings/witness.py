@@ -20,6 +20,8 @@ def witness_status_lines(engine: EngineFacts) -> Iterator[str]:
     """Yield a line about each witness for `crm status`."""
     for witness in engine.witnesses:
         state = "online" if witness.member else f"OFFLINE: {_consequence(engine)}"
+        if not witness.member and witness.is_heard:
+            state = f"reachable, but does not vote: {_consequence(engine)}"
         if not witness.member and _may_vote_for_others(engine):
             state = f"{'reachable' if witness.is_heard else 'not reachable'}, and does not vote for this node"
         addresses = "".join(f" ({address})" for address, _ in witness.links[:1] if address != witness.name)
@@ -34,6 +36,10 @@ def lost_witness(facts: Facts) -> Iterator[Finding]:
             detail = "it answers, and votes for only one side" if witness.is_heard else "it may be voting for the missing nodes"
             advice = Advice("restore the contact with the missing nodes; crm doctor on the witness shows who has its vote")
             yield Finding(LOST_WITNESS_CODE, state, advice, detail=detail, node=name)
+        elif not witness.member and witness.is_heard:
+            advice = Advice(f"check the network between {name} and each node; crm doctor on the witness shows which it misses")
+            state = f"the witness {name} answers this node, but does not vote"
+            yield Finding(LOST_WITNESS_CODE, state, advice, detail=_consequence(facts.engine), node=name)
         elif not witness.member:
             advice = Advice(f"start the cluster on {name}; if it is gone for good: crm cluster remove {quoted(name)}")
             yield Finding(
