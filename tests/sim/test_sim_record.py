@@ -22,6 +22,7 @@ MANAGED_PAIR = f"{PAIR} fencing=yes delay=base boots_alone=yes parts=management-
 CONTAINERS_ON_RENTED_SERVERS = "nodes=2 witness=yes setup=container addresses=1 clients=0 resources=vip+db parts=routing-provider"
 APP_BESIDE_WITNESS = "nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+app"
 ROUTED_PAIR = "nodes=2 two_node=yes setup=container addresses=1 clients=0 resources=vip+app parts=routing-provider"
+ROUTED_DATABASE = "nodes=2 two_node=yes setup=init addresses=1 clients=0 resources=vip+db parts=routing-provider"
 SLOW_MOVE = f"{PAIR} resources=vip+app; at 0s slow app start 8000; at 14s standby 2 1 on; safety 26s"
 BESIDE_A_STANDBY = "nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+db; at 4s standby 2 2 on"
 LAST_ENGINE_HANGS = "at 6s stop 2; at 10s pause 1 engine until 24s resume 1; safety 27s"
@@ -152,6 +153,14 @@ DAYS = {
         ; at 6s cast db; at 6s carrier B off until 20s carrier B on; safety 21s""",
     "hung engine of the holder, and then of its successor": """nodes=3 resources=vip+clone clients=1 fencing=yes addresses=1
         ; at 10s cast vip; at 10s pause A engine; at 14782ms pause B engine until 21380ms resume B; safety 32s""",
+    "suspended start on a host that died long ago as the holder": f"""{ROUTED_DATABASE}
+        ; at 4s cast vip; at 4s stop B until 10s start B; at 8s power A until 20s start A
+        ; at 32s carrier A off until 42s carrier A on; safety 44s""",
+    "dead holder that is fenced just as it returns": """nodes=2 qnetd=yes fencing=yes addresses=1 clients=1 resources=vip+app+db
+        ; at 4s cast db; at 4s stop A until 12s start A; at 10s power B until 32400ms start B; safety 40s""",
+    "holder that leaves in maintenance after an upgrade": f"""{PAIR} resources=vip fencing=yes delay=base setup=container
+        ; at 4s cast vip; at 4s upgrade A; at 30s maintenance B nA true; at 32s stop A; at 34s power B until 36s start B
+        ; safety 62s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -220,12 +220,26 @@ class TenureReader:
             self._lapses[entry.node] = entry
         elif is_end:
             self._lapses.pop(entry.node, None)
-        if own is None or (own.release and not _says_more(entry, own.release)):
+        if own is None or (own.release and not _says_more(entry, own.release)) or self._was_replaced(own, entry.at_us):
             return
         if entry.facts.get("operation") == "start" or ("from_start" in entry.facts and boot_us > own.began_us):
             self._last.pop(entry.node).successors.append(entry)  # The node tries to start it anew.
         elif is_end:
             own.release = entry
+
+    def _was_replaced(self, tenure: Tenure, at_us: int) -> bool:
+        """Return True if, well before `at_us`, the holder has booted and joined a successor that kept the address.
+
+        A merge leaves one copy, so what the old holder records from then on is about another attempt to serve.
+        """
+        holder = self._nodes[tenure.node]
+        merged_us = holder.merges.first_after(holder.boots.first_after(tenure.began_us))
+        settled_us = merged_us + CONSEQUENCE_US_MAX
+        if not self._is_address or at_us <= settled_us:
+            return False
+        members = holder.view_at(merged_us).members
+        later = (each for each in self._last.values() if each.node in members and tenure.began_us < each.began_us < merged_us)
+        return any(each.release is None or each.release.at_us > settled_us for each in later)
 
     # ---- which witness is believed ----
 
@@ -328,6 +342,8 @@ class TenureReader:
                 continue  # A shutdown either stops the resources, or leaves them running on purpose.
             if heard_us < latest_us and last_boot_us - back_us > REBOOT_LOOP_US_MAX:
                 continue  # The holder was back at once, as after an upgrade. It likelier died unseen, before a much later boot.
+            if heard_us < latest_us and (holder.shutdowns.between(back_us, over_us) or holder.fencings.between(over_us, lost_us)):
+                continue  # The holder has run on until a shutdown, or this is only its reboot by the fencing.
             basis = Basis.UNSEEN_LOSS if heard_us < latest_us else Basis.HEARTBEAT if heard_us < lost_us else Basis.VIEW
             end = End(heard_us, latest_us, tenure.node, LOST, "", basis)
             if self._has_run_on(tenure, heard_us, min(lost_us, over_us)):
