@@ -1,11 +1,11 @@
-"""Installs an earlier release from this repository's history. It runs its own code with this environment's libraries."""
+"""Installs an earlier release from this repository's history. It runs its own code with today's libraries."""
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 import sys
-import sysconfig
 import tomllib
 from pathlib import Path
 
@@ -22,6 +22,9 @@ SIXTH_REVISED, SEVENTH_REVISED, NINTH_REVISED = "e956a59f", "6bc6a5ce", "4f480d0
 
 WITH_ANSIBLE_ROLE = (FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED, SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
 WITH_CONTAINER = (SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
+
+_NEED_PIDFD_OPEN = (FIRST, SECOND, THIRD, FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED)
+"""These releases refuse a Python that was built without `os.pidfd_open`, such as conda's."""
 
 ROLLING_UPGRADE_LEVELS = {NINTH: 7, NINTH_REVISED: 7}
 """The protocol level of each release from which a rolling upgrade must work."""
@@ -42,12 +45,12 @@ def install(commit: str, folder: Path) -> str:
         pytest.skip(f"commit {commit} is not in this clone (a shallow one?): git fetch --unshallow")
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(folder / "venv")], check=True)
+    environment = _environment_for(commit)
+    subprocess.run([environment / "bin" / "python", "-m", "venv", "--without-pip", folder / "venv"], check=True)
     commands = folder / "venv" / "bin"
-    packages = sysconfig.get_path("purelib", vars={"base": str(folder / "venv")})
-    # Put the release's code before this environment's libraries.
+    # Put the release's code before the environment's libraries.
     # Python does not read the .pth files among these libraries, so it does not find this checkout's code.
-    Path(packages, "release.pth").write_text(f"{folder / 'src'}\n{sysconfig.get_path('purelib')}\n")
+    (_libraries_of(folder / "venv") / "release.pth").write_text(f"{folder / 'src'}\n{_libraries_of(environment)}\n")
     project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
     for name, place in project["scripts"].items():
         module, function = re.fullmatch(r"(.+):(\w+)", place).groups()  # type: ignore[union-attr]
@@ -55,3 +58,16 @@ def install(commit: str, folder: Path) -> str:
         script.write_text(_COMMAND.format(python=commands / "python", module=module, function=function))
         script.chmod(0o755)
     return f"{commands}:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+def _environment_for(commit: str) -> Path:
+    """Return a virtualenv of this checkout whose Python the release accepts."""
+    if commit not in _NEED_PIDFD_OPEN or hasattr(os, "pidfd_open"):
+        return Path(sys.prefix)
+    chosen = {"STANDFAST_VENV": ".venv-system", "PYTHON": "/usr/bin/python3"}
+    subprocess.run([ROOT / "run", "setup"], env=os.environ | chosen, check=True)
+    return ROOT / ".venv-system"
+
+
+def _libraries_of(environment: Path) -> Path:
+    return next(environment.glob("lib/python3*/site-packages"))

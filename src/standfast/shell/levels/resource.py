@@ -246,6 +246,8 @@ class ResourceLevel(Level):
         try:
             configuration_attributes.require_resource(configuration, words[0])
         except Refused as unknown:  # As in crmsh, a script may reset the count of a resource that this cluster lacks.
+            if words[1] == "show":
+                raise
             self.output.print_reports([report._replace(severity=Severity.WARNING) for report in unknown.reports])
             return True
         node, counts = configuration_attributes.require_node_name(configuration, words[2]), FailCounts(self.cluster)
