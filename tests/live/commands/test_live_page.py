@@ -39,7 +39,7 @@ echo 'Dummy(db)[1]: ERROR: db logs in with in-the-cib and in-a-file' >>/var/log/
 # This script logs in as `crm web open` does.
 # Python itself may be readable only by root, so the script switches to the user after its imports.
 LOG_IN_AS_WATCHER = """
-import os, pwd
+import array, os, pwd  # Sending a descriptor loads array, and the user may be unable to read this Python.
 from standfast.client import web_page
 watcher = pwd.getpwnam("watcher")
 os.initgroups("watcher", watcher.pw_gid)

@@ -9,6 +9,7 @@ import struct
 import subprocess
 from pathlib import Path
 
+from standfast.host import system_calls
 from tests.packages.systems import run_quietly
 
 DISK_BYTES = 4 * 2**30
@@ -85,7 +86,7 @@ class Disk:
 
 
 def _empty_image() -> int:
-    image = os.memfd_create("disk")
+    image = system_calls.memfd_create("disk")
     os.ftruncate(image, DISK_BYTES)
     return image
 
@@ -100,4 +101,5 @@ def _copy_data(source: int, target: int) -> None:
             if fault.errno == errno.ENXIO:
                 return
             raise
-        place += os.copy_file_range(source, target, os.lseek(source, place, os.SEEK_HOLE) - place, place, place)
+        os.lseek(target, place, os.SEEK_SET)
+        place += os.sendfile(target, source, place, os.lseek(source, place, os.SEEK_HOLE) - place)

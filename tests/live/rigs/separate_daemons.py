@@ -9,6 +9,7 @@ import sys
 import time
 from pathlib import Path
 
+from standfast.host import system_calls
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, wait_until
 
@@ -43,7 +44,7 @@ class Daemons(Standfast):
         loaded = Path(f"/proc/{engine}/root/run/engine-loaded")
         wait_until("the next engine is loaded", loaded.exists, 60)
         folder = os.open(loaded.parent, os.O_PATH)  # The path under /proc disappears with the process.
-        process = os.pidfd_open(engine)
+        process = system_calls.pidfd_open(engine)
         os.kill(engine, sign)
         # Like systemd, wait for the exit. Until then, the old engine has the port.
         assert select.select([process], [], [], 10)[0], "the engine has not exited"

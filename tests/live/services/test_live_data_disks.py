@@ -61,7 +61,7 @@ def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remou
     holder.type(f"mount -o remount,abort {disk} {DATA}")
     assert not can_write(holder)
     wait_until("the data can be written again", lambda: any(map(can_write, hosts)), 90, 0.5)
-    told = holder.type("crm status")
+    told = holder.type("crm status failcounts")
     assert "data" in told.partition("Failed Resource Actions")[2], told
     assert "Failed to write" in told
 
