@@ -161,6 +161,8 @@ DAYS = {
     "holder that leaves in maintenance after an upgrade": f"""{PAIR} resources=vip fencing=yes delay=base setup=container
         ; at 4s cast vip; at 4s upgrade A; at 30s maintenance B nA true; at 32s stop A; at 34s power B until 36s start B
         ; safety 62s""",
+    "successor that is unplugged before its route arrives": """nodes=2 two_node=yes clients=0 parts=routing-provider
+        ; at 6s cast vip; at 6s restart-engine A 2266; at 8150ms carrier B off until 15s carrier B on; safety 17s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -386,5 +386,6 @@ class TenureReader:
     def _with_lost_carrier(self, tenure: Tenure, end: End) -> End:
         """Let the end of an address count from a loss of the carrier that the cluster was still riding out."""
         lost_us = self._nodes[tenure.node].carrier_losses.last_until(end.earliest_us)
-        is_recent = lost_us > tenure.began_us and RANGE_US_MIN < end.earliest_us - lost_us < CONSEQUENCE_US_MAX
+        is_of_tenure = lost_us > tenure.began_us or end.cause == DARK  # A route can arrive at a link that is dark already.
+        is_recent = is_of_tenure and RANGE_US_MIN < end.earliest_us - lost_us < CONSEQUENCE_US_MAX
         return end._replace(earliest_us=lost_us, basis=Basis.LAPSE) if self._is_address and is_recent else end
