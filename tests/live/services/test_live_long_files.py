@@ -94,7 +94,6 @@ def test_changes_arrive_whole_and_mistakes_stay_on_their_host(pair):
     one.type("crm files discard /srv/site; echo 3 > /srv/site/a")
     expect(two, "cat /srv/site/a", "3")
 
-    assert "name the folder that holds it" in shell(two, r"crm files versions /srv/site/$'\xff'")
     number = two.type("crm files versions /srv/site/c").split()[-6]
     two.type(f"crm files versions /srv/site/c {number} --restore")
     expect(one, "cat /srv/site/c", "one")
@@ -238,7 +237,7 @@ def test_reports_logs_and_copies_need_no_ssh(lab):
         host.type(f"mkdir /srv/site; cd /srv; echo {host.name} | tee public private site/a; chmod 600 private site/a")
     assert "+two" in one.type("crm cluster diff /srv/public")
     assert "+two" not in shell(one, "crm cluster diff /srv/private")
-    assert "only corosync.conf and the paths of `script files`" in shell(one, "crm cluster copy /srv/public")
+    assert "first run crm script run files path=/srv/public" in shell(one, "crm cluster copy /srv/public")
     assert "cannot be reached by ssh" in shell(one, "crm cluster run hostname")
 
     one.type("crm script run files path=/srv/site")

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from standfast.base.declared_files import is_within
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.files import messages
@@ -93,7 +94,8 @@ async def _answer_about_file(
         elif holder is not None:
             await _write_declared_file(holder, errand)
         else:
-            raise TreeFault("without SSH, only corosync.conf and the paths of `script files` are copied")
+            declare = f"crm script run files path={quoted(errand.path)}"
+            raise TreeFault(f"without SSH, only corosync.conf and declared paths are copied (first run {declare})")
     except (Refused, ValueError, *DISK_FAULTS) as fault:
         return Answer(b"", 1, f"{errand.path}: {describe(fault)}")
     return Answer(b"", 0)

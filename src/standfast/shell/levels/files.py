@@ -117,12 +117,9 @@ class FilesLevel(Level):
 def _ask_worker(verb: str, path: str = "/", **fields: object) -> Any:
     if os.geteuid() != 0:
         raise Refused(error("files.not-permitted", "only root may read or change the declared files", "", "use sudo"))
-    path = os.path.abspath(path)
-    if os.fsencode(path).decode(errors="replace") != path:
-        raise Refused(error("files.path", "this name is not UTF-8", "", "name the folder that holds it"))
     try:
         with Connection("files", timeout_s=WORKER_TIMEOUT_S) as worker:
-            return worker.call(verb, path=path, **fields)
+            return worker.call(verb, path=os.path.abspath(path), **fields)
     except Refused as refused:
         if refused.exit_code != EXIT_DISCONNECTED:
             raise
