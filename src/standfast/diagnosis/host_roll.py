@@ -29,11 +29,13 @@ class Obstacle(NamedTuple):
     """A reason why the loss of a host would now do harm.
 
     `key` stays the same while the obstacle lasts, and has no spaces. `is_broken` is True if waiting is unlikely to help.
+    Whoever has accepted the obstacle with the key `part_of` has accepted this one too.
     """
 
     key: str
     text: str
     is_broken: bool = False
+    part_of: str = ""
 
 
 class Observation(NamedTuple):
@@ -103,7 +105,7 @@ class SteadyWait:
         self.is_hopeless = False
 
     def observe(self, now_s: float, obstacles: Sequence[Obstacle], *, is_at_rest: bool) -> None:
-        self.obstacles = [each for each in obstacles if each.key not in self._tolerated]
+        self.obstacles = [each for each in obstacles if self._tolerated.isdisjoint((each.key, each.part_of))]
         is_well = is_at_rest and not self.obstacles
         is_broken = is_at_rest and any(each.is_broken for each in self.obstacles)
         self._well_since_s = _since_s(self._well_since_s, now_s, holds=is_well)

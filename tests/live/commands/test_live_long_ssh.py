@@ -80,12 +80,19 @@ def test_alice_creates_a_cluster_with_sudo_and_her_own_key(lab: Lab, commands: t
     wait_until("both are online", lambda: online(one) == NAMES, JOIN_S)
 
 
-def test_restart_of_all_nodes_works_on_a_running_and_on_a_stopped_cluster(lab: Lab) -> None:
+def test_restart_of_all_nodes_works_on_a_running_a_broken_and_a_stopped_cluster(lab: Lab) -> None:
     one, two = lab.hosts.values()
     one.type("runuser -u alice -- sudo crm cluster init -yq -N alice@node-1 -N alice@node-2")
     one.write("/etc/crm/crm.conf", b"[core]\nhosts = alice@node-1, alice@node-2\n")
     one.type("crm --wait configure primitive web ocf:pacemaker:Dummy")
     assert "Waiting until node-2 could take over" in one.type("crm cluster restart --all")
+
+    one.type("crm --wait configure primitive broken ocf:pacemaker:Dummy params state=/nowhere/state", check=False)
+    two.type("crm --force cluster stop")
+    assert "broken" in one.type("crm doctor", check=False)
+    one.type("crm cluster restart --all")
+    assert online(one) == NAMES
+
     one.type("crm --force cluster stop --all")
     one.type("crm cluster restart --all")
     wait_until("both are online", lambda: online(two) == NAMES, JOIN_S)

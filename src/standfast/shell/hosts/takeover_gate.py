@@ -65,9 +65,11 @@ def read_condition(session: CommandContext) -> ClusterCondition:
 
 
 def _obstacle_of(finding: Finding) -> Obstacle:
-    key = "".join(f"{finding.code}/{finding.resource}/{finding.node}".split())
+    """A service that is down gets no worse if it fails on another host, or for another reason."""
+    outage_key = f"down/{finding.resource}" if finding.resource else ""
     is_broken = (finding.is_outage or bool(finding.failed_at_s)) and not finding.under_way
-    return Obstacle(key, finding.sentence(), is_broken)
+    key = outage_key if outage_key and finding.is_outage and is_broken else f"{finding.code}/{finding.resource}/{finding.node}"
+    return Obstacle("".join(key.split()), finding.sentence(), is_broken, part_of=outage_key)
 
 
 def _replicas_out_of_sync(session: CommandContext) -> Iterator[Obstacle]:
