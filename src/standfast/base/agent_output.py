@@ -13,6 +13,7 @@ from collections.abc import Sequence
 EXIT_REASON_PREFIX = "ocf-exit-reason:"
 """The prefix of the stderr line in which an OCF agent gives its exit reason (ocf_exit_reason in ocf-shellfuncs)."""
 NO_REASON_TEXT = "its agent gave no reason"
+GAP = "[...]"
 OUTPUT_LINES_MAX = 8
 OUTPUT_CHARS_MAX = 900
 """The most characters of output that are kept. With prefix and separators, they fit into an exit reason of 1024 characters."""
@@ -22,7 +23,6 @@ _UNIT_INFIX = "; the unit's last lines: "
 _SERVER_INFIX = "; the server's last lines: "
 _INFIX_PATTERN = re.compile(f"{_UNIT_INFIX}|{_SERVER_INFIX}")
 _SEPARATOR = " | "
-_GAP = "[...]"
 _ERROR_PATTERN = re.compile(
     r"(?i)\b(?:fatal|panic|emerg|crit\w*|alert|\w*error\w*|\w*exception|fail\w*|detail|hint|cannot|can't|could not|couldn't"
     r"|unable|denied|refused|invalid|unknown|no such|no space|not found|in use)\b"
@@ -43,12 +43,17 @@ def lines_within_limit(lines: Sequence[str], chars_max: int = OUTPUT_CHARS_MAX) 
         if len(kept) < OUTPUT_LINES_MAX and (len(found[at]) <= room or not kept):
             kept[at] = _without_middle(found[at], room)
             room -= len(kept[at])
-    return [line for at in sorted(kept) for line in ([kept[at]] if at == 0 or at - 1 in kept else [_GAP, kept[at]])]
+    return [line for at in sorted(kept) for line in ([kept[at]] if at == 0 or at - 1 in kept else [GAP, kept[at]])]
+
+
+def errors_or_all(lines: Sequence[str]) -> Sequence[str]:
+    """Return the lines that read like errors, or all lines if none does."""
+    return [line for line in lines if _ERROR_PATTERN.search(line)] or lines
 
 
 def _without_middle(line: str, chars_max: int) -> str:
-    half = max(1, (chars_max - len(_GAP)) // 2)
-    return line if len(line) <= chars_max else line[:half] + _GAP + line[-half:]
+    half = max(1, (chars_max - len(GAP)) // 2)
+    return line if len(line) <= chars_max else line[:half] + GAP + line[-half:]
 
 
 def reason_from_output(lines: Sequence[str], chars_max: int = OUTPUT_CHARS_MAX) -> str:

@@ -95,6 +95,10 @@ class StartOrder:
                 for each in primitives(then):
                     self._ordered_before.setdefault(each, []).extend(primitives(first))
 
+    def ordered_before(self, rsc: Resource) -> list[Resource]:
+        """Return the primitives for whose start `rsc` waits, because of groups and orders. A colocation alone is no order."""
+        return _reachable(rsc, lambda each: (*_previous_member(each), *self._ordered_before.get(each, ())))
+
     def awaited(self, rsc: Resource, node: Node) -> list[Resource]:
         """Return the primitives that would start before `rsc` and do not run on `node`, except for failover IPs."""
         if any(node in each.active_nodes for each in self._instances[rsc.xml_id]):
@@ -117,11 +121,7 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
     instances = instances_by_id(cluster)
     checks = ClusterCheckResources(cluster, instances)
     order = StartOrder(cluster, instances)
-    provided = {
-        name: path
-        for name, (rsc, *_) in instances.items()
-        if (path := rsc_params(cluster, rsc, node).get(_PATH_PARAMETER_BY_AGENT.get(rsc.agent[2], ""), "").rstrip("/"))
-    }
+    provided = {name: path for name, (rsc, *_) in instances.items() if (path := path_provided_by_resource(cluster, rsc, node))}
     absent_paths = tuple(path for name, path in provided.items() if not _is_started_or_promoted_on_node(instances[name], node))
     cluster_addresses = frozenset(ip_managed_by_resource(cluster, rsc) for rsc, *_ in instances.values())
     has_managed_routes = any(rsc.agent[2] == "Route" for rsc, *_ in instances.values())
@@ -258,10 +258,14 @@ def _reachable(rsc: Resource, neighbours: Callable[[Resource], Iterable[Resource
     return list(found)
 
 
-def _direct_dependencies(rsc: Resource, score_min: int) -> Iterator[Resource]:
+def _previous_member(rsc: Resource) -> Iterator[Resource]:
     if rsc.parent is not None and rsc.parent.variant == Variant.GROUP:
         place = rsc.parent.children.index(rsc)
         yield from rsc.parent.children[max(0, place - 1) : place]
+
+
+def _direct_dependencies(rsc: Resource, score_min: int) -> Iterator[Resource]:
+    yield from _previous_member(rsc)
     for part in self_and_ancestors(rsc):
         for colocation in part.this_with:
             if colocation.explicit and colocation.score >= score_min:
@@ -274,6 +278,11 @@ def ip_managed_by_resource(cluster: Cluster, rsc: Resource) -> str:
         return ""
     parameters = rsc_params(cluster, rsc, None)
     return parameters.get("ip") or parameters.get("ipv6addr", "")
+
+
+def path_provided_by_resource(cluster: Cluster, rsc: Resource, node: Node) -> str:
+    """Return the path that exists only while the resource runs, such as a mount point. Return "" if it provides none."""
+    return rsc_params(cluster, rsc, node).get(_PATH_PARAMETER_BY_AGENT.get(rsc.agent[2], ""), "").rstrip("/")
 
 
 def _resource_parameters_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:

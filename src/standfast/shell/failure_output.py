@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from standfast.base.agent_output import EXIT_REASON_PREFIX, lines_within_limit
+from standfast.base.agent_output import EXIT_REASON_PREFIX, GAP, lines_within_limit
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.report import Refused
 from standfast.diagnosis.findings.finding import Finding
@@ -14,6 +14,8 @@ from standfast.diagnosis.findings.operations import FAILED_OPERATION_CODE
 from standfast.shell.command_context import CommandContext
 from standfast.shell.why_and_what_if import time_formatter
 
+REPEATED_END_CHARS = 24
+"""Two lines that end in so many equal characters are one message. Its beginning differs between a log and the terminal."""
 FETCHED_OUTPUTS_MAX = 4
 """Doctor asks for the output of this many findings. Each request may wait seconds for a node that hangs."""
 
@@ -32,7 +34,7 @@ def show_failure_output(session: CommandContext, resource: str, nodes: Sequence[
             continue
         for each in outputs:
             heading = f"--- {each['operation']} of {each['resource']} on {node}, ended at {clock(each['ended_s'])}"
-            parts.append("\n".join([heading, *(each["lines"] or ["(it has printed nothing)"])]))
+            parts.append("\n".join([heading, *(each["lines"] or ["(it has printed nothing)"]), *log_excerpts(each)]))
     session.output.write("\n".join(parts) or f"No output of a failed operation of {resource} is kept.")
     return True
 
@@ -43,15 +45,26 @@ def _outputs_on(session: CommandContext, resource: str, node: str) -> list[dict[
 
 
 def with_output(session: CommandContext, findings: Sequence[Finding], situation: ObservedClusterState) -> list[Finding]:
-    """Add the service's own words to the findings about a failure whose exit reason has none, as after a timeout."""
-    lines_by_failure: dict[OperationStatus, tuple[str, ...]] = {}
+    """Add the service's own words to the findings about a failure: its logs, and its output if the exit reason has none."""
+    kept: dict[OperationStatus, dict[str, Any]] = {}
     completed = []
     for finding in findings:
-        failure = None if finding.output else _failure_behind(finding, situation)
-        if failure is not None and failure not in lines_by_failure and len(lines_by_failure) < FETCHED_OUTPUTS_MAX:
-            lines_by_failure[failure] = _telling_lines(session, failure)
-        completed.append(finding if failure is None else finding._replace(output=lines_by_failure.get(failure, ())))
+        failure = _failure_behind(finding, situation)
+        if failure is not None and failure not in kept and len(kept) < FETCHED_OUTPUTS_MAX:
+            kept[failure] = _kept_output(session, failure)
+        if failure is not None and (output := kept.get(failure)):
+            lines = finding.output or _telling_lines(output["lines"], failure)
+            finding = finding._replace(output=(*lines, *log_excerpts(output, lines)))  # noqa: PLW2901
+        completed.append(finding)
     return completed
+
+
+def log_excerpts(output: Mapping[str, Any], shown: Sequence[str] = ()) -> Iterator[str]:
+    """Yield the lines of the service's own logs in an entry of `outputs`, under each log's name. Those `shown` are left out."""
+    ends = tuple(line[-REPEATED_END_CHARS:] for line in shown if len(line) >= REPEATED_END_CHARS)
+    for name, lines in output.get("logs", {}).items():
+        if new := [line for line in lines if not line.endswith(ends) and line != GAP]:
+            yield from (f"In {name}:", *new)
 
 
 def _failure_behind(finding: Finding, situation: ObservedClusterState) -> OperationStatus | None:
@@ -64,11 +77,16 @@ def _failure_behind(finding: Finding, situation: ObservedClusterState) -> Operat
     return max(own, key=lambda each: each.last_rc_change_s, default=None)
 
 
-def _telling_lines(session: CommandContext, failure: OperationStatus) -> tuple[str, ...]:
-    """Return the lines of the failure's output that say more than its exit reason. Return none if they cannot be had."""
+def _kept_output(session: CommandContext, failure: OperationStatus) -> dict[str, Any]:
+    """Return the entry of `outputs` for the failure, or an empty one if it cannot be had."""
     with contextlib.suppress(Refused):
         for each in _outputs_on(session, failure.resource.partition(":")[0], failure.node):
             if each["operation"] == failure.task:
-                lines = (line for line in each["lines"] if line.removeprefix(EXIT_REASON_PREFIX) != failure.exit_reason)
-                return tuple(lines_within_limit([line.removeprefix(EXIT_REASON_PREFIX) for line in lines]))
-    return ()
+                return each
+    return {}
+
+
+def _telling_lines(printed: Sequence[str], failure: OperationStatus) -> list[str]:
+    """Return the lines of the failure's output that say more than its exit reason."""
+    lines = (line.removeprefix(EXIT_REASON_PREFIX) for line in printed)
+    return lines_within_limit([line for line in lines if line != failure.exit_reason])

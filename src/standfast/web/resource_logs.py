@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.report import Refused
+from standfast.shell.failure_output import log_excerpts
 
 if TYPE_CHECKING:
     from standfast.web.cluster_view import ClusterView
@@ -49,5 +50,6 @@ async def _fetch_node_log(manager: UserConnection, resource: str, node: str, *, 
         kept = await manager.call("resource.log", resource=resource, node=node, output=True) if has_failed else {}
     except Refused as refused:
         return None if refused.exit_code == EXIT_INSUFFICIENT_PRIVILEGES else NodeLog(node, (), refused.reports[0].as_one_line())
-    outputs = ((f"{each['operation']} of {each['resource']}", tuple(each["lines"])) for each in kept.get("outputs", ()))
+    failed = kept.get("outputs", ())
+    outputs = ((f"{each['operation']} of {each['resource']}", (*each["lines"], *log_excerpts(each))) for each in failed)
     return NodeLog(node, tuple(reply["lines"]), outputs=tuple((title, lines) for title, lines in outputs if lines))

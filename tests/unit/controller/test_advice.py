@@ -446,3 +446,49 @@ def test_default_that_stops_every_resource_is_named() -> None:
     assert "an administrator has stopped all services" in said
     cluster.shell.type(said.partition("target-role=Stopped.\n")[2].splitlines()[0])
     assert cluster.part(Services).nodes_of("web")
+
+
+class BindsToTheAddress(Part):
+    """The start of web fails with the `complaint` until the test clears it."""
+
+    def __init__(self, complaint: str) -> None:
+        self.complaint = complaint
+
+    def touch(self, proceed: Proceed, host: Host, effect: Any) -> None:
+        if isinstance(effect, RunAgent) and (effect.resource, effect.argv[-1]) == ("web", "start") and self.complaint:
+            self.cluster.at(5000, lambda: self.cluster.step(host, AgentExited(effect.run, 1, b"", self.complaint.encode())))
+        else:
+            proceed(host, effect)
+
+
+REGROUP = ["crm configure modgroup shop remove vip", "crm configure modgroup shop add vip before web"]
+ORDER = "crm configure order web-after-vip Mandatory: vip web"
+NOT_UP = "Cannot assign requested address"
+
+
+@pytest.mark.parametrize(
+    ("ties", "complaint", "advice", "commands"),
+    [
+        (["group shop web vip"], f"bind(): {NOT_UP}", "change the order of the group shop: web needs", REGROUP),
+        (["group shop web vip"], "cannot listen on {address}:80", "change the order of the group shop", REGROUP),
+        (["colocation tie inf: web vip"], NOT_UP, "add the missing order", [ORDER]),
+        ([], NOT_UP, "add the missing order", [ORDER, "crm configure colocation web-with-vip inf: web vip"]),
+        (["order wrong Mandatory: web vip"], NOT_UP, "reverse the order of web and vip", []),
+        (["group shop vip web"], NOT_UP, "web listens on an address that is not up", []),
+        (["group shop web vip"], f"192.0.2.9: {NOT_UP}", "web listens on an address that is not up", []),
+        (["group shop web vip"], "no credentials to route {address}", "repair what made web fail", []),
+    ],
+)
+def test_service_that_starts_before_the_address_that_it_needs_is_given_an_order(
+    ties: list[str], complaint: str, advice: str, commands: list[str]
+) -> None:
+    binds = BindsToTheAddress(complaint.format(address=ADDRESS.partition("ip=")[2].split()[0]))
+    cluster = crm_cluster(PAIR, ADDRESS, service("web"), *ties, nodes=2, parts=[binds])
+    cluster.run(2)
+    _, problem = first_problem(cluster)
+    assert problem["first"].startswith(advice)
+    assert problem["commands"] == [*commands, "crm resource cleanup web"]
+    binds.complaint = ""
+    cluster.shell.type(*problem["commands"])
+    cluster.run(2)
+    assert cluster.shell.doctor("n1")["problems"] == []

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import signal
+import time
+from pathlib import Path
+
+import pytest
 
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX
+from standfast.runtime.manager import service_logs
 from standfast.runtime.manager.failed_outputs import FailedOutputs, read_outputs
 
 
@@ -31,3 +36,27 @@ def test_long_output_keeps_its_end_within_the_limit_and_without_secrets() -> Non
     assert OUTPUT_CHARS_PER_OPERATION_MAX / 2 < sum(map(len, lines)) <= OUTPUT_CHARS_PER_OPERATION_MAX
     assert lines[-1] == "the end"
     assert "hush" not in "".join(lines)
+
+
+def test_errors_that_the_service_has_logged_during_the_operation_come_with_its_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_logs, "LOG_FOLDER", tmp_path)
+    now_s = int(time.time()) - 100
+    before, during, after = (time.strftime("[%a %b %d %H:%M:%S.1 %Y]", time.localtime(now_s + each)) for each in (-9, 1, 9))
+    lines = [f"{during} error of yesterday", f"{before} error", f"{during} resuming", f"{during} cannot read hush-hush", after]
+    (folder := tmp_path / "apache2").mkdir()
+    for path in (folder / "error.log", tmp_path / "auth.log"):
+        path.write_text("\n".join(lines))
+    request = time.strftime('- - [%d/%b/%Y:%H:%M:%S +0000] "GET / HTTP/1.1" 404', time.gmtime(now_s))
+    (folder / "access.log").write_text(f"192.0.2.7 {request}\n127.0.0.1 {request}\n")
+    (folder / "link.log").symlink_to(tmp_path / "auth.log")
+    (folder / "hard.log").hardlink_to(tmp_path / "auth.log")
+    outputs = FailedOutputs()
+    outputs.on_run(now_s, RunAgent(1, ("/heartbeat/apache", "start"), (), resource="web"))
+    outputs.on_exit(now_s + 2, AgentExited(1, 1, b"", b"no status page"))
+    (output,) = read_outputs(outputs.last_failures({"web"}), ["hush-hush"])
+    assert output.logs == {
+        str(folder / "access.log"): (f"127.0.0.1 {request}",),
+        str(folder / "error.log"): (f"{during} cannot read ******",),
+    }

@@ -51,7 +51,7 @@ def test_redis_agent_is_ended_only_if_it_waits_for_a_dead_server(
     monkeypatch.setattr(server_start, "_process_names_and_parents", processes)
     monkeypatch.setattr(server_start, "LOOK_INTERVAL_S", 0.02)
     server = program(tmp_path / "server", "echo \">>> 'masterauht hush-hush'\nBad directive\" >&2; exit 1")
-    agent = program(tmp_path / "redis", f"sleep {5 if code else 0.2} >/dev/null 2>&1; exit 0")
+    agent = program(tmp_path / "redis", f'output="$({server} 2>&1)"; sleep {5 if code else 0.2} >/dev/null 2>&1; exit 0')
     assert server_start.start_redis(agent, environment_of(bin=server, config="/r.conf", user=getpass.getuser())) == code
     assert output_in_reason(exit_reason(capfd.readouterr().err.encode())) == ("/r.conf: masterauht", "Bad directive") * code
 

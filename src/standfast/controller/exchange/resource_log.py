@@ -51,12 +51,16 @@ class LogRequest(msgspec.Struct, frozen=True, tag="request"):
 
 
 class OperationOutput(msgspec.Struct, frozen=True):
-    """What a failed operation has printed. `ended_s` is a Unix time."""
+    """What a failed operation has printed, and the telling lines that the service's own `logs` have gained meanwhile.
+
+    `ended_s` is a Unix time.
+    """
 
     resource: str
     operation: str
     ended_s: int
     lines: tuple[str, ...]
+    logs: dict[str, tuple[str, ...]] = {}
 
 
 class LogReply(msgspec.Struct, frozen=True, tag="reply"):

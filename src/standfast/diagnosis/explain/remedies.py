@@ -53,6 +53,7 @@ from standfast.diagnosis.explain.explanation import (
     short_failure_reason,
     short_failure_text,
 )
+from standfast.diagnosis.explain.missing_order import ADDRESS_NOT_UP_ERROR, remedy_for_missing_order
 from standfast.diagnosis.explain.obstacles import PINNED_CAUSE_CODE, obstacle_text, obstacles_to_moving
 from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast_with_final_cib
 from standfast.diagnosis.served_services import Serving, configured_services, present_nodes
@@ -78,8 +79,7 @@ SUGGESTED_TIMEOUT_S_MIN = 60
 """The shortest timeout to suggest after an operation has timed out, since its real duration is unknown."""
 
 _REPAIR_BY_SYSTEM_ERROR = {
-    "cannot assign requested address": "{resource} listens on an address that is not up on {nodes}: if the cluster has that"
-    " address, let {resource} start after it. Or let it listen on all addresses, or set the"
+    ADDRESS_NOT_UP_ERROR: "{resource} listens on an address that is not up on {nodes}: let it listen on all addresses, or set the"
     " sysctl net.ipv4.ip_nonlocal_bind=1 (or net.ipv6.…) on every node",
     "address already in use": "stop the program that has the port of {resource} on {nodes}, and keep it from starting at boot;"
     " ss -ltnup names it",
@@ -488,6 +488,9 @@ class Advisor:
             # The running members of its group then move to that node, which interrupts them.
             following = tuple(leaf.id for leaf in primitives(rsc.outermost_parent()) if leaf.active_nodes)
             advice = Advice(first, interrupts=following, no_command=NON_CLUSTER_HOST_NOTE)
+        elif reordering := remedy_for_missing_order(self._cluster, failures[-1]):
+            advice = reordering[0]._replace(commands=(*reordering[0].commands, cleanup))
+            edit = suggested_changes.combine_edits(reordering[1], edit)
         elif entry.task == "stop":
             stuck_on = english_list(sorted({each.node.name for each in failures if each.entry.task == "stop"}))
             advice = Advice(f"stop {rsc.xml_id} by hand on {stuck_on}, or remove what keeps it busy", (cleanup,))

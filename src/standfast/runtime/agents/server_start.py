@@ -8,25 +8,24 @@ from __future__ import annotations
 
 import contextlib
 import os
-import pwd
 import re
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from standfast.base.agent_output import reason_with_server_output
 from standfast.base.database_records import PGSQL_PARAMETER_DEFAULTS, REDIS_PARAMETER_DEFAULTS
 from standfast.base.secret_values import masked_text
 from standfast.host.process_status import living_processes
+from standfast.host.system_calls import memfd_create
 from standfast.runtime.agents.helper_environment import PARAMETER_PREFIX, agent_parameters
 
 FAILED, NOT_RUNNING = 1, 7
 LOOK_INTERVAL_S = 0.5
 LOOKS_BEFORE_GIVING_UP = 3
 """One reading of /proc can miss a server that is just forking, so the server must be missing from several."""
-COMMAND_TIMEOUT_S = 5.0
 LOG_BYTES_MAX = 64 * 1024
 PG_CTL_PATIENCE_S = 86_400
 """How long pg_ctl waits for the server. It is a day, so that the start's own timeout ends a slow start, and not pg_ctl."""
@@ -35,7 +34,8 @@ _TIME_AND_PID = re.compile(r"^.*?\d:\d\d:\d\d[.\d]*(?: [A-Z]+(?= \[))?(?: \[?\d+
 """Matches the start of a line in the three servers' logs. Without it, the same error reads the same on all nodes."""
 _ROUTINE = ("[Note]", "* ")
 """How MariaDB and Redis mark the lines that report no trouble."""
-_NO_SUCH_SETTING = "standfast-checks-the-file"
+_KEEPING_REDIS_OUTPUT = """trap 'printf "%s\\n" "${output-}" >"$STANDFAST_SERVER_OUTPUT"' EXIT; . "$0" "$@" """
+"""Runs the agent in bash. What Redis prints before it has a log, the agent puts into its variable `output`, and then drops."""
 
 
 def _waiting_pg_ctl(pg_ctl: str) -> str:
@@ -47,7 +47,7 @@ def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     """Run the agent's start, and return its exit code. A pg_ctl that waits fails as soon as the server has ended."""
     parameters = PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
     log = NewLines(parameters.get("logfile", ""))
-    code = _run_start(agent, {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(parameters["pgctl"])})
+    code = _run_start([agent], {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(parameters["pgctl"])})
     return _explained(code, "PostgreSQL", log.read, environment)
 
 
@@ -55,13 +55,21 @@ def start_redis(agent: str, environment: Mapping[str, str]) -> int:
     """Run the agent's start, and return its exit code."""
     parameters = REDIS_PARAMETER_DEFAULTS | agent_parameters(environment)
     log = NewLines(_redis_log_path(parameters["config"]))
-    code = _run_start(agent, environment, lambda pid: _waits_for_dead_redis(pid, parameters["bin"]))
-    return _explained(code, "Redis", lambda: _errors_in_redis_settings(parameters) or log.read(), environment)
+    with open(memfd_create("redis-output"), errors="replace") as printed:
+        # The server must not inherit the file, so the agent opens it by its path.
+        variables = {**environment, "STANDFAST_SERVER_OUTPUT": f"/proc/{os.getpid()}/fd/{printed.fileno()}"}
+        command = ["/bin/bash", "-c", _KEEPING_REDIS_OUTPUT, agent]
+        code = _run_start(command, variables, lambda pid: _waits_for_dead_redis(pid, parameters["bin"]))
+        # The rest of a line that Redis quotes from its file may be a password.
+        said = re.sub(r"(?m)^>>> '([\w-]*).*", lambda quote: f"{parameters['config']}: {quote[1]}", printed.read())
+    return _explained(code, "Redis", lambda: [*filter(None, said.splitlines()), *log.read()], environment)
 
 
-def _run_start(agent: str, environment: Mapping[str, str], waits_in_vain: Callable[[int], bool] = lambda _pid: False) -> int:
+def _run_start(
+    agent: Sequence[str], environment: Mapping[str, str], waits_in_vain: Callable[[int], bool] = lambda _pid: False
+) -> int:
     """Return the agent's exit code, or FAILED if the agent was ended because `waits_in_vain` held for its process."""
-    with subprocess.Popen([agent, "start"], env=environment) as process, _passing_on_sigterm(process):
+    with subprocess.Popen([*agent, "start"], env=environment) as process, _passing_on_sigterm(process):
         looks = 0
         while looks < LOOKS_BEFORE_GIVING_UP:
             with contextlib.suppress(subprocess.TimeoutExpired):
@@ -132,26 +140,6 @@ def _redis_log_path(settings: str) -> str:
     except OSError:
         return ""
     return paths[-1].strip("\"'") if paths else ""
-
-
-def _errors_in_redis_settings(parameters: Mapping[str, str]) -> list[str]:
-    """Return what Redis says about the first bad line of its file. It prints that before it has a log, and the agent drops it.
-
-    Redis has no option that only checks the file, so a bad setting after the file keeps it from starting.
-    """
-    try:
-        user = pwd.getpwnam(parameters["user"])
-        command = [parameters["bin"], parameters["config"], f"--{_NO_SUCH_SETTING}", "1"]
-        done = subprocess.run(
-            command, capture_output=True, check=False, timeout=COMMAND_TIMEOUT_S, cwd="/", user=user.pw_uid, group=user.pw_gid
-        )
-    except (KeyError, OSError, subprocess.SubprocessError):
-        return []
-    said = done.stderr.decode(errors="replace")
-    if _NO_SUCH_SETTING in said:
-        return []
-    # The rest of the quoted line may be a password.
-    return [re.sub(r"^>>> '([\w-]*).*", rf"{parameters['config']}: \1", line) for line in said.splitlines() if line]
 
 
 if __name__ == "__main__":

@@ -15,12 +15,14 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from standfast.base.agent_output import errors_or_all, lines_within_limit
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.operations import AgentExited, Rc, RunAgent, RunId
 from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX, OperationOutput, last_printable_lines
 from standfast.executor.executor_effects import RunSystemdJob
 from standfast.executor.exit_status import is_running_exit_code
 from standfast.host.atomic_file import write_file
+from standfast.runtime.manager.service_logs import JOURNAL_TIMEOUT_S, lines_in_journal, lines_in_log_files
 
 FAILED_OUTPUTS_FILE = "failed-outputs.json"
 KEPT_OUTPUTS_MAX = 128
@@ -28,7 +30,8 @@ KEPT_OUTPUTS_MAX = 128
 OUTPUTS_PER_REPLY_MAX = 2
 """A failure often comes with a second one, such as a start and the stop after it."""
 UNIT_LINES_MAX = 100
-JOURNAL_TIMEOUT_S = 1.0
+MONITOR_LOOKBACK_S = 60
+"""What a monitor finds has happened before it began, so a service's logs are read from this much earlier."""
 
 
 class FailedRun(NamedTuple):
@@ -40,6 +43,7 @@ class FailedRun(NamedTuple):
     unit: str = ""
     ended_s: float = 0.0
     text: str = ""
+    agent: str = ""
 
 
 class _SavedRuns(msgspec.Struct):
@@ -73,7 +77,8 @@ class FailedOutputs:
         if isinstance(effect, RunSystemdJob):
             self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.verb), now_s, effect.unit)
         elif isinstance(effect, RunAgent) and effect.resource and not effect.prints_metadata:
-            self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.argv[-1]), now_s)
+            agent = Path(*effect.argv[-2:-1]).name
+            self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.argv[-1]), now_s, agent=agent)
 
     def on_exit(self, now_s: float, exited: AgentExited) -> bool:
         """Return True if the operation has failed, and so is kept."""
@@ -112,11 +117,15 @@ def _operation_of(action: str) -> str:
 
 def read_outputs(runs: Sequence[FailedRun], secrets: Sequence[str]) -> tuple[OperationOutput, ...]:
     """Return the output of each run, with `secrets` masked. This blocks while it reads the journal, and may raise OSError."""
-    texts = (_unit_log(run) if run.unit else run.text for run in runs)
-    return tuple(
-        OperationOutput(run.resource, run.operation, int(run.ended_s), last_printable_lines(text.splitlines(), secrets))
-        for run, text in zip(runs, texts, strict=True)
-    )
+    return tuple(_read_output(run, secrets) for run in runs)
+
+
+def _read_output(run: FailedRun, secrets: Sequence[str]) -> OperationOutput:
+    printed = last_printable_lines((_unit_log(run) if run.unit else run.text).splitlines(), secrets)
+    since_s = run.began_s - MONITOR_LOOKBACK_S * (run.operation == "monitor")
+    logs = lines_in_log_files(run.unit or run.agent, since_s, run.ended_s) | lines_in_journal(run.agent, since_s, run.ended_s)
+    telling = {name: tuple(lines_within_limit(last_printable_lines(errors_or_all(logs[name]), secrets))) for name in logs}
+    return OperationOutput(run.resource, run.operation, int(run.ended_s), printed, telling)
 
 
 def _unit_log(run: FailedRun) -> str:
