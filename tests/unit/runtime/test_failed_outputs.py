@@ -44,7 +44,7 @@ def test_errors_that_the_service_has_logged_during_the_operation_come_with_its_o
     monkeypatch.setattr(service_logs, "LOG_FOLDER", tmp_path)
     now_s = int(time.time()) - 100
     before, during, after = (time.strftime("[%a %b %d %H:%M:%S.1 %Y]", time.localtime(now_s + each)) for each in (-9, 1, 9))
-    lines = [f"{during} error of yesterday", f"{before} error", f"{during} resuming", f"{during} cannot read hush-hush", after]
+    lines = [f"{during} error of yesterday", f"{before} error", f"{during} resuming", f"{during} cannot read\n  hush-hush", after]
     (folder := tmp_path / "apache2").mkdir()
     for path in (folder / "error.log", tmp_path / "auth.log"):
         path.write_text("\n".join(lines))

@@ -42,6 +42,13 @@ def test_postgresql_with_a_typo_fails_with_the_new_lines_of_its_log(tmp_path: Pa
     assert output_in_reason(reason) == ("FATAL: the file contains errors",)
 
 
+def test_postgresql_without_a_log_says_how_to_get_one(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    environment = environment_of() | {"OCF_RESOURCE_INSTANCE": "db:0"}
+    assert server_start.start_postgresql(program(tmp_path / "pgsql", "exit 1"), environment) == 1
+    (line,) = output_in_reason(exit_reason(capfd.readouterr().err.encode()))
+    assert "crm resource param db set logfile /" in line
+
+
 @pytest.mark.parametrize(("servers", "code"), [((), 1), (("redis-server",), 0)])
 def test_redis_agent_is_ended_only_if_it_waits_for_a_dead_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], servers: tuple[str, ...], code: int

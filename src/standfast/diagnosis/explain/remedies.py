@@ -56,6 +56,7 @@ from standfast.diagnosis.explain.explanation import (
 from standfast.diagnosis.explain.missing_order import ADDRESS_NOT_UP_ERROR, remedy_for_missing_order
 from standfast.diagnosis.explain.obstacles import PINNED_CAUSE_CODE, obstacle_text, obstacles_to_moving
 from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast_with_final_cib
+from standfast.diagnosis.readiness_plan import path_provided_by_resource
 from standfast.diagnosis.served_services import Serving, configured_services, present_nodes
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_op_config
@@ -493,7 +494,9 @@ class Advisor:
             edit = suggested_changes.combine_edits(reordering[1], edit)
         elif entry.task == "stop":
             stuck_on = english_list(sorted({each.node.name for each in failures if each.entry.task == "stop"}))
-            advice = Advice(f"stop {rsc.xml_id} by hand on {stuck_on}, or remove what keeps it busy", (cleanup,))
+            path = path_provided_by_resource(self._cluster, rsc, failures[-1].node)
+            users = f": fuser -vm {quoted(path)} there names the programs" if path and rsc.agent[2] == "Filesystem" else ""
+            advice = Advice(f"stop {rsc.xml_id} by hand on {stuck_on}, or remove what keeps it busy{users}", (cleanup,))
         elif entry.status == TIMEOUT:
             longer = _command_to_increase_timeout(rsc, failures[-1])
             first = f"check on {nodes} that the {entry.task} of {rsc.xml_id} is only slow, and does not hang"

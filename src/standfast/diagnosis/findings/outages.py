@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -25,6 +26,7 @@ from standfast.diagnosis.findings.under_way import (
 if TYPE_CHECKING:
     from standfast.base.status_reply import LapseJson, StatusReply
 
+_URL = re.compile(r"\w+://")
 EXPLAINED_OUTAGES_MAX = 20
 """Causes are looked up for at most this many services that are down. The rest probably have the same causes."""
 
@@ -178,6 +180,8 @@ def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
         reasons = [each.parsed_exit_reason for each in own if ReasonCode.CHECK_FAILED in each.parsed_exit_reason.codes]
         cause = describe_check_failure(reasons[0], node) if reasons else lapse["text"]
         advice = Advice(f"repair what {subject} checks on {node}; this clears when the check succeeds")
+        if reasons and not _URL.match(reasons[0].check):
+            advice = Advice(f"{advice.first}. If it works by hand, it may need the environment of a login, which it lacks")
         if start := start_that_check_awaits(facts, subject, node):
             return OutageAnalysis(OutageHeadline((cause,)), planned=start)
     own_fault = OutageAnalysis(OutageHeadline((cause,)), advice=advice)

@@ -20,7 +20,7 @@ from standfast.base.database_records import PGSQL_PARAMETER_DEFAULTS, REDIS_PARA
 from standfast.base.secret_values import masked_text
 from standfast.host.process_status import living_processes
 from standfast.host.system_calls import memfd_create
-from standfast.runtime.agents.helper_environment import PARAMETER_PREFIX, agent_parameters
+from standfast.runtime.agents.helper_environment import PARAMETER_PREFIX, agent_parameters, resource_id
 
 FAILED, NOT_RUNNING = 1, 7
 LOOK_INTERVAL_S = 0.5
@@ -46,9 +46,13 @@ def _waiting_pg_ctl(pg_ctl: str) -> str:
 def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     """Run the agent's start, and return its exit code. A pg_ctl that waits fails as soon as the server has ended."""
     parameters = PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
-    log = NewLines(parameters.get("logfile", ""))
+    path = parameters.get("logfile") or os.devnull
+    # A log of our own choice would grow for as long as the server runs, and nothing would rotate it.
+    command = f"crm resource param {resource_id(environment)} set logfile /var/log/postgresql/cluster.log"
+    discarded = [f"Its agent discards all that it says. To see why, keep a log and try again: {command}"]
+    complaints = NewLines(path).read if path != os.devnull else discarded.copy
     code = _run_start([agent], {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(parameters["pgctl"])})
-    return _explained(code, "PostgreSQL", log.read, environment)
+    return _explained(code, "PostgreSQL", complaints, environment)
 
 
 def start_redis(agent: str, environment: Mapping[str, str]) -> int:

@@ -87,12 +87,19 @@ def _tail(path: Path, changed_since_s: int) -> list[str]:
 
 
 def _last_lines_at(times: set[str], lines: list[str]) -> list[str]:
-    """Return the last run of lines with one of these times of day. Logs agree on how to write the time, but not the date."""
+    """Return the last run of lines with one of these times of day. Logs agree on how to write the time, but not the date.
+
+    A line without a time continues the one before it, and is joined to that.
+    """
     found: list[str] = []
+    continuation: list[str] = []
     for line in reversed(lines):
-        if stamp := _TIME_OF_DAY.search(line):
-            if stamp[0] in times:
-                found.append(line)
-            elif found:
-                break
+        if not (stamp := _TIME_OF_DAY.search(line)):
+            continuation.append(line.strip())
+            continue
+        if stamp[0] in times:
+            found.append(" ".join((line, *reversed(continuation))).rstrip())
+        elif found:
+            break
+        continuation.clear()
     return found[::-1]
