@@ -37,7 +37,7 @@ def cluster_status_headline(status: StatusReply, situation: ObservedClusterState
     elif blocked := [each.id for each in services if any(leaf.blocked for leaf in all_primitives([each]))]:
         runs = said_of(blocked, "is partly blocked")
     elif unwatched := services_in_maintenance(situation):
-        runs = said_of(unwatched, "is in maintenance, without monitoring or failover")
+        runs = said_of(unwatched, "is in maintenance, without failover")
     else:
         runs = "All services are running" if services else "No services are configured"
     problems = sum(not each.under_way for each in problem_findings)

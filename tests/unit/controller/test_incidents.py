@@ -186,7 +186,7 @@ INCIDENTS = (
     Incident(
         "a stop fails",
         (fails("mail", "stop", 1, "umount: /srv/export: target is busy."), "crm node standby n1"),
-        WARNING, "stop of mail failed on n1", ("crm resource cleanup mail",), repair, detail="target is busy",
+        CRITICAL, "the stop of mail failed on n1", ("crm resource cleanup mail",), repair, detail="target is busy",
     ),
     Incident(
         "a manager hangs",
@@ -347,7 +347,11 @@ def test_doctor_diagnoses_each_incident_and_its_suggested_commands_fix_it(incide
 
     site.part(FailingAgents).ended.clear()
     take(site, incident.by_hand)
-    site.shell.type(*problem["commands"])
+    for command in problem["commands"]:
+        if "clearstate" in command:  # At a terminal, the user would confirm that the host is off.
+            site.shell.force(command.removeprefix("crm "))
+        else:
+            site.shell.type(command)
     site.run(15 if problem["commands"] else 75)
     assert set(site.part(FailingAgents).ended) <= set(problem["interrupts"]), f"an outage that was not announced:\n{text}"
     assert_as_foreseen(site, problem["outcome"])

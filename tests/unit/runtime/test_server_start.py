@@ -17,7 +17,7 @@ from standfast.runtime.agents.database_agents import with_database_workarounds
 
 def program(path: Path, text: str) -> str:
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.write_text(f"#!/bin/bash\n{text}\n")
     path.chmod(0o755)
     return str(path)
 

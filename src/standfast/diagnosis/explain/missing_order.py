@@ -57,8 +57,8 @@ def remedy_for_missing_order(cluster: Cluster, failure: FailedOperation) -> tupl
         # An address needs nothing, but a file system may need the members before it.
         moved, side, fixed = (provider, "before", rsc) if provider in addresses else (rsc, "after", provider)
         change, member = f"crm configure modgroup {quoted(rsc.parent.xml_id)}", quoted(moved.xml_id)
-        commands = (f"{change} remove {member}", f"{change} add {member} {side} {quoted(fixed.xml_id)}")
-        advice = Advice(f"change the order of the group {rsc.parent.xml_id}: {need}, but it starts before that", commands)
+        moves = (f"{change} remove {member}", f"{change} add {member} {side} {quoted(fixed.xml_id)}")
+        advice = Advice(f"change the order of the group {rsc.parent.xml_id}: {need}, but it starts before that", moves)
         return advice, partial(_move_member, moved.xml_id, side, fixed.xml_id)
     first, then = provider.outermost_parent(), rsc.outermost_parent()
     if any(each.outermost_parent() is then for leaf in primitives(first) for each in order.ordered_before(leaf)):

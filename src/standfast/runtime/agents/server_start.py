@@ -62,7 +62,7 @@ def start_redis(agent: str, environment: Mapping[str, str]) -> int:
     with open(memfd_create("redis-output"), errors="replace") as printed:
         # The server must not inherit the file, so the agent opens it by its path.
         variables = {**environment, "STANDFAST_SERVER_OUTPUT": f"/proc/{os.getpid()}/fd/{printed.fileno()}"}
-        command = ["/bin/bash", "-c", _KEEPING_REDIS_OUTPUT, agent]
+        command = ["/bin/bash", "-c", _KEEPING_REDIS_OUTPUT, agent] if _is_bash_script(agent) else [agent]
         code = _run_start(command, variables, lambda pid: _waits_for_dead_redis(pid, parameters["bin"]))
         # The rest of a line that Redis quotes from its file may be a password.
         said = re.sub(r"(?m)^>>> '([\w-]*).*", lambda quote: f"{parameters['config']}: {quote[1]}", printed.read())
@@ -125,6 +125,11 @@ class NewLines:
             return []
         lines = (" ".join(_TIME_AND_PID.sub("", line).split()) for line in text.splitlines())
         return [line for line in lines if line and not line.startswith(_ROUTINE)]
+
+
+def _is_bash_script(path: str) -> bool:
+    with open(path, "rb") as file:
+        return file.readline(256).rstrip().endswith(b"bash")
 
 
 def _waits_for_dead_redis(agent_pid: int, program: str) -> bool:
