@@ -150,8 +150,9 @@ def unmonitored_services(host: HostFacts) -> Iterator[Finding | Report]:
     running = [*running_service_primitives(current_scheduler_input(host.session).unpack())]
     unwatched = [rsc for rsc in running if not is_watched(rsc)]
     node = "" if selected_cib_file() else host.status["local_node"]
-    here = [rsc for rsc in running if any(each.name == node for each in rsc.active_nodes)]
-    dead = [*dead_unit_findings(host.session, here, node)]
+    here = (rsc for rsc in running if any(each.name == node for each in rsc.active_nodes))
+    units = {rsc.id: rsc.agent[2] for rsc in here if rsc.agent[0] == "systemd"}
+    dead = [*dead_unit_findings(host.session, units, node)]
     yield from dead
     if names := [*dict.fromkeys(rsc.xml_id for rsc in unwatched if all(each.resource != rsc.xml_id for each in dead))]:
         what = f"nothing monitors {names_or_count(names)}"

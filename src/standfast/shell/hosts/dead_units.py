@@ -6,7 +6,7 @@ Other agents are not asked. Their monitors may change node attributes and files,
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
 
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.agent_names import full_unit_name
@@ -18,8 +18,6 @@ from standfast.diagnosis.explain.what_if import HypotheticalEvent, forecast_clus
 from standfast.diagnosis.failure_proof import is_watched, running_service_primitives
 from standfast.diagnosis.fault_reports import running_operations
 from standfast.diagnosis.findings.finding import Finding, Impact
-from standfast.executor.agent_metadata import printable_line
-from standfast.scheduler.cluster_model import Resource
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.node_services import run_systemctl
 from standfast.shell.why_and_what_if import current_scheduler_input
@@ -31,12 +29,12 @@ def command_to_monitor(resource: str) -> str:
     return f"crm configure monitor {quoted(resource)} 30s"
 
 
-def dead_unit_findings(session: CommandContext, resources: Sequence[Resource], node: str) -> Iterator[Finding]:
-    """Yield a finding for each of `resources` whose unit has ended on this host, which is `node`.
+def dead_unit_findings(session: CommandContext, units: Mapping[str, str], node: str) -> Iterator[Finding]:
+    """Yield a finding for each of `units` that has ended on this host, which is `node`. Their keys are ids of resources.
 
     A monitored one counts too. One that dies just after each start would otherwise look well nearly all the time.
     """
-    dead = {rsc.id for rsc in resources if rsc.agent[0] == "systemd" and _has_ended(rsc)}
+    dead = {resource for resource, unit in units.items() if _has_ended(unit)}
     if not dead:
         return
     # The cluster itself may be starting or stopping the unit, or may have stopped it meanwhile.
@@ -46,7 +44,7 @@ def dead_unit_findings(session: CommandContext, resources: Sequence[Resource], n
     for rsc in running_service_primitives(question.unpack()):
         name, unit = rsc.xml_id, full_unit_name(rsc.agent[2])
         is_here = rsc.managed and any(each.name == node for each in rsc.active_nodes)
-        if rsc.id in dead and name not in busy and is_here and _has_ended(rsc):
+        if rsc.id in dead and name not in busy and is_here and _has_ended(unit, is_monitored=is_watched(rsc)):
             failure = HypotheticalEvent((), simulate_monitor_failures(question, question.unpack(), [rsc]))
             others = [each.resource for each in forecast_cluster_reaction(question, failure).steps if each.resource != name]
             advice = Advice("", (command_to_monitor(name),), f"the cluster notices it, and tries to start {name}", tuple(others))
@@ -59,13 +57,13 @@ def dead_unit_findings(session: CommandContext, resources: Sequence[Resource], n
             yield found._replace(impact=impact, output=_last_words(unit))
 
 
-def _has_ended(rsc: Resource) -> bool:
-    """Return True if the resource's unit is dead. Whether a monitored one may be inactive is for its monitor to judge."""
-    state = run_systemctl("is-active", full_unit_name(rsc.agent[2]), is_quiet=True)[1]
-    return state == "failed" or (state == "inactive" and not is_watched(rsc))
+def _has_ended(unit: str, *, is_monitored: bool = False) -> bool:
+    """Return True if the unit is dead. Whether a monitored one may be inactive is for its monitor to judge."""
+    state = run_systemctl("is-active", full_unit_name(unit), is_quiet=True)[1]
+    return state == "failed" or (state == "inactive" and not is_monitored)
 
 
 def _last_words(unit: str) -> tuple[str, ...]:
     """Return the telling ones of the journal's lines that systemd shows this user with the unit's status."""
     lines = _JOURNAL_LINE.findall(run_systemctl("status", unit, is_quiet=True)[1])
-    return tuple(lines_within_limit([printable_line(masked_text(line)) for line in errors_or_all(lines)]))
+    return tuple(lines_within_limit([masked_text(line) for line in errors_or_all(lines)]))
