@@ -39,6 +39,8 @@ from standfast.base.exit_codes import EXIT_INTERRUPTED
 PACE = Pace(write_interval_s=0.025, connect_interval_s=0.05)
 OUTAGE_S_MAX = 50.0
 """An outage that lasts this long is ended by hand."""
+REJOIN_S_MAX = 120.0
+"""A host that is not in sync this long after its boot gets the manual's commands."""
 STEADY_S = 2.0
 """An outage is over once the writes have flowed for this long."""
 FULL_DISK_S = 12.0
@@ -48,9 +50,7 @@ SWITCHOVERS_PER_RUN = PGBENCH_ROUNDS = 3
 PGBENCH = "runuser -u postgres -- pgbench -h /var/run/postgresql"
 SCALE_PER_GIGABYTE = 68
 
-TAKEOVER_GOAL_S, IDLE_GOAL_PERCENT, COMMITS_GOAL, SET_UP_STEPS_GOAL = 0.7, 2.5, 0.95, 8
-CLUSTER_STEPS = 4
-"""The commands that form a pair with a witness: init, join, invite and join."""
+TAKEOVER_GOAL_S, IDLE_GOAL_PERCENT, COMMITS_GOAL, SET_UP_STEPS_GOAL, REJOIN_GOAL = 0.7, 2.5, 0.95, 6, 0.5
 
 
 class Event(enum.StrEnum):
@@ -65,7 +65,7 @@ class Event(enum.StrEnum):
 
 
 class Outage(NamedTuple):
-    """The longest time without an acknowledged write. Unless it `has_ended`, that is only a lower bound."""
+    """The longest time without an acknowledged write, or without a replica. Unless it `has_ended`, that is only a lower bound."""
 
     duration_s: float
     has_ended: bool
@@ -77,6 +77,7 @@ class Trial:
     def __init__(self, pair: Pair, log: Log, turn: threading.Lock) -> None:
         self.pair, self._log, self._turn = pair, log, turn
         self.outages: dict[Event, list[Outage]] = defaultdict(list)
+        self.rejoins: list[Outage] = []
         self.rebuilds = 0
 
     def suffer(self, event: Event, *, is_under_load: bool = False) -> None:
@@ -95,7 +96,10 @@ class Trial:
             self.outages[event].append(self._outage(cause, FULL_DISK_S if event is Event.FULL_DISK else 0))
         with self._turn:
             self._log(f"{event}: {self.outages[event][-1]}")
-            mend()
+            if event is Event.POWER_CUT:
+                self.rejoins.append(self._rejoin(primary, mend))
+            else:
+                mend()
             self.rebuilds += pair.take_back(self._log)
 
     def primary(self) -> Machine:
@@ -121,6 +125,18 @@ class Trial:
                 return lambda: site.set_disk(primary, is_full=True), lambda: site.set_disk(primary, is_full=False)
             case Event.POWER_CUT | Event.TUNED_POWER_CUT:
                 return lambda: site.cut_power(primary), lambda: site.boot(primary)
+
+    def _rejoin(self, lost: Machine, boot: Callable[[], object]) -> Outage:
+        """Time a lost primary until it has its successor's writes, and PostgreSQL calls it synchronous. Nobody types anything."""
+        client, address, newest = self.pair.clients[0], self.primary().address, self.pair.writes()[-1].value
+
+        def is_in_sync() -> bool:
+            return client.has_current_replicas(address) and newest in (client.values(lost.address) or ())
+
+        begun_s = time.monotonic()
+        boot()
+        has_ended = self.pair.waits.happens_within(REJOIN_S_MAX, is_in_sync)
+        return Outage(time.monotonic() - begun_s, has_ended)
 
     def _outage(self, cause: Callable[[], object], least_s: float) -> Outage:
         def longest_gap_s(since_s: float) -> float:
@@ -180,6 +196,10 @@ def outage_rows(trials: Sequence[Trial]) -> Iterator[Row]:
         if event is Event.POWER_CUT:
             goal, is_met = f"{DEFAULT_SILENCE_S + TAKEOVER_GOAL_S:.1f} s", median_s(ours) <= DEFAULT_SILENCE_S + TAKEOVER_GOAL_S
         yield Row(f"no writes: {event}", [span(each.outages[event]) for each in trials], goal, is_met)
+    if trials[0].rejoins:
+        ratio = median_s(trials[0].rejoins) / median_s(trials[-1].rejoins)
+        goal, figures = f"{REJOIN_GOAL} of Patroni; it is {ratio:.2f}", [span(each.rejoins) for each in trials]
+        yield Row("from the lost primary's boot until it is in sync", figures, goal, ratio <= REJOIN_GOAL)
     lost = [each.lost_writes() for each in trials]
     yield Row("acknowledged writes lost", lost, "0", not any(lost[:-1]))
     yield Row("new copies needed", [each.rebuilds for each in trials], "0", not any(each.rebuilds for each in trials[:-1]))
@@ -220,9 +240,8 @@ def commits_row(ours: Trial, by_hand: Trial) -> Row:
 
 
 def set_up_row(page: str) -> Row:
-    """Count the commands and edited files from empty hosts to a pair. A step on both hosts counts twice."""
-    steps = Guide(page, "postgresql").set_up(dict.fromkeys(NAMES[:2], ""), has_other_nodes=False)
-    count = CLUSTER_STEPS + sum(len(step.hosts) * (1 if step.is_file else len(step.commands.splitlines())) for step in steps)
+    """Count the steps in the manual's table, which tests/live/data_faults/test_live_long_year.py types."""
+    count = len(re.findall(r"(?m)^\| \d+ \| ", page))
     return Row("steps from empty hosts to a pair", [count, "", ""], str(SET_UP_STEPS_GOAL), count <= SET_UP_STEPS_GOAL)
 
 

@@ -1,0 +1,111 @@
+"""`./run bench first-copy`: how long `crm database init` takes, and the first copy beside the server's own backup tool.
+
+Both copies cross the same virtual network, from a server that nobody writes to. `crm database rebuild` is timed until its replica
+is in sync. The tools are timed until their copy could be started: pg_basebackup over TLS, and mariadb-backup over plain TCP.
+The disk needs room for twice the data. The exit code is 1 if a goal is missed.
+"""
+
+# ruff: noqa: S608 - the statements are constants
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import sys
+import time
+from typing import NamedTuple
+
+from tests.live.data_faults import product
+from tests.live.data_faults.cluster import NAMES, Cluster, on_each
+from tests.live.data_faults.guide import Guide
+from tests.live.data_faults.histories import SetUp
+from tests.live.data_faults.machines import Machine, Site
+from tests.live.data_faults.player import Log
+from tests.live.data_faults.waits import Waits
+from tests.live.rigs.databases import ADDRESS
+from tests.packages.systems import BUILD
+
+INIT_GOAL_S, COPY_GOAL = 5.0, 1.1
+PART_MB = 250
+"""The data is written in tables of this size, so that no command takes long."""
+
+
+class Recipe(NamedTuple):
+    """Shell commands. `fill` adds the table `{name}`, and `receive` fills /srv/copy on the second host."""
+
+    start: str
+    fill: str
+    send: str
+    receive: str
+
+
+_PSQL = "runuser -u postgres -- psql -v ON_ERROR_STOP=1"
+RECIPES = {
+    "postgresql": Recipe(
+        "echo 'host replication postgres 172.16.0.0/24 trust' | tee -a /etc/postgresql/*/main/pg_hba.conf\n"
+        "systemctl enable --now postgresql && pg_ctlcluster $(pg_lsclusters -h | cut -d' ' -f1) main restart",
+        f"{_PSQL} -c 'create table {{name}} (filler text)' -c 'alter table {{name}} alter filler set storage plain'"
+        f' -c "insert into {{name}} select repeat(md5(n::text), 250) from generate_series(1, {PART_MB * 122}) n" -c checkpoint',
+        "true",
+        f"pg_basebackup -d 'host={NAMES[0]} user=postgres sslmode=require' -c fast -D /srv/copy",
+    ),
+    "mariadb": Recipe(
+        "systemctl enable --now mariadb && mariadb -e 'create database shop'",
+        "mariadb shop -e 'create table {name} (n int primary key, filler varchar(7400) charset latin1)"
+        f" select seq as n, repeat(md5(seq), 230) as filler from seq_1_to_{PART_MB * 122}'",
+        "socat -b 1048576 -U TCP-LISTEN:4444 'EXEC:mariadb-backup --backup --stream=xbstream' >/dev/null 2>&1 & sleep 0.5",
+        f"mkdir /srv/copy && socat -b 1048576 -u TCP:{NAMES[0]}:4444 - | mbstream -x -C /srv/copy"
+        " && mariadb-backup --prepare --target-dir=/srv/copy",
+    ),
+}
+
+
+def duration_s(host: Machine, commands: str) -> float:
+    begun_s = time.monotonic()
+    host.must(commands)
+    return time.monotonic() - begun_s
+
+
+def measure(tested: product.Product, database: str, size_mb: int) -> bool:
+    """Print the figures of one server, and return True if they meet the goals."""
+    recipe = RECIPES[database]
+    with (
+        Site(NAMES, tested.layers, Log(BUILD / f"bench-first-copy-{database}.log")) as site,
+        contextlib.closing(Cluster(site, Guide(tested.guide, database), database, SetUp.WITNESS, Waits())) as cluster,
+    ):
+        on_each(site.machines, Machine.wait_until_up)
+        cluster._form_cluster()  # noqa: SLF001
+        first, second = cluster.servers
+        first.must(recipe.start)
+        for number in range(size_mb // PART_MB):
+            first.must(recipe.fill.format(name=f"part_{number}"))
+        init_s = duration_s(first, f"crm database init {database} ip={ADDRESS} --yes")
+        first.must(recipe.send)
+        os.sync()
+        tool_s = duration_s(second, recipe.receive)
+        copied_mb = int(second.must("du -sB1000000 /srv/copy && rm -r /srv/copy").split()[0])
+        os.sync()
+        rebuild_s = duration_s(second, "crm database rebuild --yes")
+    print(f"{database}: init takes {init_s:.1f} s, with its restart (goal: {INIT_GOAL_S:g} s)")
+    times = f"rebuild {rebuild_s:.1f} s, the server's tool {tool_s:.1f} s"
+    print(f"{database}: {copied_mb:,} MB: {times}, {rebuild_s / tool_s:.2f} times (goal: {COPY_GOAL:g})", flush=True)
+    return init_s <= INIT_GOAL_S and rebuild_s <= COPY_GOAL * tool_s
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="./run bench first-copy", description=__doc__)
+    parser.add_argument("--database", choices=RECIPES, help="measure only this server")
+    parser.add_argument("--megabytes", type=int, default=10_000, help="the size of the data (default 10000)")
+    options = parser.parse_args()
+    if os.geteuid():
+        parser.error("hosts with systemd need root")
+    try:
+        tested = product.prepare()
+        are_met = [measure(tested, each, options.megabytes) for each in RECIPES if options.database in (None, each)]
+    except (RuntimeError, TimeoutError) as error:
+        parser.error(f"{error} (the logs are {BUILD}/bench-first-copy-*.log)")
+    return 0 if all(are_met) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
