@@ -144,6 +144,20 @@ END"""
     raise_connections, show_connections = f"echo 'max_connections = 222' >> {_CONF}", f"{_PSQL} 'show max_connections'"
     show_version = f"{_PSQL} 'show server_version'"
 
+    def events(self) -> list:
+        return [self.raise_a_limit_on_one_host_and_take_it_back, *super().events()]
+
+    def raise_a_limit_on_one_host_and_take_it_back(self) -> None:
+        small, large = self.roles()
+        before = small.must(self.show_connections)
+        large.must(f"echo 'max_connections = 333' >> {self._CONF}; crm --wait node standby; crm --wait node online")
+        for _ in range(2):
+            self.assert_is_whole()
+            large.must("crm database switchover --yes")
+        assert small.must(self.show_connections) == "333\n"
+        small.must("crm database reload --yes && crm database restart --yes")
+        assert [host.must(self.show_connections) for host in self.roles()] == [before, before]
+
     def back_up(self) -> None:
         """Afterwards the primary ceases to archive, so only its successor can close the gap that the restore must cross."""
         primary = self.roles()[0]
