@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.base.ids import US_PER_S
+from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.checker.trace import Fault, Seen, Trace
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
@@ -215,3 +217,14 @@ def test_call_of_a_dead_fence_device_is_no_shot_even_if_its_caller_is_fenced_mea
     trace = trace_without_findings("""nodes=2 two_node=yes fencing=yes delay=base first_level=fails resources=vip+db
         at 4s cut 1 2; at 11100ms power 2; safety 13s""")
     assert all(each.exit_code for each in trace.entries(Seen.FENCING, node="n1"))
+
+
+@pytest.mark.parametrize("delay_ms", [0, 40, 80, 120])
+def test_first_client_of_a_lone_holder_is_not_taken_for_a_silent_neighbour(delay_ms: int) -> None:
+    """One of these clients appears after a survey's last requests. A real survey reports only the hosts that it has asked."""
+    world = play_day(f"nodes=2 two_node=yes clients=0; at 3s cast vip; at 3s power B; safety {5000 + delay_ms}ms").world
+    world.segment.start_clients(1, ADDRESS)
+    (client,) = world.segment.clients.values()
+    (client.cached,) = world.segment.answering_nodes(client.id, ADDRESS)
+    world.run(US_PER_S)
+    assert len(world.recorder.trace.entries(Seen.ADDRESS)) == 1

@@ -63,6 +63,8 @@ class RunningNeighbourSurvey:
     answered: list[str] = field(default_factory=list)
     mirrored: tuple[str, ...] = ()
     was_silent: bool = False
+    seen: tuple[ip.Neighbour, ...] = ()
+    """The neighbour table at the last round of requests. A host that has appeared since was not asked."""
 
 
 class NetworkSegment:
@@ -249,7 +251,8 @@ class NetworkSegment:
         if self._surveys.get(node) is not survey:
             return
         first = not survey.answered
-        known = [n.ip for n in self.neighbours_of(node)]
+        survey.seen = self.neighbours_of(node)
+        known = [n.ip for n in survey.seen]
         ports = {address: self._port(address) for address in (*survey.effect.ips, *known, GATEWAY_IP)}
         asked = {address: port for address, port in ports.items() if port is not None and port != node}
         if self.switch == "ovn":
@@ -281,7 +284,7 @@ class NetworkSegment:
                 ip.Neighbour(address, self._mac_of(self._port(address) or 0), 0)
                 for address in (*survey.answered, *survey.mirrored)
             )
-            known = (*self.neighbours_of(node), *answerers)
+            known = (*survey.seen, *answerers)
             self._deliver(
                 node,
                 ip.ReachabilitySurveyDone(
