@@ -75,18 +75,15 @@ def data_risks(
     """
     is_fenced = option_value(after.root, "fencing-enabled") == "true"
     guards_disks = not is_fenced and _was_made_by_init(before)
-    known = set(map(_identity, _primitives(before)))
-    for primitive in (each for each in _primitives(after) if _identity(each) not in known):
+    # What is kept on one node has no second writer. It counts as new once it may leave that node.
+    known = set(map(_identity, _primitives_that_may_move(before)))
+    for primitive in (each for each in _primitives_that_may_move(after) if _identity(each) not in known):
         scripts = scripts_by_id.get(primitive.get("id", ""), ())
         if agent_of(primitive)[2] in ("mysql", "pgsql"):
             yield from _unprotected_replica(after, primitive)
         if not is_fenced and (guards_disks or "filesystem" in scripts):
-            yield from _unfenced_disk(after, primitive, surroundings)
-        if (
-            agent_of(primitive)[0] == "systemd"
-            and not SCRIPTS_WITH_UNIT.isdisjoint(scripts)
-            and not _is_kept_on_one_node(after, primitive)
-        ):
+            yield from _unfenced_disk(primitive, surroundings)
+        if agent_of(primitive)[0] == "systemd" and not SCRIPTS_WITH_UNIT.isdisjoint(scripts):
             yield from _data_left_behind(after, primitive, surroundings)
             if not is_fenced:
                 yield from _second_copy(after, primitive, scripts, surroundings)
@@ -103,11 +100,9 @@ def _unprotected_replica(configuration: Configuration, primitive: Element) -> It
         yield error(found.code, found.what, "a failover could lose rows", remedy)
 
 
-def _unfenced_disk(configuration: Configuration, primitive: Element, surroundings: Surroundings) -> Iterator[Report]:
+def _unfenced_disk(primitive: Element, surroundings: Surroundings) -> Iterator[Report]:
     is_mirror = agent_of(primitive) == DRBD_AGENT
     if not (is_mirror or _mounts_shared_disk(primitive)) or _split_brain_of(primitive) in ("corrupt-data", "lose-writes"):
-        return
-    if _is_kept_on_one_node(configuration, primitive):
         return
     harm, word = ("the writes of one are lost", "lose-writes") if is_mirror else ("that destroys the data", "corrupt-data")
     yield error(
@@ -175,8 +170,13 @@ def _was_made_by_init(configuration: Configuration) -> bool:
     return configuration.configuration.find("crm_config/*/nvpair[@name='lone-boot']") is not None
 
 
-def _primitives(configuration: Configuration) -> Iterator[Element]:
-    return configuration.configuration.iterfind("resources//primitive")
+def _primitives_that_may_move(configuration: Configuration) -> Iterator[Element]:
+    """Yield the primitives, except those that a rule bans from all nodes but one, as `nodes=NODE` of a script does."""
+    ban = "rule[@score='-INFINITY'][count(*)=1]/expression[@attribute='#uname'][@operation='ne']"
+    kept = set(configuration.configuration.xpath(f"constraints/rsc_location[{ban}]/@rsc"))
+    for primitive in configuration.configuration.iterfind("resources//primitive"):
+        if kept.isdisjoint((primitive.get("id"), outermost_container(primitive).get("id"))):
+            yield primitive
 
 
 def _identity(primitive: Element) -> tuple[object, ...]:
@@ -232,10 +232,3 @@ def _moving_with(configuration: Configuration, primitive: Element) -> Iterator[E
     while more := set().union(*(tie for tie in ties if tie & together)) - together:
         together |= more
     return (each for top in together for each in top.iter("primitive"))
-
-
-def _is_kept_on_one_node(configuration: Configuration, primitive: Element) -> bool:
-    """Return True if a rule bans the resource from all nodes except one, as `nodes=NODE` of a script does."""
-    path = "constraints/rsc_location[@rsc=$id or @rsc=$top]/rule[@score='-INFINITY'][count(*)=1]/expression[@attribute='#uname']"
-    rules = configuration.configuration.xpath(path, id=primitive.get("id", ""), top=outermost_container(primitive).get("id", ""))
-    return any(each.get("operation") == "ne" for each in rules)

@@ -132,6 +132,13 @@ def test_fencing_protects_a_service_and_a_disk_but_moves_no_data(tmp_path: Path)
     assert pair(tmp_path).apply(BASE + FENCING + tied)[0]
 
 
+def test_database_unit_of_one_node_is_judged_once_it_may_leave_that_node(tmp_path: Path) -> None:
+    line = f"{BASE}{FENCING}script service unit=mariadb"
+    cluster = pair(tmp_path, f"{line} nodes=test-node-1\n")
+    assert "would stay behind" in cluster.apply(f"{line}\n")[2]
+    assert "would stay behind" in cluster.apply(f"{line} nodes='test-node-1 test-node-2'\n")[2]
+
+
 def test_galera_may_run_everywhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(data_gate, "_replicates_itself", lambda kind: kind == "mariadb")
     assert not refusal_of_script(tmp_path, "service unit=mariadb runs=everywhere")
