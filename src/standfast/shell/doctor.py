@@ -41,6 +41,7 @@ from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
 from standfast.host.address_networks import RENTED_CODE
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
+from standfast.host.sbd_host import SOFTDOG_CODE
 from standfast.host.secret_ledger import delete_command
 from standfast.shell.command_context import CommandContext
 from standfast.shell.failure_output import with_output
@@ -52,6 +53,7 @@ from standfast.shell.health_checks import (
     run_health_checks,
     state_directory_disk_faults,
 )
+from standfast.shell.hosts.former_key_holders import KEY_NOT_CHANGED_CODE
 from standfast.shell.hosts.node_services import hung_manager_pid
 from standfast.shell.hosts.secret_checks import UNPROTECTED_CODE, unused_secrets
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
@@ -78,6 +80,8 @@ _CODES_OF_HINTS = (
     UNSUPERVISED_CODE,
     UNMONITORED_CODE,
     RENTED_CODE,
+    SOFTDOG_CODE,
+    KEY_NOT_CHANGED_CODE,
 )
 """The warnings that are shown in full, because `crm verify` does not show them."""
 

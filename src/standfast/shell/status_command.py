@@ -153,7 +153,9 @@ def _renderer_with_engine_status(
     Only `crm status` shows this information, because `crm_mon` must match Pacemaker's output.
 
     With `has_headline`, the status begins with a summary line. Set it only for a terminal, because scripts expect
-    the usual first lines. Without `shows_past`, the failed operations that ask nothing of the user are left out.
+    the usual first lines. A replica that waits for the user comes first anyway.
+
+    Without `shows_past`, the failed operations that ask nothing of the user are left out.
     """
 
     def summary(reply: StatusReply) -> tuple[str, bool]:
@@ -183,7 +185,7 @@ def _renderer_with_engine_status(
         if device:
             shown["device"] = qdevice_summary_line(device)
         text, is_good = render(shown)
-        if has_headline:
+        if has_headline or any(each.awaits_operator for each in found):
             wrong = find_problems(facts)
             details = " (for details: crm doctor)" if any(not each.under_way for each in wrong) else ""
             text = f"{cluster_status_headline(reply, situation, wrong)}{details}\n\n{text}"

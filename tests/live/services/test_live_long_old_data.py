@@ -68,15 +68,17 @@ def test_replica_waits_for_a_silent_primary_once_the_witness_was_removed(lab: La
     assert "failover of db is by hand" in said
     forecast = f"waits for {primary.name}, which is silent"
     wait_until("the status foresees the wait", lambda: forecast in " ".join(primary.type("crm status").split()), BACK_S)
-    assert primary.type("crm doctor").startswith("OK")
+    said = primary.type("crm doctor")
+    assert said.startswith("OK")
+    assert "Hint: the cluster's key was not changed after the removal of third" in said
 
     lab.cut_power(primary.name)
     wait_until("other services fail over", lambda: replica.name in replica.type("crm resource status app", check=False), BACK_S)
     for command in ("crm status", "crm doctor"):
         said = " ".join(replica.type(command, check=False).split())
         assert f"to lose for good whatever was written without {replica.name}: crm node accept-old-data {replica.name}" in said
-    assert f"the replica waits for {primary.name}" in replica.type("crm doctor", check=False).splitlines()[0]
-    assert f"the replica waits for {primary.name}" in replica.type("script -qc 'crm status' /dev/null").splitlines()[0]
+    for command in ("crm doctor", "crm status", "script -qc 'crm status' /dev/null"):
+        assert f"the replica waits for {primary.name}" in replica.type(command, check=False).splitlines()[0]
     assert "it may have the newest data of db" in replica.type(f"crm cluster remove {primary.name} --yes 2>&1", check=False)
     assert not primary_of(replica)
     print(replica.type(f"crm -w node accept-old-data {replica.name} --yes"))
