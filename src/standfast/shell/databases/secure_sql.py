@@ -18,6 +18,7 @@ from standfast.shell.databases import credentials
 from standfast.shell.databases.database_status import (
     Database,
     read_status,
+    require_database,
     require_primary,
     server_nodes,
     set_running,
@@ -92,7 +93,9 @@ def secure_pair(session: CommandContext, database: Database, *, is_agreed: bool)
     if not status.ready_replicas:
         raise Refused(error("database.behind", f"no replica of {database.id} is in sync after the restart", "", "crm doctor"))
     if old_user.startswith(REPLICATION_USER):
-        require_answers(session, database, [status.primary], DropLogin(old_user))
+        # A request is sealed with the password, which an earlier release kept in the parameters.
+        secured = require_database(session.cluster.configuration(), database.id)
+        require_answers(session, secured, [status.primary], DropLogin(old_user))
     elif old_user:
         session.output.say(
             notice("database.old-user", f"the cluster no longer uses the user {old_user}", "", "drop it if nobody else does")
