@@ -47,7 +47,7 @@ PGSQL_LOCK_FILE = "PGSQL.lock"
 KEPT_WAL_FILE = "kept_wal.conf"
 """The file in `tmpdir` that says how much WAL the server keeps (runtime/databases/kept_logs.py)."""
 KEPT_WAL_INCLUDE = f"include_if_exists '{KEPT_WAL_FILE}'\n".encode()
-"""The line by which the other files in `tmpdir` make the server read that one."""
+"""The line by which recovery.conf in `tmpdir` makes the server read that one."""
 REPLICA_LIMITS = {
     "max_connections": "max_connections setting",
     "max_locks_per_transaction": "max_locks_per_xact setting",

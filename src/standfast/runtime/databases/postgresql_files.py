@@ -2,6 +2,8 @@
 
 The settings go into the two files that the agent ocf:heartbeat:pgsql uses. So a running server passes between that agent and
 this driver in both directions, and a backup of the data directory has none of them.
+
+The agent takes the first quoted text of any line in MODE_FILE for the replica that the primary awaits, and then adds no other.
 """
 
 from __future__ import annotations
@@ -46,8 +48,11 @@ class PostgresqlFiles:
 
     def write_settings(self, name: str, settings: Mapping[str, str]) -> None:
         """Replace the file `name`, and see to it that nothing overrides it."""
-        text = "".join(f"{key} = {literal(value)}\n" for key, value in settings.items()).encode()
-        write_file(self.folder / name, text + KEPT_WAL_INCLUDE, mode=0o600)
+        text = "".join(_setting_line(key, value) for key, value in settings.items()).encode()
+        write_file(self.folder / name, text + (KEPT_WAL_INCLUDE if name == RECOVERY_FILE else b""), mode=0o600)
+        recovery = self.folder / RECOVERY_FILE
+        if KEPT_WAL_INCLUDE not in (present := recovery.read_bytes() if recovery.exists() else b""):
+            write_file(recovery, KEPT_WAL_INCLUDE + present, mode=0o600)  # The agent has started this server.
         config = self.config.read_bytes()
         for path in (self.folder / RECOVERY_FILE, self.folder / MODE_FILE):
             if not path.exists():
@@ -130,6 +135,11 @@ class PostgresqlFiles:
             branches.append((f"{words[0]}@{begin:X}", end))
             begin = end
         return Copy(system, ((f"{timeline}@{begin:X}", position),), tuple(branches[-BRANCHES_MAX:]))
+
+
+def _setting_line(key: str, value: str) -> str:
+    """synchronous_commit stands in MODE_FILE, so the first quoted text of its line is empty."""
+    return f"{key} = {value} # ''\n" if key == "synchronous_commit" else f"{key} = {literal(value)}\n"
 
 
 def literal(text: str) -> str:

@@ -470,9 +470,9 @@ class PostgresqlServer:
 
 def forget_role(parameters: Mapping[str, str]) -> None:
     """Empty the files that make a server follow a primary or wait for a replica. The cluster writes them again at a start."""
-    for name in ("recovery.conf", "rep_mode.conf"):
+    for name, data in {"recovery.conf": KEPT_WAL_INCLUDE, "rep_mode.conf": b""}.items():
         if (path := Path(parameters.get("tmpdir") or PGSQL_PARAMETER_DEFAULTS["tmpdir"], name)).exists():
-            replace_file(path, KEPT_WAL_INCLUDE, Undo())
+            replace_file(path, data, Undo())
 
 
 def refuse_errors_in_files(ask: Session) -> None:

@@ -1,0 +1,34 @@
+"""The settings files that PostgreSQL's driver shares with the agent ocf:heartbeat:pgsql, which takes over after a downgrade."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from standfast.base.database_records import KEPT_WAL_INCLUDE
+from standfast.runtime.databases.postgresql_files import MODE_FILE, RECOVERY_FILE, PostgresqlFiles
+
+
+def files_in(folder: Path) -> PostgresqlFiles:
+    (folder / "postgresql.conf").touch()
+    return PostgresqlFiles({"pgdata": str(folder), "tmpdir": str(folder), "pgctl": "/usr/bin/pg_ctl"})
+
+
+@pytest.mark.parametrize("more", [{}, {"synchronous_commit": "on"}])
+@pytest.mark.parametrize("awaited", ["", '"n2"'])
+def test_agent_reads_the_replica_that_the_driver_awaits(tmp_path: Path, awaited: str, more: dict[str, str]) -> None:
+    files = files_in(tmp_path)
+    files.write_settings(MODE_FILE, {"synchronous_standby_names": awaited} | more)
+    as_in_set_sync_mode = ["cut", "-d", "'", "-f", "2", str(tmp_path / MODE_FILE)]
+    assert subprocess.check_output(as_in_set_sync_mode, text=True).rstrip("\n") == awaited
+    assert files.has_setting(MODE_FILE, "synchronous_commit") == bool(more)
+
+
+def test_server_that_the_agent_has_started_keeps_its_source_and_gets_the_limit_of_its_log(tmp_path: Path) -> None:
+    source = b"primary_conninfo = 'host=n1'\n"
+    (tmp_path / RECOVERY_FILE).write_bytes(source)
+    for _ in range(2):
+        files_in(tmp_path).write_settings(MODE_FILE, {"synchronous_standby_names": ""})
+    assert (tmp_path / RECOVERY_FILE).read_bytes() == KEPT_WAL_INCLUDE + source
