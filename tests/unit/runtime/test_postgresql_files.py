@@ -8,12 +8,16 @@ from pathlib import Path
 import pytest
 
 from standfast.base.database_records import KEPT_WAL_INCLUDE
-from standfast.runtime.databases.postgresql_files import MODE_FILE, RECOVERY_FILE, PostgresqlFiles
+from standfast.runtime.databases.postgresql_files import MODE_FILE, NOBODY, RECOVERY_FILE, PostgresqlFiles
 
 
 def files_in(folder: Path) -> PostgresqlFiles:
     (folder / "postgresql.conf").touch()
-    return PostgresqlFiles({"pgdata": str(folder), "tmpdir": str(folder), "pgctl": "/usr/bin/pg_ctl"})
+    return PostgresqlFiles({"pgdata": str(folder), "tmpdir": str(folder), "pgctl": "pg_ctl", "node_list": "n1 N2"})
+
+
+def awaited_as_the_agent_reads_it(folder: Path) -> str:
+    return subprocess.check_output(["cut", "-d", "'", "-f", "2", folder / MODE_FILE], text=True).rstrip("\n")
 
 
 @pytest.mark.parametrize("more", [{}, {"synchronous_commit": "on"}])
@@ -21,9 +25,14 @@ def files_in(folder: Path) -> PostgresqlFiles:
 def test_agent_reads_the_replica_that_the_driver_awaits(tmp_path: Path, awaited: str, more: dict[str, str]) -> None:
     files = files_in(tmp_path)
     files.write_settings(MODE_FILE, {"synchronous_standby_names": awaited} | more)
-    as_in_set_sync_mode = ["cut", "-d", "'", "-f", "2", str(tmp_path / MODE_FILE)]
-    assert subprocess.check_output(as_in_set_sync_mode, text=True).rstrip("\n") == awaited
+    assert awaited_as_the_agent_reads_it(tmp_path) == awaited
     assert files.has_setting(MODE_FILE, "synchronous_commit") == bool(more)
+
+
+def test_agent_that_promotes_a_replica_can_add_and_drop_the_other_node(tmp_path: Path) -> None:
+    files_in(tmp_path).write_settings(MODE_FILE, {"synchronous_standby_names": NOBODY})
+    assert awaited_as_the_agent_reads_it(tmp_path) == ""
+    assert '"n2"' in (tmp_path / MODE_FILE).read_text()
 
 
 def test_server_that_the_agent_has_started_keeps_its_source_and_gets_the_limit_of_its_log(tmp_path: Path) -> None:

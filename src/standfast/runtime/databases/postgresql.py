@@ -26,6 +26,7 @@ from standfast.runtime.databases.driver import QUERY_TIMEOUT_S, CommandFailed, D
 from standfast.runtime.databases.postgresql_files import (
     CONTROL_TIMEOUT_S,
     MODE_FILE,
+    NOBODY,
     RECOVERY_FILE,
     RECOVERY_TARGETS,
     STANDBY_SIGNAL,
@@ -35,8 +36,6 @@ from standfast.runtime.databases.postgresql_files import (
 from standfast.runtime.databases.postgresql_rewind import Rewind
 from standfast.runtime.databases.server_process import ServerProcess
 
-NOBODY = "standfast-nobody"
-"""A replica awaits this name, so that it acknowledges nothing if it is promoted by hand."""
 STEP_TIMEOUT_S = 1.0
 """How long one command waits for the server to react. The machine repeats it or keeps looking."""
 CHECKPOINT_TIMEOUT_S = 5.0
@@ -229,7 +228,7 @@ class PostgresqlDriver(Driver):
                 self._start_as_replica(command.address)
             case Verb.FOLLOW:
                 self._set_source(command.address)
-                self._files.write_settings(MODE_FILE, self._mode(NOBODY))
+                self._files.write_settings(MODE_FILE, self._mode_of_replica())
                 self._query("SELECT pg_reload_conf()")
                 self._drop_slots()
             case Verb.PROMOTE:
@@ -257,7 +256,7 @@ class PostgresqlDriver(Driver):
         if not (self._files.data / "PG_VERSION").exists():
             raise CommandFailed(f"{NEEDS_COPY_REASON}: {self._files.data} holds no database")
         self._set_source(address)
-        self._files.write_settings(MODE_FILE, self._mode(NOBODY))
+        self._files.write_settings(MODE_FILE, self._mode_of_replica())
         (self._files.data / STANDBY_SIGNAL).touch(0o600)
         self._launch({})
 
@@ -349,8 +348,12 @@ class PostgresqlDriver(Driver):
         self._set_awaited(replica)
 
     def _mode(self, replica: str) -> dict[str, str]:
-        settings = {"synchronous_standby_names": f'"{replica}"' if replica else ""}
+        settings = {"synchronous_standby_names": replica if replica in ("", NOBODY) else f'"{replica}"'}
         return settings | ({"synchronous_commit": "on"} if self._files.has_setting(MODE_FILE, "synchronous_commit") else {})
+
+    def _mode_of_replica(self) -> dict[str, str]:
+        """A synchronous replica that somebody else promotes acknowledges nothing."""
+        return self._mode("" if self._parameters.get("rep_mode") == "async" else NOBODY)
 
     def _set_awaited(self, replica: str) -> None:
         settings = self._mode(replica)

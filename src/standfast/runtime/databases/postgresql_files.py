@@ -2,8 +2,6 @@
 
 The settings go into the two files that the agent ocf:heartbeat:pgsql uses. So a running server passes between that agent and
 this driver in both directions, and a backup of the data directory has none of them.
-
-The agent takes the first quoted text of any line in MODE_FILE for the replica that the primary awaits, and then adds no other.
 """
 
 from __future__ import annotations
@@ -19,6 +17,8 @@ from standfast.base.database_records import KEPT_WAL_INCLUDE, REPLICA_LIMITS
 from standfast.host.atomic_file import write_file
 
 MODE_FILE, RECOVERY_FILE = "rep_mode.conf", "recovery.conf"
+NOBODY = "standfast_nobody"
+"""A replica awaits this name, so that it acknowledges nothing if it is promoted by hand."""
 STANDBY_SIGNAL = "standby.signal"
 RECOVERY_TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
 CONTROL_TIMEOUT_S = 5.0
@@ -42,13 +42,14 @@ class PostgresqlFiles:
         self.data, self.folder = Path(parameters["pgdata"]), Path(parameters["tmpdir"])
         self.config = Path(parameters.get("config") or self.data / "postgresql.conf")
         self.programs = Path(parameters["pgctl"]).resolve().parent
+        self._nodes = parameters.get("node_list", "").lower().split()
         self._control: tuple[tuple[int, int], dict[str, str]] | None = None
 
     # ---- Settings ----
 
     def write_settings(self, name: str, settings: Mapping[str, str]) -> None:
         """Replace the file `name`, and see to it that nothing overrides it."""
-        text = "".join(_setting_line(key, value) for key, value in settings.items()).encode()
+        text = "".join(self._setting_line(key, value) for key, value in settings.items()).encode()
         write_file(self.folder / name, text + (KEPT_WAL_INCLUDE if name == RECOVERY_FILE else b""), mode=0o600)
         recovery = self.folder / RECOVERY_FILE
         if KEPT_WAL_INCLUDE not in (present := recovery.read_bytes() if recovery.exists() else b""):
@@ -67,6 +68,16 @@ class PostgresqlFiles:
         ours = {each.encode() for each in (*_ALWAYS_OURS, *settings.keys() & {"synchronous_commit"})}
         if (kept := [line for line in lines if line.partition(b"=")[0].strip().lower() not in ours]) != lines:
             write_file(altered, b"".join(kept))
+
+    def _setting_line(self, key: str, value: str) -> str:
+        """Return a line that the agent understands too, so that its primary does not wait for ever after a downgrade.
+
+        The agent adds a replica only if the first quoted text of each line in MODE_FILE is empty. It stops waiting only if
+        that file names the node that it has lost. A comment will do for both.
+        """
+        if (key, value) == ("synchronous_standby_names", NOBODY):
+            return " ".join([key, "=", value, "# ''", *(f'"{node}"' for node in self._nodes)]) + "\n"
+        return f"{key} = {value} # ''\n" if key == "synchronous_commit" else f"{key} = {literal(value)}\n"
 
     def has_setting(self, name: str, key: str) -> bool:
         path = self.folder / name
@@ -135,11 +146,6 @@ class PostgresqlFiles:
             branches.append((f"{words[0]}@{begin:X}", end))
             begin = end
         return Copy(system, ((f"{timeline}@{begin:X}", position),), tuple(branches[-BRANCHES_MAX:]))
-
-
-def _setting_line(key: str, value: str) -> str:
-    """synchronous_commit stands in MODE_FILE, so the first quoted text of its line is empty."""
-    return f"{key} = {value} # ''\n" if key == "synchronous_commit" else f"{key} = {literal(value)}\n"
 
 
 def literal(text: str) -> str:
