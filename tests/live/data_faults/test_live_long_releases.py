@@ -1,9 +1,10 @@
-"""Upgrades and downgrades a database beside a witness with the packages, as docs/operations.md says, while clients write."""
+"""Upgrades and downgrades a database with the packages, as docs/operations.md says, while clients write."""
 
 from __future__ import annotations
 
 import contextlib
 import itertools
+import re
 import shutil
 import time
 from collections.abc import Iterator, Sequence
@@ -14,11 +15,11 @@ import pytest
 
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from tests.live.data_faults import product, test_live_long_written_histories
-from tests.live.data_faults.cluster import NAMES, START_S, Cluster
+from tests.live.data_faults.cluster import START_S, Cluster, names_of, on_each
 from tests.live.data_faults.guide import Guide
 from tests.live.data_faults.histories import SetUp
 from tests.live.data_faults.machines import Machine, Site
-from tests.live.data_faults.player import DEFAULT_SILENCE_S, SERVED_S, Log
+from tests.live.data_faults.player import DEFAULT_SILENCE_S, SERVED_AFTER_BOOT_S, SERVED_S, SHUTDOWN_S, Log
 from tests.live.data_faults.waits import Waits
 from tests.live.rigs.earlier_release import NINTH, NINTH_REVISED, ROLLING_UPGRADE_LEVELS
 from tests.packages import systems
@@ -27,6 +28,10 @@ pytestmark = test_live_long_written_histories.pytestmark
 
 PACKAGES = "./standfast_*.deb ./standfast-engine_*.deb"
 PRIMARY, REPLICA, WITNESS = range(3)
+LIST_USERS = {
+    "postgresql": "runuser -u postgres -- psql -Atc 'select rolname from pg_roles'",
+    "mariadb": "mariadb -Ne 'select user from mysql.user'",
+}
 
 
 @pytest.mark.parametrize(
@@ -47,8 +52,7 @@ def test_clients_are_served_through_an_upgrade_and_a_downgrade_whichever_host_go
         hosts = in_turn(cluster, first)
         with undisturbed(cluster):
             for host in hosts:
-                host.must(f"cd {upload(host, systems.DIST)}; apt-get install -y {PACKAGES}")
-                wait_for_all_votes(cluster)
+                upgrade(cluster, [host])
             wait_for_level(cluster, NEWEST_PROTOCOL_LEVEL)
         cluster.console().must(f"crm database switchover {database} --yes")
         assert_nothing_is_lost(cluster)
@@ -62,19 +66,67 @@ def test_clients_are_served_through_an_upgrade_and_a_downgrade_whichever_host_go
             host.must("standfast version | grep -F 0.9.0")
 
         cluster.site.cut_power(in_turn(cluster, REPLICA)[0])
-        lost_s = time.monotonic()
-        cluster.waits.until("the primary serves without its replica", SERVED_S, lambda: cluster.has_served(lost_s))
+        wait_until_served(cluster)
+
+
+@pytest.mark.parametrize(("commit", "database", "first"), [(NINTH_REVISED, "mariadb", REPLICA)], ids=["4f480d04-mariadb-replica"])
+def test_pair_whose_hosts_reboot_during_the_upgrade_serves_and_needs_no_new_copy(commit: str, database: str, first: int) -> None:
+    with cluster_of_release(commit, database, f"reboots-{commit}-{database}-{first}", SetUp.PAIR) as cluster:
+        early, late = in_turn(cluster, first)
+        with undisturbed(cluster):
+            upgrade(cluster, [early])
+        for host in (late, early):
+            reboot(cluster, host)
+        upgrade(cluster, [late])
+        wait_for_level(cluster, NEWEST_PROTOCOL_LEVEL)
+        assert_nothing_is_lost(cluster)
+        cluster.console().must(f"crm database switchover {database} --yes")
+        assert_nothing_is_lost(cluster)
+
+
+@pytest.mark.parametrize(
+    ("commit", "database"), [(NINTH, "postgresql"), (NINTH_REVISED, "mariadb")], ids=["0.9.0-postgresql", "4f480d04-mariadb"]
+)
+def test_upgraded_pair_has_one_writer_in_a_split_is_secured_by_one_command_and_can_go_back(commit: str, database: str) -> None:
+    with cluster_of_release(commit, database, f"secured-{commit}-{database}", SetUp.PAIR) as cluster:
+        upgrade(cluster, cluster.nodes)
+        wait_for_level(cluster, NEWEST_PROTOCOL_LEVEL)
+        assert_nothing_is_lost(cluster)
+
+        primary, replica = in_turn(cluster, PRIMARY)
+        cluster.site.set_side(replica, is_far=True)
+        said = f"the replica waits for {primary.name}"
+        cluster.waits.until(said, SERVED_S, lambda: said in replica.type("crm status").output)
+        wait_until_served(cluster)
+        assert cluster.primary() is primary
+        cluster.site.set_side(replica, is_far=False)
+        assert_nothing_is_lost(cluster)
+        wait_for_all_votes(cluster)
+
+        assert f"crm database secure {database}" in primary.type("crm doctor").output
+        primary.must(f"crm database secure {database} --yes")
+        assert_nothing_is_lost(cluster)
+        assert "secure" not in primary.type("crm doctor").output
+        assert set(re.findall(r"standfast_replication\w*", primary.must(LIST_USERS[database]))) == {"standfast_replication2"}
+
+        remove_new_features(cluster, database)
+        older = systems.released_packages(NINTH, systems.OWN_RELEASE)
+        on_each(cluster.nodes, lambda host: host.must(f"cd {upload(host, older)}; standfast downgrade {PACKAGES}"))
+        wait_for_all_votes(cluster)
+        assert_nothing_is_lost(cluster)
+        cluster.console().must(f"crm database switchover {database} --yes")
+        assert_nothing_is_lost(cluster)
 
 
 @contextlib.contextmanager
-def cluster_of_release(commit: str, database: str, name: str) -> Iterator[Cluster]:
-    """Yield a pair with a witness that the release's own guide has set up. Keep the hosts' logs."""
+def cluster_of_release(commit: str, database: str, name: str, set_up: SetUp = SetUp.WITNESS) -> Iterator[Cluster]:
+    """Yield a pair that the release's own guide has set up. Keep the hosts' logs."""
     older = product.released(commit)
     logs = systems.BUILD / "data-faults" / name
     logs.mkdir(parents=True, exist_ok=True)
     with (
-        Site(NAMES, older.layers, Log(logs / "played.log")) as site,
-        contextlib.closing(Cluster(site, Guide(older.guide, database), database, SetUp.WITNESS, Waits())) as cluster,
+        Site(names_of(set_up), older.layers, Log(logs / "played.log")) as site,
+        contextlib.closing(Cluster(site, Guide(older.guide, database), database, set_up, Waits())) as cluster,
     ):
         try:
             cluster.create()
@@ -99,6 +151,37 @@ def upload(host: Machine, packages: Path) -> str:
     return f"/srv/{packages.name}"
 
 
+def upgrade(cluster: Cluster, hosts: Sequence[Machine]) -> None:
+    """Upgrade these hosts at the same time."""
+    on_each(hosts, lambda host: host.must(f"cd {upload(host, systems.DIST)}; apt-get install -y {PACKAGES}"))
+    wait_for_all_votes(cluster)
+
+
+def reboot(cluster: Cluster, host: Machine) -> None:
+    host.type("systemctl --no-block poweroff")
+    cluster.waits.until(f"{host.name} is off", SHUTDOWN_S, lambda: not host.is_on)
+    cluster.site.boot(host)
+    host.wait_until_up()
+    wait_for_all_votes(cluster)
+    wait_until_served(cluster, SERVED_AFTER_BOOT_S)
+
+
+def remove_new_features(cluster: Cluster, database: str) -> None:
+    """Take the steps that the downgrade names for a database that `crm database secure` has protected."""
+    primary = in_turn(cluster, PRIMARY)[0]
+    refusal = primary.type("standfast downgrade --check")
+    assert refusal.exit_code
+    said = " ".join(refusal.output.split())
+    for grant, user in re.findall(r"run (GRANT ALL PRIVILEGES ON \*\.\*) for each account of (\w+)", said):
+        accounts = f"select concat(quote(user), '@', quote(host)) from mysql.user where user = '{user}'"
+        for account in primary.must(f'mariadb -Nre "{accounts}"').split():
+            primary.must(f'mariadb -e "{grant} TO {account}"')
+    for command in re.findall(rf"crm resource (?:meta|param) {database} delete [\w-]+", said):
+        primary.must(command)
+    primary.must("crm cluster wait-for-startup")
+    assert_nothing_is_lost(cluster)
+
+
 def downgrade(cluster: Cluster, hosts: Sequence[Machine]) -> None:
     """Downgrade the hosts in this order. A node's command ends only with the other node's, so they overlap."""
     older = systems.released_packages(NINTH, systems.OWN_RELEASE)
@@ -118,10 +201,15 @@ def downgrade(cluster: Cluster, hosts: Sequence[Machine]) -> None:
 
 def wait_for_all_votes(cluster: Cluster) -> None:
     def has_all_votes(node: Machine) -> bool:
-        return "Total votes:      3" in node.type("corosync-quorumtool -s", is_logged=False).output
+        return f"Total votes:      {len(cluster.site.machines)}" in node.type("corosync-quorumtool -s", is_logged=False).output
 
-    cluster.waits.until("all three hosts vote", START_S, lambda: all(map(has_all_votes, cluster.nodes)))
+    cluster.waits.until("all hosts vote", START_S, lambda: all(map(has_all_votes, cluster.nodes)))
     cluster.console().must("crm cluster wait-for-startup")
+
+
+def wait_until_served(cluster: Cluster, limit_s: float = SERVED_S) -> None:
+    since_s = time.monotonic()
+    cluster.waits.until("a write is acknowledged", limit_s, lambda: cluster.has_served(since_s))
 
 
 def wait_for_level(cluster: Cluster, level: int) -> None:
