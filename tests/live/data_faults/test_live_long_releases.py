@@ -69,7 +69,13 @@ def test_clients_are_served_through_an_upgrade_and_a_downgrade_whichever_host_go
         wait_until_served(cluster)
 
 
-@pytest.mark.parametrize(("commit", "database", "first"), [(NINTH_REVISED, "mariadb", REPLICA)], ids=["4f480d04-mariadb-replica"])
+@pytest.mark.parametrize(
+    ("commit", "database", "first"),
+    [
+        pytest.param(NINTH, "postgresql", REPLICA, id="0.9.0-postgresql-replica"),
+        pytest.param(NINTH_REVISED, "mariadb", REPLICA, id="4f480d04-mariadb-replica"),
+    ],
+)
 def test_pair_whose_hosts_reboot_during_the_upgrade_serves_and_needs_no_new_copy(commit: str, database: str, first: int) -> None:
     with cluster_of_release(commit, database, f"reboots-{commit}-{database}-{first}", SetUp.PAIR) as cluster:
         early, late = in_turn(cluster, first)
