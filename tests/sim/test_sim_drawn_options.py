@@ -46,6 +46,7 @@ TESTED_ELSEWHERE = {
         fence-remote-without-quorum
     """,
     "live/fencing/test_live_debian_sbd.py": "have-watchdog",
+    "unit/engine/test_engine_third.py": "quorum.device_keeps_note",  # The days of tests/sim/databases draw it, too.
     "live/addresses/test_live_shell_agent.py": "native IPaddr2.unique_clone_address globally-unique clone-node-max",
     "live/addresses/test_live_ip.py": "IPaddr2.check_link_status",
     "live/addresses/test_live_long_lease.py": "IPaddr2.lease",

@@ -40,7 +40,8 @@ RETRY_DELAY_US_MIN = 100 * US_PER_MS
 RETRY_DELAY_US_MAX = 3 * US_PER_S
 CALLS_WITHOUT_PAUSE_MAX = 5
 
-_DESCRIPTION_PATTERN = re.compile(r"standfast note 1 ((?:[0-9a-f]{2})+)(?: for ([0-9a-f]{16}))?")
+_HEADING = "standfast note 1"
+_DESCRIPTION_PATTERN = re.compile(_HEADING + r" ((?:[0-9a-f]{2})+)(?: for ([0-9a-f]{16}))?")
 
 
 def note_port_mac(lock_address: str) -> str:
@@ -50,7 +51,7 @@ def note_port_mac(lock_address: str) -> str:
 
 def describe_note(note: WitnessNote, *, only_for: str = "") -> str:
     """Return the port's description for `note`. With `only_for`, every other node takes the note for lost."""
-    text = f"standfast note 1 {write_witness_note(Writer(), note).done().hex()}"
+    text = f"{_HEADING} {write_witness_note(Writer(), note).done().hex()}"
     return f"{text} for {_name_digest(only_for)}" if only_for else text
 
 

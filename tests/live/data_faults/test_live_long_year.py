@@ -124,11 +124,10 @@ class Year:
 
     def _until_metric(self, name: str, value: str) -> None:
         def values() -> list[str]:
-            self.cluster.waits.sleep(3)  # Each call of the exporter takes a second of the processor.
             return re.findall(rf"(?m)^standfast_database_{name}\S+ (\S+)", host.type(scrape, is_logged=False).output)
 
         host, scrape = self.roles()[0], "standfast-exporter --once"
-        self.cluster.waits.until(f"{name} is {value} on both", START_S, lambda: values() == [value, value])
+        self.cluster.waits.until(f"{name} is {value} on both", START_S, lambda: values() == [value, value], interval_s=4)
 
 
 class PostgresqlYear(Year):

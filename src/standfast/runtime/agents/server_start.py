@@ -17,6 +17,7 @@ from pathlib import Path
 
 from standfast.base.agent_output import reason_with_server_output
 from standfast.base.database_records import PGSQL_PARAMETER_DEFAULTS, REDIS_PARAMETER_DEFAULTS
+from standfast.base.quoting import quoted
 from standfast.base.secret_values import masked_text
 from standfast.host.process_status import living_processes
 from standfast.host.system_calls import memfd_create
@@ -34,7 +35,7 @@ _TIME_AND_PID = re.compile(r"^.*?\d:\d\d:\d\d[.\d]*(?: [A-Z]+(?= \[))?(?: \[?\d+
 """Matches the start of a line in the three servers' logs. Without it, the same error reads the same on all nodes."""
 _ROUTINE = ("[Note]", "* ")
 """How MariaDB and Redis mark the lines that report no trouble."""
-_KEEPING_REDIS_OUTPUT = """trap 'printf "%s\\n" "${output-}" >"$STANDFAST_SERVER_OUTPUT"' EXIT; . "$0" "$@" """
+_KEEPING_REDIS_OUTPUT = """trap 'printf "%s\\n" "${output-}" >"$KEPT_REDIS_OUTPUT"' EXIT; . "$0" "$@" """
 """Runs the agent in bash. What Redis prints before it has a log, the agent puts into its variable `output`, and then drops."""
 
 
@@ -48,7 +49,7 @@ def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     parameters = PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
     path = parameters.get("logfile") or os.devnull
     # A log of our own choice would grow for as long as the server runs, and nothing would rotate it.
-    command = f"crm resource param {resource_id(environment)} set logfile /var/log/postgresql/cluster.log"
+    command = f"crm resource param {quoted(resource_id(environment))} set logfile /var/log/postgresql/cluster.log"
     discarded = [f"Its agent discards all that it says. To see why, keep a log and try again: {command}"]
     complaints = NewLines(path).read if path != os.devnull else discarded.copy
     code = _run_start([agent], {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(parameters["pgctl"])})
@@ -61,7 +62,7 @@ def start_redis(agent: str, environment: Mapping[str, str]) -> int:
     log = NewLines(_redis_log_path(parameters["config"]))
     with open(memfd_create("redis-output"), errors="replace") as printed:
         # The server must not inherit the file, so the agent opens it by its path.
-        variables = {**environment, "STANDFAST_SERVER_OUTPUT": f"/proc/{os.getpid()}/fd/{printed.fileno()}"}
+        variables = {**environment, "KEPT_REDIS_OUTPUT": f"/proc/{os.getpid()}/fd/{printed.fileno()}"}
         command = ["/bin/bash", "-c", _KEEPING_REDIS_OUTPUT, agent] if _is_bash_script(agent) else [agent]
         code = _run_start(command, variables, lambda pid: _waits_for_dead_redis(pid, parameters["bin"]))
         # The rest of a line that Redis quotes from its file may be a password.
