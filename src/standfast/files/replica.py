@@ -86,7 +86,7 @@ class Replica:
         """`draw_author` returns a positive number that no node has had before. `saved` is the sum of all earlier Save effects."""
         self._node = node
         self._draw_author, self._author = draw_author, draw_author()
-        self._numbers = itertools.count(1)
+        self._last_change_number = 0
         self._lineage = saved.lineage
         self._saved_mount = self._mount = saved.mount
         self.versions = dict(saved.versions)
@@ -361,7 +361,8 @@ class Replica:
         if overrules_peers:
             patches = {name: each for name, each in self.versions.items() if any(change.is_patch for change in each.changes)}
             bases = {name: released(base) for name, base in (patches | bases).items()}
-        change = Change(self._author, next(self._numbers), self._is_patching and bool(self._lineage) and not overrules_peers)
+        self._last_change_number += 1
+        change = Change(self._author, self._last_change_number, self._is_patching and bool(self._lineage) and not overrules_peers)
         versions = {name: successor(base, self.entry_on_disk(name), change) for name, base in bases.items()}
         self._save(versions, self._lineage or self._author + change.number)
         if self._settings.mode is not Mode.ACTIVE:

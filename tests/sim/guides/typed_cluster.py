@@ -163,6 +163,7 @@ class TypedCluster:
             "standfast.shell.editing.new_databases._stored_data_by_node": lambda *given: dict.fromkeys(given[2], StoredData()),
             "standfast.shell.editing.new_databases.create_secrets": lambda *_: None,
             "standfast.shell.hosts.changed_address_checks._addresses_of_this_node": lambda: None,
+            "standfast.shell.hosts.changed_address_checks._networks_of_members": lambda _session: {},
             "standfast.shell.editing.data_gate.data_risks": lambda *_: (),  # An upgrade keeps what would now be refused.
             "standfast.shell.editing.configuration_faults.check": lambda *_, **__: (),
             "standfast.shell.wait_for_cluster.ActionProgressPrinter.start": lambda _printer: None,
