@@ -57,6 +57,7 @@ class Pair(Cluster):
     def tune(self) -> None:
         """Shorten the timeouts as far as the product's manual goes."""
         self.set_silence(TUNED_SILENCE_MS)
+        self.waits.sleep(15)  # A takeover keeps to the former timeout until the last lease under it has ended.
 
 
 class _PairWithoutAddress(Pair):

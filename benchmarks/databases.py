@@ -240,8 +240,9 @@ def commits_row(ours: Trial, by_hand: Trial) -> Row:
 
 
 def set_up_row(page: str) -> Row:
-    """Count the steps in the manual's table, which tests/live/data_faults/test_live_long_year.py types."""
-    count = len(re.findall(r"(?m)^\| \d+ \| ", page))
+    """Count the installation, and the commands of the manual's first set-up that change something."""
+    commands = re.findall(r"(?m)^    test-node-\d# (?!crm database status)", page.split("\n## ")[1])
+    count = 1 + len(commands)
     return Row("steps from empty hosts to a pair", [count, "", ""], str(SET_UP_STEPS_GOAL), count <= SET_UP_STEPS_GOAL)
 
 
