@@ -101,7 +101,7 @@ class FileGate:
             self.open()
 
     def open(self) -> None:
-        """Stop waiting. The caller does so at `opens_at_us`."""
+        """Stop waiting for the disk and the peers. Call this when `opens_at_us` has come."""
         self._awaits_disk, self._awaited, self.opens_at_us = False, set(), None
 
 

@@ -15,7 +15,7 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.why_and_what_if import time_formatter
 
 REPEATED_END_CHARS = 24
-"""Two lines that end in so many equal characters are one message. Its beginning differs between a log and the terminal."""
+"""Two lines count as one message if their endings match for this length. A log and the terminal give it different prefixes."""
 FETCHED_OUTPUTS_MAX = 4
 """Doctor asks for the output of this many findings. Each request may wait seconds for a node that hangs."""
 

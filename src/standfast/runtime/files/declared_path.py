@@ -199,7 +199,7 @@ class DeclaredPath:
         return min(timers, default=None)
 
     def _scan(self, *, is_whole: bool = False) -> None:
-        """Read the dirty entries or all, and store their content, so that a peer later gets what the check has seen."""
+        """Read the changed entries, or all if `is_whole`. Their content is stored, so that peers get what the check has seen."""
         if not (is_whole or self._watcher.dirty):
             return
         tree, replica = self.tree, self.replica

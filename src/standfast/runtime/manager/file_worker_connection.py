@@ -139,7 +139,7 @@ class FileWorkerConnection:
         return any(is_true(each.get(attribute, "")) for each in (permanent, cib_queries.transient_attributes(root, local)))
 
     def _has_turn_in_roll(self) -> bool:
-        """A turn goes on after the standby, while the services start for the first time with the new packages."""
+        """Return True while a roll is at this node. That outlasts its standby, as the upgraded services have yet to start."""
         managers, roll = self._controller.managers, read_roll(self._controller.cib.root)
         return roll is not None and roll.node == managers.name(managers.local) and roll.step is not RollStep.CHECK
 

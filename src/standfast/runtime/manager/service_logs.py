@@ -72,7 +72,10 @@ def _log_files(stem: str) -> Iterator[Path]:
 
 
 def _tail(path: Path, changed_since_s: int) -> list[str]:
-    """Return the last lines of a plain file, or none if it is older. The service's user may have put a link in its place."""
+    """Return the last lines of a plain file, or none if it has not changed since `changed_since_s`.
+
+    A link is never read, because the service's user may have put one in the log's place.
+    """
     with contextlib.suppress(OSError):
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
         try:
