@@ -96,6 +96,22 @@ class Life:
         outputs = [host.must(line) for host in self.hosts for line in ("standfast version", "crm cluster upgrade")]
         return "".join(output for output in outputs if built not in output)
 
+    def refused_upgrade(self) -> str:
+        """apt-get install in a cluster that seems too old: refused, no daemon restarts, and systemctl works afterwards"""
+        host, view_numbers = self.hosts[0], "/var/lib/standfast/engine/view-seq"
+        daemons = f"systemctl show --value -p InvocationID {' '.join(UNITS)}"
+        before = host.must(daemons)
+        for deb in self.packages["newer"].glob("*.deb"):
+            shutil.copy(deb, host.root / "srv")
+        host.must(f"sed -i.real 's/ level .*/ level 6/' {view_numbers}")
+        said = host.must("! apt-get install -y --no-install-recommends /srv/*.deb")
+        host.must(f"mv {view_numbers}.real {view_numbers}")
+        if "Standfast was not upgraded" not in said or host.must(daemons) != before or host.must("dpkg --audit"):
+            return f"the refusal has changed something:\n{said}"
+        refusals = f"systemctl show --value -p RefuseManualStop {' '.join(UNITS)}"
+        wait_until("the daemons may be restarted again", lambda: "yes" not in host.must(refusals), 10, 0.2)
+        return ""
+
     def upgrade_released(self) -> str:
         """apt-get install of what was built, over the first release: refused while the cluster runs; no setting is lost"""
         for host in self.hosts:
@@ -352,7 +368,8 @@ def try_upgrades(release: str) -> int:
 def try_rolling_upgrade(commit: str, release: str) -> int:
     with _two_hosts(release, first=systems.released_packages(commit, release), newer=systems.packages_for(release)) as life:
         back_and_forth = (life.downgrade, life.upgrade) if commit == systems.ROLLING_COMMITS[-1] else ()
-        return play((life.install, life.enable, life.upgrade, *back_and_forth, life.version, life.unit_names, life.stop_engine))
+        upgrades = (life.refused_upgrade, life.upgrade, *back_and_forth)
+        return play((life.install, life.enable, *upgrades, life.version, life.unit_names, life.stop_engine))
 
 
 def try_engine(release: str) -> int:
