@@ -105,8 +105,8 @@ def _section_indentation(section: Section, lines: list[str]) -> str:
 KILL_REASON_NODE_REMOVED = 1
 """The value in the engine's `kill` request which tells a node that it is being removed from the cluster.
 
-On this value, the node moves its authkey and configuration aside. A node with an older release ignores the value and just
-leaves the cluster. engine/embedded/operator_requests.py handles the request.
+On this value, the node moves its authkey and configuration aside.
+engine/embedded/operator_requests.py handles the request.
 """
 
 _NODE_NAME_PATTERN = re.compile(r"[A-Za-z0-9._-]{1,253}")

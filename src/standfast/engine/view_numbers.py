@@ -35,13 +35,6 @@ At this rate, it advances by VIEW_NUMBERS_PER_RESERVATION faster than a host can
 CLOCK_COUNTER_MAX = 1 << 39
 """Keeps the numbers of a host whose clock is centuries ahead within what its peers accept (embedded/impossible_claims.py)."""
 
-PERSISTED_PROTOCOL_LEVEL_MIN = 3
-"""The lowest cluster protocol version that is recorded in the view number file, to block an unsafe downgrade.
-
-A host downgraded to release 0.1.0, which knows no protocol versions, would see no peers. In a two-node cluster, both nodes
-would then run all resources. Older releases cannot parse a file with the version in it, so they refuse to start.
-"""
-
 
 class ViewNumberAllocator:
     """Ensures that no membership view number is used twice, by reserving numbers on disk.
@@ -87,15 +80,13 @@ def highest_used_view_number(stored_file: bytes | None, wall_us: int) -> int:
     return max(decode_view_number_file(stored_file), min(counted, CLOCK_COUNTER_MAX))
 
 
-def encode_view_number_file(seq: int, level: int = 1) -> bytes:
+def encode_view_number_file(seq: int, level: int = 0) -> bytes:
     """Return the content of the view number file: the number `seq` and its checksum.
 
-    The protocol version `level` is included too if it is at least PERSISTED_PROTOCOL_LEVEL_MIN.
+    The cluster's protocol `level` follows, if it is given. A release that lacks that level then refuses to start.
     """
     text = f"{seq}"
-    mark = ""
-    if level >= PERSISTED_PROTOCOL_LEVEL_MIN:
-        mark = f" level {level}"
+    mark = f" level {level}" if level else ""
     return f"{text} {zlib.crc32(text.encode()):08x}{mark}\n".encode()
 
 

@@ -13,7 +13,8 @@ class ProcessStatus(NamedTuple):
     """The status of a process, or of one of its threads.
 
     `state` is a letter, such as R for running, D for waiting for a disk, or T for stopped. `ticks` is the processor time that the
-    process has used, and `children_ticks` that of its children that have ended.
+    process has used, and `children_ticks` that of its children that have ended. `start_ticks` is when it started, counted from
+    the boot.
     """
 
     pid: int
@@ -24,6 +25,7 @@ class ProcessStatus(NamedTuple):
     session: int
     ticks: int
     children_ticks: int
+    start_ticks: int
 
     @property
     def has_ended(self) -> bool:
@@ -62,6 +64,5 @@ def _read(path: str) -> ProcessStatus:
     pid, _, name = before.partition(" (")
     state, parent_pid, group, session, *others = after.split()
     user, system, children_user, children_system = map(int, others[7:11])
-    return ProcessStatus(
-        int(pid), name, state, int(parent_pid), int(group), int(session), user + system, children_user + children_system
-    )
+    times = user + system, children_user + children_system, int(others[15])
+    return ProcessStatus(int(pid), name, state, int(parent_pid), int(group), int(session), *times)

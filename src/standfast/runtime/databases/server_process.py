@@ -10,11 +10,9 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from standfast.base.agent_output import reason_with_server_output
+from standfast.host.process_status import kernel_boot_id, read_process
 from standfast.runtime.agents.server_start import NewLines
 
-_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-_STATE, _START_TIME = 0, 19
-"""Places in /proc/PID/stat, counted from the field after the name (proc(5))."""
 _PID_BYTES = 16
 
 
@@ -27,7 +25,7 @@ class ServerProcess:
 
     def __init__(self, title: str, names: Collection[str], data: Path, pid_file: Path, log: Path, note: int) -> None:
         self._title, self._names, self._data, self._pid_file, self._log, self._note = title, names, data, pid_file, log, note
-        self._boot = _BOOT_ID.read_text()[:8]
+        self._boot = kernel_boot_id()[:8]
         self._child: subprocess.Popen[bytes] | None = None
         self._new_lines: NewLines | None = None
 
@@ -83,13 +81,12 @@ class ServerProcess:
     def _start_time(self, pid: int) -> str:
         """Return when the process has started, or "" if it has ended or is no such server."""
         try:
-            before, _, after = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")
-            fields = after.split()
+            process = read_process(pid)
             # The main thread is a zombie while the other threads are still ending.
-            is_alive = fields[_STATE] != "Z" or len(os.listdir(f"/proc/{pid}/task")) > 1
-        except (OSError, IndexError):
+            is_alive = process.state != "Z" or len(os.listdir(f"/proc/{pid}/task")) > 1
+        except (OSError, ValueError):
             return ""
-        return fields[_START_TIME] if is_alive and before.partition("(")[2] in self._names else ""
+        return str(process.start_ticks) if is_alive and process.name in self._names else ""
 
     def _works_in_data(self, pid: int) -> bool | None:
         """Return None if the process does not show that. One that has changed its user or is ending does not."""

@@ -2,8 +2,8 @@
 
 A secret's value is stored in a file on each node, and the CIB only refers to it. This module makes sure that every online node
 has the value before the CIB refers to it.
-The nodes' cluster managers normally transfer the value. It is copied over ssh instead if they run an older release, or if the
-cluster runs on Corosync or etcd.
+The nodes' cluster managers normally transfer the value. It is copied over ssh instead if the cluster runs on Corosync
+or etcd.
 host/secret_ledger.py reads and writes the files.
 """
 

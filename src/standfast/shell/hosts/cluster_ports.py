@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 OPENED_PORTS_FILE = "opened-ports"
 """The name of a file in STATE_DIR with a line `ZONE PORT` for each UDP port that was closed before this host became a node."""
 OPENED_PROBE_PORTS_FILE = "opened-probe-ports"
-"""The same for TCP ports. Release 0.7.0 would take them for UDP ports if they were in the same file."""
+"""The same for TCP ports."""
 _FILE_BY_PROTOCOL = {"udp": OPENED_PORTS_FILE, "tcp": OPENED_PROBE_PORTS_FILE}
 
 
