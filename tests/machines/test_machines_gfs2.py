@@ -191,7 +191,7 @@ class TestFaults:
             wait_until("the host is fenced", lambda: disk.switch.fenced)
             writers[survivor].wait_for_writes()
         assert "standfast-dlm-fence" in survivor.run(f"stonith_admin -H {lost.name} -V")
-        survivor.run("crm maintenance off")
+        survivor.run("crm -F maintenance off")  # The fenced host is still offline.
         disk.bring_back(lost)
 
     def test_fencing_cannot_be_turned_off(self, disk: SharedDisk) -> None:

@@ -106,11 +106,13 @@ def test_new_witness_ends_the_policy_ignore_once_and_its_removal_leaves_a_pair_t
     wait_until("the host that has booted alone has the address", lambda: two.holds(VIP), BACK_S)
 
 
-def test_stop_of_a_node_warns_while_the_witness_is_offline(lab: Lab) -> None:
+def test_stop_of_a_node_needs_force_while_the_witness_is_offline(lab: Lab) -> None:
     one, two, third = lab.hosts.values()
     third.type("crm cluster join", stdin=one.type("crm cluster invite --witness").split()[-1])
     third.type("crm cluster stop")
-    assert "the other nodes would lose quorum" in two.type("crm cluster stop 2>&1")
+    assert "the other nodes would lose quorum" in two.type("! crm cluster stop 2>&1")
+    assert online(one) == [one.name, two.name]
+    assert "the other nodes would lose quorum" in two.type("crm --force cluster stop 2>&1")
 
 
 def test_first_process_of_a_container_joins_with_the_token_and_needs_it_only_once(lab: Lab) -> None:
