@@ -39,6 +39,8 @@ def test_address_has_one_holder_after_each_fault(cluster: Cluster, fault: holder
     assert fault.moves in (None, now is not holder)
     if fault.is_pause:
         assert cluster.view.lives.together_s(since_s) <= TWO_COPIES_AFTER_A_PAUSE_S
+    if fault.name == "power cut":
+        assert cluster.view.lives.together_s(since_s) == 0
     if fault.moves is False:
         assert len(cluster.view.lives.since(since_s)) == 1, "the service was restarted"
         assert cluster.view.longest_gap_s(since_s) < STALL_S

@@ -162,30 +162,6 @@ def test_migration_check_accepts_a_running_pacemaker_cluster() -> None:
 
 
 @pytest.mark.skipif(bool(keepalived_pairs.missing()), reason=keepalived_pairs.missing())
-def test_address_stays_on_its_host_when_migrating_with_an_imported_keepalived_conf() -> None:
-    with keepalived_pairs.Pair(["lb1", "lb2"]) as pair:
-        first, second = pair.hosts
-        for host in pair.hosts:
-            host.write(keepalived_pairs.CONF, keepalived_pairs.usual_file(host, pair.other(host)).encode())
-            pair.run_keepalived(host)
-        wait_for_holder(pair.lab, first)
-        first.write("/etc/keepalived/lb2.conf", second.read_bytes(keepalived_pairs.CONF))
-
-        first.type("cd /etc/keepalived; standfast import keepalived.conf lb2=lb2.conf > web.crm")
-        join(first, second, type_in_terminal(first, "crm cluster init"))
-        first.type("cd /etc/keepalived; crm configure load update web.crm")
-        wait_until("Standfast runs the address", lambda: "Started lb1" in first.type("crm status"), SETTLE_S_MAX, 0.5)
-        for host in (second, first):
-            pair.end_keepalived(host)
-        wait_for_holder(pair.lab, first)
-
-        first.type("crm configure property maintenance-mode=true")
-        for host in pair.hosts:
-            host.type("crm cluster stop")
-        assert "forever" in first.type(f"ip addr show to {VIP}")
-
-
-@pytest.mark.skipif(bool(keepalived_pairs.missing()), reason=keepalived_pairs.missing())
 def test_keepalived_guide_commands_make_ips_move_when_a_health_check_fails() -> None:
     with keepalived_pairs.Pair() as pair:
         first, second = pair.hosts

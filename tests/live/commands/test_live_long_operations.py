@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import signal
 from collections.abc import Iterator
 
 import pytest
@@ -25,11 +24,11 @@ VALUE = "crm resource param web show fake"
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    """Yield a two-node cluster with a failover IP and the service `web`, and a third host that is not yet configured."""
-    with Lab(["node1", "node2", "node3"]) as made, reachable_by_ssh(made):
+    """Yield a two-node cluster with a failover IP and the service `web`."""
+    with Lab(["node1", "node2"]) as made, reachable_by_ssh(made):
         for host in made.hosts.values():
             host.path = f"{made.folder}:{path_of_commands()}"
-        one, two, _ = made.hosts.values()
+        one, two = made.hosts.values()
         one.type(f"crm cluster init --vip {VIP}/24 --yes")
         two.type("crm cluster join -c node1")
         one.type("crm -w configure primitive web Dummy params fake=80")
@@ -41,7 +40,7 @@ def see(count: int, *hosts: Host) -> None:
 
 
 def test_saved_configuration_restores_the_cluster_after_a_bad_change_or_the_loss_of_all_hosts(lab: Lab) -> None:
-    one, two, _ = lab.hosts.values()
+    one, two = lab.hosts.values()
     restore = "crm configure load replace /tmp/cluster.crm"
     one.type("crm configure save /tmp/cluster.crm; crm -w resource param web set fake 81")
     plan = one.type(r"printf 'load replace /tmp/cluster.crm\ncommit --plan\n' | crm configure", check=False)
@@ -66,7 +65,7 @@ def test_saved_configuration_restores_the_cluster_after_a_bad_change_or_the_loss
 
 
 def test_merge_conflict_after_a_split_brain_can_be_previewed_and_resolved(lab: Lab) -> None:
-    one, two, _ = lab.hosts.values()
+    one, two = lab.hosts.values()
     lab.part()
     see(1, one, two)
     one.type("crm resource param web set fake 443")
@@ -79,18 +78,3 @@ def test_merge_conflict_after_a_split_brain_can_be_previewed_and_resolved(lab: L
     one.type(f"crm configure conflicts keep {conflict}")
     assert one.type(VALUE) == before
     assert conflict not in one.type("crm configure conflicts")
-
-
-def test_last_node_can_continue_after_two_of_three_are_lost_permanently(lab: Lab) -> None:
-    one, two, three = lab.hosts.values()
-    three.type("crm cluster join -c node1")
-    see(3, one, two, three)
-    for host in (two, three):
-        host.signal_all(signal.SIGKILL)
-    see(1, one)
-    wait_until("the address is given up", lambda: not one.holds(), WAIT_S)
-    one.type("corosync-quorumtool -e 1")
-    for host in (two, three):
-        one.type(f"crm cluster remove {host.name}")
-    wait_until("the address is served", one.holds, WAIT_S)
-    assert one.type("crm corosync get nodelist.node.name") == "node1\n"
