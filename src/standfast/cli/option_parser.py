@@ -23,12 +23,23 @@ class Option:
 
     If `if_empty` is not 0, an empty value is refused with that exit code. An empty value usually comes from an unset shell
     variable, and must not be treated as if the option were absent.
+
+    An option that `yields` is not meant by an abbreviation that also fits another option. Pacemaker 2.1 accepts abbreviations in
+    some tools, and an option that those tools lack must not make them ambiguous.
     """
 
-    __slots__ = ("if_empty", "key", "names", "takes", "text", "value")
+    __slots__ = ("if_empty", "key", "names", "takes", "text", "value", "yields")
 
     def __init__(
-        self, key: str, names: tuple[str, ...], takes: str = "", text: str = "", value: str = "", if_empty: int = 0
+        self,
+        key: str,
+        names: tuple[str, ...],
+        takes: str = "",
+        text: str = "",
+        value: str = "",
+        if_empty: int = 0,
+        *,
+        yields: bool = False,
     ) -> None:
         self.key = key
         self.names = names
@@ -36,6 +47,7 @@ class Option:
         self.text = text
         self.value = value
         self.if_empty = if_empty
+        self.yields = yields
 
 
 class CommandLineDefinition:
@@ -112,16 +124,24 @@ def common_options(command: CommandLineDefinition, tool_options: Sequence[Option
     """
     wanted = [
         Option("verbose", ("V", "verbose"), "", "more output (may be repeated)"),
-        Option("quiet", ("Q", "quiet"), "", "print only the value"),
+        Option("quiet", ("Q", "quiet"), "", "print only the value", yields=True),
         Option("version", ("$", "version"), "", "print the version"),
         Option("help", ("h", "?", "help"), "", "print this text"),
         Option("help", ("help-all",), "", "print this text, with every option"),
     ]
     if command.forms:
         wanted += [
-            Option("output-as", ("output-as",), "value", f"the form: {', '.join(command.forms)}", "FORM"),
-            Option("output-to", ("output-to",), "value", "write to this file instead of standard output", "FILE", EXIT_ERROR),
-            Option("text-fancy", ("text-fancy",)),
+            Option("output-as", ("output-as",), "value", f"the form: {', '.join(command.forms)}", "FORM", yields=True),
+            Option(
+                "output-to",
+                ("output-to",),
+                "value",
+                "write to this file instead of standard output",
+                "FILE",
+                EXIT_ERROR,
+                yields=True,
+            ),
+            Option("text-fancy", ("text-fancy",), yields=True),
         ]
     taken = {name for item in tool_options for name in item.names}
     for item in wanted:
@@ -162,6 +182,7 @@ def _parse_long_option(
         if name in options_by_name
         else [item for key, item in options_by_name.items() if key.startswith(name)]
     )
+    found = [item for item in found if not item.yields] or found
     if not found and name.startswith("help-") and "help" in options_by_name:
         found = [options_by_name["help"]]  # Treat Pacemaker's --help-all and other --help-GROUP options as --help.
     if len({item.key for item in found}) != 1:

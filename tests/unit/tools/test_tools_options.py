@@ -88,6 +88,14 @@ def test_ambiguous_option_abbreviation_is_refused() -> None:
 
 
 @pytest.mark.parametrize(
+    ("word", "key"),
+    [("--q", "query"), ("--sc=nodes", "scope"), ("--o=nodes", "scope"), ("--t=5", "timeout"), ("--scor", "score")],
+)
+def test_abbreviation_that_pacemaker_2_accepts_is_not_made_ambiguous_by_a_later_option(word: str, key: str) -> None:
+    assert key in parse_options([word], import_command_module("cibadmin").COMMAND.options())
+
+
+@pytest.mark.parametrize(
     ("words", "rest"), [(["-S", "-D", "3"], ["--single-node", "--replace"]), (["-D", "web"], ["--replace", "--", "web"])]
 )
 def test_number_after_the_crm_report_depth_option_is_not_taken_as_the_report_name(words: list[str], rest: list[str]) -> None:

@@ -20,7 +20,7 @@ from standfast.base.exit_codes import (
 )
 from standfast.base.report import Refused, error
 from standfast.cli.manager_client import ManagerClient
-from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.option_parser import CommandLineDefinition, Option, ParsedOptions, option
 from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.xml_text import elements, format_tag, xpath_literal
 
@@ -76,7 +76,7 @@ COMMAND = CommandLineDefinition(
             option("allow-create", "c", "allow-create", text="with --modify: add what is missing"),
             option("alone", "n", "no-children", text="with --query: omit child elements"),
             option("path", "e", "node-path", text="with --xpath: print the paths of the matches"),
-            option("score", "score", text="value++ and value+=N increment the current value"),
+            Option("score", ("score",), text="value++ and value+=N increment the current value", yields=True),
             option("force", "f", "force", text="proceed even if it is dangerous, or the input is older"),
             option("user", "U", "user", value="USER", text="with the rights of this user (root only)"),
             option("access", "S", "show-access", takes="maybe", value="FORM",
