@@ -183,6 +183,7 @@ def test_health_check_is_changed_and_removed_without_moving_the_address(pair: La
     watch, since_s = pair.watch(), time.monotonic()
 
     first.type("crm resource param web-check set check http://127.0.0.1:8080/health")
+    assert "elsewhere" in first.type("crm script show followed-ip")
     first.type("crm configure set web-check.monitor.interval 5s")
     assert "interval=5s" in first.type("crm configure show web-check")
     wait_until("the new check has run", lambda: "8080" in first.type("crm doctor", check=False), SETTLE_S_MAX, 1)
