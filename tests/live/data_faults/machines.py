@@ -75,10 +75,10 @@ class Machine:
         file.write_text(text)
         file.chmod(mode)
 
-    def type(self, commands: str, *, is_logged: bool = True) -> Answer:
+    def type(self, commands: str, *, is_logged: bool = True, limit_s: int = COMMAND_S_MAX) -> Answer:
         """Run shell commands as root, and return the exit code of the last one with the output of all."""
         enter = ["nsenter", "-t", str(self._systemd_pid), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w"]
-        shell = ["timeout", "-k5", str(COMMAND_S_MAX), "bash", "-c", f"cd /tmp\n{commands}"]
+        shell = ["timeout", "-k5", str(limit_s), "bash", "-c", f"cd /tmp\n{commands}"]
         begun_s = time.monotonic()
         # The output goes to a file, because a server that the commands start would keep a pipe open.
         with tempfile.TemporaryFile("w+", errors="replace") as output:
@@ -96,9 +96,9 @@ class Machine:
             self._log(f"{self.name}# {commands}\n{answer.output}[exit code {exit_code} after {time.monotonic() - begun_s:.1f} s]")
         return answer
 
-    def must(self, commands: str) -> str:
+    def must(self, commands: str, limit_s: int = COMMAND_S_MAX) -> str:
         """Run shell commands, and return their output. Raise RuntimeError if the last one fails."""
-        answer = self.type(commands)
+        answer = self.type(commands, limit_s=limit_s)
         if answer.exit_code:
             raise RuntimeError(f"{self.name}# {commands.splitlines()[-1]}: exit code {answer.exit_code}: {answer.output[-300:]}")
         return answer.output

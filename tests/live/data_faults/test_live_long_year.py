@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.live.data_faults import product, test_live_long_written_histories
-from tests.live.data_faults.cluster import NAMES, START_S, Cluster
+from tests.live.data_faults.cluster import NAMES, START_S, Cluster, on_each
 from tests.live.data_faults.guide import Guide, Typed
 from tests.live.data_faults.histories import SetUp
 from tests.live.data_faults.machines import Machine, Site
@@ -24,17 +24,18 @@ from tests.packages import systems
 
 pytestmark = test_live_long_written_histories.pytestmark
 
-_NEXT_RELEASE = """
+NEXT_RELEASE = """
 printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d
 apt-get install -y pgbackrest
 printf '[global]\\nrepo1-path=/srv/backup\\n[main]\\npg1-path=/var/lib/postgresql/15/main\\n' > /etc/pgbackrest.conf
 echo 'deb http://deb.debian.org/debian trixie main' > /etc/apt/sources.list.d/trixie.list; apt-get update
 apt-get install -y -o Dpkg::Options::=--force-confold postgresql-17
-apt-get install -y --download-only mariadb-server mariadb-backup
-[ ! -d /etc/postgresql/17/main ] || pg_dropcluster 17 main
+apt-get purge -y postgresql-17
+apt-get install -y --download-only postgresql-17 mariadb-server mariadb-backup
 rm /usr/sbin/policy-rc.d; systemctl disable postgresql
 """
-"""Debian 13's PostgreSQL beside that of Debian 12, and the packages of its MariaDB, which a host installs itself."""
+"""The packages of Debian 13's servers, which a host installs itself. The libraries that they need are installed already."""
+_INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-download"
 
 
 class Year:
@@ -178,6 +179,7 @@ END"""
         primary, replica = self.roles()
         stopped_s = time.monotonic()
         primary.must("crm database stop --yes")
+        on_each((primary, replica), lambda host: host.must(f"{_INSTALL} postgresql-17"))
         primary.must("pg_upgradecluster 15 main")
         primary.must("crm database source version=17 --yes")
         self.assert_is_whole()
@@ -191,7 +193,7 @@ END"""
 
 
 class MariadbYear(Year):
-    _UPGRADE = "DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-download mariadb-server mariadb-backup"
+    _UPGRADE = f"{_INSTALL} mariadb-server mariadb-backup"
     _BACKUP = "mariadb-backup --target-dir=/srv/backup/full"
     unusual_settings = "printf '[mysqld]\\nlog_bin = own-name\\nbinlog_format = STATEMENT\\n' > /etc/mysql/conf.d/own.cnf"
     log_in = f"mariadb -h {ADDRESS} -u my_shop -p{{}} my_shop -e 'create table orders (n int)'"
@@ -265,7 +267,7 @@ class SiteWithBackups(Site):
 def new_pair(database: str) -> Iterator[Year]:
     tested = product.prepare()
     source, *below = tested.layers
-    layers = (source, product._layer(below, _NEXT_RELEASE, {}), *below)
+    layers = (source, product._layer(below, NEXT_RELEASE, {}), *below)
     logs = systems.BUILD / "data-faults" / tested.name / f"year-of-{database}"
     logs.mkdir(parents=True, exist_ok=True)
     site = SiteWithBackups(NAMES, layers, Log(logs / "played.log"), drops_page_cache=True)

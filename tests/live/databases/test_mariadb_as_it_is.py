@@ -16,6 +16,7 @@ import pytest
 from standfast.base.report import Refused
 from standfast.host.database_sessions import Session, mariadb_administrator, mariadb_session
 from standfast.host.mariadb_client import parse_gtids
+from standfast.host.other_user import acting_as
 from standfast.shell.databases import mariadb_copy, mariadb_server
 from standfast.shell.databases.mariadb_host import MariadbHost
 from standfast.shell.databases.mariadb_server import Instance, MariadbServer, find_instance
@@ -101,6 +102,28 @@ def test_setting_that_others_may_rely_on_is_refused_by_name(instance: Instance, 
             ask(f"SET GLOBAL {name} = {usual}")
 
 
+@pytest.mark.parametrize(("line", "reason"), [("datadir = /tmp", "datadir has changed"), ("innodb_typo = 1", "innodb_typo")])
+def test_server_that_might_not_come_back_from_its_restart_is_refused(instance: Instance, line: str, reason: str) -> None:
+    before = instance.config.read_text()
+    instance.config.write_text(f"{before}{line}\n")
+    try:
+        with pytest.raises(Refused, match=reason):
+            server_of(instance).survey(LOGIN)
+    finally:
+        instance.config.write_text(before)
+
+
+def test_server_is_described_before_it_has_a_replication_user(instance: Instance, parameters: dict[str, str]) -> None:
+    host = MariadbHost(parameters | {"replication_user": "nobody"}, "test-node-1", is_adopted=False)
+    assert host.describe().version == host.installed_version()
+    assert host.data_bytes()[""] > host.data.joinpath("ibdata1").stat().st_size
+
+
+def test_data_directory_of_another_running_server_is_not_taken(instance: Instance, parameters: dict[str, str]) -> None:
+    other = parameters | {"config": "/etc/other.cnf", "replication_port": "3399"}
+    assert parameters["datadir"] in MariadbHost(other, "test-node-2").rival()
+
+
 def test_servers_that_share_their_settings_file_are_not_mistaken_for_each_other(
     instance: Instance, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -134,22 +157,24 @@ def test_copy_of_a_server_that_is_written_to_is_exact_at_its_position(
     folder, key, done = instance.config.with_name(f"copy-{uses_backup_tool}"), bytes(32), threading.Event()
     folder.mkdir()
     shutil.chown(folder, "mysql")
+    lost_and_found = Path(parameters["datadir"], "lost+found")
 
     def write(ask: Session) -> None:
         for number in itertools.takewhile(lambda _: not done.wait(0.002), itertools.count()):
             ask("INSERT INTO shop.written VALUES (%s, REPEAT('x', 2000))", number)
+
+    def send() -> None:
+        with acting_as("mysql"):
+            mariadb_copy.send_copy(parameters, mariadb_copy.SealedStream(sending, key), uses_backup_tool=uses_backup_tool)
 
     sending, receiving = socket.socketpair()
     with as_root(instance) as ask, sending, receiving, ThreadPoolExecutor() as pool:
         ask("TRUNCATE shop.written")
         expected = [ask(query) for query in CHECKSUMS]
         ((_, _, first_sequence),) = parse_gtids(ask("SELECT @@gtid_binlog_pos AS position")[0]["position"])
+        lost_and_found.mkdir(mode=0o700)
         writer = pool.submit(write, ask)
-        sender = multiprocessing.get_context("fork").Process(
-            target=mariadb_copy.send_copy,
-            args=(parameters, mariadb_copy.SealedStream(sending, key)),
-            kwargs={"uses_backup_tool": uses_backup_tool},
-        )
+        sender = multiprocessing.get_context("fork").Process(target=send)
         sender.start()
         try:
             stream = mariadb_copy.SealedStream(receiving, key)
@@ -157,6 +182,7 @@ def test_copy_of_a_server_that_is_written_to_is_exact_at_its_position(
         finally:
             done.set()
             sender.kill()
+            lost_and_found.rmdir()
         writer.result()
 
     host = MariadbHost(parameters, "test-node-2")

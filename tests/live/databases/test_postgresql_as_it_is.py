@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import contextlib
+import re
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -14,7 +16,7 @@ from standfast.host.other_user import acting_as
 from standfast.shell.databases import data_folders
 from standfast.shell.databases.data_folders import NewFolders
 from standfast.shell.databases.database_status import Database
-from standfast.shell.databases.new_source import present_server
+from standfast.shell.databases.new_source import chosen_server
 from standfast.shell.databases.postgresql_host import PostgresqlHost
 from standfast.shell.databases.postgresql_server import Instance, PostgresqlServer, find_instance
 from standfast.shell.databases.undo import Undo
@@ -80,6 +82,51 @@ def test_server_whose_files_have_an_error_is_refused_before_any_restart(instance
         rules.write_text(before)
 
 
+@contextlib.contextmanager
+def edited(path: Path, change: Callable[[str], str]) -> Iterator[None]:
+    before = path.read_text()
+    path.write_text(change(before))
+    try:
+        yield
+    finally:
+        path.write_text(before)
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("shared_buffers = 900GB", "shared_buffers has changed"),
+        ("data_directory = '/tmp'", "data_directory has changed"),
+        ("shared_preload_libraries = 'hstore, timescaledb'", "the library timescaledb is not installed"),
+        ("session_preload_libraries = '$libdir/auto_explian'", "auto_explian is not installed"),
+    ],
+)
+def test_server_that_might_not_come_back_from_its_restart_is_refused(instance: Instance, line: str, reason: str) -> None:
+    with edited(instance.config, lambda text: f"{text}{line}\n"), pytest.raises(Refused, match=reason):
+        server_of(instance).survey(LOGIN)
+
+
+def test_pending_change_of_a_setting_that_is_corrected_anyway_is_no_obstacle(instance: Instance) -> None:
+    with edited(instance.config, lambda text: f"{text}listen_addresses = '*'\n"):
+        assert server_of(instance).survey(LOGIN).needs_restart
+
+
+def test_line_whose_removal_needs_a_restart_is_no_error(instance: Instance) -> None:
+    with edited(instance.config, lambda text: re.sub(r"(?m)^max_connections.*", "", text)):
+        PostgresqlHost(parameters_of(instance)).check_settings()
+
+
+def test_settings_include_files_with_odd_names_and_the_lists_of_pg_hba(instance: Instance) -> None:
+    files = [instance.data / name for name in ("Zoë's own.conf", "admins")]
+    for file in files:
+        file.write_text("# Nothing yet.\n")
+    with (
+        edited(instance.config, lambda text: f"{text}include = 'Zoë''s own.conf'  # by hand\n"),
+        edited(instance.data / "pg_hba.conf", lambda text: f"{text}host all app,@admins 192.0.2.0/24 md5\n"),
+    ):
+        assert set(map(str, files)) < PostgresqlHost(parameters_of(instance)).settings().digests().keys()
+
+
 def test_server_that_was_started_by_hand_is_restarted_with_the_same_options(instance: Instance) -> None:
     instance.stop()
     instance.start(instance.launch()._replace(arguments=("-c", "work_mem=7MB")))
@@ -93,7 +140,7 @@ def test_stopped_server_outside_the_packages_folders_is_found_by_its_resources_p
     database, launch = Database("pg", "pg-clone", "pgsql", parameters_of(instance)), instance.launch()
     instance.stop()
     try:
-        assert find_instance(present_server(database), []) == instance
+        assert find_instance(chosen_server(database, {}), []) == instance
     finally:
         instance.start(launch)
 
@@ -124,6 +171,9 @@ def test_copy_onto_a_mount_point_with_a_tablespace_is_exact_and_keeps_the_old_da
         host = PostgresqlHost(given)
         description = host.describe()
         assert "the extension hstore" in description.needed_files.values()
+        sizes = host.data_bytes()
+        execute(instance, "CREATE UNLOGGED TABLE carts TABLESPACE far AS SELECT generate_series(1, 100000)")
+        assert 100_000 < sizes[str(far)] <= host.data_bytes()[str(far)] < sizes[str(far)] + 1_000_000 < sizes[""]
         assert not list(description.obstacles("test-node-1", host.installed_version()))
 
         # The copy replaces its own source, because a tablespace has the same path on both hosts.
@@ -132,7 +182,8 @@ def test_copy_onto_a_mount_point_with_a_tablespace_is_exact_and_keeps_the_old_da
         with folders.made("postgres"):
             assert list(host.copy(None, description, folders))
             instance.stop()
-            old_data, old_tablespace = folders.exchange("postgres")
+            folders.exchange("postgres")
+            old_data, old_tablespace = folders.with_old_data()
             host.finish_copy(description, old_data)
         instance.start(instance.launch())
         with postgresql_session(given, "postgres") as ask:

@@ -16,6 +16,8 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Refused
+from standfast.runtime.databases.postgresql_files import PostgresqlFiles
+from standfast.runtime.databases.postgresql_rewind import Rewind
 from standfast.shell.databases import (
     answer_request,
     data_folders,
@@ -209,6 +211,45 @@ def test_folder_that_the_primary_names_is_not_taken_if_it_has_somebody_elses_fil
     (disk / "backups").mkdir()
     with pytest.raises(Refused, match="disk is not empty"), folders.made(OTHER_USER):
         folders.exchange(OTHER_USER)
+
+
+@needs_root
+def test_mount_point_keeps_its_lost_and_found_and_the_server_owns_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (data := tmp_path / "main").joinpath("lost+found/#12").mkdir(parents=True)
+    monkeypatch.setattr(data_folders, "_is_mount_point", lambda _: True)
+    folders = NewFolders(data, [], "tmp", ".old")
+    with folders.made(OTHER_USER):
+        for name in ("lost+found", "base"):
+            (folders.new(data) / name).mkdir()
+        folders.exchange(OTHER_USER)
+    assert sorted(str(path.relative_to(data)) for path in data.rglob("*")) == ["base", "lost+found", "lost+found/#12"]
+    assert (data / "lost+found").owner() == OTHER_USER
+
+
+def test_room_is_counted_for_each_disk_and_includes_what_a_killed_copy_has_left(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data, space = tmp_path / "main", tmp_path / "space"
+    usage = shutil.disk_usage(tmp_path)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage._replace(free=data_folders.RESERVE_BYTES + 1000))
+    folders = NewFolders(data, [space], "tmp", ".old")
+    folders.require_room({data: 600, space: 400})
+    with pytest.raises(Refused, match="does not fit"):
+        folders.require_room({data: 600, space: 600})
+    folders.new(data).mkdir()
+    (folders.new(data) / "part").write_bytes(bytes(200))
+    folders.require_room({data: 600, space: 600})
+
+
+@pytest.mark.parametrize(("name", "reason"), [("PG_15_1", "another version"), ("pgsql_tmp.old-1", "the old data")])
+def test_rewind_does_not_begin_if_a_tablespace_has_other_data(tmp_path: Path, name: str, reason: str) -> None:
+    for each in ("data/pg_tblspc", "space/PG_17_2", f"space/{name}"):
+        (tmp_path / each).mkdir(parents=True)
+    (tmp_path / "data/pg_tblspc/16384").symlink_to(tmp_path / "space")
+    paths = {"pgdata": "data", "tmpdir": "tmp", "pgctl": "pg_ctl"}
+    rewind = Rewind(PostgresqlFiles({key: str(tmp_path / path) for key, path in paths.items()}))
+    rewind._rewind("host=127.0.0.1")
+    assert reason in rewind.failure
 
 
 def test_tablespace_may_be_a_link(tmp_path: Path) -> None:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import getpass
+import os
+import re
 import shutil
 import signal
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Mapping
 from copy import deepcopy
 from pathlib import Path
 
@@ -38,13 +41,14 @@ from standfast.shell.databases import (
     mariadb_copy,
     new_source,
     rebuild,
+    replica_check,
     secure_sql,
     status_report,
     switchover,
 )
 from standfast.shell.databases.data_folders import NewFolders
-from standfast.shell.databases.database_status import read_status, require_database
-from standfast.shell.databases.peer_requests import Answer, Peer
+from standfast.shell.databases.database_status import Database, read_status, require_database
+from standfast.shell.databases.peer_requests import Answer, CheckHost, Peer
 from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress, Login, Survey
 from standfast.shell.databases.settings_files import Settings, read_files, replace_file
@@ -146,6 +150,20 @@ class Host:
     def answer(self) -> Answer:
         return Answer(self.primary)
 
+    def describe(self) -> Description:
+        return self.primary
+
+    def data_bytes(self) -> Mapping[str, int]:
+        return self.primary.data_bytes
+
+    def check(self, request: CheckHost) -> Answer:
+        """Answer as the other host would."""
+        try:
+            replica_check.refuse_unfit_host(self, request.primary, request.primary_node)
+        except Refused as refused:
+            return Answer(refusal=refused.reports[0][2:5])
+        return Answer()
+
     def is_running(self) -> bool:
         return True
 
@@ -208,6 +226,8 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(first_primary, "local_server", lambda *_: made)
     monkeypatch.setattr(first_primary, "addresses_of", lambda _: ["192.0.2.2"])
     monkeypatch.setattr(credentials, "store_secrets", lambda *_: None)
+    monkeypatch.setattr(replica_check, "host_with", lambda *_, **__: made)
+    monkeypatch.setattr(replica_check, "ask_nodes", lambda _, __, nodes, request: dict.fromkeys(nodes, made.check(request)))
     monkeypatch.setattr(rebuild, "server_host", lambda *_: made)
     monkeypatch.setattr(Peer, "ask", lambda *_: made.answer())
     for module in (first_primary, rebuild):
@@ -293,7 +313,7 @@ def test_init_warns_if_both_sides_of_a_split_would_acknowledge_writes(
 
 @pytest.mark.not_repeated("restricted", "apply refuses a user who cannot see the whole configuration")
 def test_apply_of_the_scripts_line_keeps_what_init_has_learned_from_the_server(host: Host, tmp_path: Path) -> None:
-    host.found = host.found._replace(parameters={"pgport": "5433", "pgdata": "/srv/pg", "repuser": "standfast_replication"})
+    host.found = host.found._replace(parameters={"pgport": "5433", "pgdata": "/srv", "repuser": "standfast_replication"})
     shell, manager = empty_cluster()
     manager.rate(ONE, "1000", "")
     assert shell.run("database", "init", *SCRIPT)[0]
@@ -302,7 +322,7 @@ def test_apply_of_the_scripts_line_keeps_what_init_has_learned_from_the_server(h
     is_good, printed, said = shell.run("configure", "apply", str(tmp_path / "cluster.crm"), "--yes")
     assert is_good, said
     assert sorted(shell.run("configure", "show", "pg")[1].split()) == sorted(before.split())
-    assert "pg keeps pgdata=/srv/pg" in printed + said
+    assert "pg keeps pgdata=/srv" in printed + said
     assert "pg-awaits-copy-on-test-node-2" in manager.constraints()
 
 
@@ -365,15 +385,44 @@ def test_unlogged_tables_are_listed_and_need_a_consent_of_their_own(host: Host) 
     assert shell.run("database", "init", *SCRIPT, "volatile-tables=lose")[0]
 
 
-@pytest.mark.parametrize(
-    ("primary", "reason"),
-    [
-        (Description("17"), "runs version 17, but this host has 15"),
-        (Description("15", "s390"), "has the architecture s390"),
-        (Description("15", needed_files={"/nonexistent/postgis.control": "the extension postgis"}), "postgis is not installed"),
-        (Description("15", locales=("xx_XX.UTF-8",)), "the locale xx_XX.UTF-8 is not installed"),
-    ],
-)
+UNFIT_PRIMARIES = [
+    (Description("17"), "runs version 17, but this host has 15"),
+    (Description("15", "s390"), "has the architecture s390"),
+    (Description("15", needed_files={"/nonexistent/postgis.control": "the extension postgis"}), "postgis is not installed"),
+    (Description("15", locales=("xx_XX.UTF-8",)), "the locale xx_XX.UTF-8 is not installed"),
+    (Description("15", data_bytes={"": 2**60}), "does not fit"),
+]
+
+
+@pytest.mark.parametrize(("primary", "reason"), UNFIT_PRIMARIES)
+def test_init_with_a_copy_changes_nothing_if_the_replica_could_not_follow(host: Host, primary: Description, reason: str) -> None:
+    host.primary = primary
+    shell, manager = empty_cluster()
+    manager.rate(ONE, "1000", "")
+    is_good, _, said = shell.run("database", "init", *SCRIPT, "--copy")
+    assert (is_good, host.steps, manager.primitives(), reason in said) == (False, [], {}, True)
+    is_good, _, said = shell.run("database", "init", *SCRIPT)
+    assert (is_good, reason in said) == (True, True)
+
+
+def test_init_with_a_copy_changes_nothing_while_the_other_host_is_offline(host: Host) -> None:
+    shell, manager = empty_cluster()
+    root = manager.question().root
+    root.find(f"status/node_state[@uname='{TWO}']").attrib.update({"in_ccm": "false", "crmd": "offline", "join": "down"})
+    manager.store(root)
+    assert f"{TWO} is offline" in shell.run("database", "init", *SCRIPT, "--copy")[2]
+    assert host.steps == []
+
+
+def test_init_does_not_stop_a_server_whose_disk_is_full(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    host.found = host.found._replace(parameters={"pgdata": str(host.data)})
+    usage = shutil.disk_usage(host.data)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage._replace(free=10**6))
+    assert "is too full" in empty_cluster()[0].run("database", "init", *SCRIPT)[2]
+    assert host.steps == []
+
+
+@pytest.mark.parametrize(("primary", "reason"), UNFIT_PRIMARIES)
 def test_replica_that_could_not_follow_is_refused_before_anything_changes(host: Host, primary: Description, reason: str) -> None:
     host.primary = primary
     shell, _ = pair()
@@ -703,9 +752,29 @@ def test_signal_does_not_leave_a_rebuild_with_neither_copy_in_place(host: Host, 
     assert (host.folders(), host.steps[-1]) == ({"main": f"from {TWO}", "main.old": "old"}, "finish")
 
 
-def test_rebuild_on_a_mount_point_says_that_the_old_data_is_not_safe_there(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_small", [True, False])
+def test_rebuild_carries_old_data_off_a_mount_point_or_says_that_it_is_not_safe_there(
+    host: Host, monkeypatch: pytest.MonkeyPatch, is_small: bool
+) -> None:
+    def rename(source: Path, target: Path) -> None:
+        if target.name.startswith("main.old"):
+            raise OSError(errno.EXDEV, "another disk")
+        os.rename(source, target)
+
     monkeypatch.setattr(data_folders, "_is_mount_point", lambda _: True)
-    assert "a rewind after a failover would delete it" in pair()[0].run("database", "rebuild", "--yes")[1]
+    monkeypatch.setattr(data_folders, "_is_in_memory", lambda _: False)
+    monkeypatch.setattr(data_folders, "CARRIED_BYTES_MAX", 100 if is_small else 1)
+    monkeypatch.setattr(Path, "rename", rename)
+    printed = pair()[0].run("database", "rebuild", "--yes")[1]
+    assert ("a rewind after a failover would delete it" in printed) != is_small
+    assert Path(re.findall(r"The old data is in (\S+)\. ", printed)[0], "rows").read_text() == "old"
+    assert len(list(host.data.iterdir())) == (1 if is_small else 2)
+
+
+def test_upgraded_source_is_the_debian_cluster_of_the_same_name() -> None:
+    database = Database("pg", "pg-clone", "pgsql", {"config": "/etc/postgresql/15/shop/postgresql.conf"})
+    assert new_source.chosen_server(database, {"version": "17"})["config"] == "/etc/postgresql/17/shop/postgresql.conf"
+    assert new_source.chosen_server(database, {"port": "5440"}) == {"port": "5440"}
 
 
 def pair_with_a_locked_server() -> tuple[Shell, SchedulingManager]:

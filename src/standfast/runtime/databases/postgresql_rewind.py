@@ -49,6 +49,10 @@ class Rewind:
         if any(next(self._files.data.glob(f"{place}pgsql_tmp.old-*"), None) for place in ("", "pg_tblspc/*/", "pg_wal/")):
             self.failure = "a rewind would delete the old data that a rebuild has set aside"
             return
+        # pg_rewind treats all of a tablespace's folder as its own, although each major version has only a subfolder there.
+        if any(len(list(place.glob("PG_*"))) > 1 for place in self._files.data.glob("pg_tblspc/*")):
+            self.failure = "a rewind would overwrite the files that another version of PostgreSQL has in a tablespace"
+            return
         try:
             # A missing right, setting or log segment shows in the trial, which changes nothing.
             if fork := _FORK.search(self._run(source, "--dry-run")):

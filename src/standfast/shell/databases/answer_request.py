@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 from lxml import etree
+from msgspec.structs import replace
 
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
@@ -19,6 +20,7 @@ from standfast.crm_language.configuration import Configuration
 from standfast.shell.databases import peer_requests as requests
 from standfast.shell.databases.database_status import Database, require_database
 from standfast.shell.databases.host_preparation import (
+    host_with,
     install_certificate,
     old_suffix,
     own_addresses,
@@ -30,6 +32,7 @@ from standfast.shell.databases.mariadb_host import MariadbHost
 from standfast.shell.databases.peer_requests import Answer, Request
 from standfast.shell.databases.postgresql_host import PostgresqlHost
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, QUOTED_LINES_MAX
+from standfast.shell.databases.replica_check import UNCONFIGURED, refuse_unfit_host
 from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import ServerHost
 from standfast.shell.databases.undo import all_or_nothing
@@ -40,6 +43,9 @@ DURATION_S_MAX = 120
 
 
 def answer(request: Request, database: Database, node: str, configuration: Configuration) -> Answer:
+    if isinstance(request, requests.CheckHost):
+        refuse_unfit_host(host_with(request.agent_type, request.parameters, node), request.primary, request.primary_node)
+        return Answer()
     if isinstance(request, requests.Rebuild):
         _start_rebuild(database)
         return Answer()
@@ -47,8 +53,8 @@ def answer(request: Request, database: Database, node: str, configuration: Confi
         return Answer(lines=_rebuild_result(database))
     host = server_host(database, node)
     match request:
-        case requests.Describe():
-            return Answer(host.describe())
+        case requests.Describe(with_size):
+            return Answer(replace(host.describe(), data_bytes=host.data_bytes() if with_size else {}))
         case requests.Examine(is_before_restart):
             if is_before_restart:
                 host.check_settings()
@@ -79,7 +85,7 @@ def answer(request: Request, database: Database, node: str, configuration: Confi
 
 def refuse_repetition(request: Request, sealed: str) -> None:
     """Raise Refused if a request that changes this host has come before. Whoever can write attributes could publish it again."""
-    if isinstance(request, requests.Describe | requests.Examine | requests.RebuildResult):
+    if isinstance(request, requests.Describe | requests.CheckHost | requests.Examine | requests.RebuildResult):
         return
     folder = Path(STATE_DIR, "database-requests")
     folder.mkdir(mode=0o700, exist_ok=True)
@@ -125,7 +131,7 @@ def main() -> None:
         with Connection("manager", run_dir) as manager:
             node, xml = manager.call("node.local")["name"], manager.call("cib.query")["xml"]
         configuration = Configuration(etree.fromstring(xml.encode(), etree.XMLParser(resolve_entities=False, huge_tree=True)))
-        database = require_database(configuration, name)
+        database = require_database(configuration, name) if name else UNCONFIGURED
         key = requests.sealing_key(database)
     except Refused as refused:
         sys.exit(refused.reports[0].as_one_line())
@@ -134,6 +140,8 @@ def main() -> None:
     try:
         with reporting_file_errors():
             request = msgspec.msgpack.decode(encoded, type=Request)
+            if isinstance(request, requests.CheckHost) != (database is UNCONFIGURED):
+                sys.exit("it was not sealed with the key for its kind")
             refuse_repetition(request, sealed)
             result = answer(request, database, node, configuration)
         word = requests.seal(key, f"{node} {text}", result)

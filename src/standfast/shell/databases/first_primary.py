@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 import secrets
+import shutil
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -25,7 +26,7 @@ from standfast.base.database_records import (
     rebuild_command,
 )
 from standfast.base.exit_codes import EXIT_USAGE
-from standfast.base.report import Refused, Severity, error
+from standfast.base.report import Refused, Report, Severity, error
 from standfast.base.secret_uses import REPLICATION_KEY
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.crm_language.adopted_databases import REPLICATION_USER, drop_check_as_root
@@ -37,6 +38,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.shell.agent_lookup import providers
 from standfast.shell.databases import credentials, mariadb_server, postgresql_server
 from standfast.shell.databases.application import APPLICATION_PARAMETERS, wanted_application
+from standfast.shell.databases.data_folders import RESERVE_BYTES, megabytes
 from standfast.shell.databases.database_status import (
     Database,
     add_copy_ban,
@@ -48,6 +50,7 @@ from standfast.shell.databases.host_names import addresses_of
 from standfast.shell.databases.host_preparation import own_addresses, require_root
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.rebuild import rebuild_others
+from standfast.shell.databases.replica_check import obstacles_on_other_hosts
 from standfast.shell.databases.server_host import LocalServer, Login, Survey
 from standfast.shell.databases.undo import Undo, all_or_nothing, uninterrupted
 from standfast.shell.editing import configuration_attributes as attributes
@@ -73,7 +76,8 @@ _LOGIN_PATTERN = re.compile(r"[\w.+/@:,%-]+", re.ASCII)
 def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str, str], *, is_agreed: bool, copies: bool) -> bool:
     """Prepare this host's server, run the script `kind` with the parameters `given`, and wait until the cluster has it.
 
-    If it `copies`, the other hosts are rebuilt afterwards. The primary stays even if that fails.
+    If it `copies`, the other hosts must be fit to follow, and are rebuilt afterwards. The primary stays even if that fails.
+    Otherwise an unfit host only causes a warning, because there is time to mend it before its `crm database rebuild`.
     """
     require_root()
     application = wanted_application(given)
@@ -97,6 +101,7 @@ def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str,
         errors = [report for report in level.problems_in_pending_edit() if report.severity is Severity.ERROR]
         if errors and not session.options.is_forced:
             raise Refused(*errors)
+        warnings = _examine_hosts(session, require_database(level.edit.now, name), survey, nodes, copies=copies)
         risk = split_brain_warning(level.edit.now.root, is_two_node=is_two_node(), has_third_vote=has_third_vote())
         more = [f"copy the data and the settings to {english_list(nodes[1:])}, and set the old ones there aside"] * copies
         if application:
@@ -104,8 +109,8 @@ def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str,
             more.insert(0, f"create the database and the user {application.name}, who connects from {application.clients}")
         heading = f"To make {local} the primary of {name}: {survey.title}"
         session.output.progress("\n".join([heading, *adoption.plan(survey, more)]))
-        if risk:
-            session.output.say(risk)
+        for report in filter(None, (*warnings, risk)):
+            session.output.say(report)
         if not adoption.is_agreed(survey, given, is_agreed=is_agreed):
             return False
         credentials.create_credentials(session, name, server.secret_parameter, server.secret(login))
@@ -260,6 +265,21 @@ def _nodes(configuration: Configuration, given: Mapping[str, str], local: str) -
     if len(nodes) < 2:
         raise Refused(error("database.nodes", "a replica needs a second node", "", "crm cluster invite"))
     return [local, *(node for node in nodes if node != local)]
+
+
+def _examine_hosts(
+    session: CommandContext, database: Database, survey: Survey, nodes: Sequence[str], *, copies: bool
+) -> list[Report]:
+    """Return warnings about the other hosts. Raise Refused if one is unfit for a copy that is due, or if this disk is full."""
+    for folder in (survey.parameters[name] for name in ("pgdata", "datadir") if name in survey.parameters):
+        # A server can keep running on a full disk, but would not start again.
+        if (free_bytes := shutil.disk_usage(folder).free) < RESERVE_BYTES:
+            why, remedy = f"only {megabytes(free_bytes)} are free", f"free {megabytes(RESERVE_BYTES)} or more"
+            raise Refused(error("database.no-room", f"the disk of {folder} is too full", why, remedy))
+    obstacles = obstacles_on_other_hosts(session, database, nodes)
+    if copies and any(each.severity is Severity.ERROR for each in obstacles):
+        raise Refused(*obstacles)
+    return [each._replace(severity=Severity.WARNING) for each in obstacles]
 
 
 def _set_property(selector: AttributeSelector, value: str | None, configuration: Configuration) -> None:

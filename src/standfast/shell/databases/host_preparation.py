@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from standfast.base.database_records import is_replicated_postgresql, is_scripted_mariadb
@@ -35,15 +35,20 @@ def has_server_host(database: Database) -> bool:
 
 def server_host(database: Database, node: str) -> ServerHost:
     """Return the local host of `database`. Raise Refused for a kind of database whose files Standfast does not know."""
-    from standfast.shell.databases.mariadb_host import MariadbHost
-    from standfast.shell.databases.postgresql_host import PostgresqlHost
-
     require_root()
     if not has_server_host(database):
         why = "this works for the agent pgsql, and for the script mariadb"
         raise Refused(error("database.kind", f"Standfast does not know the files of {database.id}", why))
     parameters = secret_files.parameters_for_manual_run(database.id, database.parameters, "start")
-    return PostgresqlHost(parameters) if database.agent_type == "pgsql" else MariadbHost(parameters, node)
+    return host_with(database.agent_type, parameters, node)
+
+
+def host_with(agent_type: str, parameters: Mapping[str, str], node: str, *, is_adopted: bool = True) -> ServerHost:
+    """Return the local host of a server with these parameters. Only a server that `is_adopted` has the replication user."""
+    from standfast.shell.databases.mariadb_host import MariadbHost
+    from standfast.shell.databases.postgresql_host import PostgresqlHost
+
+    return PostgresqlHost(parameters) if agent_type == "pgsql" else MariadbHost(parameters, node, is_adopted=is_adopted)
 
 
 def own_addresses(database: Database, node: str, nodes: Iterable[str]) -> tuple[str, ...]:

@@ -31,6 +31,7 @@ from standfast.host.database_sessions import Session, mariadb_session
 from standfast.host.database_settings import mariadb_settings
 from standfast.host.mariadb_client import format_gtids, parse_gtids
 from standfast.host.other_user import acting_as, process_options
+from standfast.shell.databases.data_folders import LOST_AND_FOUND
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, program_failed, run
 from standfast.shell.databases.server_host import CopyProgress, refusal
 
@@ -124,6 +125,11 @@ def refuse_files_elsewhere(now: Mapping[str, str]) -> None:
         )
 
 
+def options_for_data_in(folder: Path) -> list[str]:
+    """Return the options that keep a server in `folder`, away from the data that its settings name."""
+    return [f"--{name}={folder}" for name in ("datadir", *FOLDERS_OF_DATA)]
+
+
 def has_backup_tool() -> bool:
     return all(shutil.which(name, path=os.defpath) for name in (BACKUP_TOOL, UNPACKER))
 
@@ -155,6 +161,7 @@ def _send_backup(parameters: Mapping[str, str], files: FileSender, stream: Seale
     """Send the output of mariadb-backup, which has the position inside."""
     command = [BACKUP_TOOL, f"--defaults-file={parameters['config']}", "--backup", "--stream=xbstream"]
     command += [f"--{name}={parameters[name]}" for name in ("socket", "datadir")] + [f"--user={parameters['replication_user']}"]
+    command.append(f"--databases-exclude={LOST_AND_FOUND}")
     environment = {"PATH": os.defpath, "MYSQL_PWD": parameters["replication_passwd"]}
     with (
         tempfile.TemporaryDirectory() as folder,
@@ -187,7 +194,7 @@ class FileSender:
             now[name]
             for name in ("log_bin_index", "relay_log_index", "pid_file", "log_error", "general_log_file", "slow_query_log_file")
         ]
-        self._skipped = {Path(name).name for name in own} | {"lost+found", "ibtmp1", "tc.log"}
+        self._skipped = {Path(name).name for name in own} | {LOST_AND_FOUND, "ibtmp1", "tc.log"}
         logs = [f"{Path(now[name]).name}." for name in ("log_bin_basename", "relay_log_basename") if now[name]]
         self._skipped_prefixes = (IGNORED_PREFIX, "master.info", "multi-master.info", "relay-log.info", *logs)
         self._digests: dict[tuple[str, int], bytes] = {}

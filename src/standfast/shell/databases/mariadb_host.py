@@ -20,12 +20,12 @@ from standfast.host.database_health import Health, mariadb_health
 from standfast.host.database_sessions import Session, mariadb_administrator, mariadb_session
 from standfast.host.database_settings import mariadb_settings
 from standfast.host.mariadb_client import OWN_FILE_NAME, settings_files
-from standfast.host.other_user import acting_as, process_options
+from standfast.host.other_user import acting_as
 from standfast.host.source_address import source_address_for
 from standfast.shell.databases import mariadb_copy, mariadb_server, server_process
-from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.data_folders import NewFolders, bytes_in
 from standfast.shell.databases.host_names import addresses_of
-from standfast.shell.databases.mariadb_server import Instance, server_id_of, version_of
+from standfast.shell.databases.mariadb_server import Instance, errors_in, server_id_of, version_of
 from standfast.shell.databases.peer_requests import Peer, SendCopy
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, program_failed, run
 from standfast.shell.databases.server_description import Description
@@ -44,8 +44,9 @@ class MariadbHost:
     receives_on_port = True
     ignored_prefix = mariadb_copy.IGNORED_PREFIX
 
-    def __init__(self, parameters: Mapping[str, str], node: str) -> None:
+    def __init__(self, parameters: Mapping[str, str], node: str, *, is_adopted: bool = True) -> None:
         self._parameters = MYSQL_PARAMETER_DEFAULTS | dict(parameters)
+        self._log_in = mariadb_session if is_adopted else mariadb_administrator
         self._node = node
         self.data = Path(self._parameters["datadir"]).resolve()
         self.user, self.port = self._parameters["user"], int(self._parameters["replication_port"])
@@ -54,7 +55,7 @@ class MariadbHost:
     # ---- for other nodes ------------------------------------------------------------------------------------------------
 
     def describe(self) -> Description:
-        with mariadb_session(self._parameters) as ask:
+        with self._log_in(self._parameters) as ask:
             now = mariadb_settings(ask)
             plugins = ask(
                 "SELECT plugin_name AS name, plugin_library AS file FROM information_schema.plugins WHERE plugin_library > ''"
@@ -71,6 +72,10 @@ class MariadbHost:
             has_backup_tool=mariadb_copy.has_backup_tool(),
             own_settings=own_file.read_text() if own_file.exists() else "",
         )
+
+    def data_bytes(self) -> dict[str, int]:
+        entries = (each for each in self.data.iterdir() if not each.name.startswith(self.ignored_prefix))
+        return {"": bytes_in(each for each in entries if each.is_dir() or each.name.startswith(("ibdata", "undo")))}
 
     def settings(self) -> Settings:
         with mariadb_session(self._parameters) as ask:
@@ -125,21 +130,7 @@ class MariadbHost:
         return ".".join(map(str, version_of(run([self.instance.program, "--no-defaults", "--version"]))))
 
     def check_settings(self) -> None:
-        """With --help, the server reads its options and ends. It gets an empty folder, because it would look at its data."""
-        with tempfile.TemporaryDirectory(prefix="standfast-mariadb-") as folder:
-            shutil.chown(folder, self.user)
-            command = [
-                str(self.instance.program),
-                f"--defaults-file={self.instance.config}",
-                "--help",
-                "--verbose",
-                *_options_for_data_in(Path(folder)),
-            ]
-            done = subprocess.run(
-                [*command, "--skip-log-error"], capture_output=True, errors="replace", check=False, **process_options(self.user)
-            )
-        if done.returncode:
-            raise program_failed("the check of the settings", _errors_in(done.stderr))
+        self.instance.check_settings()
 
     def reload_settings(self) -> None:
         """MariaDB reads its files only when it starts."""
@@ -159,7 +150,7 @@ class MariadbHost:
             (
                 f"the MariaDB server with the data in {each.data}"
                 for each in others
-                if mariadb_server.port_of(each) == str(self.port)
+                if each.data == self.data or mariadb_server.port_of(each) == str(self.port)
             ),
             "",
         )
@@ -220,7 +211,7 @@ class MariadbHost:
                 str(self.instance.program),
                 f"--defaults-file={self.instance.config}",
                 f"--user={self.user}",
-                *_options_for_data_in(data),
+                *mariadb_copy.options_for_data_in(data),
             ]
             command += [f"--socket={path}", f"--pid-file={folder}/pid", f"--log-error={log}", "--skip-networking", *options]
             command += [
@@ -244,16 +235,4 @@ class MariadbHost:
                         server.wait(COMMAND_TIMEOUT_S)
                     server.kill()
             if server.returncode or not has_started:
-                raise program_failed("mariadbd", _errors_in(log.read_text(errors="replace") if log.exists() else ""))
-
-
-def _options_for_data_in(folder: Path) -> list[str]:
-    """Return the options that keep a server in `folder`, away from the data that its settings name."""
-    return [f"--{name}={folder}" for name in ("datadir", *mariadb_copy.FOLDERS_OF_DATA)]
-
-
-def _errors_in(log: str) -> str:
-    return (
-        "\n".join(line.partition("[ERROR] ")[2] for line in log.splitlines() if "[ERROR]" in line and "Aborting" not in line)
-        or log
-    )
+                raise program_failed("mariadbd", errors_in(log.read_text(errors="replace") if log.exists() else ""))

@@ -8,7 +8,10 @@ import hashlib
 import os
 import pwd
 import re
+import shutil
 import signal
+import subprocess
+import tempfile
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -25,9 +28,16 @@ from standfast.host.replication_tls import install_tls_files, tls_files
 from standfast.host.system_calls import spawn_in_new_session
 from standfast.shell.databases import server_process
 from standfast.shell.databases.application import Application
-from standfast.shell.databases.mariadb_copy import refuse_files_elsewhere
-from standfast.shell.databases.programs import run
-from standfast.shell.databases.server_host import Login, Survey, name_is_taken, refusal, require_no_corrections
+from standfast.shell.databases.mariadb_copy import options_for_data_in, refuse_files_elsewhere
+from standfast.shell.databases.programs import program_failed, run
+from standfast.shell.databases.server_host import (
+    Login,
+    Survey,
+    name_is_taken,
+    refusal,
+    require_no_corrections,
+    restart_would_change,
+)
 from standfast.shell.databases.server_process import ServerProcess
 from standfast.shell.databases.settings_files import contents_of, replace_file
 from standfast.shell.databases.undo import Undo
@@ -71,6 +81,9 @@ class Instance(NamedTuple):
         words = run(command, **process_options(self.user)).partition("\n")[2]
         return _parse_options(f"--{each.strip()}" for each in f" {words}".split(" --")[1:])
 
+    def data_in_files(self) -> Path:
+        return Path(self.options().get("datadir", "/var/lib/mysql")).resolve()
+
     def own_file(self) -> Path:
         """Return the file for the cluster's settings. It must be read last, and by no other server."""
         lines = [line.strip() for line in self.config.read_text(errors="replace").splitlines()]
@@ -87,6 +100,23 @@ class Instance(NamedTuple):
         replace_file(path, (_OWN_FILE_HEAD + "".join(f"{line}\n" for line in merged.values())).encode(), undo)
         if path not in settings_files(self.config)[0]:
             replace_file(self.config, contents_of(self.config).removesuffix(b"\n") + f"\n!include {path}\n".encode(), undo)
+
+    def check_settings(self) -> None:
+        """With --help, the server reads its options and ends. It gets an empty folder, because it would look at its data."""
+        with tempfile.TemporaryDirectory(prefix="standfast-mariadb-") as folder:
+            shutil.chown(folder, self.user)
+            command = [
+                str(self.program),
+                f"--defaults-file={self.config}",
+                "--help",
+                "--verbose",
+                *options_for_data_in(Path(folder)),
+            ]
+            done = subprocess.run(
+                [*command, "--skip-log-error"], capture_output=True, errors="replace", check=False, **process_options(self.user)
+            )
+        if done.returncode:
+            raise program_failed("the check of the settings", errors_in(done.stderr))
 
     def unit(self) -> str:
         """Return the unit that runs the server, or else the one that its package would use. There may be none."""
@@ -126,6 +156,13 @@ class Instance(NamedTuple):
             server_process.wait_until("MariaDB has not stopped", process.has_ended)
 
 
+def errors_in(log: str) -> str:
+    return (
+        "\n".join(line.partition("[ERROR] ")[2] for line in log.splitlines() if "[ERROR]" in line and "Aborting" not in line)
+        or log
+    )
+
+
 def running_servers() -> Iterator[ServerProcess]:
     return server_process.running_servers(("mariadbd", "mysqld"))
 
@@ -154,7 +191,7 @@ def find_instance(given: Mapping[str, str], taken: Sequence[Path]) -> Instance:
     running = (each for each in running_servers() if each.may_be_chosen(usual.user, given))
     found = {Instance(each.program, _config_of(each), each.user): each.data for each in running}
     if usual.program.exists() and usual.config.exists() and all(each.config != usual.config for each in found):
-        stopped = {usual: Path(usual.options().get("datadir", "/var/lib/mysql")).resolve()}
+        stopped = {usual: usual.data_in_files()}
     else:
         stopped = {}
 
@@ -201,6 +238,7 @@ class MariadbServer:
     ) -> None:
         self._instance, self._node, self._in_use = instance, node, in_use
         process = instance.process()
+        self.data = process.data if process else instance.data_in_files()
         # A restart must find the server as it was, although its process is gone then.
         self._unit, self._arguments = (
             (process.unit(), process.arguments) if process and not is_in_cluster else (instance.unit(), ())
@@ -258,6 +296,8 @@ class MariadbServer:
             raise refusal(f"{filters[0].name} is set", why, "remove it from the server's settings, and restart the server")
         corrections += self._certificate(now, login)
         self._parameters = self._agent_parameters(now, login)
+        if corrections:
+            self._refuse_risky_restart(now)
         port, data = self._parameters["replication_port"], self._parameters["datadir"]
         fragile = [row["name"] for row in engines if row["engine"] in ("MyISAM", "Aria", "CSV", "ARCHIVE")]
         return Survey(
@@ -300,6 +340,15 @@ class MariadbServer:
             )
         if not login.may_exist and ask("SELECT 1 FROM mysql.user WHERE user = %s", login.user):
             raise refusal(f"the user {login.user} exists", "a new password would lock it out", "leave user= out")
+
+    def _refuse_risky_restart(self, now: Mapping[str, str]) -> None:
+        """The files may have changed since the server's start. No way back could then bring the present server back."""
+        self._instance.check_settings()
+        wanted, data = self._instance.options() | _parse_options(self._arguments), Path(now["datadir"]).resolve()
+        if Path(wanted.get("datadir", data)).resolve() != data:
+            raise restart_would_change("datadir")
+        if now["port"] not in ("0", wanted.get("port", now["port"])):
+            raise restart_would_change("port")
 
     def _certificate(self, now: Mapping[str, str], login: Login) -> Iterator[Correction]:
         """A server has only one certificate, and keeps that which its clients trust."""

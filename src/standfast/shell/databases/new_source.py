@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from standfast.base.database_records import awaited_copy_constraint_id
@@ -32,7 +33,7 @@ from standfast.shell.databases.database_status import (
 from standfast.shell.databases.first_primary import SELECTORS, Adoption, local_server, new_login
 from standfast.shell.databases.host_preparation import has_server_host, next_user, present_login, require_root
 from standfast.shell.databases.peer_requests import ANSWER_TIMEOUT_S
-from standfast.shell.databases.postgresql_server import forget_role
+from standfast.shell.databases.postgresql_server import DEBIAN_CONFIG_FOLDER, forget_role
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
 from standfast.shell.databases.rebuild import rebuild_others
 from standfast.shell.databases.server_process import wait_until
@@ -77,10 +78,10 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
         raise Refused(error("database.running", f"{database.id} has not been stopped", "", remedy))
     if not session.cluster.status()["quorate"]:
         raise Refused(error("database.no-quorum", "this node has no quorum", "another host may be the primary", "crm doctor"))
-    server = local_server(database, given or present_server(database), before, local)
+    server = local_server(database, chosen_server(database, given), before, local)
     session.output.progress(
-        f"The data on {local} becomes that of {database.id}. {english_list(others)} will set its own aside, and copy this.\n"
-        f"Writes that {local} lacks are given up."
+        f"The data in {server.data} on {local} becomes that of {database.id}.\n"
+        f"{english_list(others)} will set its own aside, and copy this. Writes that {local} lacks are given up."
     )
     if not is_agreed and not session.output.require_confirmation("Continue", "database", "add --yes"):
         return False
@@ -115,11 +116,19 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
     return rebuild_others(session, require_database(session.cluster.configuration(), database.id), others)
 
 
-def present_server(database: Database) -> dict[str, str]:
-    """Return the parameters that choose the server which the resource has run until now, wherever its files are."""
-    given = database.parameters
-    paths = {"data": given.get("pgdata") or given.get("datadir"), "config": given.get("config")}
-    paths["bin"] = os.path.dirname(given.get("pgctl", ""))
+def chosen_server(database: Database, given: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the parameters that choose the source: `given`, or else those of the server that the resource has run until now.
+
+    An upgraded Debian cluster keeps its name. So a version alone does not choose among the other clusters of that version.
+    """
+    now = database.parameters
+    config = Path(now.get("config", ""))
+    if given.keys() == {"version"} and config.parent.parent.parent == DEBIAN_CONFIG_FOLDER:
+        return {**given, "config": str(DEBIAN_CONFIG_FOLDER / given["version"] / config.parent.name / config.name)}
+    if given:
+        return given
+    paths = {"data": now.get("pgdata") or now.get("datadir"), "config": now.get("config")}
+    paths["bin"] = os.path.dirname(now.get("pgctl", ""))
     return {name: path for name, path in paths.items() if path}
 
 

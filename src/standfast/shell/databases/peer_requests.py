@@ -14,7 +14,7 @@ import hmac
 import os
 import time
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -25,7 +25,7 @@ from msgspec import Struct
 
 from standfast.base.node_attributes import DATABASE_ANSWERS_ATTRIBUTE, DATABASE_REQUEST_ATTRIBUTE
 from standfast.base.quoting import quoted
-from standfast.base.report import Refused, error
+from standfast.base.report import Refused, Report, error
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.client.local_files import RUN_DIR
 from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
@@ -48,7 +48,18 @@ _NONCE_BYTES = 12
 
 
 class Describe(Struct, frozen=True, tag=True):
-    """Asks for the server's Description."""
+    """Asks for the server's Description. The size of the data takes a look at every file, so it comes only on request."""
+
+    with_size: bool = False
+
+
+class CheckHost(Struct, frozen=True, tag=True):
+    """Asks whether the node could follow the server on `primary_node`, which the cluster does not have yet."""
+
+    agent_type: str
+    parameters: dict[str, str]
+    primary: Description
+    primary_node: str
 
 
 class Examine(Struct, frozen=True, tag=True):
@@ -97,7 +108,7 @@ class RebuildResult(Struct, frozen=True, tag=True):
     """Asks for the last lines of that rebuild. There are none before it has ended."""
 
 
-Request = Describe | Examine | Admit | DropLogin | SendCopy | TakeSettings | RestartInPlace | Rebuild | RebuildResult
+Request = Describe | CheckHost | Examine | Admit | DropLogin | SendCopy | TakeSettings | RestartInPlace | Rebuild | RebuildResult
 
 
 class Answer(Struct, frozen=True):
@@ -132,12 +143,18 @@ def require_answers(
     """Return the answer of each node. Raise Refused if one has refused the request, or has not answered."""
     answers = ask_nodes(session, database, nodes, request, timeout_s)
     for node in nodes:
-        if node not in answers:
-            why = "it may have an earlier release of Standfast, or another cluster key"
-            raise Refused(error("database.no-answer", f"{node} does not answer", why, "crm doctor"))
-        if (refusal := answers[node].refusal) is not None:
-            raise Refused(error("database.peer", *refusal, where=node))
+        if failure := failure_of(node, answers):
+            raise Refused(failure)
     return answers
+
+
+def failure_of(node: str, answers: Mapping[str, Answer]) -> Report | None:
+    """Return an error if `node` has refused a request, or has not answered."""
+    if node not in answers:
+        why = "it may have an earlier release of Standfast, or another cluster key"
+        return error("database.no-answer", f"{node} does not answer", why, "crm doctor")
+    refusal = answers[node].refusal
+    return None if refusal is None else error("database.peer", *refusal, where=node)
 
 
 def ask_nodes(

@@ -23,7 +23,7 @@ from standfast.host.database_settings import postgresql_settings
 from standfast.host.other_user import acting_as, process_options
 from standfast.host.postgresql_login import split_password
 from standfast.shell.databases import server_process
-from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.data_folders import NewFolders, bytes_in
 from standfast.shell.databases.peer_requests import Peer
 from standfast.shell.databases.postgresql_server import (
     Instance,
@@ -40,7 +40,9 @@ from standfast.shell.databases.settings_files import Settings, read_files
 from standfast.shell.databases.undo import Undo, uninterrupted
 
 _PROGRESS_PATTERN = re.compile(r"\s*(\d+)/(\d+) kB")
-_INCLUDE_PATTERN = re.compile(r"""(?im)^\s*include(_dir|_if_exists)?\s*=?\s*['"]?([^'"\s#]+)""")
+_INCLUDE_PATTERN = re.compile(r"""(?im)^\s*include(_dir|_if_exists)?\b\s*=?\s*('(?:[^'\n]|'')+'|"[^"\n]+"|[^'"\s#]+)""")
+_LIST_FILE_PATTERN = re.compile(r"(?:^|[\s,])@([^\s,]+)")
+"""In pg_hba.conf, @FILE stands for the users or databases that this file lists."""
 _ARCHIVER_PATH = "/usr/local/bin:/usr/bin:/bin"
 _TLS_FILES = ("ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file")
 
@@ -95,6 +97,13 @@ class PostgresqlHost:
             log="" if wal.parent == self.data else str(wal),
         )
 
+    def data_bytes(self) -> dict[str, int]:
+        version = (self.data / "PG_VERSION").read_text().strip()
+        sizes = {"": bytes_in([self.data / "base"], _without_unlogged_tables)}
+        for link in filter(Path.is_symlink, (self.data / "pg_tblspc").iterdir()):
+            sizes[os.readlink(link)] = bytes_in(link.glob(f"PG_{version}_*"), _without_unlogged_tables)
+        return sizes
+
     def settings(self) -> Settings:
         with postgresql_session(self._parameters) as ask:
             return self._settings(postgresql_settings(ask))
@@ -104,7 +113,7 @@ class PostgresqlHost:
         paths = [Path(now[f"{kind}_file"]) for kind in ("config", "hba", "ident")]
         patterns, folders = [], [Path(self._parameters["tmpdir"]), Path(self._parameters.get("logfile", "/")).parent]
         for path in paths:  # The list grows.
-            for kind, name in _INCLUDE_PATTERN.findall(path.read_text(errors="replace") if path.is_file() else ""):
+            for kind, name in _included_names(path.read_text(errors="surrogateescape") if path.is_file() else ""):
                 target = Path(os.path.normpath(path.parent / name))
                 if kind.lower() == "_dir":
                     folders.append(target)
@@ -205,6 +214,20 @@ class PostgresqlHost:
                 (self.data / name).unlink()
                 (self.data / name).symlink_to(target)
         Path(self._parameters["tmpdir"], PGSQL_LOCK_FILE).unlink(missing_ok=True)
+
+
+def _included_names(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the files and folders that a settings file names, each after the ending of its keyword, such as `_dir`."""
+    for kind, word in _INCLUDE_PATTERN.findall(text):
+        yield kind, word[1:-1].replace("''", "'") if word[0] in "'\"" else word
+    rules = (line.partition("#")[0] for line in text.splitlines() if line.lstrip().startswith(("local", "host")))
+    yield from (("", name) for rule in rules for name in _LIST_FILE_PATTERN.findall(rule))
+
+
+def _without_unlogged_tables(names: list[str]) -> Iterator[str]:
+    """Yield the files of a folder that a copy has. See "Database File Layout" in PostgreSQL's manual."""
+    unlogged = {name.removesuffix("_init") for name in names if name.endswith("_init")}
+    return (name for name in names if name[0].isdecimal() and name.partition(".")[0].partition("_")[0] not in unlogged)
 
 
 def _needed_by_database(ask: Session, folders: Mapping[str, Path]) -> dict[str, str]:

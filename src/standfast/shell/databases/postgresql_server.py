@@ -33,8 +33,16 @@ from standfast.host.replication_tls import install_tls_files, tls_files
 from standfast.host.trusted_paths import pinned_folder
 from standfast.shell.databases import server_process
 from standfast.shell.databases.application import Application
+from standfast.shell.databases.data_folders import LOST_AND_FOUND, give_away_lost_and_found, has_foreign_lost_and_found
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, run
-from standfast.shell.databases.server_host import Login, Survey, name_is_taken, refusal, require_no_corrections
+from standfast.shell.databases.server_host import (
+    Login,
+    Survey,
+    name_is_taken,
+    refusal,
+    require_no_corrections,
+    restart_would_change,
+)
 from standfast.shell.databases.server_process import ServerProcess
 from standfast.shell.databases.settings_files import contents_of, remember_file, replace_file
 from standfast.shell.databases.undo import Undo
@@ -220,7 +228,7 @@ class PostgresqlServer:
     def __init__(
         self, instance: Instance, own: Mapping[str, str], in_use: Sequence[Mapping[str, str]], *, is_in_cluster: bool = False
     ) -> None:
-        self._is_in_cluster = is_in_cluster
+        self.data, self._is_in_cluster = instance.data, is_in_cluster
         self._instance, self._own, self._in_use = instance, own, in_use
         self._launch = instance.launch()  # A restart must find the server as it was, although its process is gone then.
         self._is_synchronous = own["rep_mode"] == "sync"
@@ -291,11 +299,18 @@ class PostgresqlServer:
                 corrections += [Correction(name, value, "replication is not encrypted") for name, value in values.items()]
             at_start = {row["name"] for row in ask("SELECT name FROM pg_settings WHERE context = 'postmaster'")}
             needs_restart = any(each.name in at_start and each.value != now[each.name] for each in corrections)
+            if needs_restart and not self._is_in_cluster:
+                self._refuse_risky_restart(ask, corrections)
             if now["wal_log_hints"] == now["data_checksums"] == "off":
                 corrections.append(Correction("wal_log_hints", "on", "a lost primary always needs a new copy"))
             slots = [row["slot_name"] for row in ask("SELECT slot_name FROM pg_replication_slots ORDER BY 1")]
             databases = [row["datname"] for row in ask("SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1")]
         self._parameters |= self._paths(now, login.database_id) | {"repuser": login.user}
+        notes = [
+            f"The replication slot {slot} stays on this host. Its reader cannot continue after a failover." for slot in slots
+        ]
+        for place in self._places_with_foreign_lost_and_found():
+            notes.append(f"{place / LOST_AND_FOUND} will belong to {self._instance.user}. Otherwise a copy or a rewind fails.")
         return Survey(
             f"PostgreSQL {now['server_version'].split()[0]} on port {now['port']}, with the data in {self._instance.data}",
             dict(self._parameters),
@@ -303,10 +318,22 @@ class PostgresqlServer:
             needs_restart,
             "UNLOGGED",
             tuple(table for database in databases for table in self._unlogged_tables(database)),
-            tuple(
-                f"The replication slot {slot} stays on this host. Its reader cannot continue after a failover." for slot in slots
-            ),
+            tuple(notes),
         )
+
+    def _refuse_risky_restart(self, ask: Session, corrections: Sequence[Correction]) -> None:
+        """The files may have changed since the server's start. No way back could then bring the present server back."""
+        if Path(self._instance.setting("data_directory")).resolve() != self._instance.data:
+            raise restart_would_change("data_directory")
+        ask("SELECT count(*) FROM pg_file_settings")  # This makes the session compare the files with the present values.
+        for row in ask("SELECT name FROM pg_settings WHERE pending_restart AND source <> 'override' ORDER BY 1"):
+            if all(each.name != row["name"] for each in corrections):
+                raise restart_would_change(row["name"])
+
+    def _places_with_foreign_lost_and_found(self) -> list[Path]:
+        data = self._instance.data
+        places = (each.resolve() for each in (data, data / "pg_wal", *(data / "pg_tblspc").iterdir()))
+        return [place for place in places if has_foreign_lost_and_found(place, self._instance.user)]
 
     def _corrections(self, ask: Session) -> Iterator[Correction]:
         return postgresql_corrections(ask, is_synchronous=self._is_synchronous)
@@ -372,6 +399,8 @@ class PostgresqlServer:
                     ask(f"ALTER SYSTEM {action}")
             add_access_rules(Path(postgresql_settings(ask)["hba_file"]), login.user, login.addresses, undo)
         self._include_files_of_the_agent(undo)
+        for place in self._places_with_foreign_lost_and_found():
+            give_away_lost_and_found(place, self._instance.user)
         self._instance.setting("port")
         self._reload_if_running()
 
@@ -478,10 +507,26 @@ def forget_role(parameters: Mapping[str, str]) -> None:
 def refuse_errors_in_files(ask: Session) -> None:
     """Raise Refused if the server's files have an error, which would keep it from starting. A pending restart is none."""
     rows = ask("""
-        SELECT sourcefile AS file, sourceline AS line, error FROM pg_file_settings WHERE error <> 'setting could not be applied'
+        SELECT sourcefile AS file, sourceline AS line, error FROM pg_file_settings
+        WHERE error <> 'setting could not be applied' AND error !~ 'cannot be changed without restarting'
         UNION ALL SELECT current_setting('hba_file'), line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL""")
     if rows:
         raise refusal(f"line {rows[0]['line']} of {rows[0]['file']} is wrong", rows[0]["error"], "correct it")
+    _refuse_missing_libraries(ask)
+
+
+def _refuse_missing_libraries(ask: Session) -> None:
+    """The server accepts any name. It fails only at its next start, or at each login."""
+    rows = ask("""
+        SELECT DISTINCT ON (lower(f.name)) f.name, f.setting, c.setting AS folder, current_setting('dynamic_library_path') AS path
+        FROM pg_file_settings f, pg_config c
+        WHERE lower(f.name) IN ('shared_preload_libraries', 'session_preload_libraries') AND c.name = 'PKGLIBDIR'
+        ORDER BY lower(f.name), seqno DESC""")
+    for row in rows:
+        for name in filter(None, (each.strip(' "') for each in row["setting"].split(","))):
+            paths = [name] if "/" in name else [f"{folder}/{name}" for folder in row["path"].split(":")]
+            if not any(os.path.isfile(path.replace("$libdir", row["folder"]) + end) for path in paths for end in ("", ".so")):
+                raise refusal(f"the library {name} is not installed", f"{row['name']} names it", "install it, or correct that")
 
 
 def _files_of(ask: Session, setting: str) -> list[str]:

@@ -31,7 +31,7 @@ from standfast.base.database_records import (
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.diagnosis.explain.english_grammar import english_list
-from standfast.shell.databases.data_folders import NewFolders
+from standfast.shell.databases.data_folders import NewFolders, megabytes
 from standfast.shell.databases.database_status import (
     POLL_INTERVAL_S,
     Database,
@@ -45,6 +45,7 @@ from standfast.shell.databases.database_status import (
 from standfast.shell.databases.host_preparation import install_certificate, old_suffix, own_addresses, server_host
 from standfast.shell.databases.peer_requests import Admit, Describe, Peer, Rebuild, RebuildResult, require_answers
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
+from standfast.shell.databases.replica_check import folders_for_copy, refuse_unfit_host
 from standfast.shell.databases.server_description import Description
 from standfast.shell.databases.server_host import CopyProgress, ServerHost
 from standfast.shell.databases.settings_files import Settings
@@ -54,8 +55,6 @@ from standfast.shell.editing.node_attributes import NodeAttributes
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
 
-RESERVE_BYTES = 256 * 2**20
-"""The room that a copy must leave on its disk, for the log that the replica receives while it catches up."""
 PROGRESS_INTERVAL_S = 5.0
 REBUILD_POLL_INTERVAL_S = 2.0
 CATCH_UP_TIMEOUT_S = 600.0
@@ -71,8 +70,7 @@ def rebuild_replica(session: CommandContext, database: Database, *, is_agreed: b
     primary = Peer(session, database, name, _attributes(status, name).get(f"{database.id}_mysql_master_IP", name))
     description = _fitting_description(primary, host)
     suffix = old_suffix(session.now_s())
-    places = [Path(path) for path in (*description.tablespaces.values(), description.log) if path and not host.receives_on_port]
-    folders = NewFolders(host.data, places, host.ignored_prefix, suffix)
+    folders = folders_for_copy(host, description, suffix)
     plan = [
         *(f"{change}, as on {name}" for change in description.settings.differences()),
         f"copy the data from {name}",
@@ -97,9 +95,10 @@ def rebuild_replica(session: CommandContext, database: Database, *, is_agreed: b
         NodeAttributes(session.cluster, "nodes").put([node], database.id + DATA_STATUS_SUFFIX, DISCONNECTED)
         undo.keep_changes()
         with uninterrupted():
-            if old := folders.exchange(host.user):
-                session.output.write(_where_the_old_data_is(database, old, folders))
+            folders.exchange(host.user)
             host.finish_copy(description, folders.old(host.data))
+    if old := folders.move_old_data_out() if database.agent_type == "pgsql" else folders.with_old_data():
+        session.output.write(_where_the_old_data_is(database, old, folders))
     _end_doubt_about_copies(session, database)
     return _start_replica(session, database, node)
 
@@ -129,20 +128,14 @@ def _where_the_old_data_is(database: Database, old: list[Path], folders: NewFold
 def _fitting_description(primary: Peer, host: ServerHost) -> Description:
     """Return what the primary needs here, without the files that the copy brings. Raise Refused if no replica could run here."""
     try:
-        description = primary.ask(Describe()).description
+        description = primary.ask(Describe(with_size=True)).description
     except Refused as refused:
         # A primary with an earlier release, or without a key, cannot be asked. PostgreSQL's copy needs no help from it.
         is_optional = not host.receives_on_port and not primary.database.has_replication_key
         if not is_optional or refused.reports[0].code not in ("database.no-answer", "database.no-key"):
             raise
         description = Description()
-    obstacles = list(description.obstacles(primary.node, host.installed_version()))
-    if rival := host.rival():
-        obstacles.append(
-            error("database.port", f"port {host.port} is in use here", f"{rival} has it", "give that one another port")
-        )
-    if obstacles:
-        raise Refused(*obstacles)
+    refuse_unfit_host(host, description, primary.node)
     files = tuple(file for file in description.settings.files if not Path(file.path).is_relative_to(host.data))
     patterns = tuple(pattern for pattern in description.settings.patterns if not Path(pattern).is_relative_to(host.data))
     return replace(description, settings=Settings(files, patterns) if primary.database.is_adopted else Settings())
@@ -203,19 +196,11 @@ def _copy(session: CommandContext, copy: Generator[CopyProgress], folders: NewFo
     shown_s, copied_bytes = time.monotonic(), 0
     with contextlib.closing(copy) as steps:
         for copied_bytes, total_bytes in steps:
-            needed_bytes, free_bytes = max(0, total_bytes - copied_bytes) + RESERVE_BYTES, folders.free_bytes()
-            if needed_bytes > free_bytes:
-                why = f"it needs {_megabytes(needed_bytes)} more, and {_megabytes(free_bytes)} are free"
-                remedy = "free some room, and run this again. The old data is untouched"
-                raise Refused(error("database.no-room", f"the copy does not fit beside {folders.places[0]}", why, remedy))
+            folders.require_room_for_rest(max(0, total_bytes - copied_bytes))
             if time.monotonic() - shown_s >= PROGRESS_INTERVAL_S:
                 shown_s = time.monotonic()
-                session.output.progress(f"  {_megabytes(copied_bytes)} of about {_megabytes(max(total_bytes, copied_bytes))}")
-    session.output.progress(f"Copied {_megabytes(copied_bytes)}.")
-
-
-def _megabytes(size_bytes: int) -> str:
-    return f"{size_bytes / 10**6:,.0f} MB"
+                session.output.progress(f"  {megabytes(copied_bytes)} of about {megabytes(max(total_bytes, copied_bytes))}")
+    session.output.progress(f"Copied {megabytes(copied_bytes)}.")
 
 
 def _stop_local_server(session: CommandContext, database: Database, host: ServerHost, undo: Undo) -> None:

@@ -21,6 +21,7 @@ class Description(Struct, frozen=True):
     - `admitted` are the addresses from which the replication user may connect, or None if an administrator decides that.
     - `tablespaces` has the folder of each PostgreSQL tablespace by its OID.
     - `log` is PostgreSQL's folder for WAL if that is outside the data directory, or the base name of MariaDB's binary log.
+    - `data_bytes` is that of `ServerHost.data_bytes`, and is empty unless a copy is planned.
     """
 
     version: str = ""
@@ -34,6 +35,7 @@ class Description(Struct, frozen=True):
     server_id: int = 0
     has_backup_tool: bool = False
     own_settings: str = ""
+    data_bytes: Mapping[str, int] = {}
 
     def obstacles(self, primary: str, installed_version: str) -> Iterator[Report]:
         """Yield the reasons why a replica on this host could not follow the server on the node `primary`."""

@@ -65,6 +65,8 @@ class LocalServer(Protocol):
     secret_parameter: str
     """The agent's parameter that holds the password."""
 
+    data: Path
+
     def is_running(self) -> bool: ...
 
     def start(self) -> None:
@@ -114,6 +116,9 @@ class ServerHost(Protocol):
     def describe(self) -> Description:
         """Return what a host needs to run a replica of the local server."""
 
+    def data_bytes(self) -> dict[str, int]:
+        """Return how much a copy needs at least, by the path of each tablespace. The key of the data directory is empty."""
+
     def settings(self) -> Settings: ...
 
     def health(self) -> Health: ...
@@ -130,7 +135,7 @@ class ServerHost(Protocol):
     def reload_settings(self) -> None: ...
 
     def rival(self) -> str:
-        """Return a description of another server that has the port on this host, or ""."""
+        """Return a description of another server that has the port or the data directory on this host, or ""."""
 
     def release_server(self, undo: Undo) -> None:
         """Stop a server that runs outside the cluster, and keep it from starting at boot."""
@@ -155,6 +160,11 @@ def refusal(what: str, why: str = "", remedy: str = "") -> Refused:
 
 def name_is_taken(application: Application) -> Refused:
     return refusal(f"a user or a database {application.name} exists", "", "leave app= and clients= out, or choose another name")
+
+
+def restart_would_change(name: str) -> Refused:
+    why = "the server needs a restart, which would apply that too, and might fail"
+    return refusal(f"{name} has changed in the server's files", why, "take the change back, or restart the server first")
 
 
 def require_no_corrections(left: Sequence[Correction]) -> None:
