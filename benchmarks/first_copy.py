@@ -64,7 +64,8 @@ RECIPES = {
         f" select seq as n, repeat(md5(seq), 230) as filler from seq_1_to_{PART_MB * 122}; flush tables part for export'",
         "set -e; cd /var/lib/mysql/shop; mariadb shop -e 'create table {name} like part; alter table {name} discard tablespace'\n"
         "cp -p part.ibd {name}.ibd; mariadb shop -e 'alter table {name} import tablespace'",
-        "socat -b 1048576 -U TCP-LISTEN:4444 'EXEC:mariadb-backup --backup --stream=xbstream' >/dev/null 2>&1 & sleep 0.5",
+        "socat -b 1048576 -U TCP-LISTEN:4444,reuseaddr 'EXEC:mariadb-backup --backup --stream=xbstream'"
+        " >/dev/null 2>&1 & sleep 0.5",
         f"mkdir /srv/copy && socat -b 1048576 -u TCP:{NAMES[0]}:4444 - | mbstream -x -C /srv/copy"
         " && mariadb-backup --prepare --target-dir=/srv/copy",
     ),
@@ -103,10 +104,10 @@ def compare_copies(database: str, first: Machine, second: Machine) -> float:
     first.must(RECIPES[database].send)
     os.sync()
     tool_s = duration_s(second, RECIPES[database].receive)
-    copied_mb = int(second.must("du -sB1000000 /srv/copy && rm -r /srv/copy").split()[0])
+    copied_mb = int(second.must("du -sB1000000 /srv/copy && rm -r /srv/copy", COPY_S_MAX).split()[0])
     os.sync()
     rebuild_s = duration_s(second, _REBUILD)
-    second.must("rm -rf /var/lib/mysql.old-* /var/lib/postgresql/*/main.old-*")
+    second.must("rm -rf /var/lib/mysql.old-* /var/lib/postgresql/*/main.old-*", COPY_S_MAX)
     times = f"rebuild {rebuild_s:.1f} s, the server's tool {tool_s:.1f} s"
     print(f"{database}: {copied_mb:,} MB: {times}, {rebuild_s / tool_s:.2f} times (goal: {COPY_GOAL:g})", flush=True)
     return rebuild_s / tool_s

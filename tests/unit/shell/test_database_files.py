@@ -7,6 +7,7 @@ import getpass
 import os
 import pwd
 import shutil
+import socket
 import stat
 import subprocess
 import tempfile
@@ -21,6 +22,7 @@ from standfast.runtime.databases.postgresql_rewind import Rewind
 from standfast.shell.databases import (
     answer_request,
     data_folders,
+    disk_flusher,
     mariadb_copy,
     mariadb_server,
     peer_requests,
@@ -250,6 +252,32 @@ def test_rewind_does_not_begin_if_a_tablespace_has_other_data(tmp_path: Path, na
     rewind = Rewind(PostgresqlFiles({key: str(tmp_path / path) for key, path in paths.items()}))
     rewind._rewind("host=127.0.0.1")
     assert reason in rewind.failure
+
+
+def test_sealed_stream_carries_frames_of_any_size_and_refuses_one_that_was_changed_or_repeated() -> None:
+    frames = [mariadb_copy.Block("a/b", 7, memoryview(os.urandom(size))) for size in (0, 1, 30_000, 5)]
+    sending, receiving = socket.socketpair()
+    with sending, receiving:
+        sender, receiver = (mariadb_copy.SealedStream(link, bytes(32)) for link in (sending, receiving))
+        for frame in frames:
+            sender.send(frame)
+            assert receiver.receive() == frame
+        sender.send(frames[-1])
+        sealed = receiving.recv(1000)
+        assert bytes(frames[-1].data) not in sealed
+        for wrong in (sealed[:6] + bytes([sealed[6] ^ 1]) + sealed[7:], sealed, bytes(4)):
+            sending.sendall(wrong)
+            with pytest.raises(ConnectionError, match="changed on its way"):
+                receiver.receive()
+
+
+def test_flush_that_fails_during_the_copy_fails_the_copy_although_the_last_one_succeeds(tmp_path: Path) -> None:
+    flusher = disk_flusher.DiskFlusher([folder := tmp_path / "copy"])
+    flusher.on_progress(disk_flusher.STEP_BYTES)
+    os.waitid(os.P_PID, flusher._flush.pid, os.WEXITED | os.WNOWAIT)
+    folder.mkdir()
+    with pytest.raises(Refused, match="sync failed"):
+        flusher.finish()
 
 
 def test_tablespace_may_be_a_link(tmp_path: Path) -> None:

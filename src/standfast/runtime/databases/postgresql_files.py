@@ -6,6 +6,7 @@ this driver in both directions, and a backup of the data directory has none of t
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import subprocess
@@ -22,6 +23,7 @@ NOBODY = "standfast_nobody"
 STANDBY_SIGNAL = "standby.signal"
 RECOVERY_TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
 CONTROL_TIMEOUT_S = 5.0
+SYNCFS_VERSION_MIN = 14
 SHUTDOWN_RECORD_BYTES_MAX = 256
 """pg_control says where the last record begins. That record takes 114 bytes, and may cross the header of a page."""
 
@@ -49,6 +51,8 @@ class PostgresqlFiles:
 
     def write_settings(self, name: str, settings: Mapping[str, str]) -> None:
         """Replace the file `name`, and see to it that nothing overrides it."""
+        if name == RECOVERY_FILE and self._can_sync_new_copy_at_once():
+            settings = {**settings, "recovery_init_sync_method": "syncfs"}
         text = "".join(self._setting_line(key, value) for key, value in settings.items()).encode()
         write_file(self.folder / name, text + (KEPT_WAL_INCLUDE if name == RECOVERY_FILE else b""), mode=0o600)
         recovery = self.folder / RECOVERY_FILE
@@ -68,6 +72,15 @@ class PostgresqlFiles:
         ours = {each.encode() for each in (*_ALWAYS_OURS, *settings.keys() & {"synchronous_commit"})}
         if (kept := [line for line in lines if line.partition(b"=")[0].strip().lower() not in ours]) != lines:
             write_file(altered, b"".join(kept))
+
+    def _can_sync_new_copy_at_once(self) -> bool:
+        """Return True for a copy that has not started yet, and whose version knows `recovery_init_sync_method`.
+
+        By default, its first start would flush the disk once for each file.
+        """
+        with contextlib.suppress(OSError, ValueError):
+            return (self.data / "backup_label").exists() and int((self.data / "PG_VERSION").read_text()) >= SYNCFS_VERSION_MIN
+        return False
 
     def _setting_line(self, key: str, value: str) -> str:
         """Return a line that the agent understands too, so that its primary does not wait for ever after a downgrade.

@@ -9,21 +9,22 @@ The receiver listens, and the sender connects to it. The key is used for this on
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import hashlib
 import itertools
 import os
 import shutil
 import socket
-import struct
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping
 from pathlib import Path
+from typing import IO
 
 import msgspec
 from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from msgspec import Struct
 
 from standfast.base.report import Refused, error
@@ -49,6 +50,7 @@ LOCK_WAIT_S = 5
 LOCKED_S_MAX = 30.0
 SETTLED_AFTER_S = 30.0
 """A file's time changes when a write is submitted, not when it arrives. A file that has changed this recently is read again."""
+_SIZE_BYTES, _TAG_BYTES, _NONCE_BYTES = 4, 16, 12
 _CLOCK_TICK_S = 0.02
 _REMEDY = f"try again when the server is quieter, or install {BACKUP_TOOL} on both hosts"
 
@@ -64,7 +66,7 @@ class Block(Struct, frozen=True, tag=True):
 
     path: str
     offset: int
-    data: bytes
+    data: memoryview
 
 
 class Listing(Struct, frozen=True, tag=True):
@@ -85,32 +87,54 @@ Frame = Begin | Block | Listing | End
 
 
 class SealedStream:
-    """Frames in one direction of a connection. Each is encrypted with its number, so none can be dropped or repeated."""
+    """Frames in one direction of a connection. Each is encrypted with its number, so none can be dropped or repeated.
+
+    The buffers are reused, because fresh memory for each frame costs several times as much as its encryption.
+    """
 
     def __init__(self, link: socket.socket, key: bytes) -> None:
-        self._link, self._cipher, self._numbers = link, AESGCM(key), itertools.count()
+        self._link, self._key, self._numbers = link, algorithms.AES(key), itertools.count()
+        self._encoder, self._decoder = msgspec.msgpack.Encoder(), msgspec.msgpack.Decoder(Frame)
+        self._encoded = bytearray()
+        self._plain = self._sealed = memoryview(b"")
 
     def send(self, frame: Frame) -> None:
-        sealed = self._cipher.encrypt(next(self._numbers).to_bytes(12), msgspec.msgpack.encode(frame), None)
-        self._link.sendall(struct.pack(">I", len(sealed)) + sealed)
+        self._encoder.encode_into(frame, self._encoded)
+        self._make_room(len(self._encoded))
+        encryptor = self._next_cipher().encryptor()
+        size = encryptor.update_into(self._encoded, self._sealed[_SIZE_BYTES:]) + _TAG_BYTES
+        encryptor.finalize()
+        end = _SIZE_BYTES + size
+        self._sealed[:_SIZE_BYTES], self._sealed[end - _TAG_BYTES : end] = size.to_bytes(_SIZE_BYTES), encryptor.tag
+        self._link.sendall(self._sealed[:end])
 
     def receive(self) -> Frame:
-        """Return the next frame. Raise ConnectionError if the stream ends, or is not from the sender."""
-        (size,) = struct.unpack(">I", self._read(4))
-        if size <= FRAME_BYTES_MAX:
+        """Return the next frame, whose data is valid until the next call. Raise ConnectionError at an end or a forgery."""
+        size = int.from_bytes(self._read(_SIZE_BYTES))
+        if _TAG_BYTES <= size <= FRAME_BYTES_MAX:
+            sealed, decryptor = self._read(size), self._next_cipher().decryptor()
+            count = decryptor.update_into(sealed[:-_TAG_BYTES], self._plain)
             with contextlib.suppress(InvalidTag):
-                data = self._cipher.decrypt(next(self._numbers).to_bytes(12), self._read(size), None)
-                frame: Frame = msgspec.msgpack.decode(data, type=Frame)
+                decryptor.finalize_with_tag(bytes(sealed[-_TAG_BYTES:]))
+                frame: Frame = self._decoder.decode(self._plain[:count])
                 return frame
         raise ConnectionError(0, "the copy was changed on its way")
 
-    def _read(self, size: int) -> bytearray:
-        data, filled = bytearray(size), 0
+    def _next_cipher(self) -> Cipher[modes.GCM]:
+        return Cipher(self._key, modes.GCM(next(self._numbers).to_bytes(_NONCE_BYTES)))
+
+    def _make_room(self, size: int) -> None:
+        if len(self._sealed) < (needed := _SIZE_BYTES + size + _TAG_BYTES):
+            self._plain, self._sealed = memoryview(bytearray(needed)), memoryview(bytearray(needed))
+
+    def _read(self, size: int) -> memoryview:
+        self._make_room(size)
+        filled = 0
         while filled < size:
-            if not (count := self._link.recv_into(memoryview(data)[filled:])):
+            if not (count := self._link.recv_into(self._sealed[filled:size])):
                 raise ConnectionError(0, "the primary has ended the copy")
             filled += count
-        return data
+        return self._sealed[:size]
 
 
 def refuse_files_elsewhere(now: Mapping[str, str]) -> None:
@@ -169,8 +193,11 @@ def _send_backup(parameters: Mapping[str, str], files: FileSender, stream: Seale
         subprocess.Popen([*command, f"--target-dir={folder}"], stdout=subprocess.PIPE, stderr=log, env=environment) as backup,
     ):
         try:
-            while backup.stdout is not None and (data := backup.stdout.read(BLOCK_BYTES)):
-                stream.send(Block("", 0, data))
+            assert backup.stdout is not None
+            _widen_pipe(backup.stdout)
+            buffer = memoryview(bytearray(BLOCK_BYTES))
+            while count := os.readv(backup.stdout.fileno(), [buffer]):
+                stream.send(Block("", 0, buffer[:count]))
             if backup.wait():
                 log.seek(0)
                 raise program_failed(BACKUP_TOOL, log.read())
@@ -178,6 +205,12 @@ def _send_backup(parameters: Mapping[str, str], files: FileSender, stream: Seale
             backup.kill()
     files.send_version_marks()
     return ""
+
+
+def _widen_pipe(pipe: IO[bytes]) -> None:
+    """With the usual 64 KiB, the programs on both ends wake each other all the time. The kernel may limit the size."""
+    with contextlib.suppress(OSError):
+        fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, BLOCK_BYTES)
 
 
 class FileSender:
@@ -197,6 +230,7 @@ class FileSender:
         self._skipped = {Path(name).name for name in own} | {LOST_AND_FOUND, "ibtmp1", "tc.log"}
         logs = [f"{Path(now[name]).name}." for name in ("log_bin_basename", "relay_log_basename") if now[name]]
         self._skipped_prefixes = (IGNORED_PREFIX, "master.info", "multi-master.info", "relay-log.info", *logs)
+        self._buffer = memoryview(bytearray(BLOCK_BYTES))
         self._digests: dict[tuple[str, int], bytes] = {}
         self._settled: dict[str, tuple[int, int, int]] = {}
 
@@ -263,7 +297,7 @@ class FileSender:
                     if time.monotonic() > until_s:
                         what = f"the server's files have not come to rest within {LOCKED_S_MAX:g} s"
                         raise Refused(error("database.busy", what, "", _REMEDY))
-                    if not (data := file.read(BLOCK_BYTES)):
+                    if not (data := self._buffer[: file.readinto(self._buffer)]):
                         break
                     if self._digests.get((path, offset)) != (digest := hashlib.sha256(data).digest()):
                         self._digests[path, offset] = digest
@@ -303,7 +337,7 @@ def receive_copy(stream: SealedStream, frame: Frame, folder: Path, user: str) ->
     """Write the files that begin with the first `frame` into `folder`, as `user`. Return their position and history."""
     copied_bytes = total_bytes = 0
     with contextlib.ExitStack() as cleanup:
-        unpack: Callable[[bytes], object] | None = None
+        unpack: Callable[[memoryview], object] | None = None
         while not isinstance(frame, End):
             if isinstance(frame, Begin):
                 total_bytes = frame.total_bytes
@@ -319,7 +353,6 @@ def receive_copy(stream: SealedStream, frame: Frame, folder: Path, user: str) ->
         if frame.failure:
             raise Refused(error("database.copy", *frame.failure))
     position = _prepare_backup(folder, user) if unpack else frame.position
-    run(["sync", "--file-system", folder], timeout_s=None)
     return End(position, history_until(position, frame.history))
 
 
@@ -342,12 +375,13 @@ def _write(folder: Path, frame: Block | Listing) -> None:
 
 
 @contextlib.contextmanager
-def _unpacker(folder: Path, user: str) -> Iterator[Callable[[bytes], object]]:
+def _unpacker(folder: Path, user: str) -> Iterator[Callable[[memoryview], object]]:
     with tempfile.TemporaryFile("w+", errors="replace") as log:
         with subprocess.Popen(
             [UNPACKER, "-x"], stdin=subprocess.PIPE, stderr=log, cwd=folder, **process_options(user)
         ) as unpacker:
             assert unpacker.stdin is not None
+            _widen_pipe(unpacker.stdin)
             with contextlib.suppress(BrokenPipeError):
                 yield unpacker.stdin.write
         if unpacker.returncode:

@@ -43,6 +43,8 @@ _PROGRESS_PATTERN = re.compile(r"\s*(\d+)/(\d+) kB")
 _INCLUDE_PATTERN = re.compile(r"""(?im)^\s*include(_dir|_if_exists)?\b\s*=?\s*('(?:[^'\n]|'')+'|"[^"\n]+"|[^'"\s#]+)""")
 _LIST_FILE_PATTERN = re.compile(r"(?:^|[\s,])@([^\s,]+)")
 """In pg_hba.conf, @FILE stands for the users or databases that this file lists."""
+MANIFEST_VERSION_MIN = 13
+"""From this version on, pg_basebackup makes the primary compute checksums for a manifest, which no replica reads."""
 _ARCHIVER_PATH = "/usr/local/bin:/usr/bin:/bin"
 _TLS_FILES = ("ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file")
 
@@ -189,6 +191,7 @@ class PostgresqlHost:
         source = f"connect_timeout=10 {self._options} host={given['master_ip']} port={self.port} user={given['repuser']}"
         source = f"options='-c wal_sender_timeout=60s' {source}"  # Release 0.9.0 has set 5 s for the whole server.
         command = [str(self.instance.programs / "pg_basebackup"), "-d", source, f"-D{folders.new(self.data)}", "-wP", "-cfast"]
+        command += ["--no-sync", *["--no-manifest"] * (int(self.installed_version()) >= MANIFEST_VERSION_MIN)]
         for path in description.tablespaces.values():
             command.append("-T" + "=".join(str(each).replace("=", r"\=") for each in (path, folders.new(Path(path)))))
         if description.log:

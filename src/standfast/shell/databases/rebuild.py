@@ -42,6 +42,7 @@ from standfast.shell.databases.database_status import (
     require_primary,
     wait_for_status,
 )
+from standfast.shell.databases.disk_flusher import DiskFlusher
 from standfast.shell.databases.host_preparation import install_certificate, old_suffix, own_addresses, server_host
 from standfast.shell.databases.peer_requests import Admit, Describe, Peer, Rebuild, RebuildResult, require_answers
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S
@@ -192,14 +193,17 @@ def _attributes(status: DatabaseStatus, node: str) -> dict[str, str]:
 
 
 def _copy(session: CommandContext, copy: Generator[CopyProgress], folders: NewFolders) -> None:
-    """Copy the data, and show the progress. Raise Refused as soon as the rest no longer fits on the disk."""
+    """Copy the data onto the disks, and show the progress. Raise Refused as soon as the rest no longer fits on the disk."""
     shown_s, copied_bytes = time.monotonic(), 0
-    with contextlib.closing(copy) as steps:
+    flusher = DiskFlusher([folders.new(place) for place in folders.places])
+    with contextlib.closing(flusher), contextlib.closing(copy) as steps:
         for copied_bytes, total_bytes in steps:
             folders.require_room_for_rest(max(0, total_bytes - copied_bytes))
+            flusher.on_progress(copied_bytes)
             if time.monotonic() - shown_s >= PROGRESS_INTERVAL_S:
                 shown_s = time.monotonic()
                 session.output.progress(f"  {megabytes(copied_bytes)} of about {megabytes(max(total_bytes, copied_bytes))}")
+        flusher.finish()
     session.output.progress(f"Copied {megabytes(copied_bytes)}.")
 
 

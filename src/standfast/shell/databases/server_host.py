@@ -147,7 +147,7 @@ class ServerHost(Protocol):
         """Return what a copy would do to the primary's clients."""
 
     def copy(self, primary: Peer, description: Description, folders: NewFolders) -> Generator[CopyProgress]:
-        """Copy the primary's data into the new folders. Closing the generator ends the copy."""
+        """Copy the primary's data into the new folders, which the caller flushes. Closing the generator ends the copy."""
 
     def finish_copy(self, description: Description, old_data: Path) -> None:
         """Connect the parts of the copy, which are now in their places, and remove what is left of the old data elsewhere."""
