@@ -13,6 +13,7 @@ from standfast.base.report import Refused
 from standfast.host.database_sessions import postgresql_session
 from standfast.host.database_settings import dangers
 from standfast.host.other_user import acting_as
+from standfast.lab.lab_network import wait_until
 from standfast.shell.databases import data_folders
 from standfast.shell.databases.data_folders import NewFolders
 from standfast.shell.databases.database_status import Database
@@ -158,6 +159,15 @@ def test_login_that_is_taken_back_leaves_no_role_and_restores_the_settings_of_ot
     assert undo.take_back() == []
     assert [each.scope for each in dangers("pgsql", parameters_of(instance))] == ["ROLE app IN DATABASE postgres"]
     execute(instance, "DROP ROLE app", f"CREATE ROLE {LOGIN.user}", f"DROP ROLE {LOGIN.user}")
+
+
+def test_copy_that_is_given_up_leaves_no_connection_on_the_primary(instance: Instance) -> None:
+    host = PostgresqlHost(parameters_of(instance))
+    folders = NewFolders(host.data, [], host.ignored_prefix, ".old-1")
+    with folders.made("postgres"), postgresql_session(parameters_of(instance)) as ask:
+        with contextlib.closing(host.copy(None, host.describe(), folders)) as copy:
+            next(copy)
+        wait_until("the senders have ended", lambda: not ask("SELECT 1 FROM pg_stat_replication"), 20)
 
 
 def test_copy_onto_a_mount_point_with_a_tablespace_is_exact_and_keeps_the_old_data(monkeypatch: pytest.MonkeyPatch) -> None:

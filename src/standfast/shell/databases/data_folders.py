@@ -128,7 +128,7 @@ class NewFolders:
             if old != beside:
                 with contextlib.suppress(OSError, Refused):  # The data then stays where it is.
                     _carry_out(old, beside)
-            found.append(old if old.exists() else beside)
+            found += filter(Path.exists, dict.fromkeys((old, beside)))
         return found
 
     def _exchange_entries(self, place: Path, user: str) -> None:
@@ -171,7 +171,8 @@ def bytes_in(paths: Iterable[Path], copied: Callable[[list[str]], Iterable[str]]
                 if time.monotonic() > until_s:
                     return total_bytes
                 with contextlib.suppress(OSError):  # The server has deleted the file meanwhile.
-                    total_bytes += os.lstat(os.path.join(folder, name)).st_size
+                    status = os.lstat(os.path.join(folder, name))
+                    total_bytes += min(status.st_size, status.st_blocks * 512)  # A file may have holes, or be compressed.
     return total_bytes
 
 

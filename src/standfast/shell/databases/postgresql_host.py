@@ -6,6 +6,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 from collections import deque
 from collections.abc import Generator, Iterator, Mapping, Sequence
@@ -197,7 +198,7 @@ class PostgresqlHost:
         if description.log:
             command.append(f"--waldir={folders.new(Path(description.log))}")
         messages: deque[str] = deque(maxlen=QUOTED_LINES_MAX)
-        options = process_options(self.user, self._login)
+        options = process_options(self.user, self._login) | {"start_new_session": True}
         with subprocess.Popen(command, stderr=subprocess.PIPE, errors="replace", cwd="/", **options) as backup:
             try:
                 for line in backup.stderr or ():
@@ -208,7 +209,8 @@ class PostgresqlHost:
                 if backup.wait():
                     raise program_failed("pg_basebackup", "".join(messages))
             finally:
-                backup.terminate()
+                if backup.returncode is None:  # Its child that receives the WAL would otherwise outlive it.
+                    os.killpg(backup.pid, signal.SIGKILL)
 
     def finish_copy(self, description: Description, _old_data: Path) -> None:
         links = {f"pg_tblspc/{oid}": path for oid, path in description.tablespaces.items()}
