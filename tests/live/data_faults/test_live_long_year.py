@@ -224,9 +224,15 @@ class MariadbYear(Year):
         self.assert_nothing_else_is_lost()
         assert self.versions(replica) == ["10"]
 
-        replica.must("crm database stop --yes")
+        self.reinstall_the_replica()  # That takes its package back.
+        self.assert_is_whole()
+        primary, replica = self.roles()
+        primary.must("crm database stop --yes")
+        primary.must(self._UPGRADE)
+        primary.type("crm database source --yes")
+        self.assert_nothing_else_is_lost()
         replica.must(self._UPGRADE)
-        replica.must("crm database source --yes")
+        replica.must("crm database rebuild --yes")
         self.assert_is_whole()
         self.lose_the_primary()
         self.assert_is_whole()
