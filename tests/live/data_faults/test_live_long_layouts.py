@@ -1,4 +1,4 @@
-"""Servers that are not laid out as Debian's single one: several on a pair, a mount point, a tablespace, and PostgreSQL's RPMs.
+"""Pairs from servers in other layouts than Debian's single one, and from commands that are interrupted.
 
 The RPMs' layout is staged from Debian 13's programs. Their paths, settings and unit are those of the RPMs, but SELinux is absent.
 """
@@ -9,6 +9,8 @@ import contextlib
 import itertools
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
+
+import pytest
 
 from tests.live.data_faults import product, test_live_long_written_histories
 from tests.live.data_faults.cluster import NAMES, Cluster, on_each
@@ -102,9 +104,12 @@ class Pair:
         self._rows: dict[Server, list[int]] = {server: [] for server in servers}
         self._values = itertools.count(1)
 
+    def create_table(self, server: Server, options: str = "") -> None:
+        self.hosts[0].must(f"{server.client} 'create table orders (n int) {options}'")
+        self.insert(self.hosts[0], server)
+
     def adopt(self, server: Server, table_options: str = "") -> None:
-        self.hosts[0].must(f"{server.client} 'create table orders (n int) {table_options}'")
-        self._insert(self.hosts[0], server)
+        self.create_table(server, table_options)
         options = f"id={server.id} port={server.port} ip={server.address}"
         self.hosts[0].must(f"crm database init {server.kind} {options} --copy --yes")
 
@@ -139,7 +144,7 @@ class Pair:
         self.site.set_side(lost, is_far=False)
         self._waits.until("the survivor serves", WAIT_S, lambda: {self._primary(each) for each in self._servers} == {survivor})
         for server in self._servers:
-            self._insert(survivor, server)
+            self.insert(survivor, server)
         self.site.boot(lost)
         lost.wait_until_up()
         self.assert_is_whole()
@@ -152,7 +157,7 @@ class Pair:
         self._waits.until("each database could fail over", WAIT_S, is_safe, interval_s=3)
         self._waits.until("each address is with one host", WAIT_S, lambda: all(map(self._primary, self._servers)))
         for server in self._servers:
-            self._insert(self._primary(server), server)
+            self.insert(self._primary(server), server)
         expected = [self._rows[server] for _ in self.hosts for server in self._servers]
         self._waits.until("both hosts have the same rows", WAIT_S, lambda: self._stored() == expected)
         assert "Failed" not in self.hosts[0].must("crm_mon -1")
@@ -162,7 +167,7 @@ class Pair:
         query = "'select n from orders order by n'"
         return [list(map(int, host.must(f"{each.client} {query}").split())) for host in self.hosts for each in self._servers]
 
-    def _insert(self, host: Machine, server: Server) -> None:
+    def insert(self, host: Machine, server: Server) -> None:
         self._rows[server].append(value := next(self._values))
         host.must(f"{server.client} 'insert into orders values ({value})'")
 
@@ -235,3 +240,39 @@ def test_postgresql_in_the_layout_of_its_own_rpms_makes_a_pair() -> None:
         pair.hosts[0].must("ls -d /var/lib/pgsql/tmp/rewound-*")
         pair.lose(pair.hosts[1])
         assert [host.type("systemctl is-enabled postgresql-17").output for host in pair.hosts] == ["disabled\n"] * 2
+
+
+@pytest.mark.parametrize("kind", ["postgresql", "mariadb"])
+def test_init_and_rebuild_that_lose_their_terminal_at_any_moment_leave_the_servers_running(kind: str) -> None:
+    if kind == "postgresql":
+        server, unit = postgresql("db", "172.16.0.110", 5432, "/etc/postgresql"), "postgresql@15-main"
+        start, files = f"systemctl enable postgresql; systemctl start {unit}", "/var/lib/postgresql/15/main/postgresql.auto.conf"
+    else:
+        server, unit = mariadb("db", "172.16.0.110", 3306, "/etc/mysql", "mysqld"), "mariadb"
+        start, files = "systemctl enable --now mariadb; mariadb -e 'create database shop'", ""
+    state = f"systemctl is-enabled {unit}; systemctl is-active {unit}; find {server.config} {files} -type f | sort | xargs md5sum"
+    with new_pair(f"interrupted-{kind}", start, [server]) as pair:
+        first, second = pair.hosts
+        pair.create_table(server)
+        before = first.must(state)
+        for delay_s in delays_s():
+            first.type(f"timeout -s HUP {delay_s:.2f} crm database init {kind} id=db ip={server.address} --yes")
+            if "db-clone" in first.must("crm configure show"):
+                break
+            assert first.must(state) == before
+            pair.insert(first, server)
+
+        before = second.must(state)
+        for delay_s in delays_s():
+            second.type(f"timeout -s HUP {delay_s:.2f} crm database rebuild --yes")
+            if second.type("ls -d /var/lib/mysql.old-* /var/lib/postgresql/15/main.old-* 2>/dev/null").output:
+                break
+            assert second.must(state) == before
+            pair.insert(first, server)
+        second.must("crm database rebuild --yes")
+        pair.assert_is_whole()
+
+
+def delays_s() -> Iterator[float]:
+    """Yield ever later moments. They grow by a share, so that a slow machine needs hardly more attempts."""
+    return itertools.takewhile(lambda delay_s: delay_s < WAIT_S, (0.5 * 1.25**number for number in itertools.count()))

@@ -122,7 +122,7 @@ class NewFolders:
 
     def move_old_data_out(self) -> list[Path]:
         """Move old data from inside a place to beside it, if that is cheap. Return the folders that then hold old data."""
-        found = []
+        found: list[Path] = []
         for place in (each for each in self.places if self.old(each).exists()):
             old, beside = self.old(place), place.with_name(place.name + self._old_suffix)
             if old != beside:

@@ -198,8 +198,8 @@ class PostgresqlHost:
         if description.log:
             command.append(f"--waldir={folders.new(Path(description.log))}")
         messages: deque[str] = deque(maxlen=QUOTED_LINES_MAX)
-        options = process_options(self.user, self._login) | {"start_new_session": True}
-        with subprocess.Popen(command, stderr=subprocess.PIPE, errors="replace", cwd="/", **options) as backup:
+        options = process_options(self.user, self._login)
+        with subprocess.Popen(command, stderr=subprocess.PIPE, errors="replace", cwd="/", process_group=0, **options) as backup:
             try:
                 for line in backup.stderr or ():
                     if found := _PROGRESS_PATTERN.match(line):
