@@ -320,12 +320,13 @@ class PostgresqlDriver(Driver):
             self._files.write_settings(MODE_FILE, self._mode(replica))
             self._launch({})
         elif self._query(_ROLE)[0][0]:
+            # A replica that tries to connect notices a promotion only after its pause between two attempts.
+            self._set_source("")
             self._set_awaited(replica)
             self._create_slots()
             self._query("SELECT pg_promote(wait => false)")
             if not wait_until(lambda: not self._query(_ROLE)[0][0], STEP_TIMEOUT_S):
                 self._query(_END_READERS)  # The replay waits up to max_standby_streaming_delay for a query in its way.
-            self._followed = ("", "")
 
     def _await(self, replica: str) -> None:
         """Make the commits wait for `replica`, and prove that they do.
