@@ -27,7 +27,7 @@ class State(StrEnum):
 
     STOPPED = "stopped"  # The server is down, or is being stopped.
     STARTING = "starting"
-    RESTING = "resting"  # The last primary stays down until it is clear which role it gets.
+    RESTING = "resting"  # The server stays down until it is clear which role it gets, or until its disk can be written.
     CATCHING_UP = "catching-up"
     IN_SYNC = "in-sync"
     DIVERGED = "diverged"  # The copy has writes that the primary lacks, or belongs to another database.

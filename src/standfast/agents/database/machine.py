@@ -426,12 +426,17 @@ class DatabaseMachine:
 
     @property
     def _may_rest(self) -> bool:
-        """Return True if the stopped server had better wait until it knows its role.
+        """Return True if the stopped server had better stay down for now.
 
-        A start as a replica would empty PostgreSQL's unlogged tables. After a crash, it would keep the commits that were never
-        acknowledged, and its recovery would delay the replica's promotion.
+        The last primary waits until it knows its role. A start as a replica would empty PostgreSQL's unlogged tables. After a
+        crash, it would keep the commits that were never acknowledged, and its recovery would delay the replica's promotion.
+
+        An outdated replica waits until its disk can be written. Its start would hang or fail, and a failure needs a cleanup.
         """
-        return not self._is_replaced and (self._seen.copy is not None or self._is_yielding)
+        assert self._around is not None
+        if self._is_replaced:
+            return self._seen.trouble is Trouble.DISK and self.node not in self._around.record.current
+        return self._seen.copy is not None or self._is_yielding
 
     @property
     def _start_command(self) -> Command:

@@ -18,7 +18,7 @@ class VitalSigns:
 
     - `copy` is the last one that was seen in the server's present run. A busy server loses nothing. Nor does a primary
       that forgets the name of an old branch, as MariaDB does when `gtid_slave_pos` is set.
-    - `trouble` outlasts a stop, because the next start would meet it again.
+    - `trouble` outlasts a stop, because the next start would meet it again. A stop may also free some room for a while.
     - `silence_us` is for how long the server had been silent at the last look. A pause of this host does not add to it.
     - `received_us` is when the server was last seen receiving, or not running as a replica.
     """
@@ -54,7 +54,7 @@ class VitalSigns:
         self.silence_us = 0 if self._silent_since_us is None else SILENT_LOOK_US + now_us - self._silent_since_us
         if seen.is_receiving or seen.is_primary or not is_up:
             self.received_us = now_us
-        if is_up or seen.trouble:
+        if is_up or seen.trouble or (seen.process is Process.BUSY and self.trouble is Trouble.DISK):
             self._troubled_since_us = _since(self._troubled_since_us, now_us, holds=bool(seen.trouble))
             # A server does not begin to listen by itself, so that trouble counts at once.
             wait_us = 0 if seen.trouble is Trouble.UNREACHABLE else TROUBLE_US

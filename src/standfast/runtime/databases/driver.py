@@ -26,6 +26,8 @@ FRESH_PROBE_INTERVAL_S = 2.0
 DISK_PROBE_INTERVAL_S = 2.0
 DISK_TIMEOUT_S = 30.0
 """A disk that takes this long for one small write is not just busy."""
+FIRST_DISK_PROBE_S = 0.1
+"""How long a new driver waits for the first test of the disk, so that it starts no server on a full one."""
 POLL_S = 0.005
 FAILURE_CHARS_MAX = 600
 
@@ -63,7 +65,7 @@ class Driver(ABC):
         except (CommandFailed, OSError) as fault:
             failure = str(fault)
         observed = self._look()
-        if observed.process is not Process.DOWN and (detail := self._disk.fault()):
+        if detail := self._disk.fault():
             observed = replace(observed, trouble=Trouble.DISK, detail=detail)
         return replace(observed, failure=masked_text(failure or observed.failure)[:FAILURE_CHARS_MAX])
 
@@ -118,13 +120,15 @@ class DiskProbe:
         self._fault = ""
 
     def fault(self) -> str:
-        """Return the result of the last test, and begin the next if it is due. This never waits for the disk."""
+        """Return the result of the last test, and begin the next if it is due. Only the first call waits for the disk."""
         spent_s = time.monotonic() - self._began_s
         if self._thread is not None and self._thread.is_alive():
             return f"the disk of {self._folders[0]} does not answer" if spent_s >= DISK_TIMEOUT_S else self._fault
         if spent_s >= DISK_PROBE_INTERVAL_S:
+            wait_s = FIRST_DISK_PROBE_S if self._thread is None else 0
             self._began_s, self._thread = time.monotonic(), threading.Thread(target=self._test, daemon=True)
             self._thread.start()
+            self._thread.join(wait_s)
         return self._fault
 
     def _test(self) -> None:
