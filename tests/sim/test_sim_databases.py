@@ -53,6 +53,20 @@ def test_primary_that_cannot_commit_hands_over(kind: str, fault: str, within_ms:
     served_by(cluster, new, within_ms)
 
 
+@both
+def test_former_primary_stays_down_while_its_disk_is_full_and_rejoins_as_soon_as_there_is_room(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"server {old} full")
+    served_by(cluster, new, 7000)
+    cluster.play(3000)
+    assert (cluster.servers[old].run, cluster.reports()[f"n{old}"].trouble) == ("", Trouble.DISK)
+    cluster.play(f"server {old} room")
+    cluster.wait_until(lambda: cluster.is_whole, 4000)
+    assert not cluster.reports()[f"n{old}"].trouble
+    assert_has_never_failed(cluster, old)
+
+
 def test_switchover_does_not_revive_a_failure_from_which_the_primary_has_recovered() -> None:
     cluster = DatabaseCluster("pgsql")
     old, new = cluster.primary, cluster.replica

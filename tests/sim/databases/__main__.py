@@ -15,7 +15,7 @@ def failure_of(seed: int) -> str:
     try:
         play_day(seed)
     except AssertionError as failure:
-        return f"seed {seed} {draw_day(seed)[:3]}: {'LOST' if isinstance(failure, WriteLost) else 'FAILED'}: {str(failure)[:400]}"
+        return f"seed {seed} {draw_day(seed)[:4]}: {'LOST' if isinstance(failure, WriteLost) else 'FAILED'}: {str(failure)[:400]}"
     return ""
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from typing import NamedTuple
 
-from standfast.agents.database.contract import SILENT_LOOK_US, DriverAnswered, DriveServer, Verb
+from standfast.agents.database.contract import SILENT_LOOK_US, DriverAnswered, DriveServer, Record, Verb
 from standfast.base.database_reports import ServerReport, State, read_reports
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.cib.data_copies import ACCEPT_OLD_DATA_ATTRIBUTE
@@ -36,7 +37,14 @@ ALL_SETUPS = {**SETUPS, NEUTRON: replace(_PAIR, qnetd=True, votes_in_neutron=Tru
 
 
 class WriteLost(AssertionError):
-    """A server has acknowledged a write although it lacks one that was acknowledged before."""
+    """A server lacks an acknowledged write, although it acknowledges others or the cluster would promote it."""
+
+
+class Pace(NamedTuple):
+    """How many ticks a write takes to reach a healthy replica, and how many more that replica takes to apply it."""
+
+    latency_ticks: int = 0
+    replay_ticks: int = 0
 
 
 class _World(CheckedCluster):
@@ -63,11 +71,16 @@ class DatabaseCluster:
         }
         self.acknowledged: set[int] = set()
         self.last_acknowledged_us = 0
+        self._is_synchronous = mode == "sync"
         self._judged: tuple[str, str, str] | None = None
         self._values = count(1)
         self._backups: dict[NodeId, Disk] = {}
         self._cut_links: set[NodeId] = set()
         self._slow_launchers: set[NodeId] = set()
+        self._pace = Pace()
+        self._newest_serial = 0
+        """The serial number of the newest record under which any machine has commanded its server."""
+        self._judged_replicas: dict[NodeId, tuple[str, int]] = {}
         self._ambush: str | None = None
         self._last_value = 0
         self._thinks_itself_current = dict.fromkeys(nodes, False)
@@ -114,6 +127,8 @@ class DatabaseCluster:
     def _drive(self, node: NodeId, effect: DriveServer) -> None:
         """A command is still carried out if only the manager dies meanwhile."""
         machine, server = self.world.machines[node], self.servers[node]
+        if (view := self._view_of(node)) is not None:
+            self._newest_serial = max(self._newest_serial, view[0].serial)
         life, is_slow = machine.life, node in self._slow_launchers and not server.run and effect.command.verb is Verb.START
 
         def perform() -> None:
@@ -121,9 +136,16 @@ class DatabaseCluster:
                 self.world.at(TICK_US, perform)
             elif machine.host.is_powered and machine.life == life:
                 answer = DriverAnswered(effect.resource, server.perform(effect.command))
+                if effect.command.verb is not Verb.LOOK:
+                    self._write_at_once(server)
                 machine.deliver_soon(answer, SILENT_LOOK_US if server.is_frozen or is_slow else DRIVER_US)
 
         self.world.at(DRIVER_US, perform)
+
+    def _write_at_once(self, server: ModelServer) -> None:
+        """A real client retries all the time, so it writes before the machine can take its next step."""
+        server.write(next(self._values))
+        self._judge_replicas()
 
     def _tick(self) -> None:
         running = [server for node, server in self.servers.items() if not self.world.machines[node].is_frozen]
@@ -131,6 +153,7 @@ class DatabaseCluster:
             server.write(next(self._values))
         for server in running:
             server.tick()
+        self._judge_replicas()
         self._lie_in_wait()
         self.world.at(TICK_US, self._tick)
 
@@ -146,6 +169,31 @@ class DatabaseCluster:
         self._last_value, self.last_acknowledged_us = value, self.world.now_us
         if self._ambush is not None:
             self.world.at(0, self._lie_in_wait)
+
+    def _judge_replicas(self) -> None:
+        """Raise WriteLost if a replica lacks an acknowledged write, although it offers to take over under the newest record.
+
+        Such a write is as good as lost. To find it this way takes no second fault at just the right moment.
+        """
+        for node, server in self.servers.items() if self._is_synchronous else ():
+            record, report = self._view_of(node) or (None, None)
+            if record is None or not record.is_exact or record.serial < self._newest_serial or record.writer == server.name:
+                continue
+            if not (report.can_take_over and server.run and report.run == server.run):
+                continue
+            is_judged = self._judged_replicas.get(node) == (server.run, record.serial)
+            self._judged_replicas[node] = server.run, record.serial
+            due = {self._last_value} & self.acknowledged if is_judged else self.acknowledged
+            if lost := [value for value in due if not server.has_received(value)]:
+                raise WriteLost(
+                    f"{server.name} could take over at {self.world.now_us / US_PER_S:.2f} s, and lacks {len(lost)} writes"
+                )
+
+    def _view_of(self, node: NodeId) -> tuple[Record, ServerReport] | None:
+        """Return the record that the machine on `node` acts on, and what that machine says of its server."""
+        manager = self.world.machines[node].node
+        database = None if manager is None else manager.databases._databases.get(DATABASE)
+        return None if database is None or database.around is None else (database.around.record, database.machine.report)
 
     def _lie_in_wait(self) -> None:
         """Strike the primary if another server lacks an acknowledged write, although its host last knew it as current.
@@ -214,6 +262,11 @@ class DatabaseCluster:
 
     # ---- Commands ----
 
+    def set_pace(self, pace: Pace) -> None:
+        self._pace = pace
+        for server in self.servers.values():
+            server.latency_ticks, server.replay_ticks = pace
+
     def do(self, text: str) -> None:
         verb, *words = text.split()
         if verb == "server":
@@ -251,7 +304,7 @@ class DatabaseCluster:
             case "mend":
                 self._cut_links.discard(node)
                 server.is_frozen = server.is_full = server.is_crowded = server.is_replay_held = server.will_listen_locally = False
-                server.apply_per_tick, server.latency_ticks = 1000, 0
+                server.apply_per_tick, server.latency_ticks = 1000, self._pace.latency_ticks
                 if server.listens_locally:
                     server.end()
                     server.listens_locally = False
@@ -282,6 +335,8 @@ class DatabaseCluster:
             case "swap":  # Somebody puts an older or another database in its place, and does not mean to give anything up.
                 server.end()
                 server.disk = Disk("another") if words == ("another",) else self._backups[node].copied()
+            case "start-by-hand":
+                server.start_by_hand()
             case "rebuild":
                 assert self.primary is not None
                 server.end()

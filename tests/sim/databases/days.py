@@ -7,9 +7,11 @@ from typing import NamedTuple
 
 from standfast.base.database_reports import State
 from standfast.base.ids import NodeId
-from tests.sim.databases.database_cluster import ALL_SETUPS, DATABASE, NEUTRON, SETUPS, DatabaseCluster
+from tests.sim.databases.database_cluster import ALL_SETUPS, DATABASE, NEUTRON, SETUPS, DatabaseCluster, Pace
 
 PAUSES_MS = (0, 20, 60, 150, 400, 1000, 1700, 2500, 4000, 7000)
+PACES = (Pace(), Pace(), Pace(1, 2), Pace(6, 0), Pace(0, 50), Pace(4, 40))
+"""A replica that is always a little behind exposes a wrong order of steps in any incident, and not just in a rare one."""
 RECOVERY_MS = 100_000
 """This covers a server that hangs without a replica, which gets a minute."""
 
@@ -113,6 +115,7 @@ OPENINGS: tuple[tuple[str | int, ...], ...] = (
     (),
     ("server P back-up", 1500, "maintenance P cluster true", 500, "server P restore", 2500, "maintenance P cluster false", 3000),
     ("server P back-up", 1000, "server R kill", 5000, "server P swap older"),
+    ("server P back-up", 1000, "server R kill", 5000, "server P swap older", "server P start-by-hand"),
     ("server P swap another",),
     ("server R swap another",),
 )
@@ -123,6 +126,7 @@ class Day(NamedTuple):
     kind: str
     setup: str
     old_level: int
+    pace: Pace
     incidents: tuple[tuple[str | int, ...], ...]
 
 
@@ -142,13 +146,14 @@ def draw_day(seed: int) -> Day:
             incidents.insert(chance.randrange(len(incidents)), (f"upgrade {node}", chance.choice(PAUSES_MS)))
     elif opening := chance.choice(OPENINGS):
         incidents.insert(0, (*opening, 5000))
-    return Day(kind, setup, old_level, tuple(incidents))
+    return Day(kind, setup, old_level, chance.choice(PACES), tuple(incidents))
 
 
 def play_day(seed: int, *, tells: bool = False) -> DatabaseCluster:
     """Raise WriteLost, or another AssertionError if the day does not end with a primary and its replicas."""
     day, chance = draw_day(seed), Random(-seed)
     cluster = DatabaseCluster(day.kind, day.setup, seed=seed, old_level=day.old_level)
+    cluster.set_pace(day.pace)
     if tells:
         print(day)
         cluster.world.heard.append(lambda at_us, node, text: print(f"{at_us / 1e6:8.3f} n{node} {text}"))

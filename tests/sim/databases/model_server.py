@@ -18,6 +18,8 @@ from standfast.base.database_copy import Copy
 from standfast.base.database_reports import Trouble
 
 NOBODY = "standfast-nobody"
+FULL_DISK_TICKS = 1200
+"""MariaDB tries a write to a full disk again only after a minute."""
 
 
 class Entry(NamedTuple):
@@ -29,7 +31,7 @@ class Entry(NamedTuple):
 
 @dataclass
 class Disk:
-    """What outlasts the server. `awaited` and `source` are settings that only PostgreSQL keeps."""
+    """The data directory of a server."""
 
     origin: str
     log: list[Entry] = field(default_factory=lambda: [Entry("1@0", 0)])
@@ -69,9 +71,12 @@ class ModelServer:
         """The setting that shuts all other hosts out, and whether this run of the server has started with it."""
         self.limit_in_files = self.limit = 0
         """PostgreSQL's max_connections as it is set on this host, and as this run has it."""
-        self.latency_ticks = 0
+        self.latency_ticks = self.replay_ticks = 0
+        """How long a write takes to reach this replica, and how long the replica then takes to apply it."""
         self._in_flight: deque[int] = deque()
         """The length of the source's log at each of the last `latency_ticks` ticks."""
+        self._unapplied: deque[int] = deque()
+        """The length of what had been received at each of the last `replay_ticks` ticks."""
         self.relay: list[Entry] = []
         """What a MariaDB replica has received but not applied. PostgreSQL appends it to its log at once."""
         self.waiting: list[tuple[int, int]] = []
@@ -120,12 +125,13 @@ class ModelServer:
         self._disconnect()
         self.run, self.is_primary, self.is_frozen, self.is_replay_held = "", False, False, False
         self.relay, self.waiting, self.replicas = [], [], {}
+        self._unapplied.clear()
 
     def start_by_hand(self) -> None:
-        """Start as the packaged unit does. MariaDB comes up without waiting for a replica."""
+        """Start a former primary as the packaged unit does. The driver's settings file makes it await a replica."""
         self._launch()
         self.is_primary, self.source = True, ""
-        self.awaited = self.awaited if self.is_postgresql else ""
+        self.awaited = self.awaited if self.is_postgresql else ANY_REPLICA
         self.branch = self.disk.log[-1].branch
 
     # ---- Replication ----
@@ -171,15 +177,21 @@ class ModelServer:
     def _apply(self) -> None:
         if self.is_replay_held or self.is_outgrown:
             return
-        self.disk.log += self.relay[: self.apply_per_tick]
-        del self.relay[: self.apply_per_tick]
-        self.applied = min(len(self.disk.log), self.disk.readable, self.applied + self.apply_per_tick)
+        self._unapplied.append(len(self.disk.log) + len(self.relay))
+        due = self.applied
+        while len(self._unapplied) > self.replay_ticks:
+            due = max(due, self._unapplied.popleft())
+        due = min(due, self.applied + self.apply_per_tick)
+        count = max(due - len(self.disk.log), 0)
+        self.disk.log += self.relay[:count]
+        del self.relay[:count]
+        self.applied = min(len(self.disk.log), self.disk.readable, due)
 
     # ---- The driver ----
 
     def perform(self, command: Command) -> Observed:
         is_signal = command.verb is Verb.STOP or (command.verb is Verb.DEMOTE and (self.is_postgresql or not self.is_crowded))
-        if command.verb is Verb.KILL:
+        if command.verb is Verb.KILL or (command.verb is Verb.DEMOTE and self.is_full and not self.is_postgresql):
             self.end()
         elif not self.run:
             self._perform_while_down(command)
@@ -190,6 +202,8 @@ class ModelServer:
     def _launch(self) -> None:
         self._drop_unreadable()
         self.run, self.busy_ticks, self.applied = f"{self.name}-{next(self._numbers)}", self.start_ticks, len(self.disk.log)
+        if self.is_full and not self.is_postgresql:
+            self.busy_ticks = FULL_DISK_TICKS
         self.disk.is_clean_primary, self.disk.unacknowledged, self.is_draining = False, 0, False
         self.listens_locally, self.is_crowded = self.will_listen_locally, False
         self.limit = self.limit_in_files
@@ -266,9 +280,10 @@ class ModelServer:
 
     def _look(self) -> Observed:
         log = self.disk.log
-        if not self.run:
-            return Observed(Process.DOWN, copy=self._copy(log) if self.is_postgresql and self.disk.is_clean_primary else None)
         trouble = Trouble.DISK if self.is_full else Trouble.NONE
+        if not self.run:
+            can_resume = self.is_postgresql and self.disk.is_clean_primary
+            return Observed(Process.DOWN, copy=self._copy(log) if can_resume else None, trouble=trouble)
         if not self.is_up or self.is_crowded:
             return Observed(Process.SILENT if self.is_frozen else Process.BUSY, self.run, trouble=trouble)
         trouble = Trouble.UNREACHABLE if self.listens_locally else trouble
