@@ -2,7 +2,7 @@
 
 All get the same hosts with systemd, whose disks are in memory. The client writes 40 times a second, and reconnects 20 times a
 second, which limits the precision. `--gigabytes` measures large servers under pgbench instead, on this machine's disk.
-The exit code is 1 if a write is lost or a goal is missed.
+`--idle` measures the hosts without a client instead, for ten minutes. The exit code is 1 if a write is lost or a goal is missed.
 """
 
 from __future__ import annotations
@@ -35,6 +35,8 @@ from tests.packages.systems import BUILD
 
 from benchmarks.database_pairs import HandMadePair, Pair, PatroniPair
 from standfast.base.exit_codes import EXIT_INTERRUPTED
+from standfast.base.ids import US_PER_S
+from standfast.controller.observers.readiness_schedule import FIRST_TESTS_DELAY_US, TEST_INTERVAL_US_MAX
 
 PACE = Pace(write_interval_s=0.025, connect_interval_s=0.05)
 OUTAGE_S_MAX = 50.0
@@ -45,7 +47,11 @@ STEADY_S = 2.0
 """An outage is over once the writes have flowed for this long."""
 FULL_DISK_S = 12.0
 """Within this time, the client's table needs another block."""
-IDLE_S, PGBENCH_S, WARM_UP_S = 30.0, 8, 20.0
+SETTLING_S = FIRST_TESTS_DELAY_US / US_PER_S + 30
+"""A new cluster is idle only once it has tested its readiness and made its first verdict."""
+IDLE_S = TEST_INTERVAL_US_MAX / US_PER_S
+"""This is the longest period of any recurring work, so each kind is counted at its true rate."""
+PGBENCH_S, WARM_UP_S = 8, 20.0
 SWITCHOVERS_PER_RUN = PGBENCH_ROUNDS = 3
 PGBENCH = "runuser -u postgres -- pgbench -h /var/run/postgresql"
 SCALE_PER_GIGABYTE = 68
@@ -78,7 +84,7 @@ class Trial:
         self.pair, self._log, self._turn = pair, log, turn
         self.outages: dict[Event, list[Outage]] = defaultdict(list)
         self.rejoins: list[Outage] = []
-        self.rebuilds = 0
+        self.rebuilds = self.lost_writes = 0
 
     def suffer(self, event: Event, *, is_under_load: bool = False) -> None:
         """Measure an event, and make the pair whole again."""
@@ -107,9 +113,9 @@ class Trial:
             raise RuntimeError("there is no primary")
         return primary
 
-    def lost_writes(self) -> int:
+    def count_lost_writes(self) -> None:
         acknowledged = {write.value for write in self.pair.writes()}
-        return len(acknowledged - (self.pair.served() or set()))
+        self.lost_writes = len(acknowledged - (self.pair.served() or set()))
 
     def _steps_of(self, event: Event, primary: Machine) -> tuple[Callable[[], object], Callable[[], object]]:
         """Return what causes the event, and what ends it."""
@@ -200,7 +206,7 @@ def outage_rows(trials: Sequence[Trial]) -> Iterator[Row]:
         ratio = median_s(trials[0].rejoins) / median_s(trials[-1].rejoins)
         goal, figures = f"{REJOIN_GOAL} of Patroni; it is {ratio:.2f}", [span(each.rejoins) for each in trials]
         yield Row("from the lost primary's boot until it is in sync", figures, goal, ratio <= REJOIN_GOAL)
-    lost = [each.lost_writes() for each in trials]
+    lost = [each.lost_writes for each in trials]
     yield Row("acknowledged writes lost", lost, "0", not any(lost[:-1]))
     yield Row("new copies needed", [each.rebuilds for each in trials], "0", not any(each.rebuilds for each in trials[:-1]))
 
@@ -214,7 +220,7 @@ def idle_rows(trials: Sequence[Trial]) -> Iterator[Row]:
     hosts, waits = [each.primary() for each in trials], trials[0].pair.waits
     for each in trials:
         each.pair.clients[0].stop_writing()
-    waits.sleep(STEADY_S)
+    waits.sleep(SETTLING_S)
     before = [(last_pid(host), host.cpu_s()) for host in hosts]
     waits.sleep(IDLE_S)
     percents = [100 * (host.cpu_s() - cpu_s) / IDLE_S for host, (_, cpu_s) in zip(hosts, before, strict=True)]
@@ -247,17 +253,23 @@ def set_up_row(page: str) -> Row:
 
 
 def measure_small_pairs(tested: product.Product, waits: Waits, events: Sequence[Event], runs: int) -> Iterator[Row]:
+    """Measure the outages that `events` cause. Without any, measure the idle hosts."""
     bench = Bench(tested, waits, is_in_memory=True)
 
     def suffer_all(trial: Trial) -> None:
         for event in events:
             for _ in range(runs * (SWITCHOVERS_PER_RUN if event is Event.SWITCHOVER else 1)):
                 trial.suffer(event)
+        trial.count_lost_writes()
 
     with bench.ends, ThreadPoolExecutor() as pool:
         trials = list(pool.map(bench.trial, (Pair, Pair, PatroniPair), ("postgresql", "mariadb", "postgresql")))
-        if len(events) == len(Event):  # This comes first, because tuning makes both products busier.
+        if not events:
             yield from idle_rows(trials)
+            return
+        if len(events) == len(Event):  # This comes first, because tuning makes both products busier.
+            for each in trials:
+                each.pair.clients[0].stop_writing()
             yield commits_row(trials[0], bench.trial(HandMadePair))
             yield set_up_row(tested.guide)
             for each in trials:
@@ -269,8 +281,8 @@ def measure_small_pairs(tested: product.Product, waits: Waits, events: Sequence[
 
 def measure_large_pairs(tested: product.Product, waits: Waits, gigabytes: float, runs: int) -> Iterator[Row]:
     bench, trials = Bench(tested, waits, is_in_memory=False), []
-    with bench.ends:
-        for kind in (Pair, PatroniPair):
+    for kind in (Pair, PatroniPair):
+        with bench.ends:  # Only one pair at a time takes room on the disk.
             trials.append(trial := bench.trial(kind))
             fill = f"{PGBENCH} -i -q -I dtGvp -s {max(1, round(gigabytes * SCALE_PER_GIGABYTE))}"
             trial.primary().must(f"systemd-run --quiet --unit=fill --remain-after-exit -p Type=oneshot --no-block {fill}")
@@ -280,8 +292,8 @@ def measure_large_pairs(tested: product.Product, waits: Waits, gigabytes: float,
             trial.pair.wait_until_whole()
             for event in (Event.SWITCHOVER, Event.POWER_CUT) * runs:
                 trial.suffer(event, is_under_load=True)
-            trial.pair.clients[0].stop_writing()
-        yield from outage_rows(trials)
+            trial.count_lost_writes()
+    yield from outage_rows(trials)
 
 
 def report(columns: Sequence[str], rows: Iterator[Row]) -> bool:
@@ -300,14 +312,15 @@ def main() -> int:
     add = parser.add_argument
     add("--runs", type=int, default=1, help="of each event (default 1). A run has three switchovers")
     add("--event", action="append", choices=[each.name.lower() for each in Event], help="measure only this; may be repeated")
-    add("--gigabytes", type=float, default=0, help="the size of the data. It needs six times as much room in build/")
+    add("--idle", action="store_true", help="measure what the primary's host uses while no client writes")
+    add("--gigabytes", type=float, default=0, help="the size of the data. It needs four times as much room in build/")
     add("--commit", default="", help="measure this commit's source and guide instead of the working tree's")
     options = parser.parse_args()
     if options.runs < 1 or options.gigabytes < 0:
         parser.error("--runs and --gigabytes must be positive")
     if os.geteuid():
         parser.error("hosts with systemd need root")
-    events = [each for each in Event if not options.event or each.name.lower() in options.event]
+    events = [] if options.idle else [each for each in Event if not options.event or each.name.lower() in options.event]
     try:
         tested, waits = product.prepare(options.commit), Waits()
         for number in (signal.SIGINT, signal.SIGTERM):
