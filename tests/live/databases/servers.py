@@ -158,6 +158,17 @@ class Real(Server):
         with (self.folder / "server.conf").open("a") as settings:
             settings.writelines(f"{name} = 120\n" for name in REPLICA_LIMITS)
 
+    @contextlib.contextmanager
+    def second_disk(self) -> Iterator[Path]:
+        """Mount a small file system that the server's user owns."""
+        disk, owner = self.folder / "disk", self.data.stat()
+        disk.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size=4m,mode=700,uid={owner.st_uid}", "tmpfs", disk], check=True)
+        try:
+            yield disk
+        finally:
+            subprocess.run(["umount", "--lazy", disk], check=True)
+
     def back_up(self) -> None:
         subprocess.run(["cp", "-a", self.data, self.folder / "backup"], check=True)
 

@@ -14,6 +14,7 @@ import pymysql
 import pytest
 
 from standfast.agents.database.contract import Command, Observed, Process, Verb
+from standfast.base.database_reports import Trouble
 from standfast.base.exit_reasons import NEEDS_COPY_REASON
 from standfast.lab.lab_network import wait_until
 from tests.live.databases.servers import POSTGRESQL_PROGRAMS, Server, make_template, model_pair, real_pair
@@ -359,3 +360,20 @@ def test_primary_that_is_started_by_hand_awaits_its_replica_until_the_cluster_ha
     primary.start_by_hand()
     assert not until(primary, lambda seen: seen.is_primary).awaited
     commit(primary, 2)
+
+
+@on("real")
+def test_full_disk_outside_the_data_directory_is_a_trouble_until_there_is_room(pair: Pair) -> None:
+    primary, _ = pair
+    with primary.second_disk() as disk:
+        if "pgdata" in primary.parameters:
+            primary.sql(f"CREATE TABLESPACE elsewhere LOCATION '{disk}'")
+        else:
+            stop(primary)
+            primary.parameters["additional_parameters"] = f"--log-bin={disk}/bin"
+            assert start(primary).trouble is not Trouble.DISK
+        with contextlib.suppress(OSError):
+            (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).total))
+        assert until(primary, lambda seen: seen.trouble is Trouble.DISK, timeout_s=10).detail.startswith(f"{disk}: No space")
+        (disk / "filler").unlink()
+        until(primary, lambda seen: seen.trouble is not Trouble.DISK)

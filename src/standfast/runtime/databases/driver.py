@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 import ipaddress
-import os
-import threading
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import ClassVar
 
@@ -18,21 +15,14 @@ from standfast.agents.database.contract import SILENT_LOOK_US, Command, Observed
 from standfast.base.database_reports import Trouble
 from standfast.base.ids import US_PER_S
 from standfast.base.secret_values import masked_text
+from standfast.runtime.databases.disk_probe import DiskProbe
 from standfast.runtime.databases.server_process import ServerProcess
 
 QUERY_TIMEOUT_S = SILENT_LOOK_US / US_PER_S
 FRESH_PROBE_INTERVAL_S = 2.0
 """How often a new connection is tried. The kept one would not notice a server that accepts no others."""
-DISK_PROBE_INTERVAL_S = 2.0
-DISK_TIMEOUT_S = 30.0
-"""A disk that takes this long for one small write is not just busy."""
-FIRST_DISK_PROBE_S = 0.1
-"""How long a new driver waits for the first test of the disk, so that it starts no server on a full one."""
 POLL_S = 0.005
 FAILURE_CHARS_MAX = 600
-
-_DISK_FAULTS = (errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO)
-_PROBE_BYTES = 64 * 1024
 
 
 class CommandFailed(Exception):
@@ -105,44 +95,6 @@ class Driver(ABC):
 
     @abstractmethod
     def _disconnect(self) -> None: ...
-
-
-class DiskProbe:
-    """Tests whether the server's user can write to `folders`. The file has no name, so nothing is left behind.
-
-    A test commit would show less: the log has room in advance, so it succeeds long after the tables cannot grow any more.
-    """
-
-    def __init__(self, folders: Sequence[Path]) -> None:
-        self._folders = folders
-        self._thread: threading.Thread | None = None
-        self._began_s = 0.0
-        self._fault = ""
-
-    def fault(self) -> str:
-        """Return the result of the last test, and begin the next if it is due. Only the first call waits for the disk."""
-        spent_s = time.monotonic() - self._began_s
-        if self._thread is not None and self._thread.is_alive():
-            return f"the disk of {self._folders[0]} does not answer" if spent_s >= DISK_TIMEOUT_S else self._fault
-        if spent_s >= DISK_PROBE_INTERVAL_S:
-            wait_s = FIRST_DISK_PROBE_S if self._thread is None else 0
-            self._began_s, self._thread = time.monotonic(), threading.Thread(target=self._test, daemon=True)
-            self._thread.start()
-            self._thread.join(wait_s)
-        return self._fault
-
-    def _test(self) -> None:
-        for folder in self._folders:
-            try:
-                with open(os.open(folder, os.O_TMPFILE | os.O_WRONLY, 0o600), "wb") as file:
-                    file.write(os.urandom(_PROBE_BYTES))  # A file system may store zeros in no room at all.
-                    file.flush()
-                    os.fdatasync(file.fileno())
-            except OSError as fault:
-                if fault.errno in _DISK_FAULTS:
-                    self._fault = f"{folder}: {fault.strerror}"
-                    return
-        self._fault = ""
 
 
 def is_unreachable(listen_setting: str, failover_ip: str = "") -> bool:

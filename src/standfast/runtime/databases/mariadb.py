@@ -28,7 +28,8 @@ from standfast.base.database_records import MYSQL_PARAMETER_DEFAULTS
 from standfast.base.database_reports import Trouble
 from standfast.base.exit_reasons import NEEDS_COPY_REASON
 from standfast.host.mariadb_client import format_gtids, parse_gtids, tls_files
-from standfast.runtime.databases.driver import QUERY_TIMEOUT_S, CommandFailed, DiskProbe, Driver, is_unreachable, wait_until
+from standfast.runtime.databases.disk_probe import DiskProbe
+from standfast.runtime.databases.driver import QUERY_TIMEOUT_S, CommandFailed, Driver, is_unreachable, wait_until
 from standfast.runtime.databases.mariadb_start_settings import NEVER_MS, StartSettings
 from standfast.runtime.databases.server_process import ServerProcess
 
@@ -50,6 +51,9 @@ SELECT @@read_only AS read_only, @@gtid_binlog_state AS history, @@gtid_binlog_p
   @@rpl_semi_sync_slave_enabled AS confirms, @@rpl_semi_sync_master_enabled AS may_wait,
   @@rpl_semi_sync_master_timeout AS timeout_ms, @@rpl_semi_sync_master_wait_no_slave AS waits_for_nobody,
   IF(@@skip_networking, '', IFNULL(NULLIF(@@bind_address, ''), '*')) AS listens, @@log_bin AND @@log_slave_updates AS logs"""
+_FOLDERS = """
+SELECT @@log_bin_basename AS binary_log, @@relay_log_basename AS relay_log, @@innodb_log_group_home_dir AS redo_logs,
+  @@innodb_data_home_dir AS tables, @@innodb_undo_directory AS undo_logs"""
 _CLIENTS = """
 SELECT id FROM information_schema.processlist
 WHERE id <> CONNECTION_ID() AND user NOT IN ('system user', 'event_scheduler') AND command NOT LIKE 'Binlog Dump%'
@@ -80,7 +84,10 @@ class MariadbDriver(Driver):
         self.user = given["user"]
         self.folders = {pid_file.parent: 0o755, Path(given["socket"]).parent: 0o755, log.parent: 0o750}
         self._server = ServerProcess("MariaDB", ("mariadbd", "mysqld"), data, pid_file, log, note)
-        self._disk = DiskProbe((data,))
+        self._data = data
+        self._other_folders: tuple[Path, ...] = ()
+        """Where the server has last said that it keeps its logs and InnoDB's files. Each may be on a disk of its own."""
+        self._disk = DiskProbe(lambda: (data, *self._other_folders))
         self._start_settings = StartSettings(Path(given["config"]))
         self._connection: Any = None
         self._paused_events: tuple[int, ...] = ()
@@ -110,6 +117,7 @@ class MariadbDriver(Driver):
             if self._connection is None:
                 self._connection = self._connect()
                 self._query("SET SESSION sql_log_bin = 0, lock_wait_timeout = 1, sql_mode = '', max_statement_time = 0")
+                self._other_folders = _folders_of(self._query(_FOLDERS)[0], self._data)
             with self._connection.cursor() as cursor:
                 cursor.execute(sql, values or None)
                 return list(cursor.fetchall())
@@ -361,6 +369,13 @@ class MariadbDriver(Driver):
             except ServerRefused as refusal:
                 if refusal.number != _NO_SUCH_SESSION:
                     raise
+
+
+def _folders_of(paths: Row, data: Path) -> tuple[Path, ...]:
+    """Return the folders that the result of _FOLDERS names. A relative path begins at the data directory."""
+    logs = (Path(paths[name]).parent for name in ("binary_log", "relay_log") if paths[name])
+    others = (paths[name] for name in ("redo_logs", "tables", "undo_logs") if paths[name])
+    return tuple(data / each for each in (*logs, *others))
 
 
 def _tips(*positions: str) -> list[tuple[int, int, int]]:

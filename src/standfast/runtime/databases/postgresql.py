@@ -9,7 +9,7 @@ import signal
 import socket
 import subprocess
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +22,8 @@ from standfast.base.database_records import PGSQL_PARAMETER_DEFAULTS
 from standfast.base.database_reports import Trouble
 from standfast.base.exit_reasons import NEEDS_COPY_REASON
 from standfast.host.postgresql_login import split_password
-from standfast.runtime.databases.driver import QUERY_TIMEOUT_S, CommandFailed, DiskProbe, Driver, is_unreachable, wait_until
+from standfast.runtime.databases.disk_probe import DiskProbe
+from standfast.runtime.databases.driver import QUERY_TIMEOUT_S, CommandFailed, Driver, is_unreachable, wait_until
 from standfast.runtime.databases.postgresql_files import (
     CONTROL_TIMEOUT_S,
     MODE_FILE,
@@ -77,7 +78,7 @@ class PostgresqlDriver(Driver):
         self._server = ServerProcess(
             "PostgreSQL", ("postgres", "postmaster"), files.data, files.data / "postmaster.pid", log, note
         )
-        self._disk = DiskProbe((files.data, files.data / "pg_wal"))
+        self._disk = DiskProbe(lambda: _written_folders(files.data))
         self._rewind = Rewind(files)
         self._connection: Any = None
         self._system = ""
@@ -386,6 +387,13 @@ class PostgresqlDriver(Driver):
         for slot in self._slots_of_others:
             sql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = :slot AND NOT active"
             self._query(sql, slot=slot)
+
+
+def _written_folders(data: Path) -> Iterator[Path]:
+    """Yield the data directory, and its links to what may lie on other disks: the log and the tablespaces."""
+    yield from (data, data / "pg_wal")
+    with contextlib.suppress(OSError):  # A rebuild may just be moving the data directory.
+        yield from (data / "pg_tblspc").iterdir()
 
 
 def _is_local(address: str) -> bool:
