@@ -120,7 +120,7 @@ class ModelServer:
             self.disk.unacknowledged = 0 if is_clean else len(self.waiting)
             if self.disk.is_clean_primary and self.is_postgresql:
                 self.disk.log.append(Entry(self.branch, 0))
-                for replica in self._confirming():
+                for replica in self._connected():  # A clean shutdown sends the rest of the log to every replica.
                     replica._receive(waits_for_all=True)
         self._disconnect()
         self.run, self.is_primary, self.is_frozen, self.is_replay_held = "", False, False, False
@@ -136,9 +136,11 @@ class ModelServer:
 
     # ---- Replication ----
 
+    def _connected(self) -> list[ModelServer]:
+        return [each for each in self.replicas.values() if each._upstream is self and self._reach(each.name) is each]
+
     def _confirming(self) -> list[ModelServer]:
-        connected = (each for each in self.replicas.values() if each._upstream is self and self._reach(each.name) is each)
-        return [each for each in connected if (each.name == self.awaited if self.is_postgresql else each.confirms)]
+        return [each for each in self._connected() if (each.name == self.awaited if self.is_postgresql else each.confirms)]
 
     def _acknowledge(self, position: int) -> None:
         while self.waiting and self.waiting[0][0] <= position:
