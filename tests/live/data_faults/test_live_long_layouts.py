@@ -75,6 +75,14 @@ install -d -o mysql -g mysql /var/lib/mysql-second; mkdir /etc/systemd/system/ma
 printf '[Service]\\nEnvironment=MYSQLD_MULTI_INSTANCE=--defaults-file=/etc/mysql/second.cnf\\nExecStartPost=\\n' \\
   > /etc/systemd/system/mariadb@second.service.d/own.conf
 systemctl daemon-reload; systemctl enable --now mariadb mariadb@second"""
+_CRM_THAT_IS_INTERRUPTED_LAST = """/usr/lib/standfast/bin/python3 -c '
+import signal, sys, time
+from standfast.shell.databases.first_primary import Adoption
+from standfast.shell.main import main
+await_takeover = Adoption.await_takeover
+Adoption.await_takeover = lambda *given: (await_takeover(*given), time.sleep(3), signal.raise_signal(signal.SIGHUP))
+sys.exit(main())'"""
+"""Loses its terminal when the cluster already runs the server. No delay would be sure to hit that moment."""
 
 
 class Server(NamedTuple):
@@ -255,8 +263,12 @@ def test_init_and_rebuild_that_lose_their_terminal_at_any_moment_leave_the_serve
         first, second = pair.hosts
         pair.create_table(server)
         before = first.must(state)
+        init = f"database init {kind} id=db ip={server.address} --yes"
+        assert "Restarting the server" in first.type(f"{_CRM_THAT_IS_INTERRUPTED_LAST} {init}").output
+        pair.insert(first, server)
+        assert first.must(state) == before
         for delay_s in delays_s():
-            first.type(f"timeout -s HUP {delay_s:.2f} crm database init {kind} id=db ip={server.address} --yes")
+            first.type(f"timeout -s HUP {delay_s:.2f} crm {init}")
             if "db-clone" in first.must("crm configure show"):
                 break
             assert first.must(state) == before
@@ -275,4 +287,4 @@ def test_init_and_rebuild_that_lose_their_terminal_at_any_moment_leave_the_serve
 
 def delays_s() -> Iterator[float]:
     """Yield ever later moments. They grow by a share, so that a slow machine needs hardly more attempts."""
-    return itertools.takewhile(lambda delay_s: delay_s < WAIT_S, (0.5 * 1.25**number for number in itertools.count()))
+    return itertools.takewhile(lambda delay_s: delay_s < WAIT_S, (1.4**number for number in itertools.count()))

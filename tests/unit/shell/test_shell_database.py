@@ -177,6 +177,9 @@ class Host:
         replace_file(self.settings, b"corrected", undo)
         self._step("settings")
 
+    def await_unit(self) -> None:
+        pass
+
     def stop(self) -> None:
         self._step("stop")
 
@@ -368,7 +371,7 @@ def test_signal_during_the_restart_takes_effect_only_when_the_server_runs(host: 
 def test_init_that_the_cluster_does_not_take_over_is_taken_out_of_the_configuration(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(first_primary, "COMMAND_TIMEOUT_S", 0)
+    monkeypatch.setattr(first_primary, "TAKEOVER_TIMEOUT_S", 0)
     shell, _ = empty_cluster()
     assert "has not taken over" in shell.run("database", "init", *SCRIPT)[2]
     assert "pg" not in shell.run("configure", "show")[1]
@@ -412,6 +415,23 @@ def test_init_with_a_copy_changes_nothing_while_the_other_host_is_offline(host: 
     manager.store(root)
     assert f"{TWO} is offline" in shell.run("database", "init", *SCRIPT, "--copy")[2]
     assert host.steps == []
+
+
+@pytest.mark.parametrize("kind", ["postgresql", "redis"])
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (("node", "standby", ONE), "is in standby"),
+        (("node", "maintenance", ONE), "is in maintenance"),
+        (("configure", "property", "maintenance-mode=yes"), "the cluster is in maintenance"),
+        (("configure", "property", "stop-all-resources=true"), "stop-all-resources is set"),
+    ],
+)
+def test_init_is_refused_if_the_cluster_would_run_no_server(host: Host, kind: str, words: tuple[str, ...], reason: str) -> None:
+    shell, manager = empty_cluster()
+    assert shell.run(*words)[0]
+    assert reason in shell.run("database", "init", kind, *SCRIPT[1:])[2]
+    assert (host.steps, manager.primitives()) == ([], {})
 
 
 def test_init_does_not_stop_a_server_whose_disk_is_full(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,6 +14,7 @@ from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.database_records import awaited_copy_constraint_id
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE
 from standfast.base.primitive_settings import meta_attributes_of, parameters_of
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.secret_uses import REPLICATION_KEY
 from standfast.cib.database_facts import clone_id_of, database_facts, primitives_with_one_primary
@@ -90,6 +91,22 @@ def require_database(configuration: Configuration, name: str) -> Database:
 def require_running_cluster() -> None:
     if selected_cib_file():
         raise Refused(error("database.no-cluster", "this needs a running cluster, not a file or a draft"))
+
+
+def require_active_node(session: CommandContext) -> None:
+    """Raise Refused if the cluster would stop a new primary on this node, or would not take it over."""
+    status = session.cluster.status()
+    situation, local = cluster_state_from_json(status["situation"]), status["local_node"]
+    node, options = next(each for each in situation.nodes if each.name == local), dict(situation.options)
+    for is_so, what, remedy in (
+        (not status["quorate"], "this node has no quorum", "crm doctor"),
+        (node.standby, f"{local} is in standby", f"crm node online {quoted(local)}"),
+        (node.maintenance, f"{local} is in maintenance", f"crm node ready {quoted(local)}"),
+        (options.get("maintenance-mode") == "true", "the cluster is in maintenance", "crm maintenance off"),
+        (options.get("stop-all-resources") == "true", "stop-all-resources is set", "crm doctor"),
+    ):
+        if is_so:
+            raise Refused(error("database.inactive", what, "no primary can run here now", remedy))
 
 
 def read_status(session: CommandContext, database: Database) -> DatabaseStatus:

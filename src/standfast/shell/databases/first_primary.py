@@ -43,6 +43,7 @@ from standfast.shell.databases.database_status import (
     Database,
     add_copy_ban,
     configured_databases,
+    require_active_node,
     require_database,
     wait_for_status,
 )
@@ -67,6 +68,8 @@ KINDS = ("postgresql", "mariadb")
 VOLATILE_CONSENT = "volatile-tables"
 """With the value `lose`, this parameter agrees in advance that a change of the primary empties UNLOGGED or MEMORY tables."""
 TABLES_LISTED_MAX = 20
+TAKEOVER_TIMEOUT_S = 120.0
+"""The cluster only has to find the running server. If a rule makes it stop the server instead, this limits the outage."""
 SELECTORS = ("port", "data", "config", "version", "bin")
 """These parameters only choose among the host's servers. The chosen server then says where its files are."""
 _LOGIN_PATTERN = re.compile(r"[\w.+/@:,%-]+", re.ASCII)
@@ -87,6 +90,7 @@ def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str,
         remedy = f"to make this host a replica: {rebuild_command(name)}"
         raise Refused(error("database.exists", f"{name} is configured already", "", remedy))
 
+    require_active_node(session)
     level = ConfigureLevel(session)
     with all_or_nothing(session.output.say) as undo:
         undo.add(level.discard_pending_state)
@@ -121,7 +125,7 @@ def set_up_first_primary(session: CommandContext, kind: str, given: Mapping[str,
         undo.add(partial(_remove_new_objects, session, configuration, list(level.edit.changed_ids)))
         if not level.leave() or session.cluster.configuration().find(name) is None:
             return False
-        adoption.await_takeover()
+        adoption.await_takeover(TAKEOVER_TIMEOUT_S)
         undo.keep_changes()
 
     session.output.write(f"{local} is the primary of {name}.")
@@ -208,6 +212,7 @@ class Adoption:
     def prepare(self, survey: Survey, undo: Undo) -> None:
         """Change the server, and leave it running for the cluster."""
         server, has_restarted = self._server, False
+        undo.add(server.await_unit)
         undo.add(lambda: self._restart() if has_restarted else None)
         server.correct_settings(survey, self._login, undo)
         if survey.needs_restart:
@@ -223,8 +228,8 @@ class Adoption:
             self._server.stop()
             self._server.start()
 
-    def await_takeover(self) -> None:
-        status = wait_for_status(self._session, self._database, lambda now: now.primary == self._local, COMMAND_TIMEOUT_S)
+    def await_takeover(self, timeout_s: float) -> None:
+        status = wait_for_status(self._session, self._database, lambda now: now.primary == self._local, timeout_s)
         if status.primary != self._local:
             raise Refused(error("database.no-primary", f"the cluster has not taken over the server of {self._database.id}"))
 

@@ -251,6 +251,9 @@ class MariadbServer:
     def start(self) -> None:
         self._instance.start(self._unit, self._arguments)
 
+    def await_unit(self) -> None:
+        """The start has waited for the unit."""
+
     def stop(self) -> None:
         self._instance.stop()
 

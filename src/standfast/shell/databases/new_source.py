@@ -25,6 +25,7 @@ from standfast.shell.databases.database_status import (
     Database,
     read_status,
     remove_constraint,
+    require_active_node,
     require_database,
     server_nodes,
     set_running,
@@ -76,8 +77,7 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
     if status.running or role.lower() != "stopped":
         remedy = f"before you restore or upgrade, run: crm database stop {quoted(database.id)}"
         raise Refused(error("database.running", f"{database.id} has not been stopped", "", remedy))
-    if not session.cluster.status()["quorate"]:
-        raise Refused(error("database.no-quorum", "this node has no quorum", "another host may be the primary", "crm doctor"))
+    require_active_node(session)
     server = local_server(database, chosen_server(database, given), before, local)
     session.output.progress(
         f"The data in {server.data} on {local} becomes that of {database.id}.\n"
@@ -110,7 +110,7 @@ def declare_source(session: CommandContext, database: Database, given: Mapping[s
     _replace_record(session, database, local)
     session.cluster.call("resource.cleanup", resource=database.id)
     session.change(partial(set_running, database=database, is_running=True))
-    adoption.await_takeover()
+    adoption.await_takeover(COMMAND_TIMEOUT_S)
     session.cluster.wait(COMMAND_TIMEOUT_S)
     session.output.write(f"{local} is the primary of {database.id}.")
     return rebuild_others(session, require_database(session.cluster.configuration(), database.id), others)

@@ -239,7 +239,7 @@ class PostgresqlServer:
         return self._instance.process() is not None
 
     def start(self) -> None:
-        """Debian's unit waits for another two seconds once the server answers. Only `stop` needs that job to have ended."""
+        """Debian's unit waits for another two seconds once the server answers. This does not wait for that."""
         if self._launch.unit.startswith("postgresql@"):
             job = self._start_job = server_process.begin_start(self._launch.unit)
             server_process.wait_until("PostgreSQL has not started", lambda: self._is_ready() or job.poll() is not None)
@@ -250,9 +250,12 @@ class PostgresqlServer:
     def _is_ready(self) -> bool:
         return "".join(_pid_file(self._instance.data)[7:8]).strip() == "ready" and self.is_running()
 
-    def stop(self) -> None:
+    def await_unit(self) -> None:
         if self._start_job is not None:
             self._start_job.wait()
+
+    def stop(self) -> None:
+        self.await_unit()
         self._instance.stop()
 
     def start_as_source(self) -> None:

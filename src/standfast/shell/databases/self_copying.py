@@ -24,7 +24,14 @@ from standfast.crm_language.statement_parser import parse_text
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.findings.under_way import PROMOTED_ROLE_NAMES
 from standfast.shell.agent_lookup import providers
-from standfast.shell.databases.database_status import Database, DatabaseStatus, read_status, remove_constraint, wait_for_status
+from standfast.shell.databases.database_status import (
+    Database,
+    DatabaseStatus,
+    read_status,
+    remove_constraint,
+    require_active_node,
+    wait_for_status,
+)
 from standfast.shell.databases.galera_host import GaleraHost
 from standfast.shell.databases.programs import COMMAND_TIMEOUT_S, run
 from standfast.shell.databases.redis_host import RedisHost
@@ -78,6 +85,7 @@ class SelfCopyingHost(Protocol):
 def set_up_source(session: CommandContext, kind: str, given: Mapping[str, str], *, is_agreed: bool) -> bool:
     """Run the script `kind` with the parameters `given`, so that this host's data becomes the cluster's."""
     local = session.cluster.status()["local_node"]
+    require_active_node(session)
     level = ConfigureLevel(session)
     try:
         database = _add_to_edit(session, level, kind, given, local)

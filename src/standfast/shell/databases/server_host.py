@@ -72,6 +72,9 @@ class LocalServer(Protocol):
     def start(self) -> None:
         """Start the server as its administrator would, and wait until it accepts writes."""
 
+    def await_unit(self) -> None:
+        """Wait until systemd, too, counts the last start as done. Until then, another command would not find the unit."""
+
     def stop(self) -> None: ...
 
     def start_as_source(self) -> None:
