@@ -74,8 +74,9 @@ class Year:
         self.cluster.site.boot(lost)
 
     def reinstall_the_replica(self) -> None:
-        replica = self.roles()[1]
+        primary, replica = self.roles()
         self.cluster.site.reinstall(replica)
+        self.cluster.waits.until("the host is declared down", START_S, lambda: "OFFLINE" in primary.must("crm_mon -1"))
         self.await_writes()
         self.cluster.replace(replica)
         replica.must("crm database rebuild --yes")
