@@ -258,7 +258,8 @@ def test_init_and_rebuild_that_lose_their_terminal_at_any_moment_leave_the_serve
     else:
         server, unit = mariadb("db", "172.16.0.110", 3306, "/etc/mysql", "mysqld"), "mariadb"
         start, files = "systemctl enable --now mariadb; mariadb -e 'create database shop'", ""
-    state = f"systemctl is-enabled {unit}; systemctl is-active {unit}; find {server.config} {files} -type f | sort | xargs md5sum"
+    settings = f"grep -r '^[^#]' {server.config} {files} | sort | md5sum"  # The cluster may leave a file with only a comment.
+    state = f"systemctl is-enabled {unit}; systemctl is-active {unit}; {settings}"
     with new_pair(f"interrupted-{kind}", start, [server]) as pair:
         first, second = pair.hosts
         pair.create_table(server)

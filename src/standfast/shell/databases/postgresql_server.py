@@ -487,6 +487,7 @@ class PostgresqlServer:
         run([self._parameters["psql"], "-Xwqc", "IDENTIFY_SYSTEM", server], **process_options(self._instance.user, password))
 
     def hand_over(self, undo: Undo) -> None:
+        undo.add(server_process.reload_systemd)  # Only then does systemd learn of the restored start.conf.
         self._instance.keep_from_starting_at_boot(undo)
         # The lock marks a former primary, as after a promotion by the agent.
         replace_file(Path(self._parameters["tmpdir"], PGSQL_LOCK_FILE), b"", undo)
