@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.checker.times import Times
 from tests.checker.trace import Seen
 from tests.sim.runs.written_day import play_day
 
@@ -27,3 +28,23 @@ def test_clients_stay_with_the_holder_if_a_host_boots_that_hears_no_peer_and_kno
     holder, newcomer = trace.entries(Seen.ADDRESS)
     assert 34 in trace.times(Seen.ADDRESS, node=newcomer.node)
     assert [each.node for each in trace.entries(Seen.REACHED)] == [holder.node]
+
+
+@pytest.mark.parametrize(("holder", "deaf", "third"), [(1, 3, 2), (2, 1, 3)])
+def test_majority_keeps_its_address_and_clients_beside_a_host_that_boots_deaf(holder: int, deaf: int, third: int) -> None:
+    """From seed 27110139. The MACs follow the node ids, and must not matter, because the deaf node never yields."""
+    run = play_day(f"""nodes=3 policy=ignore clients=1; at 3s power {deaf} until 6s start {deaf}
+        at 4s standby {holder} {third} on; at 6s cut {holder} -> {deaf}; at 6s cut {third} -> {deaf}; safety 25s""")
+    trace = run.world.recorder.trace
+    assert 24 in trace.times(Seen.ADDRESS, node=f"n{deaf}")
+    assert not Times([(6, 25)]) - trace.times(Seen.ADDRESS, node=f"n{holder}")
+    assert not trace.times(Seen.REACHED, node=f"n{deaf}") & Times([(6, 25)])
+
+
+def test_majority_that_has_seen_a_split_does_not_yield_to_a_host_that_receives_nothing() -> None:
+    """After a split the holder has a lower precedence, which must count only against a node that answers it."""
+    run = play_day("""nodes=3 policy=ignore clients=1; at 3s power 1 until 12s start 1; at 4s standby 2 3 on
+        at 5s power 3 until 7s start 3; at 12s cut 2 -> 1; at 12s cut 3 -> 1; at 12s lan-cut 100 -> 1; safety 25s""")
+    trace = run.world.recorder.trace
+    assert 24 in trace.times(Seen.ADDRESS, node="n1")
+    assert list(Times([(5, 25)]) - trace.times(Seen.REACHED, node="n2")) == []

@@ -26,6 +26,10 @@ operation, so the nodes still yield by themselves, but later and in the order th
 node, then by `HolderPrecedence`, then the higher MAC. The longest delay is 1.4 s. A node that has yielded keeps probing, and
 takes the address back if the cluster stops the other copy.
 
+A node with a majority uses these delays against any node, because it cannot tell from a MAC who shares its view. The other node
+may be deaf, so each of its announcements is answered, and this node yields only after that node has answered a probe. In IPv6,
+an announcement looks like such an answer. But a deaf node sends at most one between the delay and the conflict's end.
+
 The same rules apply to an unmanaged address, because maintenance can begin or end on one side of a split. The cluster stops
 neither copy then. They apply only during a split and shortly after it, so that an administrator can move the address by hand.
 """
@@ -93,13 +97,16 @@ class DuplicateAddressConflict:
     """An ongoing conflict: another host has been claiming this node's failover IP since `since_us`, most recently from `mac`.
 
     If that host is a cluster node, it is probed again at `recheck_us`. `announcer` is the MAC that last sent a gratuitous ARP
-    for the address.
+    for the address, and `announced_us` is when this node last answered one. `is_rival_challenged` is True once this node's
+    delay is over, and it has probed the other node to find out whether that node hears it.
     """
 
     since_us: int
     mac: bytes
     recheck_us: int | None = None
     announcer: bytes = b""
+    announced_us: int = 0
+    is_rival_challenged: bool = False
 
 
 @dataclass(frozen=True, slots=True)

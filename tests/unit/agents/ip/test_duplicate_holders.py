@@ -75,3 +75,20 @@ def test_holder_gives_up_its_ip_if_a_peer_announces_it_after_a_long_series_of_pr
     rig.give(ArpOrNdpFrameReceived("eth0", VIP, LOWER_MAC, kind))
 
     assert rig.is_up is not yields
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_holder_with_a_majority_yields_only_to_a_node_that_answers_its_probe(is_answered):
+    """In IPv6, an answer and an announcement are the same kind of frame."""
+    advertisement = ArpOrNdpFrameReceived("eth0", VIP, LOWER_MAC, "advertisement")
+    rig = holder_in_a_split()
+    rig.give(MajorityChanged(is_alone=False))
+    rig.give(advertisement)
+    rig.run(3 * S // 2)
+
+    rig.give(advertisement)
+    if is_answered:
+        rig.give(advertisement)
+    rig.run(S)
+
+    assert rig.is_up is not is_answered

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_GAP_US_MIN
 from standfast.agents.ip.conflict_detection import (
     ANNOUNCEMENT_FRAME_KINDS,
     PROBE_FRAME_KINDS,
@@ -147,10 +148,19 @@ def _on_claim_of_peer(
     )
     if delay_us is None:
         return _defend(step, phase, claim)
+    may_be_deaf = is_announcement and not (isolation.is_split_possible or was_isolated)
     if now_us < dispute.since_us + delay_us:
         defence.dispute = replace(dispute, recheck_us=dispute.since_us + delay_us)
-        if is_new and not was_isolated:
+        # An announcement that directly follows this node's own is its answer. Answering that too would never end.
+        is_unprompted = may_be_deaf and now_us - dispute.announced_us >= ANNOUNCEMENT_GAP_US_MIN
+        if (is_new and not was_isolated) or is_unprompted:
+            defence.dispute = replace(defence.dispute, announced_us=now_us)
             announcing.announce(step, phase)  # It may be the other node that must yield, so let it notice the conflict.
+        return phase
+    if may_be_deaf and not dispute.is_rival_challenged:
+        defence.dispute = replace(dispute, is_rival_challenged=True)
+        step.emit(SendAddressProbe(place.interface, place.ip))
+        announcing.announce(step, phase)
         return phase
     if not was_isolated and dispute.announcer != claim.mac:
         return _defend(step, phase, claim)
