@@ -62,11 +62,13 @@ def recovering(facts: Facts, role: Role, nodes: tuple[str, ...], news: Times, wr
     one of the justified `stops` can resume it.
     """
     related, is_exclusive = facts.related(role), facts.configuration.roles
-    reacting = _after_faults_and_commands(facts, related) | until_due(facts, news, 0)
+    commands = times_of(_commands(facts, related))
+    # Beside a slow disk, the cluster acts on a command long before it answers. The outage counts from that stop.
+    reacting = _after_faults_and_commands(facts, related) | until_due(facts, news | (stops & commands), 0)
     roles = related
     if is_exclusive[role]:
         roles, nodes = frozenset(each for each in related if is_exclusive[each]), facts.nodes
-    concerned = union(_in_trouble(facts, roles, node) for node in nodes) | times_of(_commands(facts, related)) | news
+    concerned = union(_in_trouble(facts, roles, node) for node in nodes) | commands | news
     reacting = between((reacting & concerned).begins, reacting.ends)
     fresh = (concerned.extended(REPAIR_S) | stops).extended(MARGIN_S + facts.configuration.lag_s, facts.work_for(role))
     over = ~wrong - fresh

@@ -20,6 +20,13 @@ def test_cluster_may_act_on_a_slow_command_just_before_its_answer(stop_s: float,
     assert has_outage("trio app", history, "app") == is_reported
 
 
+@pytest.mark.parametrize(("start_s", "is_reported"), [(52.2, False), (53.2, True)])
+def test_move_for_a_command_that_is_not_answered_yet_has_the_usual_deadline(start_s: float, *, is_reported: bool) -> None:
+    """From seed 28150018. Beside a slow disk, the cluster acts after 2 s, and the command gets no answer for 5 s."""
+    history = f"50-55 on n1 ban app n1; 52 stop n1 app; {start_s} start n2 app"
+    assert has_outage("trio app", history, "app") == is_reported
+
+
 def test_replica_that_is_stopped_before_the_primarys_death_is_known_must_take_over() -> None:
     assert has_outage("witness serves_after_lone_boot db", "50- off n1; 55 stop n2 db; 55.2 start n2 db", "the primary of db")
 
