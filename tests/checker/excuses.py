@@ -63,7 +63,7 @@ THIRD_VOTE_BLIP_S = 5
 NOTICED_PAUSE_S, STEP_DOWN_S, MEMBERSHIP_LEASE_S = 0.15, 0.85, 1.6
 """How much longer than the tolerated silence these are: a pause that earns the peers more time, and two waits of a node."""
 ENGINE_GRACE_S, STOP_RESERVE_S = 1, 1.1
-"""An engine always has the first time to restart. A node that never steps down stops this long before the tolerated silence."""
+"""An engine has the first time to restart. A node that never steps down stops this long before the tolerated silence."""
 PROBES_S = 1
 """An address is added at most this long after the probes that found no holder."""
 RESUMED_S = 2.65

@@ -31,3 +31,18 @@ def test_running_manager_gives_up_its_engine_at_the_deadline() -> None:
 def test_engine_gets_time_to_speak_after_a_pause_of_the_host(late_ms: int) -> None:
     resumed_us = HUNG_US + late_ms * US_PER_MS
     assert detached_us(resumed_us) == resumed_us + MANAGER_STALL_THRESHOLD_US
+
+
+@pytest.mark.parametrize(("second_crash_ms", "stop_ms"), [(500, 1000), (3000, 3200)])
+def test_second_crash_before_a_view_does_not_restart_the_wait(second_crash_ms: int, stop_ms: int) -> None:
+    handler = EngineOutageHandler(NodeId(1), 1000, [(NodeId(1), "n1")])
+    handler.on_manager_restarted(0)
+    handler.on_engine_event(300 * US_PER_MS, StepDownTerms())
+
+    (effect,) = handler.on_engine_lost(second_crash_ms * US_PER_MS)
+    while isinstance(effect, SetTimer):
+        now_us = effect.at_us
+        effect, *_ = handler.on_timer(now_us)
+
+    assert handler.has_single_node_view
+    assert now_us == stop_ms * US_PER_MS

@@ -16,7 +16,15 @@ from standfast.config.corosync_conf_edit import (
     setting_digests,
 )
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.engine.embedded.engine_settings import CONFIGURED_TIMEOUT_MS_MAX, SERVICE_STOP_ALLOWANCE_US, timeouts_from_config
+from standfast.engine.embedded.engine_settings import (
+    CONFIGURED_TIMEOUT_MS_MAX,
+    FENCING_DELAY_WHILE_REJOINING_US_MAX,
+    SERVICE_STOP_ALLOWANCE_US,
+    EngineTimeouts,
+    timeouts_from_config,
+)
+from standfast.engine.embedded.lossy_link import POLLS_PER_ROUND
+from standfast.engine.embedded.membership import READMISSION_WAIT_US, TWO_NODE_READMISSION_WAIT_US
 from standfast.tools.config_check import summary
 
 FILE = """totem {{
@@ -161,3 +169,9 @@ def test_isolated_node_stops_its_services_before_takeover_and_fencing_for_any_to
     assert token_ms * US_PER_MS < times.takeover_us <= times.fencing_us
     assert times.frozen_us_max < times.lease_us
     assert times.grace_us < times.fencing_us
+
+
+def test_waits_for_a_returning_node_cover_two_rounds_of_its_links_test() -> None:
+    fast, patient = EngineTimeouts(), EngineTimeouts().with_patience()
+    assert 2 * POLLS_PER_ROUND * fast.poll_us < READMISSION_WAIT_US
+    assert 2 * POLLS_PER_ROUND * patient.poll_us < TWO_NODE_READMISSION_WAIT_US < FENCING_DELAY_WHILE_REJOINING_US_MAX

@@ -48,7 +48,7 @@ Fencing sooner would hit healthy nodes, because most nodes that are silent for o
 FENCING_DELAY_WHILE_REJOINING_US_MAX = 11_500 * US_PER_MS
 """The longest extra delay of fencing for a lost node whose packets arrive again, but which has not rejoined yet.
 
-The delay gives the node time to rejoin. Its link may have to pass a test, and a peer with 0.7.0 may keep it out for 10 s.
+The delay gives the node time to rejoin. Its link may have to pass a test, of which two rounds take 10 s (lossy_link.py).
 """
 
 FROZEN_PEER_TIMEOUT_US_MIN = DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS

@@ -64,14 +64,14 @@ MEMBERSHIP_SETTLE_DELAY_US = 200 * US_PER_MS
 READMISSION_WAIT_US = 2_500 * US_PER_MS
 """How long a node that returns from a stall or partition waits to be readmitted, before it forms a view without its peers.
 
-The peers may first test its link (lossy_link.py). Up to 0.7.0, they also let a node wait for a second if it was lost twice.
+The peers may first test its link (lossy_link.py). In a fast cluster, this time covers two rounds of that test.
 """
 
 TWO_NODE_READMISSION_WAIT_US = 10_500 * US_PER_MS
 """In a two-node cluster, how long a returning node waits for its peer to readmit it before it continues alone.
 
-A node that continues alone may have quorum in a two-node cluster, and would start resources. The wait therefore
-outlasts the longest time for which a peer with 0.7.0 or older keeps a flapping node out. Larger clusters can wait less, because
+A node that continues alone may have quorum in a two-node cluster, and would start resources. The wait therefore covers two
+rounds of the link's test even if the peer is patient, and polls five times more slowly. Larger clusters can wait less, because
 a lone node has no quorum there.
 """
 
