@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
 import os
 import pwd
+import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -16,6 +18,7 @@ def acting_as(user: str) -> Iterator[None]:
         yield
         return
     account, group, groups = pwd.getpwnam(user), os.getegid(), os.getgroups()
+    finish_lazy_imports()
     try:
         os.setgroups(os.getgrouplist(user, account.pw_gid))
         os.setegid(account.pw_gid)
@@ -35,3 +38,16 @@ def process_options(user: str, variables: Mapping[str, str] | None = None) -> di
         return {"env": environment}
     groups = os.getgrouplist(user, account.pw_gid)
     return {"env": environment, "user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
+
+
+def finish_lazy_imports() -> None:
+    """Import what the loaded modules have put off, as the standard library does from Python 3.15 on.
+
+    Call this before giving up root's rights. The interpreter may be installed where no other user can read it.
+    """
+    tried: set[str] = set()
+    while names := set(getattr(sys, "lazy_modules", ())) - tried:
+        tried |= names
+        for name in names:
+            with contextlib.suppress(ImportError):  # The names include attributes, and modules of other systems.
+                importlib.import_module(name)

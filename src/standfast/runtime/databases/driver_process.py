@@ -22,6 +22,7 @@ from pathlib import Path
 import msgspec
 
 from standfast.agents.database.contract import DriveServer, Observed, Process, Verb
+from standfast.host.other_user import finish_lazy_imports
 from standfast.host.process_priority import reset_process_priority
 from standfast.runtime.databases.driver import Driver
 from standfast.runtime.databases.upkeep import Upkeep
@@ -55,6 +56,7 @@ def _become_user_of(driver: Driver) -> None:
             folder.chmod(mode)
     open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (open_files_max, open_files_max))
+    finish_lazy_imports()
     os.initgroups(user.pw_name, user.pw_gid)
     os.setgid(user.pw_gid)
     os.setuid(user.pw_uid)
