@@ -45,6 +45,39 @@ def test_lost_primary_is_replaced_and_rejoins_by_itself(kind: str) -> None:
 
 
 @both
+def test_lost_primary_rejoins_by_itself_even_if_it_boots_while_its_successor_is_away(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"server {old} cut", 200, f"power {old}")
+    served_by(cluster, new, 3000)
+    cluster.play(f"power {new}", f"server {old} mend", f"start {old}")
+    assert_no_writes_for(cluster, 6000)
+    cluster.play(f"start {new}")
+    cluster.wait_until(lambda: cluster.is_whole, 10_000)
+
+
+@both
+def test_lost_primary_serves_once_its_old_data_is_accepted_while_its_successor_is_away(kind: str) -> None:
+    cluster = DatabaseCluster(kind)
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"power {old}")
+    served_by(cluster, new, 3000)
+    cluster.play(f"power {new}", f"start {old}", 6000, f"accept-old-data {old}")
+    served_by(cluster, old, 3000)
+
+
+def test_rewind_is_tried_again_once_the_new_primary_has_a_free_connection() -> None:
+    cluster = DatabaseCluster("pgsql")
+    old, new = cluster.primary, cluster.replica
+    cluster.play(f"server {old} cut", 200, f"power {old}")
+    served_by(cluster, new, 3000)
+    cluster.play(f"server {new} refuse-logins", f"server {old} mend", f"start {old}", 8000)
+    assert cluster.reports()[f"n{old}"].state is State.DIVERGED
+    cluster.play(f"server {new} mend")
+    cluster.wait_until(lambda: cluster.is_whole, 12_000)
+
+
+@both
 @pytest.mark.parametrize(("fault", "within_ms"), [("kill", 2000), ("freeze", 11_000), ("full", 7000)])
 def test_primary_that_cannot_commit_hands_over(kind: str, fault: str, within_ms: int) -> None:
     cluster = DatabaseCluster(kind)

@@ -139,6 +139,9 @@ class Real(Server):
     def open_writes(self) -> int:
         return sum(each.is_alive() for each in self._writers)
 
+    def wait_for_writes(self, timeout_s: float) -> None:
+        self._writers[-1].join(timeout_s)
+
     def values(self) -> set[int]:
         return {row[0] for row in self.sql("SELECT n FROM t")}
 

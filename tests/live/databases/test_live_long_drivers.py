@@ -238,6 +238,19 @@ def test_lost_postgresql_primary_has_diverged_and_follows_after_a_rewind(pair: P
 
 
 @on("pgsql")
+def test_diverged_copy_starts_again_although_it_has_learnt_of_the_new_history(pair: Pair) -> None:
+    old, new = pair
+    promote(new)
+    commit(old, 1)
+    stop(old)
+    start(old, new)
+    if data := getattr(old, "data", None):
+        wait_until("the history has arrived", lambda: list(data.glob("pg_wal/00000003.history")), 10)
+    stop(old)
+    assert not new.look().copy.contains(start(old, new).copy)
+
+
+@on("pgsql")
 def test_replica_whose_primary_has_higher_limits_is_outgrown_until_its_next_start(pair: Pair) -> None:
     primary, replica = pair
     stop(primary)
@@ -377,3 +390,25 @@ def test_full_disk_outside_the_data_directory_is_a_trouble_until_there_is_room(p
         assert until(primary, lambda seen: seen.trouble is Trouble.DISK, timeout_s=10).detail.startswith(f"{disk}: No space")
         (disk / "filler").unlink()
         until(primary, lambda seen: seen.trouble is not Trouble.DISK)
+
+
+@on("mysql", "real")
+def test_mariadb_that_still_sleeps_after_a_full_disk_is_in_trouble_and_its_demotion_ends_it(pair: Pair) -> None:
+    primary, _ = pair
+    with primary.second_disk() as disk:
+        stop(primary)
+        primary.parameters["additional_parameters"] = f"--log-bin={disk}/bin"
+        start(primary)
+        promote(primary)
+        with contextlib.suppress(OSError):
+            (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).total))
+        for value in range(1, 1000):  # The last page of the log has room for some.
+            primary.write(value)
+            primary.wait_for_writes(2)
+            if primary.open_writes:
+                break
+        (disk / "filler").unlink()
+        assert "tries again" in until(primary, lambda seen: "No space" not in seen.detail).detail
+        assert primary.look().trouble is Trouble.DISK
+        primary.do(Command(Verb.DEMOTE))
+        until(primary, lambda seen: seen.process is Process.DOWN, timeout_s=10)

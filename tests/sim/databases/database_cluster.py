@@ -304,6 +304,7 @@ class DatabaseCluster:
             case "mend":
                 self._cut_links.discard(node)
                 server.is_frozen = server.is_full = server.is_crowded = server.is_replay_held = server.will_listen_locally = False
+                server.refuses_logins = False
                 server.apply_per_tick, server.latency_ticks = 1000, self._pace.latency_ticks
                 if server.listens_locally:
                     server.end()
@@ -315,6 +316,8 @@ class DatabaseCluster:
                 server.is_replay_held = bool(server.run) and not server.is_primary
             case "crowd":
                 server.is_crowded = bool(server.run)
+            case "refuse-logins":
+                server.refuses_logins = True
             case "localhost":
                 server.will_listen_locally = True
             case "raise-limit":

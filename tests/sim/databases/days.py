@@ -58,6 +58,8 @@ INCIDENTS: tuple[tuple[str | int, ...], ...] = (
     ("server R slow-link",),
     ("server R hold", 1000, "power P", 4000),
     ("server X crowd",),
+    ("server R refuse-logins", "isolate P", 4000, "rejoin P", 3000),
+    ("server P cut", 200, "power P", 3000, "power R", "server P mend", "start P", 4000),
     ("server P localhost", "server P kill", 4000),
     ("server R localhost", "server R kill", 2000, "power P", 4000),
     ("server R raise-limit", "server R kill", 3000, "prefer X R INFINITY", 1000, "power-after X K"),

@@ -67,6 +67,8 @@ class ModelServer:
         self.apply_per_tick = 1000
         self.is_crowded = False
         """True while the server serves its clients and its replicas, but has no connection left for the driver."""
+        self.refuses_logins = False
+        """True while only the driver's reserved connection is left, so that no rewind can read from this server."""
         self.will_listen_locally = self.listens_locally = False
         """The setting that shuts all other hosts out, and whether this run of the server has started with it."""
         self.limit_in_files = self.limit = 0
@@ -227,7 +229,7 @@ class ModelServer:
             self._launch()
             self.is_primary, self.awaited, self.branch = True, command.node, disk.log[-1].branch
         elif command.verb is Verb.REWIND and (source := self._reach(command.address)) is not None and source.is_up:
-            self.disk = source.disk.copied()
+            self.disk = disk if source.is_crowded or source.refuses_logins else source.disk.copied()
 
     def _perform_while_up(self, command: Command) -> None:
         match command.verb:

@@ -150,6 +150,7 @@ class Surroundings(Struct, frozen=True):
     - `addresses` has every node that may have a server, and `members` are the nodes that are online.
     - `reports` are those of the other members.
     - `can_be_exact` is False during a rolling upgrade.
+    - `is_in_doubt` is True if an absent node may have a newer record.
     """
 
     record: Record
@@ -158,6 +159,7 @@ class Surroundings(Struct, frozen=True):
     reports: Mapping[str, ServerReport]
     is_managed: bool = True
     can_be_exact: bool = True
+    is_in_doubt: bool = False
 
     def address_of(self, node: str) -> str:
         return self.addresses.get(node, node)

@@ -56,8 +56,8 @@ UNKNOWN_ROLE_US = 5 * US_PER_S
 WAITING_WRITES_US = 3 * US_PER_S
 """Commits that wait for a record for this long are reported."""
 
-REWINDS_MAX = 3
-"""How often a rewind is tried. It does nothing until the new primary has finished a checkpoint."""
+REWIND_PAUSES_S = (0, 0, 0, 10, 20, 40, 80, 160, 320)
+"""The pause before each try of a rewind. A new primary must finish a checkpoint first, and may have no free connection."""
 
 NO_PROMOTION = "-INFINITY"
 
@@ -113,7 +113,7 @@ class DatabaseMachine:
         """True from a start until the server has served, or the record has ceased to list it."""
         self._most_received: Copy | None = None
         """What the server had received at most, while it was a current replica. MariaDB's `STOP SLAVE` can discard some."""
-        self._rewinds_left = REWINDS_MAX
+        self._rewinds_tried = self._rewound_us = 0
         self._is_rewind_due = self._is_rewind_begun = False
         self._yielding_since_us: int | None = None
         self._claimed_us: int | None = None
@@ -430,13 +430,14 @@ class DatabaseMachine:
 
         The last primary waits until it knows its role. A start as a replica would empty PostgreSQL's unlogged tables. After a
         crash, it would keep the commits that were never acknowledged, and its recovery would delay the replica's promotion.
+        In doubt about the record, it may have been replaced without knowing.
 
         An outdated replica waits until its disk can be written. Its start would hang or fail, and a failure needs a cleanup.
         """
         assert self._around is not None
         if self._is_replaced:
             return self._seen.trouble is Trouble.DISK and self.node not in self._around.record.current
-        return self._seen.copy is not None or self._is_yielding
+        return self._seen.copy is not None or self._is_yielding or (self._is_writer and self._around.is_in_doubt)
 
     @property
     def _start_command(self) -> Command:
@@ -513,7 +514,7 @@ class DatabaseMachine:
         return min(spent_us, self._signs.stuck_us(self._now_us)) >= STUCK_DEMOTION_US or spent_us >= operation.timeout_us * 0.9
 
     def _forget_server(self) -> None:
-        self.is_started, self._launch, self._rewinds_left = False, _Launch.NONE, REWINDS_MAX
+        self.is_started, self._launch, self._rewinds_tried = False, _Launch.NONE, 0
         self._requests.forget()
         self._enter(State.STOPPED)
 
@@ -581,15 +582,15 @@ class DatabaseMachine:
         else:
             self._enter(State.IN_SYNC if self._is_fit else State.CATCHING_UP)
         if self.state is State.IN_SYNC and seen.is_receiving:
-            self._rewinds_left = REWINDS_MAX
+            self._rewinds_tried = 0
         if not around.is_managed or not self._is_replaced:
             return None
 
         is_current = self.node in record.current
         if self.state is State.DIVERGED:
-            if self._may_rewind(around) and not is_foreign and self._rewinds_left:
+            if self._may_rewind(around) and not is_foreign and self._is_time_to_rewind:
                 self._is_rewind_due, self._is_rewind_begun = True, False
-                self._rewinds_left -= 1
+                self._rewinds_tried, self._rewound_us = self._rewinds_tried + 1, self._now_us
                 return self._rewind(around)
             return Command(Verb.FOLLOW, may_discard=not is_current) if seen.source else None
         if seen.is_outgrown:
@@ -602,6 +603,12 @@ class DatabaseMachine:
         if (seen.source, seen.confirms) == (address, confirms) and not (is_served and has_waited):
             return None
         return Command(Verb.FOLLOW, record.writer, address, confirms, may_discard=not is_current and not seen.is_receiving)
+
+    @property
+    def _is_time_to_rewind(self) -> bool:
+        if self._rewinds_tried == len(REWIND_PAUSES_S):
+            return False
+        return self._now_us >= self._rewound_us + REWIND_PAUSES_S[self._rewinds_tried] * US_PER_S
 
     def _may_rewind(self, around: Surroundings) -> bool:
         record, primary = around.record, around.reports.get(around.record.writer)

@@ -151,7 +151,7 @@ class DatabaseLink:
 
     def _look_around(self, database: _Database, resource: ResourceWithData) -> None:
         managers, replica, root = self._managers, self._replica, self._replica.cib.root
-        own = database.confirmed, database.inherited_serial, self._can_be_exact, resource
+        own = database.confirmed, database.inherited_serial, self._can_be_exact, replica.is_in_doubt, resource
         inputs = replica.cib, replica.cib.changes, replica.data_record, managers.members, replica.members_without_manager, own
         if inputs == database.inputs:
             return
@@ -173,6 +173,7 @@ class DatabaseLink:
                 reports={node: report for node, report in read_reports(root, resource.id).items() if node in reporting},
                 is_managed=resource.id not in managers.settings.unmanaged_resources(managers.local),
                 can_be_exact=self._can_be_exact,
+                is_in_doubt=replica.is_in_doubt,
             ),
         )
 

@@ -51,6 +51,8 @@ SELECT @@read_only AS read_only, @@gtid_binlog_state AS history, @@gtid_binlog_p
   @@rpl_semi_sync_slave_enabled AS confirms, @@rpl_semi_sync_master_enabled AS may_wait,
   @@rpl_semi_sync_master_timeout AS timeout_ms, @@rpl_semi_sync_master_wait_no_slave AS waits_for_nobody,
   IF(@@skip_networking, '', IFNULL(NULLIF(@@bind_address, ''), '*')) AS listens, @@log_bin AND @@log_slave_updates AS logs"""
+_AWAITS_ROOM = "SELECT 1 FROM information_schema.processlist WHERE state = 'Waiting for someone to free space' LIMIT 1"
+"""A write that has met a full disk sleeps for a minute, even if the disk was full only for a moment."""
 _FOLDERS = """
 SELECT @@log_bin_basename AS binary_log, @@relay_log_basename AS relay_log, @@innodb_log_group_home_dir AS redo_logs,
   @@innodb_data_home_dir AS tables, @@innodb_undo_directory AS undo_logs"""
@@ -162,6 +164,8 @@ class MariadbDriver(Driver):
         is_primary = settings["read_only"] in (0, "OFF")
         self._start_settings.set_role(is_primary=is_primary)
         seen = self._look_at_primary(run, settings) if is_primary else self._look_at_replica(run, settings, link)
+        if self._query(_AWAITS_ROOM):
+            return replace(seen, trouble=Trouble.DISK, detail="a disk was full, and MariaDB tries again only once a minute")
         if is_unreachable(settings["listens"]) and not seen.trouble:
             return replace(seen, trouble=Trouble.UNREACHABLE, detail=f"it listens only on '{settings['listens']}'")
         return seen
@@ -349,11 +353,12 @@ class MariadbDriver(Driver):
         self._query(_DURABLE)
 
     def _demote(self) -> None:
-        if self._disk.fault():
-            # A commit that the log had no room for keeps its GTID, and the server could never follow. Only a recovery drops it.
-            self._server.kill()
-            return
         try:
+            if self._disk.fault() or self._query(_AWAITS_ROOM):
+                # A commit that the log had no room for keeps its GTID, so the server could never follow.
+                # Only a recovery drops that GTID.
+                self._server.kill()
+                return
             self._set_event_scheduler(runs=False)
             self._end_clients()
             self._query("SET GLOBAL read_only = ON")

@@ -34,7 +34,7 @@ from standfast.runtime.databases.postgresql_files import (
     PostgresqlFiles,
     literal,
 )
-from standfast.runtime.databases.postgresql_rewind import Rewind
+from standfast.runtime.databases.postgresql_rewind import Rewind, has_left_newest_timeline
 from standfast.runtime.databases.server_process import ServerProcess
 
 STEP_TIMEOUT_S = 1.0
@@ -86,8 +86,8 @@ class PostgresqlDriver(Driver):
         """The run in which the server was seen to have replayed all its own log."""
         self._has_launched = False
         """True from a launch until the server is next seen DOWN."""
-        self._raised_limits: dict[str, int] = {}
-        """What the last launch has taken from the primary, because this host's settings are too low for a replica."""
+        self._overrides: dict[str, object] = {}
+        """The settings that the last launch has replaced, because a replica could not start with this host's own."""
         self._followed: tuple[str, str] = ("", "")
         """The address that the server was last told to follow, and the host that was chosen for it."""
 
@@ -153,7 +153,7 @@ class PostgresqlDriver(Driver):
     def _look_at_stopped_server(self) -> Observed:
         if self._rewind.is_running:
             return Observed(Process.BUSY)
-        if self._relaunch_with_primarys_limits():
+        if self._relaunch_with_overrides():
             return Observed(Process.BUSY, self._server.run())
         failure = self._rewind.failure or self._server.failure_of_start()
         return Observed(Process.DOWN, copy=self._files.resumable_copy(), failure=failure)
@@ -261,23 +261,32 @@ class PostgresqlDriver(Driver):
         (self._files.data / STANDBY_SIGNAL).touch(0o600)
         self._launch({})
 
-    def _launch(self, raised_limits: dict[str, int]) -> None:
+    def _launch(self, overrides: dict[str, object]) -> None:
         files = self._files
-        self._rewind.failure, self._raised_limits = "", raised_limits
+        self._rewind.failure, self._overrides = "", overrides
         if found := re.search(r"(?m)^\s*stats_temp_directory\s*=\s*'([^']+)'", files.config.read_text(errors="replace")):
             (files.data / found[1]).mkdir(0o700, exist_ok=True)  # Up to version 14, Debian keeps this folder under /run.
         self._server.launch(self._command_line())
         self._has_launched = True
 
-    def _relaunch_with_primarys_limits(self) -> bool:
-        """Go on with a start that has just failed for too low limits. They only grow, so this ends.
+    def _relaunch_with_overrides(self) -> bool:
+        """Repeat a start that has just failed, if other settings will cure that. Each repetition needs new ones, so this ends.
 
-        To compare them before each launch would prolong every switchover, because that takes a process for each.
+        A replica refuses to start with lower limits than its primary's. To compare them before each launch would prolong every
+        switchover, because that takes a process for each.
+
+        A diverged copy refuses to start once it knows of the newer timeline, from the primary or from an archive. It must run
+        all the same, because only then can the primary judge it, and allow its rewind.
         """
         has_just_failed, self._has_launched = self._has_launched and self._server.failure_of_start(), False
-        if has_just_failed and (lacking := self._lacking_limits(self._setting_at_launch)):
-            with contextlib.suppress(OSError):
-                self._launch(self._raised_limits | lacking)
+        if not has_just_failed:
+            return False
+        with contextlib.suppress(OSError):
+            overrides = {**self._overrides, **self._lacking_limits(self._setting_at_launch)}
+            if has_left_newest_timeline(self._files):
+                overrides["recovery_target_timeline"] = "current"
+            if overrides != self._overrides:
+                self._launch(overrides)
         return self._has_launched
 
     def _command_line(self) -> list[str]:
@@ -285,8 +294,8 @@ class PostgresqlDriver(Driver):
         options = ["-D", str(files.data), "-c", f"config_file={files.config}", "-c", "hot_standby=on", "-p", given["pgport"]]
         if host := given.get("pghost"):
             options += ["-h", host]
-        raised = (f"--{name}={value}" for name, value in self._raised_limits.items())
-        return [str(files.programs / "postgres"), *options, *shlex.split(given.get("start_opt", "")), *raised]
+        overrides = (f"--{name}={value}" for name, value in self._overrides.items())
+        return [str(files.programs / "postgres"), *options, *shlex.split(given.get("start_opt", "")), *overrides]
 
     def _login(self, host: str) -> str:
         given = self._parameters

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+import sys
 import threading
 import time
 
@@ -83,3 +84,15 @@ class Rewind:
             begin = (int(name[8:16], 16) << 32) + int(name[16:], 16) * size
             if int(name[:8], 16) >= timeline and fork - size < begin <= end:
                 shutil.copyfile(self._files.data / "pg_wal" / name, folder / name)
+
+
+def has_left_newest_timeline(files: PostgresqlFiles) -> bool:
+    """Return True if the stopped copy has a timeline's history file, and has written past the point where that one forks off."""
+    control = files.control_data()
+    newest = max((int(path.stem, 16) for path in files.data.glob(f"pg_wal/{'[0-9A-F]' * 8}.history")), default=1)
+    if not control or newest == 1:
+        return False
+    checkpoint = parse_lsn(control["Latest checkpoint location"]) + 1, int(control["Latest checkpoint's TimeLineID"])
+    replayed = parse_lsn(control["Minimum recovery ending location"]), int(control["Min recovery ending loc's timeline"])
+    position, timeline = max(checkpoint, replayed)
+    return not files.copy_at("", newest, sys.maxsize).contains(files.copy_at("", timeline, position))
