@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import fcntl
 import os
 import struct
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 from standfast.host import system_calls
@@ -48,6 +50,17 @@ class Disk:
                     if fault.errno != errno.ENOSPC:
                         raise
                     step //= 2
+
+    @contextlib.contextmanager
+    def with_room(self) -> Iterator[None]:
+        """Lend a disk that was filled its room back for a while."""
+        is_full = (self.folder / "filler").exists()
+        (self.folder / "filler").unlink(missing_ok=True)
+        if is_full:
+            self.flush()  # Only then can the blocks be used again.
+        yield
+        if is_full:
+            self.fill()
 
     def free(self) -> None:
         (self.folder / "filler").unlink(missing_ok=True)  # A power cut may have taken it.

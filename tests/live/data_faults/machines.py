@@ -377,7 +377,8 @@ class Site:
         if disk is not None:
             run_quietly("umount", "--lazy", machine.root)
             disk.recover()
-            self._mount_root(machine)
+            with disk.with_room():  # Without room for its own folder, an overlay is mounted read-only.
+                self._mount_root(machine)
         for request in _switch_folder(machine).glob("*.asked"):
             request.unlink()
 
