@@ -9,7 +9,7 @@ from standfast.base.database_records import DATA_STATUS_SUFFIX, LATEST
 from standfast.base.exit_reasons import is_refusal_of_former_primary
 from standfast.base.quoting import quoted
 from standfast.cib.data_copies import Doubt
-from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.explain.english_grammar import english_list, said_of
 from standfast.diagnosis.explain.explanation import UNPROMOTED_CAUSE_CODE, Cause, ExplainContext
 from standfast.scheduler.actions.current_locations import assigned_node
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, primitives
@@ -48,8 +48,9 @@ def _waiting_cause(cluster: Cluster, rsc: Resource, old: list[Node], code: str) 
     copies = cluster.data_copies.by_resource[record_id(rsc)]
     awaited = [node for name in copies.awaited if (node := cluster.find_node(name)) is not None]
     override = f"crm node accept-old-data {quoted(old[0].name)}"
+    have_missed = said_of(sorted(node.name for node in old), "has missed", "nodes")
     if not awaited:
-        what = f"{_names(old)} has missed data, and the node that had it is gone or was installed anew"
+        what = f"{have_missed} data, and the node that had it is gone or was installed anew"
         return Cause(code, what, source=OLD_DATA, remedy=f"to go on without what it has missed: {override}")
 
     if copies.silent and copies.is_failover_manual:
@@ -57,7 +58,7 @@ def _waiting_cause(cluster: Cluster, rsc: Resource, old: list[Node], code: str) 
         remedy = f"start {awaited[0].name}, or repair the network; or, only if it is off, {override_with_price(old[0])}"
         return Cause(code, f"{what} (no third vote or fencing can tell)", source=OLD_DATA, remedy=remedy)
 
-    what = f"{_names(old)} has missed what {_names(awaited)} served"
+    what = f"{have_missed} what {_names(awaited)} served"
     if cluster.data_copies.doubt is Doubt.UNKNOWN or copies.silent:
         what = f"{_names(old)} cannot know whether {_names(awaited)} served without it"
     return Cause(code, what, source=OLD_DATA, remedy=f"{_way_back(awaited[0])}; or, {override_with_price(old[0])}")
