@@ -41,3 +41,16 @@ def test_server_that_the_agent_has_started_keeps_its_source_and_gets_the_limit_o
     for _ in range(2):
         files_in(tmp_path).write_settings(MODE_FILE, {"synchronous_standby_names": ""})
     assert (tmp_path / RECOVERY_FILE).read_bytes() == KEPT_WAL_INCLUDE + source
+
+
+def test_copy_keeps_its_history_through_each_step_of_a_promotion(tmp_path: Path) -> None:
+    files, log = files_in(tmp_path), tmp_path / "pg_wal"
+    log.mkdir()
+    (log / "00000002.history").write_text("1\t0/3000000\tno recovery target specified\n")
+    (log / "000000020000000000000005").touch()
+    before = files.copy_at("7", files.newest_timeline(), 0x5009420)
+    (log / "000000030000000000000005").touch()
+    assert files.copy_at("7", files.newest_timeline(), 0x5009420) == before
+    (log / "00000003.history").write_text("1\t0/3000000\tno reason\n2\t0/5009420\tno reason\n")
+    assert files.newest_timeline() == 3
+    assert files.copy_at("7", 3, 0x5009420) == before

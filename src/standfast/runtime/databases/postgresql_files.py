@@ -138,8 +138,13 @@ class PostgresqlFiles:
         return [name for name in os.listdir(self.data / "pg_wal") if _SEGMENT_NAME.fullmatch(name)]
 
     def newest_timeline(self) -> int:
-        """Return the last timeline of which a replica has any log. No function tells that, and pg_control lags."""
-        return max((int(name[:8], 16) for name in self.segments()), default=1)
+        """Return the last timeline of which a replica has any log. No function tells that, and pg_control lags.
+
+        A promotion writes the first segment of its timeline before the history file. Until then, that timeline does not count.
+        """
+        timelines = {int(name[:8], 16) for name in self.segments()}
+        described = (each for each in timelines if (self.data / f"pg_wal/{each:08X}.history").exists())
+        return max(described, default=min(timelines, default=1))
 
     def copy_at(self, system: str, timeline: int, position: int) -> Copy:
         """Return the copy that has reached `position` in the history of `timeline`.
