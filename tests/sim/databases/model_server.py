@@ -18,6 +18,8 @@ from standfast.base.database_copy import Copy
 from standfast.base.database_reports import Trouble
 
 NOBODY = "standfast-nobody"
+LOCK_WAIT_TICKS = 20
+"""How long a demotion of MariaDB waits for the open commits. Its pending lock holds new writes back meanwhile."""
 FULL_DISK_TICKS = 1200
 """MariaDB tries a write to a full disk again only after a minute."""
 
@@ -63,7 +65,7 @@ class ModelServer:
         self._numbers = count(1)
         self.run = self.awaited = self.source = self.branch = ""
         self.is_primary = self.confirms = self.is_frozen = self.is_full = self.is_draining = self.is_replay_held = False
-        self.start_ticks = self.busy_ticks = self.applied = self.confirmed = 0
+        self.start_ticks = self.busy_ticks = self._demoting_ticks = self.applied = self.confirmed = 0
         self.apply_per_tick = 1000
         self.is_crowded = False
         """True while the server serves its clients and its replicas, but has no connection left for the driver."""
@@ -96,7 +98,7 @@ class ModelServer:
         return self.is_postgresql and not self.is_primary and self.limit < self.disk.primarys_limit
 
     def write(self, value: int) -> None:
-        if self.is_up and self.is_primary and not (self.is_full or self.listens_locally):
+        if self.is_up and self.is_primary and not (self.is_full or self.listens_locally or self._demoting_ticks):
             self.disk.log.append(Entry(self.branch, value))
             self.waiting.append((len(self.disk.log), value))
             self._acknowledge(0 if self.awaited else len(self.disk.log))
@@ -115,6 +117,8 @@ class ModelServer:
         elif not self.is_primary:
             self._receive()
             self._apply()
+        elif self._demoting_ticks:
+            self._demote(self._demoting_ticks - 1)
 
     def end(self, *, is_clean: bool = False) -> None:
         if self.run:
@@ -128,6 +132,7 @@ class ModelServer:
         self.run, self.is_primary, self.is_frozen, self.is_replay_held = "", False, False, False
         self.relay, self.waiting, self.replicas = [], [], {}
         self._unapplied.clear()
+        self._demoting_ticks = 0
 
     def start_by_hand(self) -> None:
         """Start a former primary as the packaged unit does. The driver's settings file makes it await a replica."""
@@ -251,12 +256,15 @@ class ModelServer:
                 self.awaited = ""
                 self._acknowledge(len(self.disk.log))
             case Verb.DEMOTE if not self.is_postgresql:
-                self.is_primary &= bool(self.waiting)
-                self.applied = len(self.disk.log)
+                self._demote(LOCK_WAIT_TICKS)
             case Verb.DEMOTE | Verb.STOP:
                 if not self.is_postgresql:
                     self._acknowledge(len(self.disk.log))  # A shutdown ends the waits, and the sessions commit.
                 self.end(is_clean=True)
+
+    def _demote(self, ticks_left: int) -> None:
+        self.is_primary &= bool(self.waiting)
+        self.applied, self._demoting_ticks = len(self.disk.log), ticks_left if self.is_primary else 0
 
     def _follow(self, command: Command) -> None:
         self._disconnect()
