@@ -56,7 +56,8 @@ class NoExitCodeReason(StrEnum):
     """Why a process or a systemd job produced no exit code."""
 
     NONE = "none"
-    MISSING = "missing"  # The file, the unit or the script's interpreter does not exist.
+    MISSING = "missing"  # The file or the unit does not exist.
+    NO_INTERPRETER = "no-interpreter"  # The file exists, but the kernel finds no program that can run it.
     DENIED = "denied"  # The file is not executable, or permission was denied.
     TIMED_OUT = "timed-out"  # The systemd job timed out.
     UNSUPPORTED = "unsupported"  # The requested action is not supported.

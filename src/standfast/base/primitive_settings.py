@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.cib_values import is_false
 from standfast.base.configuration_reader import ConfigurationReader, RuleContext, WallTime
+from standfast.base.durations import interval_ms
 from standfast.base.nvpair_sets import collect_from_sets, collect_nvpairs, possible_values
 
 if TYPE_CHECKING:
@@ -71,6 +72,12 @@ def meta_attributes_of(primitive: Element, now: WallTime | None = None) -> dict[
 def uses_builtin_ipaddr2(primitive: Element) -> bool:
     """Return True if the built-in IPaddr2 runs the primitive. The meta-attribute `native=false` selects the shell agent."""
     return agent_of(primitive) == FAILOVER_IP and not is_false(meta_attributes_of(primitive).get("native", ""))
+
+
+def has_monitor_operation(primitive: Element) -> bool:
+    """Return True if the primitive or its template configures a recurring monitor."""
+    ops = (op for each in _template_and_primitive(primitive) for op in each.iterfind("operations/op[@name='monitor']"))
+    return any(interval_ms(op.get("interval")) and not is_false(op.get("enabled", "true")) for op in ops)
 
 
 def fencing_devices(root: Element) -> list[Element]:

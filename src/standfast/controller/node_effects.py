@@ -30,7 +30,7 @@ from standfast.controller.scheduler_messages import PreparePlans as PreparePlans
 from standfast.controller.scheduler_messages import SchedulerRequest as SchedulerRequest
 from standfast.controller.scheduler_messages import ToolPlanId as ToolPlanId
 from standfast.engine.engine_contract import ClientEvent, ClientRequest
-from standfast.executor.executor_effects import PostponeFenceMonitors, RunSystemdJob, WatchInheritedProcess
+from standfast.executor.executor_effects import PostponeFenceMonitors, RunSystemdJob, UnitEnded, WatchInheritedProcess
 from standfast.remote.remote_effects import ConnectionEffect, ConnectionEvent, ManagerRepliedToTool, RemoteWatcherEvent
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.sharing.sharing_effects import SharingEvent, SharingRequest
@@ -163,6 +163,7 @@ class TerminationRequested(Struct, frozen=True):
 
 HelperEvent = (
     AgentExited
+    | UnitEnded
     | KeeperAnswer
     | KeeperConnected
     | CheckResult

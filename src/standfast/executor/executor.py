@@ -7,7 +7,7 @@
   operation that is queued behind unkillable processes is answered with TIMEOUT after its own timeout.
 * A recurring operation runs again `interval` after its last run ended, until it is cancelled. Its first result is reported,
   and then each result whose status or exit code has changed (as in Pacemaker's send_cmd_complete_notify). Requesting it again
-  runs and reports it immediately.
+  runs and reports it immediately. The end of a systemd unit brings its monitor forward (early_monitors.py).
 * Every operation except a monitor or a notification cancels the resource's recurring operations, with SIGKILL if they are
   running. Otherwise a monitor could see a half-demoted service and report a failure. The plan restarts them afterwards
   (Pacemaker's do_lrm_rsc_op).
@@ -39,6 +39,7 @@ from standfast.base.operations import (
     KillAgent,
     NativeOperationDone,
     NativeResourceStateChanged,
+    NoExitCodeReason,
     OperationRequest,
     OpStatus,
     Rc,
@@ -50,19 +51,20 @@ from standfast.base.report import LogReport, Refused, Report, error, notice, war
 from standfast.executor import agent_environment, agent_timeouts, exit_status
 from standfast.executor.agent_metadata import printable_line
 from standfast.executor.agent_timeouts import EXECUTOR_STALL_THRESHOLD_MS, next_kill_time_us, unkillable_process_report
+from standfast.executor.early_monitors import EarlyMonitors
 from standfast.executor.executor_effects import (
     AbortOperation,
     CancelRecurring,
     DelayedStartsDropped,
     ExecutorEffect,
     ExecutorInput,
-    FenceDeviceReleased,
     InheritedOperation,
     PostponeFenceMonitors,
     ResourcesLeftRunning,
     Result,
     RunSystemdJob,
     SetActionLimits,
+    UnitEnded,
     WatchInheritedProcess,
 )
 from standfast.executor.exit_status import Outcome
@@ -129,6 +131,7 @@ class Executor:
         returns_waited_starts: bool = False,
         is_device_needed_for_fencing: Callable[[str], bool] = lambda _device: False,
         is_for_remote_node: bool = False,
+        is_monitor_configured: Callable[[str], bool] = lambda _resource: False,
     ) -> None:
         """Create an executor with no operations.
 
@@ -139,6 +142,7 @@ class Executor:
         - With `returns_waited_starts`, a start that had to wait in the queue runs only if the cluster requests it again.
         - While `is_device_needed_for_fencing` returns True for a fence device, its start and its monitors wait.
         - With `is_for_remote_node`, native operations are agents on that host, and obey the limits if node-action-limit is set.
+        - `is_monitor_configured` says whether a resource that has no monitor now will get one.
         """
         assert parallel_max > 0, parallel_max
         self._settings = settings
@@ -155,6 +159,8 @@ class Executor:
         self._agents = metadata or MetadataCache(0)
         self._started = StartParameterCache(RESOURCES_MAX)
         self._stopped = StoppedResources(RESOURCES_MAX)
+        self._early_monitors = EarlyMonitors()
+        self._is_monitor_configured = is_monitor_configured
         self._secrets = SecretsAwaited()
         self._files = FilesAwaited()
         self._armed_us: int | None = None
@@ -220,7 +226,9 @@ class Executor:
     def _resource_of_event(self, event: ExecutorInput) -> str:
         """Return the resource whose operation queue the event may change, or "" if the event concerns no single resource."""
         match event:
-            case OperationRequest() | InheritedOperation() | CancelRecurring() | AbortOperation() | NativeResourceStateChanged():
+            case OperationRequest() | InheritedOperation() | CancelRecurring() | AbortOperation():
+                return event.resource
+            case NativeResourceStateChanged() | UnitEnded():
                 return event.resource
             case AgentExited() | NativeOperationDone():
                 run = self._runs.get(event.run.number if isinstance(event, AgentExited) else event.run)
@@ -234,6 +242,7 @@ class Executor:
         self._agenda.reschedule_resource(self._now_us, resource, self._queues.get(resource))
 
     def _dispatch(self, event: ExecutorInput, due_resources: list[str]) -> None:
+        """Handle the event. FenceDeviceReleased needs nothing, because every step ends by starting what may run."""
         match event:
             case OperationRequest():
                 self._enqueue(event)
@@ -255,12 +264,12 @@ class Executor:
                 self._on_wait_changed(event)
             case PostponeFenceMonitors(duration_ms):
                 self._fence_monitors_from_us = self._now_us + duration_ms * US_PER_MS
-            case FenceDeviceReleased():
-                pass  # Every step ends by starting the operations that may run.
             case NativeOperationDone():
                 self._on_native_operation_done(event)
             case NativeResourceStateChanged():
                 self._on_native_resource_changed(event)
+            case UnitEnded(resource) if resource in self._queues:
+                self._early_monitors.make_due(self._now_us, self._queues[resource])
             case TimerFired():
                 self._on_timer(due_resources)
 
@@ -377,9 +386,12 @@ class Executor:
         if not monitors and event.rc == Rc.OK:
             return  # A cleanup has removed the monitor. The probe that follows finds the resource running.
         if not monitors:
-            state = exit_status.describe_exit_code(event.rc)
-            what = f"{event.resource} has changed state ({state}), but has no monitor operation"
-            self._log(warning("executor.unwatched", what, reason, "add an operation: op monitor interval=10s", event.resource))
+            what = f"{event.resource} has changed state ({exit_status.describe_exit_code(event.rc)})"
+            if self._is_monitor_configured(event.resource):  # It has just started, or is in maintenance.
+                self._log(notice("executor.unwatched", f"{what}, which its next monitor will report", reason))
+            else:
+                remedy = "add an operation: op monitor interval=10s"
+                self._log(warning("executor.unwatched", f"{what}, but has no monitor operation", reason, remedy, event.resource))
             return
         job = min(monitors, key=lambda job: (job.request.interval_ms, job.order))
         self._report_result_if_changed(job, Outcome(OpStatus.DONE, event.rc, reason, event.reason_codes), self._wall_s)
@@ -413,7 +425,8 @@ class Executor:
             outcome = exit_status.degrade_if_disk_is_full(
                 job.request, exit_status.outcome_of_exit(standard, job.request.action, exited), exited.stderr
             )
-            outcome = agent_environment.with_install_hint(job.request, outcome)
+            if exited.fault is not NoExitCodeReason.NO_INTERPRETER:
+                outcome = agent_environment.with_install_hint(job.request, outcome)
             if self._agents.needs_fetch(job.request, outcome):
                 self._fetch_metadata(run, job, outcome)
                 return

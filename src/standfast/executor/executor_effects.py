@@ -122,6 +122,13 @@ class FenceDeviceReleased:
     """A fencing job has ended on this node, so a start or monitor that waits for its device may run."""
 
 
+@dataclass(frozen=True, slots=True)
+class UnitEnded:
+    """systemd has said that the unit of `resource` has ended, and nobody has started it again."""
+
+    resource: str
+
+
 ExecutorInput = (
     InheritedOperation
     | OperationRequest
@@ -130,6 +137,7 @@ ExecutorInput = (
     | AgentExited
     | NativeOperationDone
     | NativeResourceStateChanged
+    | UnitEnded
     | ResourcesLeftRunning
     | SetActionLimits
     | PostponeFenceMonitors

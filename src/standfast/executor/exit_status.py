@@ -67,7 +67,7 @@ def outcome_of_exit(standard: AgentClass, action: str, exited: AgentExited) -> O
     """Return the outcome of an agent process or systemd job that ended before its timeout."""
     if exited.rc is None:
         status, code = _FAULTS.get(exited.fault, (OpStatus.ERROR, Rc.UNKNOWN_ERROR))
-        is_unusable = exited.fault in (NoExitCodeReason.MISSING, NoExitCodeReason.DENIED) and standard is not AgentClass.SYSTEMD
+        is_unusable = exited.fault in _FAULTS_OF_UNUSABLE_AGENT and standard is not AgentClass.SYSTEMD
         return Outcome(status, code, printable_line(exited.failure), was_launched=not is_unusable)
     if exited.rc < 0:
         return Outcome(
@@ -102,8 +102,10 @@ def _outcome_of_fence_agent(exited: AgentExited) -> Outcome:
     return Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, reason)
 
 
+_FAULTS_OF_UNUSABLE_AGENT = (NoExitCodeReason.MISSING, NoExitCodeReason.NO_INTERPRETER, NoExitCodeReason.DENIED)
 _FAULTS: dict[NoExitCodeReason, tuple[OpStatus, Rc]] = {
     NoExitCodeReason.MISSING: (OpStatus.NOT_INSTALLED, Rc.NOT_INSTALLED),
+    NoExitCodeReason.NO_INTERPRETER: (OpStatus.NOT_INSTALLED, Rc.NOT_INSTALLED),
     NoExitCodeReason.DENIED: (OpStatus.ERROR, Rc.INSUFFICIENT_PRIV),
     NoExitCodeReason.TIMED_OUT: (OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR),
     NoExitCodeReason.UNSUPPORTED: (OpStatus.ERROR, Rc.UNIMPLEMENT_FEATURE),

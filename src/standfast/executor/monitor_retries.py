@@ -69,7 +69,7 @@ def _could_not_run_agent(exited: AgentExited, *, is_repeated: bool) -> bool:
     whose agent was there before. For a probe, "not installed" is a valid result.
     """
     if exited.rc is None:
-        if exited.fault is NoExitCodeReason.MISSING:
+        if exited.fault in (NoExitCodeReason.MISSING, NoExitCodeReason.NO_INTERPRETER):
             return is_repeated
         return exited.fault in (NoExitCodeReason.OTHER, NoExitCodeReason.UNANSWERED)
     return exited.rc < 0 or exited.rc in _CANNOT_EXECUTE_EXIT_CODES

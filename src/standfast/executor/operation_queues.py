@@ -123,7 +123,8 @@ class JobExecution:
         """Return True if a resource of class `service` has no init script, and must therefore be run as a systemd unit."""
         agent = self.pending_job.request.agent
         may_be_unit = agent.standard is AgentClass.SERVICE and not is_full_path(agent.type)
-        return may_be_unit and self.kind is ExecutionMethod.AGENT and event.rc is None and event.fault is NoExitCodeReason.MISSING
+        is_missing = event.rc is None and event.fault in (NoExitCodeReason.MISSING, NoExitCodeReason.NO_INTERPRETER)
+        return may_be_unit and self.kind is ExecutionMethod.AGENT and is_missing
 
 
 @dataclass(slots=True, eq=False)

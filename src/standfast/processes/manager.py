@@ -45,6 +45,7 @@ from standfast.base.operations import (
     SecretsAwaited,
     StartMayBeRetried,
 )
+from standfast.base.primitive_settings import has_monitor_operation
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -245,6 +246,7 @@ class ManagerEventRouter:
             metadata=MetadataCache(RESOURCES_MAX),
             returns_waited_starts=True,
             is_device_needed_for_fencing=self._is_device_needed_for_fencing,
+            is_monitor_configured=self._is_monitor_configured,
         )
         self.fencing = fencing.FencingJobRunner(
             settings.name,
@@ -312,6 +314,8 @@ class ManagerEventRouter:
                 return self._process_internal_events(now, (*calls, *tickles, *self._keeper.step(now.us, event)))
             case KeeperConnected() | TimerFired(Timer.ADDRESS_RECHECK):
                 return self._process_internal_events(now, self._keeper.step(now.us, event))
+            case ex.UnitEnded(resource) if self.controller.is_unmanaged_here(resource.partition(":")[0]):
+                return ()  # An administrator is at work on it.
             case ClusterLinkState():
                 return self._process_internal_events(now, self._keeper.step(now.us, event), event)
             case EngineLost() if self._outage.has_single_node_view:
@@ -370,6 +374,10 @@ class ManagerEventRouter:
         if epoch not in self._services_by_epoch:
             self._services_by_epoch = {epoch: checked_services(cib.root, self.settings.name)}
         return self._services_by_epoch[epoch]
+
+    def _is_monitor_configured(self, resource: str) -> bool:
+        found = self.controller.cib.root.iterfind("configuration/resources//primitive")
+        return any(has_monitor_operation(each) for each in found if each.get("id") == resource.partition(":")[0])
 
     def _is_device_needed_for_fencing(self, device: str) -> bool:
         return self.fencing.needs_all_sessions_of(device)

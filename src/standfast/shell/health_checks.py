@@ -147,10 +147,9 @@ def unmonitored_services(host: HostFacts) -> Iterator[Finding | Report]:
     """Warn of the running services whose death nothing would notice. Some owners want that, so only a death is a finding."""
     if host.is_for_drill or host.session.cluster.is_cib_partial:  # ACLs may hide a monitor.
         return
-    running = [*running_service_primitives(current_scheduler_input(host.session).unpack())]
-    unwatched = [rsc for rsc in running if not is_watched(rsc)]
+    unwatched = [rsc for rsc in running_service_primitives(current_scheduler_input(host.session).unpack()) if not is_watched(rsc)]
     node = "" if selected_cib_file() else host.status["local_node"]
-    here = (rsc for rsc in running if any(each.name == node for each in rsc.active_nodes))
+    here = (rsc for rsc in unwatched if any(each.name == node for each in rsc.active_nodes))
     units = {rsc.id: rsc.agent[2] for rsc in here if rsc.agent[0] == "systemd"}
     dead = [*dead_unit_findings(host.session, units, node)]
     yield from dead

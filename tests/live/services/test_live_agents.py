@@ -44,9 +44,11 @@ from standfast.executor.executor_effects import (
     ExecutorInput,
     Result,
     RunSystemdJob,
+    UnitEnded,
     WatchInheritedProcess,
 )
 from standfast.host import installed_agents
+from standfast.runtime.agents import unit_watch
 from standfast.runtime.agents.agent_processes import is_session_alive
 from standfast.runtime.agents.agent_runner import fork_agent_runner, read_orphaned_operations
 from standfast.runtime.agents.operation_processes import OperationProcesses
@@ -66,8 +68,13 @@ class Bench:
         self.answers: asyncio.Queue[AgentExited] = asyncio.Queue()
         (folder / "units").mkdir(exist_ok=True)
         self.unmanaged: set[str] = set()
+        self.ended_units: list[UnitEnded] = []
         self.processes = OperationProcesses(
-            self.answers.put_nowait, str(folder / "bus"), str(folder / "units"), is_unmanaged=self.unmanaged.__contains__
+            self.answers.put_nowait,
+            str(folder / "bus"),
+            str(folder / "units"),
+            is_unmanaged=self.unmanaged.__contains__,
+            on_unit_ended=self.ended_units.append,
         )
         self._numbers = count(1)
 
@@ -323,8 +330,9 @@ async def test_shutdown_kills_running_agents_without_reporting_a_result(tmp_path
     [
         (None, 0, NoExitCodeReason.MISSING, "No such file or directory"),
         ("exit 0", 0o644, NoExitCodeReason.DENIED, "chmod 755"),
-        ("#!/no/such/interpreter\n", 0o755, NoExitCodeReason.MISSING, "interpreter"),
-        ("", 0o755, NoExitCodeReason.MISSING, "#!/bin/sh"),
+        ("#!/no/such/interpreter\n", 0o755, NoExitCodeReason.NO_INTERPRETER, "its interpreter /no/such/interpreter is not"),
+        ("#!/bin/sh\r\n", 0o755, NoExitCodeReason.NO_INTERPRETER, "carriage return"),
+        ("", 0o755, NoExitCodeReason.NO_INTERPRETER, "#!/bin/sh"),
     ],
 )
 def test_agent_that_cannot_be_executed_fails_with_the_reason(
@@ -580,6 +588,15 @@ class Systemd:
             body = ("org.freedesktop.systemd1.Unit", {"ActiveState": ("s", state)}, ["Conditions"])
             self._send(self._writers[-1], MessageType.signal, fields, "sa{sv}as", body)
 
+    def announce_job_done(self, unit: str) -> None:
+        """Signal the end of a job that somebody else has asked for."""
+        fields = {
+            HeaderFields.path: "/org/freedesktop/systemd1",
+            HeaderFields.interface: "org.freedesktop.systemd1.Manager",
+            HeaderFields.member: "JobRemoved",
+        }
+        self._send(self._writers[-1], MessageType.signal, fields, "uoss", (7, "/job/1", unit, "done"))
+
     def hang_up(self) -> None:
         for writer in self._writers:
             writer.close()
@@ -779,6 +796,61 @@ async def test_monitor_reports_a_crash_after_which_a_socket_has_restarted_the_un
         assert [await rc_after("stop", "failed"), await rc_after("start"), await rc_after("status")] == [0, 0, 0]
         b.unmanaged.add("web")
         assert await rc_after("status", "failed", "active") == 0
+
+
+@pytest.mark.parametrize(
+    ("steps", "ends"),
+    [
+        ("failed", 1),
+        ("deactivating inactive", 1),
+        ("inactive activating failed", 1),
+        ("reloading active", 0),
+        ("deactivating failed activating", 0),
+        ("deactivating inactive by-hand", 0),
+        ("by-hand failed", 0),
+        ("failed stop", 0),
+    ],
+)
+def test_only_a_unit_that_has_ended_by_itself_is_reported_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, steps: str, ends: int
+) -> None:
+    monkeypatch.setattr(unit_watch, "CRASH_GRACE_S", 0.1)
+
+    async def run() -> None:
+        async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
+            for name in ("nginx.service", "last.service"):
+                systemd.states[name] = ["active"]
+                b.processes.perform(RunSystemdJob(next(b._numbers), name, "status", name))
+                await b.answer()
+            for step in steps.split():
+                if step == "stop":
+                    unit(b, "stop")
+                    await b.answer()
+                elif step == "by-hand":
+                    systemd.announce_job_done("nginx.service")
+                else:
+                    systemd.announce("nginx.service", step)
+            systemd.announce("last.service", "failed")
+            await until(lambda: UnitEnded("last.service") in b.ended_units)
+            assert b.ended_units.count(UnitEnded("nginx.service")) == ends
+
+    asyncio.run(run())
+
+
+def test_unit_that_was_stopped_by_hand_is_reported_if_it_stays_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unit_watch, "CRASH_GRACE_S", 0.1)
+    monkeypatch.setattr(unit_watch, "STOP_GRACE_S", 0.2)
+
+    async def run() -> None:
+        async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
+            systemd.states["nginx.service"] = ["active"]
+            unit(b, "status")
+            await b.answer()
+            systemd.announce("nginx.service", "deactivating", "inactive")
+            systemd.announce_job_done("nginx.service")
+            await until(lambda: b.ended_units == [UnitEnded("web:0")])
+
+    asyncio.run(run())
 
 
 @live

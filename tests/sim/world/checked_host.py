@@ -169,6 +169,7 @@ class CheckedHost(SimulatedHost):
         self.keeper = CheckedKeeper(self)
         chance = SeededRandom(world.seed, f"agents {host.id}")
         self.agents = FaultyAgents(chance, world, host.id, self._on_agent_exited, self.processor)
+        self.agents.crashed = self._on_service_crashed
         self.interruption: tuple[int, Callable[[], None]] | None = None
         self.writes_until_kill = 0
         """The daemon that makes this many more writes to the host's disk is killed right afterwards. 0 means never."""

@@ -310,23 +310,14 @@ def test_doctor_sees_a_dead_unit_without_a_monitor_on_its_own_host(
     monkeypatch: pytest.MonkeyPatch, asked: str, state: str, is_down: bool
 ) -> None:
     monkeypatch.setattr(health_checks, "HOST_CHECKS", (health_checks.unmonitored_services,))
-    monkeypatch.setattr(dead_units, "run_systemctl", lambda *_, **__: (0, state))
+    said = {"is-active": state, "status": "Active: failed\n\nJan 08 10:55:17 n1 web[210]: cannot open /run/web"}
+    monkeypatch.setattr(dead_units, "run_systemctl", lambda verb, *_, **__: (0, said[verb]))
     cluster = crm_cluster(PAIR, ADDRESS, "primitive web systemd:web", "group site web vip", "location home site 10: n1", nodes=2)
     found = cluster.shell.doctor(asked)
     expected = [(["crm configure monitor web 30s"], ["vip"])] * is_down
     assert [(each["commands"], each["interrupts"]) for each in found["problems"]] == expected
     assert found["state"] == ("critical" if is_down else "ok")
-
-
-@pytest.mark.parametrize(("state", "output"), [("failed", [["cannot open /run/web"]]), ("inactive", [])])
-def test_doctor_sees_a_unit_that_has_failed_since_its_last_monitor(
-    monkeypatch: pytest.MonkeyPatch, state: str, output: list[list[str]]
-) -> None:
-    said = {"is-active": state, "status": "Active: failed\n\nJan 08 10:55:17 n1 web[210]: cannot open /run/web"}
-    monkeypatch.setattr(health_checks, "HOST_CHECKS", (health_checks.unmonitored_services,))
-    monkeypatch.setattr(dead_units, "run_systemctl", lambda verb, *_, **__: (0, said[verb]))
-    cluster = crm_cluster("primitive web systemd:web op monitor interval=60s", nodes=1)
-    assert [each["findings"][0]["output"] for each in cluster.shell.doctor("n1")["problems"]] == output
+    assert [each["findings"][0]["output"] for each in found["problems"]] == [["cannot open /run/web"]] * is_down
 
 
 @pytest.mark.parametrize(("votes", "forecast"), [(3, "the loss of any node would then end it"), (2, "web stops on n1")])

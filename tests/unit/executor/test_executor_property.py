@@ -26,7 +26,7 @@ from standfast.base.operations import (
     RunId,
     RunNativeOperation,
 )
-from standfast.executor.executor_effects import CancelRecurring, ExecutorInput, Result, RunSystemdJob
+from standfast.executor.executor_effects import CancelRecurring, ExecutorInput, Result, RunSystemdJob, UnitEnded
 from tests.repeats import examples
 from tests.unit.executor.executor_lab import DUMMY, Lab, request, run_id
 
@@ -99,6 +99,10 @@ class Host(RuleBasedStateMachine):
     @rule(resource=RESOURCES, rc=CODES)
     def change(self, resource: str, rc: int) -> None:
         self.step(NativeResourceStateChanged(resource, rc, ""))
+
+    @rule(resource=RESOURCES)
+    def unit_ends(self, resource: str) -> None:
+        self.step(UnitEnded(resource))
 
     @rule(rc=CODES, which=st.integers(0, 5))
     def one_ends(self, rc: int, which: int) -> None:

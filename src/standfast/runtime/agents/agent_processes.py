@@ -359,11 +359,14 @@ def _close_all(descriptors: list[int]) -> None:
         os.close(descriptor)
 
 
+SHEBANG_BYTES_MAX = 256
+"""The kernel reads this much of a script's first line (BINPRM_BUF_SIZE)."""
+
 _EXEC_FAULT_BY_ERRNO = {
     errno.ENOENT: NoExitCodeReason.MISSING,
     errno.ENOTDIR: NoExitCodeReason.MISSING,
     errno.EISDIR: NoExitCodeReason.MISSING,
-    errno.ENOEXEC: NoExitCodeReason.MISSING,
+    errno.ENOEXEC: NoExitCodeReason.NO_INTERPRETER,
     errno.EINVAL: NoExitCodeReason.MISSING,
     errno.EACCES: NoExitCodeReason.DENIED,
     errno.EPERM: NoExitCodeReason.DENIED,
@@ -380,12 +383,24 @@ def _explain_exec_error(path: str, exception: OSError) -> tuple[str, NoExitCodeR
     fault = _EXEC_FAULT_BY_ERRNO.get(number, NoExitCodeReason.OTHER)
     text = f"{path}: {os.strerror(number)}"
     if number == errno.ENOENT and os.path.exists(path):
-        text = f"{path}: the interpreter named in its first line is not installed here"
-    elif number == errno.EACCES and os.path.isfile(path):
+        return f"{path}: {_missing_interpreter(path)}", NoExitCodeReason.NO_INTERPRETER
+    if number == errno.EACCES and os.path.isfile(path):
         text += f" (make it executable: chmod 755 {quoted(path)})"
     elif number == errno.ENOEXEC:
         text += " (its first line must name an interpreter: #!/bin/sh)"
     return text, fault
+
+
+def _missing_interpreter(path: str) -> str:
+    """Return which interpreter the script at `path` asks for in vain, and what to do about it."""
+    line = b""
+    with contextlib.suppress(OSError), open(path, "rb") as script:
+        line = script.readline(SHEBANG_BYTES_MAX)
+    if not line.startswith(b"#!") or not (words := line[2:].decode(errors="replace").split()):
+        return "its interpreter or loader is not installed here"
+    if line.endswith(b"\r\n") and len(words) == 1:
+        return f"its first line ends with a carriage return (remove them: sed -i 's/\\r$//' {quoted(path)})"
+    return f"its interpreter {words[0]} is not installed here (install that, or correct the first line)"
 
 
 _OCF_PARAMETER_PREFIX = "OCF_RESKEY_"

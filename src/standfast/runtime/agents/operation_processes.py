@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable
 
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
-from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
+from standfast.executor.executor_effects import RunSystemdJob, UnitEnded, WatchInheritedProcess
 from standfast.host.unit_overrides import RUNTIME_DROP_IN_DIR
 from standfast.runtime.agents.agent_processes import AgentProcesses
 from standfast.runtime.agents.agent_runner import AgentRunner, OrphanedProcessWatcher
@@ -35,6 +35,7 @@ class OperationProcesses:
         runner: AgentRunner | None = None,
         is_unmanaged: Callable[[str], bool] = lambda _resource: True,
         has_quorum: Callable[[], bool] = lambda: True,
+        on_unit_ended: Callable[[UnitEnded], None] = lambda _event: None,
     ) -> None:
         """Prepare to run agents on the current event loop.
 
@@ -49,7 +50,7 @@ class OperationProcesses:
             os.makedirs(AGENT_STATE_DIR, 0o755, exist_ok=True)
         self._agents = AgentProcesses(loop, on_exit) if runner is None else runner
         self._left = OrphanedProcessWatcher(loop, on_exit)
-        self._units = SystemdUnitRunner(loop, on_exit, is_unmanaged, bus_path, override_dir, has_quorum)
+        self._units = SystemdUnitRunner(loop, on_exit, is_unmanaged, bus_path, override_dir, has_quorum, on_unit_ended)
 
     def perform(self, effect: RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent) -> None:
         """Start, watch or end an operation. KillAgent for a run that has already finished is ignored."""

@@ -9,7 +9,7 @@ is therefore repeated. This is safe: systemd merges the request into a job that 
 job has finished.
 
 A unit is under the cluster's control (host/unit_overrides.py) from its start, or from the first monitor that finds it running,
-until its stop.
+until its stop. A monitor that finds it running also begins to watch it (unit_watch.py).
 
 A timer's job belongs to the timer. The timer's stop ends only when the job has ended, so a move never runs the job on two hosts.
 The last run of a timer with `Persistent=true` is kept in the cluster (tools/timer_runs.py).
@@ -23,6 +23,7 @@ import math
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -32,10 +33,9 @@ from jeepney.auth import BEGIN, AuthenticationError, Authenticator
 from jeepney.bus_messages import message_bus
 from jeepney.low_level import HeaderFields
 
-from standfast.base.dataclass import dataclass
 from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc, RunId
 from standfast.base.quoting import quoted
-from standfast.executor.executor_effects import RunSystemdJob
+from standfast.executor.executor_effects import RunSystemdJob, UnitEnded
 from standfast.host.unit_overrides import (
     NEEDED_BY_PROPERTIES,
     RUNTIME_DROP_IN_DIR,
@@ -49,6 +49,7 @@ from standfast.host.unit_overrides import (
     write_job_drop_in,
 )
 from standfast.runtime.agents import unit_failure
+from standfast.runtime.agents.unit_watch import UnitWatch
 
 BUS_PATH = "/run/dbus/system_bus_socket"
 
@@ -187,16 +188,6 @@ class Bus:
             reply.set_result(message)
 
 
-@dataclass(slots=True)
-class _CrashWatch:
-    """Remembers the crash of a unit that a socket, path or timer may restart before the next monitor."""
-
-    unit: str
-    resource: str
-    triggers: list[str]
-    has_crashed: bool = False
-
-
 class SystemdUnitRunner:
     """Starts, stops and monitors systemd units for the executor.
 
@@ -211,11 +202,13 @@ class SystemdUnitRunner:
         bus_path: str = BUS_PATH,
         override_dir: str = RUNTIME_DROP_IN_DIR,
         has_quorum: Callable[[], bool] = lambda: True,
+        on_unit_ended: Callable[[UnitEnded], None] = lambda _event: None,
     ) -> None:
         self._loop = loop
         self._exited = on_exit
         self._is_unmanaged = is_unmanaged
         self._has_quorum = has_quorum
+        self._on_unit_ended = on_unit_ended
         self._bus_path = bus_path
         self._override_dir = Path(override_dir)
         self._bus: Bus | None = None
@@ -226,7 +219,7 @@ class SystemdUnitRunner:
         self._transitional_states: dict[RunId, str] = {}
         self._no_answer_reasons: dict[RunId, str] = {}
         self._has_to_reload = False
-        self._crash_watch_by_path: dict[str, _CrashWatch] = {}
+        self._watch_by_path: dict[str, UnitWatch] = {}
         self._subscribed_paths: set[str] = set()
         self._adopted_timers: set[str] = set()
 
@@ -253,6 +246,7 @@ class SystemdUnitRunner:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        self._end_watches()
         bus, self._bus = self._bus, None
         if bus is not None:
             await bus.close()
@@ -298,7 +292,7 @@ class SystemdUnitRunner:
                 self._no_answer_reasons.pop(effect.run, None)
                 if effect.verb == "status":
                     return await self._monitor_unit(bus, effect)
-                self._end_crash_watch(effect.unit)
+                self._end_watches(effect.unit)
                 is_timer = effect.unit.endswith(".timer")
                 if is_timer and effect.verb == "start" and (fault := await self._adopt_timer(bus, effect)):
                     return _failure_result(effect, f"the last run of {effect.unit} is unknown: {fault}")
@@ -340,40 +334,47 @@ class SystemdUnitRunner:
                 await self._adopt_timer(bus, effect)  # A fault here is no failure of the timer. The next monitor tries again.
         await self._reload_systemd_if_needed(bus)
         if not is_up:
-            self._end_crash_watch(effect.unit)
+            self._end_watches(effect.unit)
             reason = await _explain_failure(bus, effect.unit) if state == "failed" else ""
             return AgentExited(effect.run, Rc.NOT_RUNNING, b"", b"", reason or str(state))
-        watch = self._crash_watch_by_path.get(unit.object_path)
+        watch = self._watch_by_path.get(unit.object_path)
         if watch is None:
             with _ignoring_refusal():
-                await self._begin_crash_watch(bus, unit, effect)
+                await self._begin_watch(bus, unit, effect)
         elif watch.has_crashed:
             watch.has_crashed = False
             reason = f"{effect.unit} crashed, and {' or '.join(watch.triggers)} has started it again"
             return AgentExited(effect.run, Rc.UNKNOWN_ERROR, b"", b"", reason)
         return AgentExited(effect.run, Rc.OK, b"", b"")
 
-    async def _begin_crash_watch(self, bus: Bus, unit: DBusAddress, effect: RunSystemdJob) -> None:
-        """Listen for the unit's changes of state if it has triggers, which restart it despite `Restart=no`.
+    async def _begin_watch(self, bus: Bus, unit: DBusAddress, effect: RunSystemdJob) -> None:
+        """Listen for the unit's changes of state.
 
         Comparing start times instead would take each `systemctl restart` and each package upgrade for a crash.
         """
-        triggers, path = await _unit_property(bus, unit, "TriggeredBy"), unit.object_path
-        if not triggers:
-            return
+        path = unit.object_path
+        unit_id, triggers = await _unit_property(bus, unit, "Id"), await _unit_property(bus, unit, "TriggeredBy")
+        on_ended = partial(self._on_unit_ended, UnitEnded(effect.resource))
         if path not in self._subscribed_paths:
             rule = f"type='signal',sender='org.freedesktop.systemd1',member='PropertiesChanged',path='{path}'"
             await bus.call(message_bus.AddMatch(rule))
             self._subscribed_paths.add(path)
-        self._crash_watch_by_path[path] = _CrashWatch(effect.unit, effect.resource.partition(":")[0], triggers)
+        watch = UnitWatch(effect.unit, unit_id, effect.resource.partition(":")[0], triggers, on_ended)
+        watch = self._watch_by_path.setdefault(path, watch)
+        # A unit that ends right after its start may have done so before the subscription.
+        watch.on_active_state(await _unit_property(bus, unit, "ActiveState"))
 
-    def _end_crash_watch(self, unit: str) -> None:
-        self._crash_watch_by_path = {path: watch for path, watch in self._crash_watch_by_path.items() if watch.unit != unit}
+    def _end_watches(self, unit: str | None = None) -> None:
+        """End the watch of `unit`, or all watches."""
+        for path in [path for path, watch in self._watch_by_path.items() if unit in (None, watch.unit)]:
+            self._watch_by_path.pop(path).cancel()
 
     def _on_unit_changed(self, path: str, changed: dict[str, tuple[str, Any]]) -> None:
-        watch = self._crash_watch_by_path.get(path)
-        if watch and changed.get("ActiveState") == ("s", "failed") and not self._is_unmanaged(watch.resource):
-            watch.has_crashed = True
+        if (watch := self._watch_by_path.get(path)) and "ActiveState" in changed:
+            _signature, state = changed["ActiveState"]
+            watch.on_active_state(state)
+            if state == "failed" and watch.triggers and not self._is_unmanaged(watch.resource):
+                watch.has_crashed = True
 
     async def _stop_own_triggers(self, bus: Bus, unit: str) -> None:
         """Stop the sockets, paths and timers that trigger the unit, and that run only because the unit needs them.
@@ -511,7 +512,7 @@ class SystemdUnitRunner:
                         raise
                 self._bus = bus
                 self._subscribed_paths.clear()
-                self._crash_watch_by_path.clear()
+                self._end_watches()
                 self._rewrite_drop_in_files()
             return self._bus
 
@@ -527,6 +528,9 @@ class SystemdUnitRunner:
             self._on_unit_changed(message.header.fields[HeaderFields.path], message.body[1])
         if member != "JobRemoved" or len(message.body) != 4:
             return
+        for watch in self._watch_by_path.values():
+            if (watch.unit_id, "done") == tuple(message.body[2:]):
+                watch.on_job_done()
         # Keep the results of all recent systemd jobs, because a result can arrive before we learn which job is ours.
         # The results of other D-Bus clients' jobs are never collected, and the size limit eventually evicts them.
         self._jobs[str(message.body[1])] = str(message.body[3])

@@ -189,6 +189,7 @@ class ManagerProcessRunner:
             runner=self._runner,
             is_unmanaged=self._node.controller.is_unmanaged_here,
             has_quorum=lambda: self._node.controller.has_quorum,
+            on_unit_ended=self._handle_manager_event,
         )
         self._services = ServiceHealthChecker(self._handle_manager_event)
         self._databases = DriverConnections(self._run_dir, self._handle_manager_event)

@@ -1,4 +1,4 @@
-"""Asks this host's systemd about the units that the cluster shows as running, because no monitor has seen them end.
+"""Asks this host's systemd about the units that the cluster shows as running, but does not monitor.
 
 Other agents are not asked. Their monitors may change node attributes and files, and `crm doctor` changes nothing.
 """
@@ -15,7 +15,7 @@ from standfast.base.quoting import quoted
 from standfast.base.secret_values import masked_text
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.explain.what_if import HypotheticalEvent, forecast_cluster_reaction, simulate_monitor_failures
-from standfast.diagnosis.failure_proof import is_watched, running_service_primitives
+from standfast.diagnosis.failure_proof import running_service_primitives
 from standfast.diagnosis.fault_reports import running_operations
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.shell.command_context import CommandContext
@@ -30,10 +30,7 @@ def command_to_monitor(resource: str) -> str:
 
 
 def dead_unit_findings(session: CommandContext, units: Mapping[str, str], node: str) -> Iterator[Finding]:
-    """Yield a finding for each of `units` that has ended on this host, which is `node`. Their keys are ids of resources.
-
-    A monitored one counts too. One that dies just after each start would otherwise look well nearly all the time.
-    """
+    """Yield a finding for each of `units` that has ended on this host, which is `node`. Their keys are ids of resources."""
     dead = {resource for resource, unit in units.items() if _has_ended(unit)}
     if not dead:
         return
@@ -44,23 +41,18 @@ def dead_unit_findings(session: CommandContext, units: Mapping[str, str], node: 
     for rsc in running_service_primitives(question.unpack()):
         name, unit = rsc.xml_id, full_unit_name(rsc.agent[2])
         is_here = rsc.managed and any(each.name == node for each in rsc.active_nodes)
-        if rsc.id in dead and name not in busy and is_here and _has_ended(unit, is_monitored=is_watched(rsc)):
+        if rsc.id in dead and name not in busy and is_here and _has_ended(unit):
             failure = HypotheticalEvent((), simulate_monitor_failures(question, question.unpack(), [rsc]))
             others = [each.resource for each in forecast_cluster_reaction(question, failure).steps if each.resource != name]
             advice = Advice("", (command_to_monitor(name),), f"the cluster notices it, and tries to start {name}", tuple(others))
             cause = f"{unit} has ended on {node}, and nothing monitors it"
-            if is_watched(rsc):
-                cause = f"{unit} has failed on {node} since its last monitor"
-                advice = Advice(f"the next monitor makes the cluster recover it; if it fails again, repair what made {name} fail")
             impact = Impact.OUTAGE if rsc.outermost_parent().clone is None else Impact.FAULT
             found = Finding("unit.dead", f"{name} is not running on {node}", advice, cause, resource=name, node=node)
             yield found._replace(impact=impact, output=_last_words(unit))
 
 
-def _has_ended(unit: str, *, is_monitored: bool = False) -> bool:
-    """Return True if the unit is dead. Whether a monitored one may be inactive is for its monitor to judge."""
-    state = run_systemctl("is-active", full_unit_name(unit), is_quiet=True)[1]
-    return state == "failed" or (state == "inactive" and not is_monitored)
+def _has_ended(unit: str) -> bool:
+    return run_systemctl("is-active", full_unit_name(unit), is_quiet=True)[1] in ("inactive", "failed")
 
 
 def _last_words(unit: str) -> tuple[str, ...]:

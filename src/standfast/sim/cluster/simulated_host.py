@@ -60,6 +60,8 @@ IPC_LATENCY_US = 40
 ENGINE_RECONNECT_INTERVAL_US = 50 * US_PER_MS
 KEEPER_RECONNECT_INTERVAL_US = 50 * US_PER_MS
 FAILED_DISK_RETRY_INTERVAL_US = 5 * US_PER_S
+UNIT_CRASH_NOTICED_US = US_PER_S
+"""As CRASH_GRACE_S in runtime/agents/unit_watch.py."""
 QUEUED_EVENTS_MAX = 100_000
 PARALLEL_OPERATIONS_MAX = 4
 DISTANT_PAST_TIMESTAMP_US = -(10**12)
@@ -351,7 +353,10 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.kernel.changed = self._on_kernel_network_changed
         self.disk = SimulatedDisk(SeededRandom(world.seed, f"journal {host.id}"))
         self.agents = SimulatedAgents(world.at, self._on_agent_exited)
+        self.agents.crashed = self._on_service_crashed
         self.units: dict[str, str] = {}
+        self._watched_units: dict[str, ex.UnitEnded] = {}
+        """For each service whose last systemd job was a monitor, what the manager hears of its crash."""
         self.database_driver: Callable[[DriveServer], None] | None = None
         """Without a driver, a built-in database is imitated like the resource of any other agent."""
         self.secrets: SecretStore = SimulatedSecrets()
@@ -501,6 +506,10 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.keeper.deliver_soon(NetworkChange())
         self.world.segment.changed()
 
+    def _on_service_crashed(self, service: str) -> None:
+        if self.node is not None and service in self._watched_units:
+            self.deliver_soon(self._watched_units[service], UNIT_CRASH_NOTICED_US)
+
     def _on_agent_exited(self, incarnation: int, event: AgentExited) -> None:
         if incarnation == self.life:
             self.handle_or_queue_event(event)
@@ -567,7 +576,11 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
                 self.agents.run(self.life, effect)
             case ex.RunSystemdJob():
                 unit, action = effect.unit.removesuffix(".service"), "monitor" if effect.verb == "status" else effect.verb
-                self.agents.begin_agent_action(AgentProcess(effect.run, self.life, self.units.get(unit, unit), action))
+                service = self.units.get(unit, unit)
+                self._watched_units.pop(service, None)
+                if action == "monitor":
+                    self._watched_units[service] = ex.UnitEnded(effect.resource)
+                self.agents.begin_agent_action(AgentProcess(effect.run, self.life, service, action))
             case ex.WatchInheritedProcess():
                 self.agents.watch_inherited_process(self.life, effect)
             case KillAgent():

@@ -116,6 +116,7 @@ class SimulatedAgents:
         self.processes: dict[tuple[int, RunId], AgentProcess] = {}
         self.failing: set[tuple[str, str]] = set()
         self.changed: Callable[[], None] = lambda: None
+        self.crashed: Callable[[str], None] = lambda _resource: None
         self.fencing_ms = 0
         self.power_off_node: Callable[[str], bool] | None = None
         self._last_pid = 0
@@ -178,6 +179,7 @@ class SimulatedAgents:
         self.running.pop(resource, None)
         self.promoted.pop(resource, None)
         self.changed()
+        self.crashed(resource)
 
     def power_off(self) -> None:
         self.running.clear()
