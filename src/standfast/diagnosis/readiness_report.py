@@ -282,10 +282,15 @@ def attribute_of_online_nodes(root: etree._Element, name: str) -> dict[str, str]
     return {state.get("uname", ""): value for state in states for pair in state.iterfind(path) if (value := pair.get("value"))}
 
 
+def readiness_reports(root: etree._Element) -> dict[str, ReadinessReport]:
+    """Return each online node's report in the CIB `root`."""
+    texts = attribute_of_online_nodes(root, READINESS_ATTRIBUTE)
+    return {node: report for node, text in texts.items() if (report := decode_report(text))}
+
+
 def reported_units(root: etree._Element) -> dict[str, Mapping[str, UnitState]]:
     """Return the `units` of each online node's report in the CIB `root`."""
-    texts = attribute_of_online_nodes(root, READINESS_ATTRIBUTE)
-    return {node: report.units for node, text in texts.items() if (report := decode_report(text))}
+    return {node: report.units for node, report in readiness_reports(root).items()}
 
 
 def encode_report(report: ReadinessReport) -> str:

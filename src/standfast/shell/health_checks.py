@@ -35,6 +35,7 @@ from standfast.diagnosis.fault_reports import absent_node_ids_by_address
 from standfast.diagnosis.findings.checks import without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.listeners import unreachable_services
 from standfast.diagnosis.findings.nodes import members_to_ping
 from standfast.diagnosis.findings.roll import stopped_roll
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
@@ -171,6 +172,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: stopped_roll(read_roll(host.configuration.root), host.status["now_s"]),
     _systemd_units,
     unmonitored_services,
+    lambda host: () if host.is_for_drill else unreachable_services(host.session.cluster.cib()),
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),
     lambda _host: state_directory_disk_faults(),

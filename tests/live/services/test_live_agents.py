@@ -849,6 +849,9 @@ def test_unit_that_was_stopped_by_hand_is_reported_if_it_stays_down(tmp_path: Pa
             systemd.announce("nginx.service", "deactivating", "inactive")
             systemd.announce_job_done("nginx.service")
             await until(lambda: b.ended_units == [UnitEnded("web:0")])
+            systemd.states["nginx.service"] = ["inactive"]
+            unit(b, "status")
+            assert "was stopped outside the cluster" in (await b.answer()).failure
 
     asyncio.run(run())
 
@@ -889,9 +892,23 @@ async def test_start_of_a_unit_whose_condition_is_not_met_fails(tmp_path: Path) 
         ended = await b.answer()
         assert ended.rc is None
         assert "a Condition of the unit is not met" in ended.failure
+        systemd.properties["Conditions"] = ("a(sbbsi)", [("ConditionPathExists", False, True, "/etc/off", -1)])
+        unit(b, "start")
+        assert "its ConditionPathExists=!/etc/off is not met" in (await b.answer()).failure
         systemd.states["nginx.service"] = ["active"]  # A mount that someone else made has never had its conditions checked.
         unit(b, "start")
         assert (await b.answer()).rc == 0
+
+
+@live
+async def test_failed_start_names_the_required_unit_that_has_failed(tmp_path: Path) -> None:
+    async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
+        systemd.results["nginx.service"] = "dependency"
+        systemd.dependencies = {("nginx.service", "Requires"): ["up.target", "a.target"], ("a.target", "BindsTo"): ["srv.mount"]}
+        systemd.states = {"up.target": ["active"], "srv.mount": ["failed"]}
+        systemd.properties["Result"] = ("s", "timeout")
+        unit(b, "start")
+        assert (await b.answer()).failure == "nginx.service requires srv.mount, and srv.mount ran into systemd's timeout"
 
 
 @live

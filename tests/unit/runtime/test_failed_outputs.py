@@ -60,3 +60,18 @@ def test_errors_that_the_service_has_logged_during_the_operation_come_with_its_o
         str(folder / "access.log"): (f"127.0.0.1 {request}",),
         str(folder / "error.log"): (f"{during} cannot read ******",),
     }
+
+
+def test_logs_are_also_found_by_the_agents_parameters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service_logs, "LOG_FOLDER", tmp_path)
+    now_s = int(time.time())
+    dated = time.strftime("%H:%M:%S cannot bind", time.localtime(now_s))
+    for name, text in (("shopd.log", dated), ("stderr", "no such user"), ("settings", "error_page 404")):
+        (tmp_path / name).write_text(text)
+    given = {"binfile": "/usr/bin/shopd", "errlogfile": str(tmp_path / "stderr"), "config": str(tmp_path / "settings")}
+    environment = tuple((f"OCF_RESKEY_{name}", value) for name, value in given.items())
+    outputs = FailedOutputs()
+    outputs.on_run(now_s - 1, RunAgent(1, ("/heartbeat/anything", "start"), environment, resource="web"))
+    outputs.on_exit(now_s + 1, AgentExited(1, 1, b"", b""))
+    (output,) = read_outputs(outputs.last_failures({"web"}), [])
+    assert output.logs == {str(tmp_path / "stderr"): ("no such user",), str(tmp_path / "shopd.log"): (dated,)}

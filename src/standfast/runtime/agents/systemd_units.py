@@ -24,7 +24,7 @@ import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from typing import Any
 
@@ -62,11 +62,14 @@ JOB_CHECK_INTERVAL_S = 5.0
 """How often to check that a systemd job still exists, in case its JobRemoved signal was lost."""
 STOP_AT_SHUTDOWN_WAIT_S = 5.0
 """How long a stop lets the units that are ordered after its own go first while the host shuts down."""
+REQUIREMENTS_MAX = 32
+"""The most units that are looked at to find the requirement that has failed."""
 
 _SYSTEMD_MANAGER = DBusAddress("/org/freedesktop/systemd1", "org.freedesktop.systemd1", "org.freedesktop.systemd1.Manager")
 _DBUS_METHOD_BY_ACTION = {"start": "StartUnit", "stop": "StopUnit", "restart": "RestartUnit"}
 _ACTIVE_STATES = ("active", "reloading", "refreshing")
 _TRANSITIONAL_STATES = ("activating", "deactivating")
+_REQUIREMENT_PROPERTIES = ("Requires", "Requisite", "BindsTo")
 _IDLE_JOB_STATES = ("dead", "failed", "exited")
 """The values of SubState in which a service does no work. `exited` is that of a finished job with RemainAfterExit."""
 _NO_SUCH_UNIT_ERRORS = (
@@ -333,11 +336,13 @@ class SystemdUnitRunner:
             if is_new_timer and is_cluster_controlled(self._override_dir, effect.unit):
                 await self._adopt_timer(bus, effect)  # A fault here is no failure of the timer. The next monitor tries again.
         await self._reload_systemd_if_needed(bus)
-        if not is_up:
-            self._end_watches(effect.unit)
-            reason = await _explain_failure(bus, effect.unit) if state == "failed" else ""
-            return AgentExited(effect.run, Rc.NOT_RUNNING, b"", b"", reason or str(state))
         watch = self._watch_by_path.get(unit.object_path)
+        if not is_up:
+            reason = watch.describe_clean_end() if watch else ""
+            self._end_watches(effect.unit)
+            if state == "failed":
+                reason = await _explain_failure(bus, effect.unit)
+            return AgentExited(effect.run, Rc.NOT_RUNNING, b"", b"", reason or str(state))
         if watch is None:
             with _ignoring_refusal():
                 await self._begin_watch(bus, unit, effect)
@@ -409,7 +414,7 @@ class SystemdUnitRunner:
 
         result = self._jobs.pop(str(job), "lost")
         if result == "done" and effect.verb == "start" and await self._was_start_skipped(bus, effect.unit):
-            why = "a Condition of the unit is not met, or the unit ended at once"
+            why = await _unmet_conditions(bus, effect.unit) or "a Condition of the unit is not met, or the unit ended at once"
             return _failure_result(effect, f"{effect.unit} is inactive after its start: {why}")
         if result == "done":
             return AgentExited(effect.run, Rc.OK, b"", b"")
@@ -420,7 +425,8 @@ class SystemdUnitRunner:
 
         reason = await _explain_failure(bus, effect.unit) if result == "failed" else ""
         if result == "dependency":
-            reason = f"a unit that {effect.unit} requires has failed (systemctl list-dependencies {quoted(effect.unit)})"
+            unnamed = f"a unit that {effect.unit} requires has failed (systemctl list-dependencies {quoted(effect.unit)})"
+            reason = await _explain_failed_requirement(bus, effect.unit) or unnamed
         return _failure_result(effect, reason or f"systemd {effect.verb} job for {effect.unit} failed with result '{result}'")
 
     async def _was_start_skipped(self, bus: Bus, unit: str) -> bool:
@@ -673,6 +679,32 @@ async def _explain_failure(bus: Bus, name: str) -> str:
     if not (reason and invocation_id):
         return reason
     return unit_failure.reason_with_lines(reason, await unit_failure.last_lines(invocation_id))
+
+
+async def _explain_failed_requirement(bus: Bus, name: str) -> str:
+    """Return which unit that `name` requires, directly or not, has failed and how. Return "" if none is found."""
+    chain = [name]
+    with contextlib.suppress(BusError):
+        for each in islice(chain, REQUIREMENTS_MAX):  # The list grows meanwhile.
+            unit = await _load_unit(bus, each)
+            state = await _unit_property(bus, unit, "ActiveState")
+            if each != name and state == "failed":
+                return f"{name} requires {each}, and {await _explain_failure(bus, each) or 'that has failed'}"
+            if state not in _ACTIVE_STATES:
+                required = [other for kind in _REQUIREMENT_PROPERTIES for other in await _unit_property(bus, unit, kind)]
+                chain += (other for other in required if other not in chain)
+    return ""
+
+
+async def _unmet_conditions(bus: Bus, name: str) -> str:
+    """Return which conditions have made systemd skip the unit's start, or "" if it has forgotten them."""
+    with contextlib.suppress(BusError):
+        conditions = await _unit_property(bus, await _load_unit(bus, name), "Conditions")
+        if unmet := [f"{kind}={'!' * is_negated}{value}" for kind, _, is_negated, value, result in conditions if result < 0]:
+            return f"its {' and '.join(unmet)} is not met"
+        if untested := [f"{kind}={'!' * is_negated}{value}" for kind, _, is_negated, value, result in conditions if not result]:
+            return f"the unit ended at once, or a Condition of the unit is not met: {', '.join(untested)}"
+    return ""
 
 
 def _failure_result(effect: RunSystemdJob, text: str, fault: NoExitCodeReason = NoExitCodeReason.OTHER) -> AgentExited:

@@ -28,13 +28,15 @@ class UnitWatch:
         self._on_ended = on_ended
         self._loop = asyncio.get_running_loop()
         self._job_done_s = -math.inf
+        self._ended_s = math.inf
         self._timer: asyncio.TimerHandle | None = None
 
     def on_active_state(self, state: str) -> None:
         if state not in _ENDED_STATES:
             self.cancel()
         elif self._timer is None:
-            self._timer = self._loop.call_later(CRASH_GRACE_S, self._on_crash_grace_over, self._loop.time())
+            self._ended_s = self._loop.time()
+            self._timer = self._loop.call_later(CRASH_GRACE_S, self._on_crash_grace_over)
 
     def on_job_done(self) -> None:
         self._job_done_s = self._loop.time()
@@ -44,9 +46,21 @@ class UnitWatch:
             self._timer.cancel()
         self._timer = None
 
-    def _on_crash_grace_over(self, ended_s: float) -> None:
+    def describe_clean_end(self) -> str:
+        """Return why a unit that has not failed is inactive, or "" if no signal has told of its end."""
+        if self._timer is None:
+            return ""
+        if self._was_stopped:
+            return f"{self.unit} was stopped outside the cluster, by systemctl or with a unit that it requires"
+        return f"{self.unit} has ended without an error, as after SIGTERM, or if it forks and lacks Type=forking"
+
+    @property
+    def _was_stopped(self) -> bool:
         # The signal about the stop job may come just before or just after the one about the state.
-        if self._job_done_s > ended_s - CRASH_GRACE_S:
-            self._timer = self._loop.call_at(ended_s + STOP_GRACE_S, self._on_ended)
+        return self._job_done_s > self._ended_s - CRASH_GRACE_S
+
+    def _on_crash_grace_over(self) -> None:
+        if self._was_stopped:
+            self._timer = self._loop.call_at(self._ended_s + STOP_GRACE_S, self._on_ended)
         else:
             self._on_ended()

@@ -22,7 +22,8 @@ from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATIO
 from standfast.executor.executor_effects import RunSystemdJob
 from standfast.executor.exit_status import is_running_exit_code
 from standfast.host.atomic_file import write_file
-from standfast.runtime.manager.service_logs import JOURNAL_TIMEOUT_S, lines_in_journal, lines_in_log_files
+from standfast.runtime.agents.helper_environment import agent_parameters
+from standfast.runtime.manager.service_logs import JOURNAL_TIMEOUT_S, lines_in_journal, lines_in_log_files, log_hints
 
 FAILED_OUTPUTS_FILE = "failed-outputs.json"
 KEPT_OUTPUTS_MAX = 128
@@ -44,6 +45,7 @@ class FailedRun(NamedTuple):
     ended_s: float = 0.0
     text: str = ""
     agent: str = ""
+    log_hints: tuple[str, ...] = ()
 
 
 class _SavedRuns(msgspec.Struct):
@@ -78,7 +80,9 @@ class FailedOutputs:
             self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.verb), now_s, effect.unit)
         elif isinstance(effect, RunAgent) and effect.resource and not effect.prints_metadata:
             agent = Path(*effect.argv[-2:-1]).name
-            self._running[effect.run] = FailedRun(effect.resource, _operation_of(effect.argv[-1]), now_s, agent=agent)
+            hints = log_hints(agent_parameters(dict(effect.environment)))
+            operation = _operation_of(effect.argv[-1])
+            self._running[effect.run] = FailedRun(effect.resource, operation, now_s, agent=agent, log_hints=hints)
 
     def on_exit(self, now_s: float, exited: AgentExited) -> bool:
         """Return True if the operation has failed, and so is kept."""
@@ -123,7 +127,8 @@ def read_outputs(runs: Sequence[FailedRun], secrets: Sequence[str]) -> tuple[Ope
 def _read_output(run: FailedRun, secrets: Sequence[str]) -> OperationOutput:
     printed = last_printable_lines((_unit_log(run) if run.unit else run.text).splitlines(), secrets)
     since_s = run.began_s - MONITOR_LOOKBACK_S * (run.operation == "monitor")
-    logs = lines_in_log_files(run.unit or run.agent, since_s, run.ended_s) | lines_in_journal(run.agent, since_s, run.ended_s)
+    names = (run.unit or run.agent, *run.log_hints)
+    logs = lines_in_log_files(names, since_s, run.ended_s) | lines_in_journal(() if run.unit else names, since_s, run.ended_s)
     telling = {name: tuple(lines_within_limit(last_printable_lines(errors_or_all(logs[name]), secrets))) for name in logs}
     return OperationOutput(run.resource, run.operation, int(run.ended_s), printed, telling)
 

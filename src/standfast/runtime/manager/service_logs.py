@@ -1,7 +1,8 @@
 """Finds what a service has written to its own logs during a failed operation.
 
 An agent reports a symptom, such as a status page that does not answer, and a unit often only its exit code. The cause is then in
-the service's log. Nothing is known here about any one service: its logs are found by its name, and their lines by their time.
+the service's log. No service has a rule here: its logs are found by its names and parameters, and their lines
+by their time.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import re
 import stat
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 LOG_FOLDER = Path("/var/log")
@@ -21,23 +22,39 @@ JOURNAL = "the journal"
 LOG_FILES_MAX = 3
 TAIL_BYTES_MAX = 256 * 1024
 JOURNAL_LINES_MAX = 2000
+UNDATED_LINES_MAX = 20
 JOURNAL_TIMEOUT_S = 1.0
 PERIOD_S_MAX = 600
 """Only this much of the end of a long operation is looked at."""
 
 _NAME = re.compile(r"[a-z]{3,}")
+_OTHER_NAMES = {"pgsql": "postgres", "pgsqlms": "postgres", "mysql": "mariadb", "galera": "mariadb", "nfsserver": "rpc"}
+"""For the agents that are not named after their server, the name under which that logs."""
+_PLAIN_PATH = re.compile(r"/[\w./@+-]+")
+_LOG_PARAMETER = re.compile(r"(?i)log(?:_?file)?$")
 _FROM_THIS_HOST = re.compile(r"(?:\S+:\d+ )?(?:127\.0\.0\.1|::1) ")
 """Matches the beginning of such a request in the Common Log Format, with or without the name of a virtual host."""
 _TIME_OF_DAY = re.compile(r"(?<!\d)\d\d:\d\d:\d\d")
 
 
-def lines_in_log_files(service: str, since_s: float, until_s: float) -> dict[str, list[str]]:
-    """Return the lines of that period by the path of their file. `service` is the name of an agent or a unit."""
+def log_hints(parameters: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the paths of the logs, and the names of the programs, that an agent's parameters name."""
+    paths = {name: Path(value) for name, value in parameters.items() if _PLAIN_PATH.fullmatch(value)}
+    logs = (str(path) for name, path in paths.items() if _LOG_PARAMETER.search(name))
+    return (*logs, *(path.name for path in paths.values() if path.parent.name in ("bin", "sbin")))
+
+
+def lines_in_log_files(names: Sequence[str], since_s: float, until_s: float) -> dict[str, list[str]]:
+    """Return the lines of that period by the path of their file. Each of `names` is a name of the service, or a log's path."""
     seconds = range(math.floor(max(since_s, until_s - PERIOD_S_MAX)), math.ceil(until_s) + 1)
     times = {time.strftime("%H:%M:%S", parts(second)) for second in seconds for parts in (time.localtime, time.gmtime)}
     found = {}
-    for path in _log_files(_stem(service)):
-        lines = _last_lines_at(times, _tail(path, math.floor(since_s)))
+    named = [Path(name) for name in names if name.startswith("/")]
+    for path in dict.fromkeys((*named, *_log_files(_stems(names)))):
+        tail = _tail(path, math.floor(since_s))
+        lines = _last_lines_at(times, tail)
+        if path in named and not any(map(_TIME_OF_DAY.search, tail)):  # It holds what the program has printed.
+            lines = tail[-UNDATED_LINES_MAX:]
         if "access" in path.name:  # The clients' requests are no evidence, and private. The agent's own come from this host.
             lines = [line for line in lines if _FROM_THIS_HOST.match(line)]
         if lines:
@@ -47,27 +64,27 @@ def lines_in_log_files(service: str, since_s: float, until_s: float) -> dict[str
     return found
 
 
-def lines_in_journal(service: str, since_s: float, until_s: float) -> dict[str, list[str]]:
-    """Return what the programs with the service's name have sent to syslog in that period, under the key JOURNAL."""
+def lines_in_journal(names: Sequence[str], since_s: float, until_s: float) -> dict[str, list[str]]:
+    """Return what the programs with one of the service's names have sent to syslog in that period, under the key JOURNAL."""
     period = (f"--since=@{math.floor(since_s)}", f"--until=@{math.ceil(until_s)}", f"--lines={JOURNAL_LINES_MAX}")
     command = ("journalctl", "--no-pager", "--quiet", "--no-hostname", "--output=short-unix", *period)
-    if stem := _stem(service):
+    if stems := "|".join(_stems(names)):
         with contextlib.suppress(OSError, subprocess.SubprocessError):
             done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=JOURNAL_TIMEOUT_S, check=True)
             # The agent itself logs as `AGENT(RESOURCE)`, which does not match.
-            if lines := re.findall(rf"(?m)^\S+ {stem}[\w/.-]*(?:\[\d+\])?: (.+)", done.stdout.decode(errors="replace")):
+            if lines := re.findall(rf"(?m)^\S+ (?:{stems})[\w/.-]*(?:\[\d+\])?: (.+)", done.stdout.decode(errors="replace")):
                 return {JOURNAL: lines}
     return {}
 
 
-def _stem(service: str) -> str:
-    """Return the first word, by which packages name their logs: apache has apache2/, and redis-server.service has redis/."""
-    found = _NAME.match(service.lower())
-    return found[0] if found else ""
+def _stems(names: Iterable[str]) -> list[str]:
+    """Return the first words, by which packages name their logs: apache has apache2/, and redis-server.service has redis/."""
+    words = [found[0] for name in names if (found := _NAME.match(name.lower()))]
+    return [*dict.fromkeys((*words, *(_OTHER_NAMES[word] for word in words if word in _OTHER_NAMES)))]
 
 
-def _log_files(stem: str) -> Iterator[Path]:
-    for pattern in (f"{stem}*", f"{stem}*/*") if stem else ():
+def _log_files(stems: Iterable[str]) -> Iterator[Path]:
+    for pattern in (pattern for stem in stems for pattern in (f"{stem}*", f"{stem}*/*")):
         yield from sorted(LOG_FOLDER.glob(pattern))
 
 

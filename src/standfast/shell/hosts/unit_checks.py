@@ -10,6 +10,7 @@ from standfast.base.agent_names import full_unit_name
 from standfast.base.primitive_settings import agent_of
 from standfast.crm_language.configuration import outermost_container
 from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.findings.listeners import unreachable_services
 from standfast.diagnosis.findings.units import UNSUPERVISED_CODE, UnitUse, unit_findings
 from standfast.diagnosis.readiness_report import reported_units
 from standfast.shell.command_context import CommandContext
@@ -18,7 +19,8 @@ from standfast.shell.readiness_command import rerun_readiness_tests_if_cheap
 
 def refresh_reports_with_unit_faults(session: CommandContext) -> None:
     """Ask the nodes again if their reports, which may be minutes old, show a fault that the user may have mended since."""
-    if any(each.code != UNSUPERVISED_CODE for each in configured_unit_findings(session.cluster.cib())):
+    root = session.cluster.cib()
+    if any(each.code != UNSUPERVISED_CODE for each in (*configured_unit_findings(root), *unreachable_services(root))):
         rerun_readiness_tests_if_cheap(session)
 
 
