@@ -597,6 +597,8 @@ def _where_to_read_more(rsc: Resource, exit_reason: str) -> str:
         return f" (journalctl -u {quoted(rsc.agent[2])} there shows its log)"
     if exit_reason:
         return " (an agent sees only symptoms: the service's own log there, or its start by hand, may show more)"
+    if rsc.agent[0] == "ocf":
+        return f" (its agent gave no reason; crm resource trace {rsc.xml_id} records the steps of its next attempt)"
     return f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
 
 

@@ -51,9 +51,11 @@ def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     # A log of our own choice would grow for as long as the server runs, and nothing would rotate it.
     command = f"crm resource param {quoted(resource_id(environment))} set logfile /var/log/postgresql/cluster.log"
     discarded = [f"Its agent discards all that it says. To see why, keep a log and try again: {command}"]
-    complaints = NewLines(path).read if path != os.devnull else discarded.copy
+    log = NewLines(path)
     code = _run_start([agent], {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(parameters["pgctl"])})
-    return _explained(code, "PostgreSQL", complaints, environment)
+    if path == os.devnull:  # With a specific code, the agent has not even tried to start the server.
+        return _explained(code, "PostgreSQL", lambda: discarded if code in (FAILED, NOT_RUNNING) else [], environment)
+    return _explained(code, "PostgreSQL", log.read, environment)
 
 
 def start_redis(agent: str, environment: Mapping[str, str]) -> int:
