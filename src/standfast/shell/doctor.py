@@ -26,12 +26,14 @@ from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
 from standfast.client.local_files import CONFIG_FILE
 from standfast.compat.status_text_resources import all_primitives
+from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role, services_in_maintenance
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.english_grammar import said_of
 from standfast.diagnosis.explain.explanation import NO_FENCING_CODE, Advice
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.network import with_own_fault_first
 from standfast.diagnosis.findings.nodes import STANDBY_CODE
 from standfast.diagnosis.findings.units import BOOT_CODE, UNSUPERVISED_CODE
 from standfast.diagnosis.findings.witness import describe_own_vote, nodes_without_vote
@@ -145,7 +147,9 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         reports = [each for each in reports if each.code != NO_FENCING_CODE]
     errors = [each for each in reports if each.severity is Severity.ERROR or each.code == NO_FENCING_CODE]
     under_way = changes_under_way(found, situation)
-    found = [*with_output(session, [each for each in found if not each.under_way], situation), *map(finding_of, errors)]
+    found = with_output(session, [each for each in found if not each.under_way], situation)
+    for fault in map(finding_of, errors):
+        found = with_own_fault_first(fault, found) if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE else [*found, fault]
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
     stopped = [_stopped_resource(each) for each in resources_with_restricting_target_role(situation)]
@@ -273,13 +277,7 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
     for number, case in enumerate(_group_by_remedy(diagnosis.findings), 1):
         advice = case[0].advice
         yield ""
-        for finding in case:
-            if finding is not case[0] and _is_quoted_in(case[0], finding):
-                continue  # Skip this failed operation: the group's first finding already quotes it.
-            yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)
-            for place, cause in enumerate(finding.causes):
-                yield from _wrap_text_after_label("" if place else "   Cause:", cause)
-            yield from (f"{'' if place else '   Output:':<12}{line}" for place, line in enumerate(finding.output))
+        yield from _lines_of_findings(number, case)
         yield from _wrap_text_after_label("   Fix:", advice.first)
         # Print commands without line wrapping, so that they can be pasted.
         yield from (f"   Type:    {command}" for command in advice.commands)
@@ -311,6 +309,20 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield from ("", f"The configuration has {count} warning{'s' * (count > 1)}: crm verify")
     if diagnosis.findings:
         yield from ("", "Watch the result with crm status --watch, then type crm doctor again.")
+
+
+def _lines_of_findings(number: int, case: Sequence[Finding]) -> Iterator[str]:
+    """Yield the state, the causes and the output of each finding of one problem. No output is repeated."""
+    outputs: set[tuple[str, ...]] = set()
+    for finding in case:
+        if finding is not case[0] and _is_quoted_in(case[0], finding):
+            continue  # Skip this failed operation: the group's first finding already quotes it.
+        yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)
+        for place, cause in enumerate(finding.causes):
+            yield from _wrap_text_after_label("" if place else "   Cause:", cause)
+        if finding.output not in outputs:
+            yield from (f"{'' if place else '   Output:':<12}{line}" for place, line in enumerate(finding.output))
+        outputs.add(finding.output)
 
 
 def _is_quoted_in(first: Finding, finding: Finding) -> bool:

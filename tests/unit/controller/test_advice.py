@@ -11,6 +11,8 @@ import pytest
 
 from standfast.agents.user_commands import COMMAND_VARIABLE
 from standfast.base.operations import AgentExited, RunAgent
+from standfast.base.report import error
+from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.controller import node_effects as fx
 from standfast.diagnosis.findings.past_failures import REPETITION_S
 from standfast.diagnosis.findings.under_way import QUIET_S_MAX, STEP_S_MAX
@@ -77,6 +79,48 @@ def test_first_finding_names_the_fault_and_what_keeps_the_address_there(leftover
     cluster.shell.type(command)
     cluster.run(2)
     assert cluster.holders() == ["n2"]
+
+
+def test_preferences_that_hold_an_address_only_together_are_all_named() -> None:
+    cluster = crm_cluster(PAIR, *FOLLOWED, "location pin vip inf: n1", nodes=2)
+    cluster.shell.force("resource meta vip set resource-stickiness INFINITY")
+    cluster.part(Services).states["n1", "web"], cluster.part(Services).fails["n1 web start"] = STOPPED, 1
+    cluster.run(12)
+    what, _ = first_problem(cluster)
+    assert "constraint pin pins vip to n1" in what
+    assert "the stickiness of vip holds it on n1" in what
+
+
+def test_host_that_lacks_its_address_is_the_cause_of_its_lost_peer(monkeypatch: pytest.MonkeyPatch) -> None:
+    lack = error(HOST_LACKS_ADDRESS_REPORT_CODE, "this host does not have its address", "", "give it the address")
+    monkeypatch.setattr(health_checks, "HOST_CHECKS", (lambda _host: [lack],))
+    cluster = crm_cluster(PAIR, ADDRESS, nodes=2)
+    cluster.lose("n2")
+    cluster.run(5)
+    (problem,) = cluster.shell.doctor("n1")["problems"]
+    first, *symptoms = (each["what"] for each in problem["findings"])
+    assert (first, "node n2 is offline" in symptoms) == (lack.what, True)
+    assert (problem["first"], problem["commands"]) == (lack.remedy, [])
+
+
+@pytest.mark.parametrize(
+    ("host", "advice"),
+    [("172.16.0.100", "alive asks 172.16.0.100, which no node gets"), ("172.16.0.10", "repair what alive checks")],
+)
+def test_check_that_needs_the_address_that_it_keeps_down_is_told_so(host: str, advice: str) -> None:
+    check = f'primitive alive ocf:standfast:check params check="/usr/bin/curl http://{host}/" op monitor interval=1s'
+    address = "primitive vip IPaddr2 params ip=172.16.0.100"
+    rule = "location by-check vip rule -inf: not_defined alive or alive eq 0"
+    cluster = crm_cluster(PAIR, check, "clone all alive", address, rule, nodes=2, parts=[FailingChecks()])
+    cluster.run(15)
+    assert first_problem(cluster)[1]["first"].startswith(advice)
+
+
+def test_output_that_several_findings_share_is_printed_once() -> None:
+    lines = (ADDRESS, service("web"), service("app"), "colocation tie inf: app web")
+    cluster = crm_cluster(PAIR, *lines, nodes=2, parts=[BindsToTheAddress("no licence")])
+    cluster.run(3)
+    assert cluster.shell.crm("n1", "doctor")[2].count("no licence") == 1
 
 
 def test_colocation_for_a_role_that_the_address_never_has_is_named() -> None:

@@ -44,9 +44,9 @@ def remedy_for_missing_order(cluster: Cluster, failure: FailedOperation) -> tupl
     paths = {each: path for each in others.values() if (path := path_provided_by_resource(cluster, each, failure.node))}
     said = (failure.entry.exit_reason or "").lower()
     words = " ".join((failure.entry.exit_reason or "", *parameters_of(rsc.xml).values()))
-    needed = [each for each, path in paths.items() if _names(words, path)]
+    needed = [each for each, path in paths.items() if is_named(path, words)]
     if _CANNOT_LISTEN.search(said):
-        needed += [each for each, ip in addresses.items() if _names(said, ip.lower())]
+        needed += [each for each, ip in addresses.items() if is_named(ip.lower(), said)]
     if len(addresses) == 1 and ADDRESS_NOT_UP_ERROR in said and not _IPV4_ADDRESS.search(said):
         needed += addresses  # The program does not say which address it lacks, but only one can be meant.
     if not needed:
@@ -71,8 +71,9 @@ def remedy_for_missing_order(cluster: Cluster, failure: FailedOperation) -> tupl
     return advice, partial(_add_constraints, first.xml_id, then.xml_id, is_tied)
 
 
-def _names(text: str, thing: str) -> bool:
-    return re.search(rf"(?<![\w./-]){re.escape(thing)}(?![\w-])", text) is not None
+def is_named(thing: str, text: str) -> bool:
+    """Return True if `text` has this address or path as a whole word, which may be the host of a URL."""
+    return re.search(rf"(?:(?<![\w./-])|(?<=://)){re.escape(thing)}(?![\w-])", text) is not None
 
 
 def _is_cloned(rsc: Resource) -> bool:

@@ -53,7 +53,7 @@ from standfast.diagnosis.explain.explanation import (
     short_failure_reason,
     short_failure_text,
 )
-from standfast.diagnosis.explain.missing_order import ADDRESS_NOT_UP_ERROR, remedy_for_missing_order
+from standfast.diagnosis.explain.missing_order import ADDRESS_NOT_UP_ERROR, is_named, remedy_for_missing_order
 from standfast.diagnosis.explain.obstacles import PINNED_CAUSE_CODE, obstacle_text, obstacles_to_moving
 from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast_with_final_cib
 from standfast.diagnosis.readiness_plan import path_provided_by_resource
@@ -250,6 +250,10 @@ class Advisor:
         needed = {step.advice for step in chosen}
         removed = [cause for cause in removals if any(step.advice in needed for step in removals[cause])]
         barriers = [cause for cause in obstacles if cause.code != PINNED_CAUSE_CODE]
+        if len(obstacles) > 1 and not (removed or barriers):
+            # Several preferences may hold it only together. The repair is then less invasive, but they are why nothing moves.
+            without_pins = self._simulate_remedy_steps([*chain.from_iterable(removals.values())])
+            removed = [*obstacles] if is_restored(without_pins) else []
         return _headline_of([*removed, *barriers]), advice
 
     def _failure_where_data_is_current(self, resource_ids: Collection[str]) -> FailedOperation | None:
@@ -404,13 +408,25 @@ class Advisor:
             yield self._remedy_by_starting_node(node.name)
         # Do not suggest deleting a constraint that tests a node attribute: it keeps the service off unhealthy nodes.
         elif attributes := self._node_attributes_in_constraint(cause.source):
-            first = f"repair what sets the node attribute {english_list(attributes)}; the service then starts by itself"
+            first = f"{self._repair_of_attributes(attributes)}; the service then starts by itself"
             advice = Advice(first, no_command=f"without {cause.source} it would start on a node that fails the check")
             yield _RemedyStep(RemedyInvasiveness.BY_HAND, advice, cause.edit)
         elif cause.edit is not None or cause.advice is not None:
             yield _RemedyStep(cause.effort, cause.advice or Advice(commands=(cause.remedy,)), cause.edit)
         elif cause.code != "why.offline" or node is not None:
             yield _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(cause.remedy), cause.edit)
+
+    def _repair_of_attributes(self, attributes: Sequence[str]) -> str:
+        """Return what to repair if these node attributes keep a resource off a node."""
+        checks = [(each, check) for each in self._services.values() for check in each.checks if check.attribute in attributes]
+        if not checks:
+            return f"repair what sets the node attribute {english_list(attributes)}"
+        for service, check in checks:
+            failures = failing_checks_by_node(self._question.root, service.resource).values()
+            if not self._resource(service.resource).active_nodes and any(is_named(service.address, each) for each in failures):
+                circle = f"{check.resource} asks {service.address}, which no node gets while that check fails"
+                return f"{circle}: let it ask the host itself, as at 127.0.0.1"
+        return f"repair what {english_list([*dict.fromkeys(check.resource for _, check in checks)])} checks"
 
     def _remedy_by_confirming_power_off(self, disable_fencing: CibEditFunction | None) -> _RemedyStep:
         """Return the remedy in which an administrator confirms that the lost nodes are powered off.

@@ -41,7 +41,7 @@ def advice_for_isolation(facts: Facts) -> Advice:
     own = (dict(node.attributes).get(DARK_LINKS_ATTRIBUTE, "") for node in facts.situation.nodes if node.name == here)
     if links := parse_dark_links(next(own, "")):
         return _advice(links[0], here)
-    return Advice("repair the interfaces that are named above; ip -brief address shows their state")
+    return Advice("repair this host's network; ip -brief address shows the state of its interfaces")
 
 
 def _advice(link: DarkLink, node: str) -> Advice:

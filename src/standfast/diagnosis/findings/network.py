@@ -67,6 +67,19 @@ def with_cut_off_first(facts: Facts, findings: Sequence[Finding]) -> list[Findin
     return [cut_off._replace(impact=Impact.OUTAGE) if any(each.is_outage for each in others) else cut_off, *others]
 
 
+def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Finding]:
+    """Return `findings` behind a `fault` that keeps this host from all its peers. What follows from that gets no advice."""
+    isolation = [each.advice for each in findings if each.code == CUT_OFF_CODE]
+
+    def is_symptom(finding: Finding) -> bool:
+        codes = (*ABSENCE_CODES, NO_QUORUM_CODE, PARTITION_CODE)
+        return finding.code in codes or finding.advice in isolation or bool(finding.advice.absent_nodes)
+
+    symptoms = [each._replace(advice=fault.advice, part_of=None) for each in findings if is_symptom(each)]
+    impact = Impact.OUTAGE if any(each.is_outage for each in symptoms) else fault.impact
+    return [fault._replace(impact=impact), *symptoms, *(each for each in findings if not is_symptom(each))]
+
+
 def with_partition_cause_first(facts: Facts, cause: PartitionCause, findings: Sequence[Finding]) -> list[Finding]:
     """Return `findings` with the known cause of a network partition at the top.
 
