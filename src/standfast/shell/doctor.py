@@ -71,6 +71,8 @@ _PROGRAMS = (
 _COMMAND = re.compile(rf"(?<![\w/.-])(?:{_PROGRAMS}) .*?(?=[,;.)`] |$)")
 """Matches a command within a sentence, up to the end of its clause."""
 _NO_BREAK_SPACE = "\N{NO-BREAK SPACE}"
+_RESTART_AFTER_EDIT = "After an edit, run crm cluster stop, and then crm cluster start, on every node"
+"""Nodes that do not hear each other cannot agree on a reload."""
 HINTS_MAX = 3
 STOPPED_BY_DEFAULT_CODE = "doctor.stopped-by-default"
 _CODES_OF_HINTS = (
@@ -149,7 +151,10 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     under_way = changes_under_way(found, situation)
     found = with_output(session, [each for each in found if not each.under_way], situation)
     for fault in map(finding_of, errors):
-        found = with_own_fault_first(fault, found) if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE else [*found, fault]
+        if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE:
+            found = with_own_fault_first(fault._replace(advice=Advice(f"{fault.advice.first}. {_RESTART_AFTER_EDIT}")), found)
+        else:
+            found.append(fault)
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
     stopped = [_stopped_resource(each) for each in resources_with_restricting_target_role(situation)]

@@ -100,7 +100,7 @@ def test_host_that_lacks_its_address_is_the_cause_of_its_lost_peer(monkeypatch: 
     (problem,) = cluster.shell.doctor("n1")["problems"]
     first, *symptoms = (each["what"] for each in problem["findings"])
     assert (first, "node n2 is offline" in symptoms) == (lack.what, True)
-    assert (problem["first"], problem["commands"]) == (lack.remedy, [])
+    assert (problem["first"].startswith(lack.remedy), problem["commands"]) == (True, [])
 
 
 @pytest.mark.parametrize(
