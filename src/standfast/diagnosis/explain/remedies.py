@@ -421,7 +421,7 @@ class Advisor:
         checks = [(each, check) for each in self._services.values() for check in each.checks if check.attribute in attributes]
         if not checks:
             return f"repair what sets the node attribute {english_list(attributes)}"
-        for service, check in checks:
+        for service, check in (pair for pair in checks if pair[0].address):
             failures = failing_checks_by_node(self._question.root, service.resource).values()
             if not self._resource(service.resource).active_nodes and any(is_named(service.address, each) for each in failures):
                 circle = f"{check.resource} asks {service.address}, which no node gets while that check fails"
