@@ -228,3 +228,11 @@ def test_first_client_of_a_lone_holder_is_not_taken_for_a_silent_neighbour(delay
     (client.cached,) = world.segment.answering_nodes(client.id, ADDRESS)
     world.run(US_PER_S)
     assert len(world.recorder.trace.entries(Seen.ADDRESS)) == 1
+
+
+@pytest.mark.parametrize("hang_ms", [5_000, 9_290, 9_750])
+def test_cut_off_host_stops_its_service_in_time_although_its_engine_hangs(hang_ms: int) -> None:
+    """From seed 29500032. No ping reaches that host, so its peers do not wait for a hung engine."""
+    trace = trace_without_findings(f"""nodes=3 resources=vip+vm
+        at 3s cast vm; at 4s isolate A; at {hang_ms}ms pause A engine; safety 13s""")
+    assert len(starts_s(trace, "vm")) == 2

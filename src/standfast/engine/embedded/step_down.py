@@ -5,8 +5,8 @@ not, they take over its services after a wait (lost_nodes.py).
 
 So a node also watches which of its own heartbeats the members acknowledge. If too few acknowledge one within
 `EngineTimeouts.step_down_us`, the node forms a view of its own, loses quorum and stops its services. Nothing may postpone that
-step: neither a pending view change, nor the wait for readmission, nor a peer that is still heard. Nor may a crash of the engine,
-so the manager is told the deadline as soon as the acknowledgements are overdue (engine_outage.py).
+step: neither a pending view change, nor the wait for readmission, nor a peer that is still heard. Nor may a crash or a hang of
+the engine, so the manager is told the deadline as soon as the acknowledgements are overdue (engine_outage.py).
 
 A restarted engine may have to wait for its first view until a silent third node has timed out. Meanwhile the acknowledgements of
 the peers that still count this node as a member postpone the manager's deadline and the engine's view of its own, just as they
@@ -141,8 +141,11 @@ class StepDownTimer:
             return 0
         return latest_us - latest_us % BLIP_US_MIN + times.step_down_us
 
-    def hang_deadline_us(self, now_us: int, times: EngineTimeouts) -> int:
+    def hang_deadline_us(self, now_us: int, times: EngineTimeouts, due_us: int) -> int:
         """Return when the manager must stop its services if the engine hangs from now on.
+
+        A hang must not postpone a step-down that is due at `due_us` (0 if none is), because peers that cannot ping this host
+        do not wait for a hung engine. A healthy engine always keeps two heartbeats in which to report again.
 
         The result grows in steps, because each new value wakes the manager.
         """
@@ -150,6 +153,8 @@ class StepDownTimer:
         step_us = min(times.engine_hang_us_max // RENEWALS_PER_LEASE, US_PER_S)
         if not latest_us - step_us < self._hung_us <= latest_us:
             self._hung_us = latest_us
+        if now_us < due_us:
+            return min(self._hung_us, max(due_us, now_us + times.healthy_ack_age_us_max))
         return self._hung_us
 
     def _deadline_us(self, peer: Peer) -> int:
