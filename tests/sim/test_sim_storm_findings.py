@@ -110,9 +110,16 @@ def test_replica_that_crashes_during_a_slow_demotion_is_not_promoted() -> None:
     assert [call.action for call in calls if call.action != "monitor"][:1] != ["promote"]
 
 
+DEAF_HOLDER = "nodes=3 policy=freeze; at 3s cast vip; at 4s cut B -> A; at 4s cut C -> A; safety 25s"
+
+
+def test_majority_serves_without_a_gap_beside_a_deaf_holder() -> None:
+    assert len(trace_without_findings(DEAF_HOLDER).entries(Seen.ADDRESS)) == 2
+
+
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="known limit: deaf holder")
 def test_majority_does_not_share_the_address_with_a_deaf_holder_for_long() -> None:
-    trace_without_findings("nodes=3 policy=freeze; at 3s cast vip; at 4s cut B -> A; at 4s cut C -> A; safety 25s")
+    assert sum(held.end_s > 24 for held in play_day(DEAF_HOLDER).world.recorder.trace.entries(Seen.ADDRESS)) == 1
 
 
 def test_node_that_starts_during_a_cut_shorter_than_the_token_starts_no_second_copy() -> None:
