@@ -41,7 +41,7 @@ def process_options(user: str, variables: Mapping[str, str] | None = None) -> di
 
 
 def finish_lazy_imports() -> None:
-    """Import what the loaded modules have put off, as the standard library does from Python 3.15 on.
+    """Resolve all pending lazy imports. The standard library has such imports from Python 3.15 on.
 
     Call this before giving up root's rights. The interpreter may be installed where no other user can read it.
     """

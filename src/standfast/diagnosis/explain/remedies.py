@@ -251,7 +251,7 @@ class Advisor:
         removed = [cause for cause in removals if any(step.advice in needed for step in removals[cause])]
         barriers = [cause for cause in obstacles if cause.code != PINNED_CAUSE_CODE]
         if len(obstacles) > 1 and not (removed or barriers):
-            # Several preferences may hold it only together. The repair is then less invasive, but they are why nothing moves.
+            # Several preferences together may keep the resource in place. Name them as the cause, even if the remedy keeps them.
             without_pins = self._simulate_remedy_steps([*chain.from_iterable(removals.values())])
             removed = [*obstacles] if is_restored(without_pins) else []
         return _headline_of([*removed, *barriers]), advice

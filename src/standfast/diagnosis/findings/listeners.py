@@ -22,9 +22,9 @@ _AGENTS_WITHOUT_SOCKETS = (*ADDRESS_AGENTS, "Filesystem", "LVM", "LVM-activate",
 
 
 def unreachable_services(root: Element) -> Iterator[Finding]:
-    """Yield a finding for each address whose holder has all its parts running, but no socket of theirs that clients reach.
+    """Yield a finding for each failover IP whose services all run on its holder, but have no socket that clients can reach.
 
-    Nothing is concluded if a part shows no socket, because it may serve in a way that the report lacks, as a container does.
+    A service without any socket causes no finding. It may serve in a way that the report does not show, as a container does.
     """
     reports, services = readiness_reports(root), configured_services(root)
     primitives = {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
