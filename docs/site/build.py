@@ -30,7 +30,6 @@ MENU = {
     ],
     "Services": [
         "docs/failover-ip.md",
-        "docs/health-checks.md",
         "docs/databases.md",
         "docs/file-systems.md",
         "docs/files.md",
@@ -47,7 +46,6 @@ MENU = {
     ],
     "Operations": [
         "docs/operations.md",
-        "docs/nodes.md",
         "docs/monitoring.md",
         "docs/troubleshooting.md",
         MESSAGES,

@@ -108,7 +108,7 @@ def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
 
 
 def _is_check_asked(facts: Facts, sickness: Entry) -> bool:
-    """Return False if the check is about a service that runs once, and that has not run on the sick node (health-checks.md)."""
+    """Return False if the check is about a service that runs once, and that has not run on the sick node (failover-ip.md)."""
     configuration = facts.configuration
     addresses = [Role(name) for name in configuration.checked_addresses if name not in configuration.announced_addresses]
     services = [

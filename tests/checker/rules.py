@@ -313,7 +313,7 @@ def _starts_that_forget_quorum(facts: Facts, node: str) -> Times:
 
 
 def _need_not_wait(facts: Facts, roles: frozenset[Role], node: str) -> Times:
-    """Return when a host of a pair could have run these roles although it had booted alone (docs/nodes.md)."""
+    """Return when a host of a pair could have run these roles although it had booted alone (docs/operations.md)."""
     if not (facts.configuration.serves_after_lone_boot and facts.configuration.serves_alone):
         return NEVER
     has_fenced_address = facts.configuration.has_fencing and any(map(facts.is_address, roles))

@@ -46,10 +46,10 @@ QNETD_DEVICE = (
 )
 """The section of third-vote.md, as a replacement for sed."""
 
-nodes, operations, third_vote, files, engines = (
-    partial(documented, f"docs/{page}.md") for page in ("nodes", "operations", "third-vote", "files", "engines")
+operations, third_vote, files, engines = (
+    partial(documented, f"docs/{page}.md") for page in ("operations", "third-vote", "files", "engines")
 )
-backup = upgrading = operations
+nodes = backup = upgrading = operations
 secrets = certificates = files
 first_steps = partial(documented, "docs/getting-started.md")
 
@@ -301,10 +301,10 @@ class Procedures:
         self.first.must(operations("crm configure property maintenance-mode=false"))
         return self._night()
 
-    # ---- nodes.md ----
+    # ---- operations.md: nodes ----
 
     def change_the_key(self) -> str:
-        """nodes.md: the key changes"""
+        """operations.md: the key changes"""
         self.first.must(nodes("crm cluster rotate-key begin"))
         self._let_in_over_ssh(self.site.nodes)
         self.first.must(nodes("scp -p /etc/corosync/authkey.next test-node-2:/etc/corosync/"))
@@ -314,7 +314,7 @@ class Procedures:
         return self._night()
 
     def change_an_address(self) -> str:
-        """nodes.md: a node gets another address"""
+        """operations.md: a node gets another address"""
         self.second.address = "172.16.0.21"  # The host boots with this one.
         self.second.must(f"ip addr add {self.second.address}/24 dev eth0")
         line = nodes("crm corosync set nodelist.node[1].ring0_addr ADDRESS --confirm 60")
@@ -323,7 +323,7 @@ class Procedures:
         return self._night()
 
     def replace_a_dead_host(self) -> str:
-        """nodes.md: a new host takes the name of a dead one"""
+        """operations.md: a new host takes the name of a dead one"""
         dead = self.second
         self.site.cut_power(dead)
         self.site.nodes[1] = self.site.new_host(dead.name, dead.address)
@@ -337,7 +337,7 @@ class Procedures:
         )
 
     def add_and_remove_a_node(self) -> str:
-        """nodes.md: a third node joins, and a running node is removed"""
+        """operations.md: a third node joins, and a running node is removed"""
         removed, third = self.second, self._add_a_third_node()
         self.site.nodes.append(third)
         self.site.wait_until_online()
@@ -347,7 +347,7 @@ class Procedures:
         return self._night()
 
     def add_a_link(self) -> str:
-        """nodes.md: the nodes get a redundant link"""
+        """operations.md: the nodes get a redundant link"""
         places = {host.name: host.address.replace("172.16.0", "172.16.1") for host in self.site.nodes}
         for host in self.site.nodes:
             host.write("/etc/systemd/system/second-address.service", SECOND_ADDRESS_UNIT.format(places[host.name]).encode())
@@ -384,7 +384,7 @@ class Procedures:
         return self.first.type("corosync-cfgtool -R", check=False) + self.first.must("crm doctor", exit_code=1)
 
     def replace_a_dead_node_in_the_file(self) -> str:
-        """nodes.md: the refusal of an edited nodelist and doctor both name a command, which finishes the replacement"""
+        """operations.md: the refusal of an edited nodelist and doctor both name a command, which finishes the replacement"""
         said, way_forward = self._replace_third_node_in_the_file(keeps_dead_node=False), f"crm cluster remove {NAMES[2]}"
         if said.count(way_forward) < 2 or "next boot" not in said:
             return said
@@ -393,7 +393,7 @@ class Procedures:
         return self._night()
 
     def reboot_with_an_unloaded_nodelist(self) -> str:
-        """nodes.md: three running hosts with the same file regain quorum after one of them reboots"""
+        """operations.md: three running hosts with the same file regain quorum after one of them reboots"""
         self._replace_third_node_in_the_file(keeps_dead_node=True)
         self.site.reboot(self.first)
         self.site.wait_until_online()
@@ -401,7 +401,7 @@ class Procedures:
         return self._night()
 
     def recover_after_losing_two_of_three(self) -> str:
-        """nodes.md: the last of three nodes removes the others"""
+        """operations.md: the last of three nodes removes the others"""
         lost, self.site.nodes = self.site.nodes[1:], [self.first]
         on_each(lost, self.site.cut_power)
         wait_until("quorum is lost", lambda: "WITHOUT quorum" in self.first.type("crm_mon -1"), UP_S, 1)
@@ -430,7 +430,7 @@ class Procedures:
         """third-vote.md: the survivor carries on alone, and doctor names what a reboot still needs"""
         on_each([self.site.nodes.pop(), self.site.voters.pop()], self.site.cut_power)
         wait_until("quorum is lost", lambda: "WITHOUT quorum" in self.first.type("crm_mon -1"), UP_S, 1)
-        self.first.must(third_vote("corosync-quorumtool -e 1"))
+        self.first.must(nodes("corosync-quorumtool -e 1"))
         self.site.wait_until_served("with lowered votes")
         said = self.first.type("crm doctor", check=False)
         if "no quorum after a reboot" not in said:

@@ -101,10 +101,10 @@ class Recoveries(Procedures):
     def _wait_for_secret(host: SystemdHost) -> None:
         wait_until(f"{host.name} has the secret", lambda: "hunter2" in host.type(f"cat {SECRET_FILE}", check=False), UP_S, 1)
 
-    # ---- nodes.md ----
+    # ---- operations.md: nodes ----
 
     def end_the_wait_for_the_peer(self) -> str:
-        """nodes.md: a host that boots alone, and did not run the service last, is told that its peer is off"""
+        """operations.md: a host that boots alone, and did not run the service last, is told that its peer is off"""
         self.first.must(nodes("crm configure property lone-boot=serve"))
         self.first.must(nodes("crm resource meta RESOURCE set lone-boot wait").replace("RESOURCE", "nginx"))
         holder = self.site.wait_until_served("before both hosts are off")
@@ -126,7 +126,7 @@ class Recoveries(Procedures):
         return self._night()
 
     def remove_the_own_node(self) -> str:
-        """nodes.md: the node that the administrator is on is removed, over ssh"""
+        """operations.md: the node that the administrator is on is removed, over ssh"""
         removed = self.second
         self._let_in_over_ssh(self.site.nodes)
         removed.must(f"{nodes('crm cluster remove NODE').replace('NODE', removed.name)} {nodes('--force')}")
@@ -134,7 +134,7 @@ class Recoveries(Procedures):
         return self._night() or self._leftovers(removed)
 
     def undo_init(self) -> str:
-        """nodes.md: the last node is removed, and nothing returns at a boot; both hosts then form a new cluster"""
+        """operations.md: the last node is removed, and nothing returns at a boot; both hosts then form a new cluster"""
         self.first.must(nodes("crm cluster remove NODE").replace("NODE", self.first.name) + " --yes")
         if wrong := self._leftovers(self.first):
             return wrong

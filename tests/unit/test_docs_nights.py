@@ -16,7 +16,7 @@ import pytest
 from tests.unit.documented_commands import ROOT, commands_on_page, is_typed_in, strings_in
 
 PAGES = (
-    *("nodes", "operations", "third-vote", "engines", "from-pacemaker", "from-keepalived"),
+    *("operations", "third-vote", "engines", "from-pacemaker", "from-keepalived"),
     *("files: Renew certificates with certbot", "files: Keep passwords out of the configuration"),
 )
 """The pages that have procedures. A heading after a colon selects one section."""

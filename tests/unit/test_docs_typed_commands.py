@@ -18,8 +18,9 @@ PAGES = (
     "docs/tutorial.md",
     "docs/from-pacemaker.md",
     "docs/from-keepalived.md",
-    "docs/health-checks.md",
+    "docs/failover-ip.md: Health checks",
 )
+"""A heading after a colon selects one section."""
 TYPING_FILES = (
     "tests/live/commands/test_live_long_documented_commands.py",
     "tests/live/rigs/keepalived_twins.py",  # The hosts of this test run keepalived.
@@ -52,7 +53,9 @@ def typed_lines() -> list[str]:
 
 @pytest.mark.parametrize("page", PAGES)
 def test_every_command_in_a_documentation_page_is_run_by_some_test(page: str) -> None:
-    commands = commands_on_page((ROOT / page).read_text())
+    name, _, heading = page.partition(": ")
+    sections = (ROOT / name).read_text().split("\n## ")
+    commands = commands_on_page("\n".join(text for text in sections if text.startswith(heading)))
     untyped = [command.text for command in commands if not is_typed_in(command, typed_lines())]
 
     assert len(commands) > 10

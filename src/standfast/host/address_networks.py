@@ -1,6 +1,6 @@
 """Checks the network of each failover IP on this host for `crm cluster health`: its type, and the settings that it needs.
 
-The network types are those in the table in docs/failover-ip.md. A plain Ethernet interface gets no report.
+The network types are those in the table in docs/networks.md. A plain Ethernet interface gets no report.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Run Standfast and real keepalived on real-world network setups, most of them taken from public bug reports.
 
 A scenario (a "play") builds the network, triggers the reported event, and then powers off the holder. After each step
-a client must be served, and exactly one host must have the address. The table of networks in docs/failover-ip.md
+a client must be served, and exactly one host must have the address. The table of networks in docs/networks.md
 comes from these results.
 
 Scenarios with a bond, a VLAN or a VRF are skipped if the kernel lacks that feature.

@@ -91,7 +91,7 @@ class Cluster:
             self._silence_ms = silence_ms
 
     def replace(self, host: Machine) -> None:
-        """Boot a host that was installed anew, and follow docs/nodes.md. Raise RuntimeError or TimeoutError if a step fails."""
+        """Boot a host that was installed anew, and follow the manual. Raise RuntimeError or TimeoutError if a step fails."""
         self.site.boot(host)
         host.wait_until_up()
         other = next(node for node in self.nodes if node is not host)

@@ -1,4 +1,4 @@
-"""The manager's part in a lone boot of a pair (docs/nodes.md, "A host that boots alone").
+"""The manager's part in a lone boot of a pair (docs/operations.md, "A host that boots alone").
 
 It records that this host has not seen its peer, for scheduler/lone_boot.py. It also tells the engine whether a host that
 runs alone may continue to do so after a reboot (engine/embedded/lone_run.py).
