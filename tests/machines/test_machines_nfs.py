@@ -29,7 +29,7 @@ pytestmark = [
     pytest.mark.skipif(bool(machines.missing()), reason=machines.missing()),
 ]
 RESOURCE, LVM_SETTINGS, ON_BOTH, ON_ONE, EXPORT, MOUNT, MOVE = manual_blocks("file-systems.md", "NFS on DRBD")
-DISK = manual_blocks("databases.md", "DRBD")[1].partition("primitive disk-ip")[0]
+DISK = manual_blocks("file-systems.md", "DRBD")[1].partition("primitive disk-ip")[0]
 DRBD9_MODULES = os.environ.get("DRBD9_MODULES")
 CONSTRAINT = "drbd-fence-by-handler-r0-disk-clone"
 DROP_REPLICATION = b"""table ip cut {
@@ -74,7 +74,7 @@ class Export:
 
 
 def install_drbd9(host: Machine, modules: Path) -> None:
-    """Install the modules of DRBD 9, and change r0.res as docs/databases.md says."""
+    """Install the modules of DRBD 9, and change r0.res as docs/file-systems.md says."""
     host.run("mkdir /lib/modules/$(uname -r)/updates")
     for module in modules.glob("*.ko"):
         host.put(module, f"/lib/modules/$(uname -r)/updates/{module.name}")

@@ -1,4 +1,4 @@
-"""The DRBD recipe of docs/databases.md is accepted by drbdadm for both versions of the module, and is the one that is tested."""
+"""The DRBD recipe of docs/file-systems.md is accepted by drbdadm for both versions of the module, and is the one that is tested."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from tests.live.rigs import drbd_cluster
 
-SECTION = (Path(__file__).parents[2] / "docs/databases.md").read_text().partition("\n## DRBD\n")[2].partition("\n## ")[0]
+SECTION = (Path(__file__).parents[2] / "docs/file-systems.md").read_text().partition("\n## DRBD\n")[2].partition("\n## ")[0]
 SETTINGS, CONFIGURATION = map(textwrap.dedent, re.findall(r"(?m)(?:^    .*\n)+", SECTION))
 
 
@@ -34,7 +34,7 @@ def test_drbdadm_accepts_the_settings_and_their_handlers_exist(module: str, sett
     assert [os.access(handler, os.X_OK) for handler in re.findall(r'"(/\S+)"', settings)] == [True, True]
 
 
-def test_page_on_nfs_has_the_same_settings() -> None:
+def test_section_on_nfs_has_the_same_settings() -> None:
     assert textwrap.indent(SETTINGS, " " * 6) in (Path(__file__).parents[2] / "docs/file-systems.md").read_text()
 
 
