@@ -17,7 +17,6 @@ from tests.packages.systemd_hosts import play
 from tests.packages.systems import PACKAGING, run_quietly, say, slim_system
 from tests.packages.try_container_guide import try_container_guide
 
-IMAGE = "localhost/standfast-test"
 UP_S = 60.0
 SECOND_IP, THIRD_IP = "172.16.0.101", "172.16.0.102"
 PODMAN = ("podman", "--runtime", "runc", "--cgroup-manager", "cgroupfs")
@@ -43,8 +42,9 @@ class Container:
     options: tuple[str, ...] = ("--read-only",)
     capabilities: tuple[str, ...] = ("--cap-add", "NET_ADMIN", "--cap-add", "NET_RAW")
 
-    def __init__(self, host: Host, folder: Path) -> None:
-        self.host, self.folder, self.name = host, folder, f"standfast-{os.getpid()}-{host.name}"
+    def __init__(self, host: Host, folder: Path, image: str) -> None:
+        self.host, self.folder, self.image = host, folder, image
+        self.name = f"standfast-{os.getpid()}-{host.name}"
         self.pid = ""
 
     def start(self, text: str = "", *, has_key: bool = True, **variables: str) -> None:
@@ -60,7 +60,7 @@ class Container:
         ).items():
             words += ["-e", f"STANDFAST_{name}={value}"]
         done = podman(
-            "run", "-d", "--pull", "never", "--name", self.name, *LIMITS, *self.options, *self.capabilities, *words, IMAGE
+            "run", "-d", "--pull", "never", "--name", self.name, *LIMITS, *self.options, *self.capabilities, *words, self.image
         )
         if done.returncode:
             raise RuntimeError(done.stdout)
@@ -109,12 +109,12 @@ class Container:
 
 
 @contextlib.contextmanager
-def containers_of(lab: Lab) -> Iterator[list[Container]]:
+def containers_of(lab: Lab, image: str) -> Iterator[list[Container]]:
     """Provide a container for each host, and a key with the wrong owner and mode."""
     (lab.folder / "key").write_bytes(os.urandom(256))
     os.chown(lab.folder / "key", 1000, 1000)
     (lab.folder / "key").chmod(0o644)
-    containers = [Container(host, lab.folder) for host in lab.hosts.values()]
+    containers = [Container(host, lab.folder, image) for host in lab.hosts.values()]
     try:
         yield containers
     finally:
@@ -337,11 +337,12 @@ def build_options(release: str) -> tuple[str, ...]:
 
 
 def try_image(release: str) -> int:
+    image = f"localhost/standfast-test-{release}"  # The parts for two releases can run at the same time.
     options = build_options(release)
-    run_quietly(PACKAGING.parent / "run", "image", *options, "--tag", IMAGE, CONTAINER_ENGINE="buildah")
-    failed = try_container_guide(IMAGE, options)
-    with Lab(["node1", "node2", "node3"]) as lab, containers_of(lab) as containers:
+    run_quietly(PACKAGING.parent / "run", "image", *options, "--tag", image, CONTAINER_ENGINE="buildah")
+    failed = try_container_guide(image, options)
+    with Lab(["node1", "node2", "node3"]) as lab, containers_of(lab, image) as containers:
         failed += play(Containers(lab, containers).steps())
-    with HetznerServers(["node1", "node2"]) as servers, containers_of(servers) as containers:
+    with HetznerServers(["node1", "node2"]) as servers, containers_of(servers, image) as containers:
         rented = RentedContainers(servers, containers)
         return failed + play((rented.driver, rented.new_token))
