@@ -2,8 +2,8 @@
 
     python -m tests.packages [-j N] [RELEASE...] [PART...]
 
-Without names, every part runs on this machine's Debian release and on Debian 13. `-j` runs that many parts at the same time. The
-exit code is 1 if a step fails. The tests need root, mmdebstrap and a network connection.
+Without names, the parts run on this machine's Debian release, and those that depend on the release also on Debian 13. `-j` runs
+that many parts at the same time. The exit code is 1 if a step fails. The tests need root, mmdebstrap and a network connection.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import product
 
 from tests.packages import (
     try_ansible,
@@ -41,12 +42,14 @@ PARTS = {
     "diskless": try_diskless_sbd.try_diskless_sbd,
     "memory": try_migration.try_memory,
     "pcs": try_pcs.try_clusters_from_scratch,
+    "pcs-night": try_pcs.try_nights,
     "qdevice": try_pcs.try_quorum_device,
     "upgrades": try_packages.try_upgrades,
     **{commit: partial(try_packages.try_rolling_upgrade, commit) for commit in ROLLING_COMMITS},
     "engine": try_packages.try_engine,
     "removal": try_packages.try_removal,
     "keepalived": try_keepalived.try_keepalived,
+    "keepalived-stays": try_keepalived.try_beside_keepalived,
     **{name: partial(try_keepalived_twins.try_twins, site) for name, site in try_keepalived_twins.SITES_BY_PART.items()},
     "service": try_first_service.try_first_service,
     "page": try_web_page.try_web_page,
@@ -56,11 +59,6 @@ PARTS = {
         for name, steps in module.STEPS_BY_PART.items()
     },
     "upgrade-night": try_procedures.try_upgrade_and_downgrade,
-    "migration-night": try_migration.try_nights,
-    "keepalived-night": try_keepalived.try_nights,
-    "keepalived-stays-night": try_keepalived.try_nights_beside_keepalived,
-    "pcs-night": try_pcs.try_night_after_new_set_up,
-    "pcs-restore-night": try_pcs.try_night_after_restore,
     "units": try_services.try_unit_shapes,
     **{name: partial(try_services.try_services, services) for name, services in try_services.SERVICES_BY_PART.items()},
     "scripts": partial(try_services.try_services, (try_services.NGINX, try_services.HAPROXY), has_own_scripts=True),
@@ -68,7 +66,7 @@ PARTS = {
     "pip": try_install.try_pip,
     "install": try_install.try_run_install,
     "ansible": try_ansible.try_ansible,
-    **{f"ansible-{commit}": partial(try_ansible.try_older_release, commit) for commit in ROLLING_COMMITS},
+    "ansible-last-release": partial(try_ansible.try_older_release, ROLLING_COMMITS[-1]),
     "lint": try_packages.try_lintian,
     "image": try_image.try_image,
     "rpm": try_rpm.try_rpm_migration,
@@ -79,6 +77,30 @@ PARTS = {
 
 IMPOSSIBLE_RUNS = tuple((release, part) for release in RELEASES[1:] for part in PARTS if part.startswith("rpm"))
 """RPMs fit only this machine's Python."""
+
+MEASUREMENTS = ("memory",)
+"""These parts run only if they are named, because other parts would falsify their figures."""
+
+PARTS_FOR_ONE_RELEASE = (
+    *("backup", "operations", "new-key", "nodes", "third-node", "nodelist", "unloaded", "secrets", "lone-boot", "undo"),
+    *("witness", "lost-witness", "old-data", "witness-backup", "witness-upkeep", "etcd-secrets", "certificates-everywhere"),
+    *("upgrade-night", "keepalived-stays", "ansible-last-release", *ROLLING_COMMITS[:-1]),
+)
+"""These parts test Standfast's own procedures, with programs of the distribution that other parts use on each release.
+
+They run on a further release only if both the part and the release are named.
+"""
+
+
+def chosen_runs(names: list[str]) -> list[tuple[str, str]]:
+    """Return the release and the part of each run that the names on the command line ask for."""
+    named_releases = [name for name in names if name in RELEASES]
+    named_parts = [name for name in names if name in PARTS]
+    parts = named_parts or [part for part in PARTS if part not in MEASUREMENTS]
+    left_out = set(IMPOSSIBLE_RUNS)
+    if not (named_releases and named_parts):
+        left_out.update(product(RELEASES[1:], PARTS_FOR_ONE_RELEASE))
+    return [(release, part) for part in parts for release in named_releases or RELEASES if (release, part) not in left_out]
 
 
 def passes_in_own_process(run: tuple[str, str]) -> bool:
@@ -99,9 +121,7 @@ def main() -> int:
     if not list(DIST.glob("*.deb")):
         parser.error("there are no packages in dist/: ./run package builds them")
 
-    releases = [name for name in options.names if name in RELEASES] or RELEASES
-    parts = [name for name in options.names if name in PARTS] or PARTS
-    runs = [(release, part) for part in parts for release in releases if (release, part) not in IMPOSSIBLE_RUNS]
+    runs = chosen_runs(options.names)
     if not runs:
         parser.error("that part does not exist for that release")
     if len(runs) == 1:

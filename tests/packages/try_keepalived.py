@@ -161,18 +161,12 @@ class Keepalived:
 
 
 def try_keepalived(release: str) -> int:
-    with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "keepalived")) as lab:
-        steps = Keepalived(lab, systems.packages_for(release))
-        return play((steps.start_keepalived, steps.migrate, steps.roll_back))
-
-
-def try_nights(release: str) -> int:
     with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "procedures")) as lab:
         steps = Keepalived(lab, systems.packages_for(release))
         return play((steps.start_keepalived, steps.migrate, steps.night, steps.roll_back, steps.night))
 
 
-def try_nights_beside_keepalived(release: str) -> int:
+def try_beside_keepalived(release: str) -> int:
     with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "procedures")) as lab:
         steps = Keepalived(lab, systems.packages_for(release), keeps_keepalived=True)
         forward = (steps.start_keepalived, steps.migrate, steps.night, steps.import_again, steps.night)

@@ -338,14 +338,9 @@ def _kill_when(host: SystemdHost, line: str, condition: str) -> None:
 def try_migration(release: str) -> int:
     with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "pacemaker")) as lab:
         steps = Migration(lab, release)
-        moves = (steps.move, steps.clean_up_pacemaker, steps.stop_engine, steps.move_back, steps.stop_engine)
-        return play((steps.start_pacemaker, steps.check_without_key, steps.check, *moves))
-
-
-def try_nights(release: str) -> int:
-    with SystemdLab(list(engine_clusters.NAMES), systems.system(release, "pacemaker")) as lab:
-        steps = Migration(lab, release)
-        return play((steps.start_pacemaker, steps.check, steps.move, steps.night, steps.move_back, steps.night))
+        forward = (steps.check, steps.move, steps.clean_up_pacemaker, steps.stop_engine, steps.night)
+        back = (steps.move_back, steps.stop_engine, steps.night)
+        return play((steps.start_pacemaker, steps.check_without_key, *forward, *back))
 
 
 def try_memory(release: str) -> int:

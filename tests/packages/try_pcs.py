@@ -296,16 +296,10 @@ def try_clusters_from_scratch(release: str) -> int:
         return play((pcs.authenticate, pcs.set_up, *chapters, pcs.restore, pcs.destroy))
 
 
-def try_night_after_restore(release: str) -> int:
+def try_nights(release: str) -> int:
     with SystemdLab(list(NODES), system(release, "pcs")) as lab:
         pcs = Pcs(lab, packages_for(release))
-        return play((pcs.authenticate, pcs.set_up, pcs.serve_a_page, pcs.restore_the_page, pcs.night))
-
-
-def try_night_after_new_set_up(release: str) -> int:
-    with SystemdLab(list(NODES), system(release, "pcs")) as lab:
-        pcs = Pcs(lab, packages_for(release))
-        return play((pcs.authenticate, pcs.set_up, pcs.serve_a_page, pcs.set_up_anew, pcs.night))
+        return play((pcs.authenticate, pcs.set_up, pcs.serve_a_page, pcs.restore_the_page, pcs.night, pcs.set_up_anew, pcs.night))
 
 
 def try_quorum_device(release: str) -> int:
