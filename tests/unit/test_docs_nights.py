@@ -34,7 +34,6 @@ TYPED_OTHERWISE = {"apt-get install ./standfast_*.deb ./standfast-engine_*.deb",
 """`SystemdHost.install` and `Site.join` put these together."""
 WITHOUT_NIGHT = {
     "standfast node": "it is for hosts without systemd, where nothing of ours starts at boot",
-    "cibadmin --replace -o configuration -x": "it only finishes an interrupted downgrade to a release before 0.5.0",
     "crm configure conflicts keep 4cb6bf": "it changes nothing that runs; `take` has the night",
 }
 _CONFIGURATION_LINE = re.compile(r"\w+( \{|: .*)|\}")
