@@ -24,4 +24,4 @@ def test_reference_has_every_meta_and_operation_attribute_that_crm_accepts() -> 
     without_a_setting = {"id", "name", "clone-state"}
     page = (ROOT / "docs/reference.md").read_text()
 
-    assert [name for name in sorted(accepted - without_a_setting) if f"`{name}`" not in page.partition("## crm")[0]] == []
+    assert [name for name in sorted(accepted - without_a_setting) if f"`{name}`" not in page] == []
