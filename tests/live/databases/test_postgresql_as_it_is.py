@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -12,8 +13,10 @@ import pytest
 from standfast.base.report import Refused
 from standfast.host.database_sessions import postgresql_session
 from standfast.host.database_settings import dangers
-from standfast.host.other_user import acting_as
+from standfast.host.other_user import acting_as, process_options
 from standfast.lab.lab_network import wait_until
+from standfast.runtime.databases.postgresql_files import PostgresqlFiles
+from standfast.runtime.databases.postgresql_rewind import Rewind
 from standfast.shell.databases import data_folders
 from standfast.shell.databases.data_folders import NewFolders
 from standfast.shell.databases.database_status import Database
@@ -207,3 +210,31 @@ def test_copy_onto_a_mount_point_with_a_tablespace_is_exact_and_keeps_the_old_da
         with again.made("postgres"):
             list(host.copy(None, description, again))
             assert not list(again.new(host.data).glob("*.old-*")), "a later copy must not carry the old data along"
+
+
+def test_rewind_does_not_fetch_the_old_data_that_its_source_has_set_aside(monkeypatch: pytest.MonkeyPatch) -> None:
+    """That data may be as large as the database. A copy of it would also bar the next rewind."""
+    monkeypatch.setattr(data_folders, "_is_mount_point", lambda _: True)
+    with local_servers.postgresql() as source:
+        launch, target = source.launch(), source.data.with_name("target")
+        execute(source, "ALTER SYSTEM SET wal_log_hints = on", "ALTER SYSTEM SET wal_keep_size = '64MB'")
+        source.control("restart", "--log=/dev/null")
+        source.stop()
+        subprocess.run(["cp", "--archive", source.data, target], check=True)
+        folders = NewFolders(source.data, [], PostgresqlHost.ignored_prefix, ".old-1")
+        with folders.made("postgres"):
+            subprocess.run(["cp", "--archive", "--no-target-directory", target, folders.new(source.data)], check=True)
+            folders.exchange("postgres")
+        (source.data / "standby.signal").touch()
+        source.start(launch)
+        execute(source, "SELECT pg_promote()", "CHECKPOINT")
+
+        rewind = Rewind(PostgresqlFiles(parameters_of(source) | {"pgdata": str(target), "tmpdir": str(target.parent)}))
+        write_on = [source.programs / "postgres", "--single", "-D", target, "postgres"]
+        subprocess.run(write_on, input=b"CREATE TABLE lost ()", check=True, capture_output=True, **process_options("postgres"))
+        with acting_as("postgres"):
+            rewind.begin(f"host={target.parent} port=5499 user=postgres")
+            wait_until("the rewind has ended", lambda: not rewind.is_running, 60)
+        assert (rewind.failure, (target / "backup_label").exists()) == ("", True)
+        assert list(target.glob("*.old-*/*")) == []
+        assert not rewind.would_delete_old_data

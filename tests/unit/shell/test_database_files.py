@@ -243,7 +243,7 @@ def test_room_is_counted_for_each_disk_and_includes_what_a_killed_copy_has_left(
     folders.require_room({data: 600, space: 600})
 
 
-@pytest.mark.parametrize(("name", "reason"), [("PG_15_1", "another version"), ("pgsql_tmp.old-1", "the old data")])
+@pytest.mark.parametrize(("name", "reason"), [("PG_15_1", "another version"), ("pgsql_tmp.old-1/pgsql_tmp-data", "the old data")])
 def test_rewind_does_not_begin_if_a_tablespace_has_other_data(tmp_path: Path, name: str, reason: str) -> None:
     for each in ("data/pg_tblspc", "space/PG_17_2", f"space/{name}"):
         (tmp_path / each).mkdir(parents=True)

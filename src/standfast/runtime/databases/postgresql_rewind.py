@@ -38,6 +38,11 @@ class Rewind:
         mark = self._files.folder / _UNFINISHED
         return mark.exists() and mark.read_text() == self._copy_id()
 
+    @property
+    def would_delete_old_data(self) -> bool:
+        """Return True if a rebuild has set data aside inside this copy. An empty folder of that name came from a source."""
+        return any(any(self._files.data.glob(f"{place}pgsql_tmp.old-*/*")) for place in ("", "pg_tblspc/*/", "pg_wal/"))
+
     def begin(self, source: str) -> None:
         if not self.is_running:
             self.failure, self._thread = "", threading.Thread(target=self._rewind, args=(source,), daemon=True)
@@ -47,7 +52,7 @@ class Rewind:
         return str((self._files.data / "global/pg_control").stat().st_ino)
 
     def _rewind(self, source: str) -> None:
-        if any(next(self._files.data.glob(f"{place}pgsql_tmp.old-*"), None) for place in ("", "pg_tblspc/*/", "pg_wal/")):
+        if self.would_delete_old_data:
             self.failure = "a rewind would delete the old data that a rebuild has set aside"
             return
         # pg_rewind treats all of a tablespace's folder as its own, although each major version has only a subfolder there.

@@ -48,7 +48,9 @@ class NewFolders:
         return self._beside(place, COPY_SUFFIX) if place == self._renamed else self._beside(place, COPY_SUFFIX) / "data"
 
     def old(self, place: Path) -> Path:
-        return self._beside(place, self._old_suffix) if place == self._renamed else self._beside(place, self._old_suffix) / "data"
+        outer = self._beside(place, self._old_suffix)
+        # pg_rewind skips such a name only below the top level. It would otherwise copy the old data to the other host.
+        return outer if place == self._renamed else outer / f"{self._prefix.lstrip('.')}-data"
 
     def _beside(self, place: Path, suffix: str) -> Path:
         return place.with_name(place.name + suffix) if place == self._renamed else place / (self._prefix + suffix)
