@@ -1,4 +1,4 @@
-"""The DRBD recipe of docs/file-systems.md is accepted by drbdadm for both versions of the module, and is the one that is tested."""
+"""drbdadm accepts the DRBD recipe of docs/file-systems.md for both versions of the module, and the tests use that recipe."""
 
 from __future__ import annotations
 
