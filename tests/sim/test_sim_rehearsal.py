@@ -205,18 +205,15 @@ def test_rehearse_rejects_a_file_that_is_not_a_cib(text: bytes, files: list[str]
 
 
 @pytest.mark.thorough
-def test_documented_rehearsal_example_matches_the_actual_output(files: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    """SIM_ACCEPT=1 rewrites the example."""
-    page = Path(__file__).parents[2] / "docs" / "troubleshooting.md"
+def test_rehearsal_of_a_pair_prints_the_recorded_report(files: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    """SIM_ACCEPT=1 rewrites the record."""
+    record = Path(__file__).with_name("rehearsal_report.txt")
     Path(files[1]).write_text(NODES + CRM)
-    section = page.read_text().partition("## Simulate a configuration")[2]
-    command, _, shown = section.partition("```console\n")[2].partition("```")[0].partition("\n")
-    assert main(["rehearse", *command.split()[3:-2], *files]) == 0
+    assert main(["rehearse", "--faults", "power,isolate", "--doubles", "1", *files]) == 0
     played = capsys.readouterr().out.rstrip() + "\n"
     if os.environ.get("SIM_ACCEPT") == "1":
-        page.write_text(page.read_text().replace(f"{command}\n{shown}", f"{command}\n{played}"))
-        return
-    assert played == shown
+        record.write_text(played)
+    assert played == record.read_text()
 
 
 @pytest.mark.slow
