@@ -45,15 +45,18 @@ def _names(names: Iterable[str]) -> str:
 
 
 def _option_lines(options: Mapping[str, Option]) -> Iterator[str]:
-    """Yield the table of the options. A synonym shares the row of its option, and options without effect are only named."""
+    """Yield the table of the options. A synonym shares its option's row, and options that nobody needs to set are only named."""
     synonyms = {name: found[1] for name, option in options.items() if (found := _SYNONYM.fullmatch(option.summary))}
     without_effect = sorted(name for name, option in options.items() if option.summary.startswith("has no effect"))
+    automatic = sorted(name for name, option in options.items() if option.summary.endswith("(set by the cluster)"))
     yield "| name | values | default | meaning |\n|---|---|---|---|"
-    for name in sorted(options.keys() - synonyms.keys() - set(without_effect)):
+    for name in sorted(options.keys() - synonyms.keys() - {*without_effect, *automatic}):
         option = options[name]
         values = ", ".join(option.choices) or option.kind.replace("wait", "time, or -1")
         names = [name, *(synonym for synonym, meant in synonyms.items() if meant == name)]
         yield _row(_names(names), values.replace("true, false", "boolean"), option.default, _text(option.summary))
+    if automatic:
+        yield f"\nSet by the cluster: {_names(automatic)}."
     if without_effect:
         yield f"\nAccepted without effect: {_names(without_effect)}."
 
