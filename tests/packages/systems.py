@@ -219,7 +219,7 @@ def _build_commit(commit: str, folder: Path) -> None:
         run_quietly("dpkg-buildpackage", "-b", "-us", "-uc", folder=source, **FAST_BUILD)
         return
     # Without GIT_CEILING_DIRECTORIES, the build would take its version from this checkout's git repository.
-    run_quietly(source / "packaging/build", STANDFAST_VENV=sys.prefix, GIT_CEILING_DIRECTORIES=str(folder), **FAST_BUILD)
+    run_quietly(source / "packaging/build", "--deb", STANDFAST_VENV=sys.prefix, GIT_CEILING_DIRECTORIES=str(folder), **FAST_BUILD)
     for deb in (source / "dist").glob("*.deb"):
         shutil.copy(deb, folder)
 
