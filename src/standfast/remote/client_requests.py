@@ -19,7 +19,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import Agent, AgentClass, AgentExited, KillAgent, OperationRequest, RunAgent
 from standfast.base.report import LogReport
-from standfast.executor.executor_effects import InheritedOperation, Result, RunSystemdJob, WatchInheritedProcess
+from standfast.executor.executor_effects import InheritedOperation, Result, RunSystemdJob, UnitEnded, WatchInheritedProcess
 from standfast.remote.remote_session import build_xml_element, parse_number_or_zero
 
 # Negated errno values that the daemon returns: ENODEV, EINVAL, EOPNOTSUPP and EINPROGRESS.
@@ -207,6 +207,7 @@ DaemonInput = (
     | LocalCallerDisconnected
     | AgentExited
     | InheritedOperation
+    | UnitEnded
     | TimerFired
     | Terminate
 )

@@ -38,7 +38,7 @@ from standfast.base.status_reply import StatusReply
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
-from standfast.executor.executor_effects import InheritedOperation
+from standfast.executor.executor_effects import InheritedOperation, UnitEnded
 from standfast.executor.lrm_rsc_op import READ_ONLY_ACTIONS
 from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
@@ -146,7 +146,7 @@ class RemoteDaemon:
                 self._apply_forwarder_effects(self._sessions.on_command_disconnected(caller))
                 self._watcher.on_caller_disconnected(caller)
                 self._exit_if_shutdown_complete()
-            case AgentExited() | InheritedOperation():
+            case AgentExited() | InheritedOperation() | UnitEnded():
                 self._apply_operation_effects(self._operations.step(now_us, wall_s, event))
             case TimerFired():
                 self._armed_us = None

@@ -85,7 +85,9 @@ class RemoteDaemonProcessRunner:
         """
         self._loop = asyncio.get_running_loop()
         self._stopped: asyncio.Future[int] = self._loop.create_future()
-        self._processes = OperationProcesses(self._pass_event_to_daemon, runner=self._runner)
+        self._processes = OperationProcesses(
+            self._pass_event_to_daemon, runner=self._runner, on_unit_ended=self._pass_event_to_daemon
+        )
         self._lines = ClusterNodeTlsListener(self._loop, self._listener, self._proof, self._on_connection_event, self._tell)
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.add_signal_handler(number, self._pass_event_to_daemon, Terminate())

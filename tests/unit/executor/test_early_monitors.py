@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.base.effects import TimerFired
 from standfast.base.operations import AgentExited, NativeResourceStateChanged, NoExitCodeReason, Rc, RunAgent
 from standfast.base.report import LogReport
 from standfast.executor.agent_environment import Settings
@@ -12,8 +13,8 @@ from standfast.executor.executor_effects import Result, UnitEnded
 from tests.unit.executor.executor_lab import Lab, request, run_id
 
 
-def runs_early(lab: Lab, at_ms: int) -> bool:
-    runs = [each for each in lab.step(UnitEnded("d"), at_ms) if isinstance(each, RunAgent)]
+def runs_early(lab: Lab, at_ms: int, event: UnitEnded | TimerFired | None = None) -> bool:
+    runs = [each for each in lab.step(event or UnitEnded("d"), at_ms) if isinstance(each, RunAgent)]
     for each in runs:
         lab.step(AgentExited(each.run, 0, b"", b""))
     return bool(runs)
@@ -26,9 +27,11 @@ def monitored(rc: int) -> Lab:
     return lab
 
 
-def test_monitor_runs_early_only_twice_a_minute() -> None:
+def test_monitor_runs_at_once_twice_a_minute_and_then_after_ten_seconds() -> None:
     lab = monitored(Rc.OK)
-    assert [runs_early(lab, at_ms) for at_ms in (1_000, 3_000, 5_000, 60_000, 61_000)] == [True, True, False, False, True]
+    assert [runs_early(lab, at_ms) for at_ms in (1_000, 3_000, 5_000)] == [True, True, False]
+    assert [runs_early(lab, at_ms, TimerFired()) for at_ms in (14_900, 15_000)] == [False, True]
+    assert runs_early(lab, 61_000)
 
 
 def test_no_monitor_runs_early_for_a_resource_that_is_not_known_to_run() -> None:

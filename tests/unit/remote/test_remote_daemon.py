@@ -23,6 +23,7 @@ from standfast.cib.cib_document import Cib
 from standfast.cli.manager_client import ManagerClient
 from standfast.client.cib_file import status_reply_for_cib
 from standfast.executor.agent_environment import Settings
+from standfast.executor.executor_effects import UnitEnded
 from standfast.remote.client_requests import (
     ClientConnected,
     ClientConnectionClosed,
@@ -216,6 +217,16 @@ def test_recurring_monitor_reports_only_changed_results() -> None:
     assert [op.get("lrmd_rsc_interval") for op in repeated.iter("lrmd_rsc_op")] == ["5000"]
     assert results(node.say("lrmd_rsc_exec", STOP, options=4)) == [("key1", "1", "0", None), ("key2", "0", "0", None)]
     assert node.say("lrmd_rsc_cancel", MONITOR)[0].get("lrmd_rc") == "-95", "it was cancelled already"
+
+
+def test_end_of_a_unit_is_reported_before_the_next_monitor() -> None:
+    host = Host()
+    node = Pacemaker(host, 1)
+    node.say("lrmd_rsc_register", INTRODUCED, options=1)
+    node.say("lrmd_rsc_exec", MONITOR, options=4)
+    host.codes["monitor"] = 7
+    host.step(UnitEnded("web"))
+    assert results(node.heard()) == [("key1", "0", "7", "it is gone")]
 
 
 @pytest.mark.parametrize(("options", "goes_on"), [(0, True), (1, False)])
