@@ -33,6 +33,7 @@ can have too. An `unserved` entry is made that long after the last sign of healt
 A `paused_ms` of 0 says that the lease has ended although the host was running.
 
 A `taken` entry has `runs_elsewhere` if it is the start of one more instance of a clone.
+It has `as_replica` if the resource is promotable. Only its promotion ends an outage.
 
 A derived `taken` entry has `is_lower_bound` if its outage began while no node ran, at an unknown time before `unserved_ms`.
 

@@ -13,6 +13,7 @@ from msgspec.structs import asdict
 
 from standfast.base import node_attributes
 from standfast.base.agent_names import ADDRESS_AGENTS
+from standfast.base.cib_values import is_true
 from standfast.base.cluster_events import (
     ClusterEvent,
     FencingChanged,
@@ -25,7 +26,7 @@ from standfast.base.cluster_events import (
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, NO_EXIT_REASON, ExitReason, ReasonCode
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.primitive_settings import ParameterReader, agent_of, parameters_of, uses_builtin_ipaddr2
+from standfast.base.primitive_settings import ParameterReader, agent_of, meta_attributes_of, parameters_of, uses_builtin_ipaddr2
 from standfast.base.report import Report, Severity
 from standfast.base.routed_by import ROUTED_BY_PARAMETER
 from standfast.history.history_entries import (
@@ -102,6 +103,7 @@ class ResourceFacts:
     - `is_routed` means that clients reach the failover IP only when its provider routes it to the holder.
     - `failed_run_ms` is how long the last failed operation ran, which is long if the service hung.
     - `link_patience_us` is how long a node may be silent, or its link dark, before the cluster acts on that.
+    - `is_promotable` means that the resource starts as a replica, and serves only after a promotion.
     """
 
     address: str = ""
@@ -111,6 +113,7 @@ class ResourceFacts:
     is_routed: bool = False
     failed_run_ms: int = 0
     link_patience_us: int = 0
+    is_promotable: bool = False
 
 
 class ResourceFactsIndex:
@@ -139,7 +142,15 @@ class ResourceFactsIndex:
         failures = [entry for entry in entries if entry.get("id") == f"{resource}_last_failure_0"]
         last = max(failures, key=lambda entry: _whole_number(entry, "last-rc-change"), default=None)
         run_ms = 0 if last is None else _whole_number(last, "exec-time")
-        return ResourceFacts(_failover_ip_in(parameters), active_on, tuple(checks.items()), self._unmanaged_on, is_routed, run_ms)
+        facts = ResourceFacts(
+            _failover_ip_in(parameters), active_on, tuple(checks.items()), self._unmanaged_on, is_routed, run_ms
+        )
+        return replace(facts, is_promotable=primitive is not None and _is_promotable(primitive))
+
+
+def _is_promotable(primitive: etree._Element) -> bool:
+    clone = next(primitive.iterancestors("clone", "master"), None)
+    return clone is not None and (clone.tag == "master" or is_true(meta_attributes_of(primitive).get("promotable", "")))
 
 
 def _whole_number(element: etree._Element, name: str) -> int:
@@ -532,8 +543,8 @@ class HistoryObserver:
         ]
         unmanaged = [other for other in others if other in resource_facts.unmanaged_on]
         beside = [other for other in others if other not in (*gone, *unmanaged) and (outage is None or other != outage.node)]
-        if beside:
-            outage = None  # The resource also runs on another node, so this start is of a clone instance and ends no outage.
+        if beside or resource_facts.is_promotable:
+            outage = None  # Neither one more instance of a clone nor a replica ends an outage.
         elif gone and (outage is None or _is_outdated_by_loss(outage, self._lost[gone[0]], resource_facts)):
             outage = self._onset_of_loss(resource, gone[0], is_address=bool(resource_facts.address))
         elif unmanaged and outage is None and now_us - self._manager_lost_us < TAKEOVER_AFTER_NODE_LOSS_US_MAX:
@@ -549,6 +560,7 @@ class HistoryObserver:
         takeover = TakeoverTimeline(resource, resource_facts.address, outage, self._view_us, self._decided_us, asked_us, now_us)
         about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
         known = {**_remote_node_field(event), **({"runs_elsewhere": True} if beside and not resource_facts.address else {})}
+        known |= {"as_replica": True} if resource_facts.is_promotable else {}
         return (PendingHistoryEntry("taken", known, about, takeover),)
 
     def _onset_of_loss(self, resource: str, node: str, *, is_address: bool) -> OutageOnset:

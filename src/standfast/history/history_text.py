@@ -134,7 +134,7 @@ def _describe_end_of_lapse(node: str, facts: EntryFacts) -> str:
 def _describe_start(node: str, facts: EntryFacts) -> str:
     resource = _resource_with_address(facts)
     if "from" not in facts:
-        return f"{resource} was started on {node}"
+        return f"{resource} was started on {node}{' as a replica' if facts.get('as_replica') else ''}"
     if "unrouted_ms" not in facts or facts["cause"] == PARTED:
         return _describe_takeover(node, resource, facts)
     what = f"{node} had {resource}" if facts["from"] == node else f"{node} took over {resource} from {facts['from']}"

@@ -145,7 +145,7 @@ class _RoleRecord:
             return self._beside_rival(tenure, rival)
         gap = self._gap([each.end for each in earlier], claim, tenure.began_us)
         is_one_of_several = rival or (claim is None and (self._is_clone or "runs_elsewhere" in start.facts))
-        if gap is None or is_one_of_several:
+        if gap is None or is_one_of_several or "as_replica" in start.facts:
             return None if start.kind == "served" else start
         return self._after_gap(tenure, gap, claim)
 
