@@ -56,6 +56,7 @@ from standfast.shell.health_checks import (
     state_directory_disk_faults,
 )
 from standfast.shell.hosts.former_key_holders import KEY_NOT_CHANGED_CODE
+from standfast.shell.hosts.next_boot_checks import RESTART_AFTER_EDIT
 from standfast.shell.hosts.node_services import hung_manager_pid
 from standfast.shell.hosts.secret_checks import UNPROTECTED_CODE, unused_secrets
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
@@ -71,8 +72,6 @@ _PROGRAMS = (
 _COMMAND = re.compile(rf"(?<![\w/.-])(?:{_PROGRAMS}) .*?(?=[,;.)`] |$)")
 """Matches a command within a sentence, up to the end of its clause."""
 _NO_BREAK_SPACE = "\N{NO-BREAK SPACE}"
-_RESTART_AFTER_EDIT = "After an edit, run crm cluster stop, and then crm cluster start, on every node"
-"""Nodes that do not hear each other cannot agree on a reload."""
 HINTS_MAX = 3
 STOPPED_BY_DEFAULT_CODE = "doctor.stopped-by-default"
 _CODES_OF_HINTS = (
@@ -152,7 +151,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     found = with_output(session, [each for each in found if not each.under_way], situation)
     for fault in map(finding_of, errors):
         if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE:
-            found = with_own_fault_first(fault._replace(advice=Advice(f"{fault.advice.first}. {_RESTART_AFTER_EDIT}")), found)
+            found = with_own_fault_first(fault._replace(advice=Advice(f"{fault.advice.first}. {RESTART_AFTER_EDIT}")), found)
         else:
             found.append(fault)
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]

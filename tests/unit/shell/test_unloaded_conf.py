@@ -84,3 +84,10 @@ def test_lowered_votes_are_a_finding_if_a_reboot_would_cost_the_quorum(
     engine = engine_with((1, 2, 3), members) | {"quorum": quorum, "device": None}
     findings = describe_lowered_votes(engine, parse_conf_without_dns(conf_with(1, 2, 3, quorum=rule)))
     assert [command for each in findings for command in each.advice.commands] == [f"crm cluster remove {n}" for n in removed]
+
+
+def test_peer_that_has_only_got_a_new_address_is_not_offered_for_removal() -> None:
+    later = ["nodelist.node 1.ring0_addr", "nodelist.node 2.ring0_addr"]
+    unloaded = {"fault": "", "live": [], "later": later, "is_rolling": False, "votes": [[1, 1], [2, 1]]}
+    advice = describe_unloaded_conf(unloaded, engine_with((1, 2), (1,)) | {"quorum": {"quorate": True}}, "n1").advice
+    assert advice.sentence() == "After an edit, run crm cluster stop, and then crm cluster start, on every node"

@@ -20,6 +20,8 @@ from standfast.shell.levels.corosync import parse_conf_without_dns, read_cluster
 NOT_AT_BOOT_CODE = "cluster.not-at-boot"
 UNLOADED_CODE = "config.unloaded"
 LOWERED_VOTES_CODE = "quorum.lowered"
+RESTART_AFTER_EDIT = "After an edit, run crm cluster stop, and then crm cluster start, on every node"
+"""Nodes that do not hear each other cannot agree on a reload."""
 _RELOAD = "corosync-cfgtool -R"
 _RESTART_ENGINE = "systemctl restart standfast-engine"
 _RESTART_ALL = "restart all nodes together, as docs/operations.md says under: Change the port, key or network"
@@ -100,6 +102,8 @@ def describe_unloaded_conf(unloaded: Mapping[str, Any], engine: Mapping[str, Any
     elif unloaded["is_rolling"]:
         boot = "the next boot would apply that"
         advice = Advice("do this on one node at a time", (_RESTART_ENGINE,))
+    elif _is_renumbered(unloaded, engine):
+        boot, advice = "the nodes may not reach each other until all have loaded the new addresses", Advice(RESTART_AFTER_EDIT)
     elif all(key.startswith(("nodelist.", "quorum.")) for key in unloaded["later"]):
         boot, advice = _boot_with_other_votes(unloaded["votes"], engine), _advice_on_nodelist(unloaded, engine)
     else:
@@ -108,6 +112,13 @@ def describe_unloaded_conf(unloaded: Mapping[str, Any], engine: Mapping[str, Any
             Advice(_RESTART_ALL),
         )
     return Finding(UNLOADED_CODE, state, advice, detail=f"it differs in {keys}; {boot}", node=node)
+
+
+def _is_renumbered(unloaded: Mapping[str, Any], engine: Mapping[str, Any]) -> bool:
+    """Return True if the file lists the same nodes at other addresses, and one is absent. That node is probably alive."""
+    has_same_nodes = {node for node, _ in unloaded["votes"]} == {peer["node"] for peer in engine["peers"]}
+    is_apart = not all(peer["member"] for peer in engine["peers"])
+    return has_same_nodes and is_apart and any(key.endswith("_addr") for key in unloaded["later"])
 
 
 def _boot_with_other_votes(votes: Sequence[Sequence[int]], engine: Mapping[str, Any]) -> str:
