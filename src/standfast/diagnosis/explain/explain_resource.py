@@ -5,7 +5,7 @@ A remedy's effect is found by running the scheduler on an edited copy of the CIB
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from typing import NamedTuple
@@ -427,7 +427,7 @@ def _explain_primitive(scheduler_input: SchedulerInput, context: ExplainContext,
     against = node_attributes.failing_checks_by_node(cluster.root, rsc.xml_id)
     causes += [Cause("why.check", what) for node, what in against.items() if any(node == place.node for place in places)]
     causes += _tie_break_cause(rsc, places) if target and not _has_unmanaged_parent(rsc) else []
-    causes += _causes_from_dependencies(context, causes, rsc)
+    causes += _causes_from_dependencies(context, causes, rsc, places)
 
     if not target and not causes:
         causes += _clone_limit_or_no_nodes_causes(cluster, rsc, places)
@@ -501,8 +501,14 @@ def _describe_state_and_change(rsc: Resource, change: Change | None) -> str:
     return f"{runs} and {_PENDING_CHANGE_TEXT_BY_VERB.get(change.verb, change.verb.lower())}{to}"
 
 
-def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc: Resource) -> list[Cause]:
-    """Follow the chain of resources that `rsc` waits for, and return the reasons why those resources do not run."""
+def _causes_from_dependencies(
+    context: ExplainContext, causes: list[Cause], rsc: Resource, places: Sequence[NodeEvaluation]
+) -> list[Cause]:
+    """Follow the chain of resources that `rsc` waits for, and return the reasons why those resources do not run.
+
+    A reason that `places` already give for `rsc` itself, such as an offline node, is not repeated.
+    """
+    given = {(cause.node, cause.what) for place in places for cause in place.causes if cause.node and not cause.blames}
     found: dict[str, Cause] = {}
     seen = {part.id for part in (rsc, rsc.outermost_parent())}
     queue = [cause.blames for cause in causes if cause.blames]
@@ -516,7 +522,9 @@ def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc:
             if leaf.assigned is None:
                 own += [cause for node in context.cluster.nodes for cause in evaluate_node(context, leaf, node).causes]
             for cause in (each for each in own if each.code != "why.full"):  # That only concerns a spare instance.
-                subject = f"for {leaf.id}, {cause.node} " if cause.node else ""
+                if (cause.node, cause.what) in given:
+                    continue
+                subject = f"for {leaf.id if leaf.unique else leaf.xml_id}, {cause.node} " if cause.node else ""
                 about, short = subject + cause.what, subject + (cause.without_details or cause.what)
                 found.setdefault(about, replace(cause, what=about, without_details=short, node=""))
                 if cause.blames:
