@@ -224,3 +224,18 @@ def test_predicted_outage_includes_the_patience_of_a_cluster_with_a_service() ->
     question = cluster(f"{IP}{WEB}group shop ip web\n{UNFENCED}")
     said = proved(question, splits(conf(quorum="two_node: 1"), question)).sentence()
     assert said.startswith("Any one node can fail: worst outage 5.4 s, or 8.2 s if it freezes")
+
+
+@pytest.mark.slow
+def test_promotion_has_the_takeover_wait_even_if_quorum_is_ignored() -> None:
+    def cost_ms(policy: str) -> int | None:
+        scores = {"alpha": {"master-db": "10"}, "beta": {"master-db": "5"}}
+        question = cluster(f"{DB}{UNFENCED}property no-quorum-policy={policy}\n", **scores)
+        return proved(question, splits(conf(quorum=DEVICE), question)).losses[0].cost_ms
+
+    assert cost_ms("ignore") == cost_ms("stop") > 0
+
+
+def test_reason_for_a_lost_primary_does_not_repeat_that_its_host_is_offline() -> None:
+    question = cluster(f"{IP}{DB}{UNFENCED}colocation with-db inf: ip dbs:Promoted\n", alpha={"master-db": "10"})
+    assert proved(question).losses[0].why == "ip has to be with the primary of dbs, which has none (with-db)"

@@ -47,11 +47,11 @@ from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.diagnosis.outage_time import FailoverDelays, OutageEstimator, operation_durations, recovery_step_of
 from standfast.diagnosis.readiness_plan import (
     ACCEPTED_HOST_LOSS,
-    READINESS_IGNORE_SETTING,
     has_recurring_monitor,
     instances_by_id,
     resource_dependencies,
 )
+from standfast.diagnosis.readiness_report import READINESS_IGNORE_SETTING
 from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import rsc_params
@@ -123,6 +123,8 @@ class PartitionsAfterFault:
 
     If the host's processes only freeze, its kernel keeps the failover IP until the address expires. `frozen_ms` is that extra
     delay. For a failed link, `addresses` are the members' addresses on that link.
+
+    `promotion_ms` is set if a promotion has the takeover wait, although no-quorum-policy lets other services skip it.
     """
 
     kind: str
@@ -133,6 +135,7 @@ class PartitionsAfterFault:
     fencing_ms: int | None = None
     frozen_ms: int = 0
     addresses: tuple[str, ...] = ()
+    promotion_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -738,7 +741,7 @@ class _FaultSimulator:
     ) -> FaultPrediction:
         if partitions.address_ms is None or partitions.service_ms is None or partitions.fencing_ms is None or self._is_in_cloud:
             return prediction
-        times = FailoverDelays(partitions.address_ms, partitions.service_ms, partitions.fencing_ms)
+        times = FailoverDelays(partitions.address_ms, partitions.service_ms, partitions.fencing_ms, partitions.promotion_ms)
         cost_ms, unmeasured = self._timer.outage(plans, times)
         if databases := self._self_recovering_databases(prediction.subject):
             cost_ms = max(cost_ms, times.address_ms)

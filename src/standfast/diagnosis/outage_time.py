@@ -25,12 +25,13 @@ class FailoverDelays(NamedTuple):
     """How long each part of the recovery is delayed, in milliseconds from the loss of a host.
 
     After `address_ms` a failover IP is up again. After `service_ms` other services may start. After `fencing_ms` the
-    host may be fenced.
+    host may be fenced. A promotion also waits for `promotion_ms`.
     """
 
     address_ms: int
     service_ms: int
     fencing_ms: int
+    promotion_ms: int = 0
 
 
 class PredictedOutage(NamedTuple):
@@ -118,7 +119,7 @@ class OutageEstimator:
             return max(delays.address_ms, ready_ms + took_ms if ready_ms else 0)
         if action.kind is ActionKind.CRM:
             return max(ready_ms, delays.fencing_ms) + took_ms
-        start_ms = max(ready_ms, delays.service_ms)
+        start_ms = max(ready_ms, delays.service_ms, delays.promotion_ms if action.operation == "promote" else 0)
         if 0 < self._action_limits.get(action.node, 0) <= len(busy_until_ms):
             start_ms = max(start_ms, heapq.heappop(busy_until_ms))
         heapq.heappush(busy_until_ms, start_ms + took_ms)

@@ -25,6 +25,7 @@ from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.engine.engine_contract import ClientEvent, NodesDeclaredLost
 from standfast.engine.engine_effects import NodeConfig, SendDatagram
 from standfast.engine.quorum_settings import QuorumSettings
+from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOURCES
 from standfast.sim.cluster import simulated_kernel
 from standfast.sim.cluster.cluster_world import ClusterWorld
 from standfast.sim.cluster.network_segment import FIRST_CLIENT_SWITCH_PORT
@@ -269,6 +270,10 @@ def simulate_partitions(
         if frozen_ms is None and split.address_ms is not None:
             longest_ms = _PartitionSimulation(config, quorum, state, name).measure_takeover_after_freeze(name)
             frozen_ms = max(0, longest_ms - split.address_ms)
+        if state.policy in QUORUM_POLICIES_THAT_KEEP_RESOURCES:
+            # A cut-off primary steps down under every policy, so its successor waits as a service does under the policy stop.
+            obedient = _PartitionSimulation(config, quorum, replace(state, policy="stop"), name)
+            split = replace(split, promotion_ms=obedient.simulate_host_loss(name).service_ms or 0)
         yield replace(split, frozen_ms=frozen_ms or 0)
     for link, number in enumerate(world.cluster.link_numbers):
         if sum((name, link) not in state.pulled for name in state.members) > 1:  # Skip links that have already failed.
