@@ -69,6 +69,11 @@ def meta_attributes_of(primitive: Element, now: WallTime | None = None) -> dict[
     return found
 
 
+def listed_words(meta: Mapping[str, str], setting: str) -> list[str]:
+    """Return the words of a meta attribute such as `readiness-ignore`, which spaces or commas separate."""
+    return meta.get(setting, "").replace(",", " ").split()
+
+
 def uses_builtin_ipaddr2(primitive: Element) -> bool:
     """Return True if the built-in IPaddr2 runs the primitive. The meta-attribute `native=false` selects the shell agent."""
     return agent_of(primitive) == FAILOVER_IP and not is_false(meta_attributes_of(primitive).get("native", ""))

@@ -84,10 +84,7 @@ class ReadinessRequester:
     def _wait_for_other_commands(self, limit_s: int) -> None:
         """Wait while another command lets the nodes take turns. The wait is limited, because that command may have died."""
         until_s = time.monotonic() + limit_s
-        while time.monotonic() < until_s:
-            requests = map(decode_request, attribute_of_online_nodes(self._cib(), READINESS_REQUEST_ATTRIBUTE).values())
-            if all(each.step is RequestedStep.READ for each in requests):
-                return
+        while time.monotonic() < until_s and are_nodes_taking_turns(self._cib()):
             time.sleep(POLL_INTERVAL_S)
 
     def _ask(self, request: ReadinessRequest, nodes: Collection[str]) -> list[str]:
@@ -112,6 +109,12 @@ class ReadinessRequester:
     def _cib(self) -> etree._Element:
         parser = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
         return etree.fromstring(self._call("cib.query")["xml"].encode(), parser)
+
+
+def are_nodes_taking_turns(root: etree._Element) -> bool:
+    """Return True if a command has asked for validations or log-ins, and has not withdrawn that yet."""
+    requests = map(decode_request, attribute_of_online_nodes(root, READINESS_REQUEST_ATTRIBUTE).values())
+    return any(each.step is not RequestedStep.READ for each in requests)
 
 
 def _login_time_s(device: ResourceUnderTest, fencing: FencingConfiguration, node: str, online: Sequence[str]) -> int:

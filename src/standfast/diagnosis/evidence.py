@@ -13,6 +13,7 @@ from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.database_records import DATA_STATUS_SUFFIX, DISCONNECTED
 from standfast.base.drbd_scores import DRBD_AGENT, lowest_score_of_mirror
 from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX, READINESS_ATTRIBUTE, REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
+from standfast.base.primitive_settings import listed_words
 from standfast.base.quoting import quoted
 from standfast.clouds.routed_addresses import RouteReport, routed_addresses
 from standfast.diagnosis import readiness_faults, readiness_plan
@@ -23,7 +24,14 @@ from standfast.diagnosis.findings.forecasts import DRILL_FAILED_CODE, HEALTH_CHE
 from standfast.diagnosis.findings.routes import CALLS_FAIL_ADVICE
 from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRED_CODE, PORT_CLOSED_CODE, obstacle
-from standfast.diagnosis.readiness_report import Listener, ProblemCode, ReadinessReport, ResourceResult, decode_report
+from standfast.diagnosis.readiness_report import (
+    READINESS_IGNORE_SETTING,
+    Listener,
+    ProblemCode,
+    ReadinessReport,
+    ResourceResult,
+    decode_report,
+)
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Node, Resource, primitives
 from standfast.scheduler.cluster_options import Role
@@ -211,7 +219,7 @@ class TakeoverEvidence:
 
     def accepts_host_loss(self, resource: str) -> bool:
         rsc = self.find_instance_of_primitive(resource)
-        ignored = [] if rsc is None else readiness_plan.listed_words(rsc.meta, readiness_plan.READINESS_IGNORE_SETTING)
+        ignored = [] if rsc is None else listed_words(rsc.meta, READINESS_IGNORE_SETTING)
         return readiness_plan.ACCEPTED_HOST_LOSS in ignored
 
     def unmanaged_resources(self) -> list[str]:
@@ -354,7 +362,7 @@ class TakeoverEvidence:
         has_shared_files = bool(result.user_ids) and any(
             each.agent[2] == "Filesystem" for each in readiness_plan.resource_dependencies(rsc)
         )
-        must_match = readiness_plan.listed_words(rsc.meta, readiness_plan.READINESS_FILES_SETTING)
+        must_match = listed_words(rsc.meta, readiness_plan.READINESS_FILES_SETTING)
         faults = [
             *readiness_faults.file_faults(result, held, node.name, holder.name, must_match, is_comparable=is_comparable),
             *readiness_faults.file_access_faults(result, held, node.name, holder.name),

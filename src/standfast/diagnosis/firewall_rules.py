@@ -25,6 +25,13 @@ NftObject = Mapping[str, Any]
 """A rule, statement or expression in the output of `nft --json` (libnftables-json(5))."""
 
 
+def may_redirect(ruleset: Sequence[NftObject]) -> bool:
+    """Return True if a rule may change the destination of a connection, which then bypasses the input chains, as with Docker."""
+    rules = (item["rule"] for item in ruleset if "rule" in item)
+    kinds = ((rule["table"], kind) for rule in rules for statement in rule.get("expr", ()) for kind in statement)
+    return any(kind in ("dnat", "redirect", "tproxy") or (table, kind) == ("nat", "xt") for table, kind in kinds)
+
+
 class Firewall:
     """Evaluates a host's nftables input chains, to find out whether clients can connect to a TCP port.
 

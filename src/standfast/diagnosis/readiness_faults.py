@@ -11,13 +11,13 @@ from fnmatch import fnmatch
 from ipaddress import ip_address
 
 from standfast.base.iso8601_dates import datetime_from_epoch
-from standfast.diagnosis import readiness_plan
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.readiness_report import (
     FILE_MISSING,
     FILE_PRESENT,
     NO_SUCH_USER,
+    READINESS_IGNORE_SETTING,
     FileAccess,
     FileResult,
     Listener,
@@ -39,7 +39,7 @@ _CODES_IGNORED_IF_ALSO_ON_ACTIVE_NODE = (ProblemCode.INTERFACE, ProblemCode.LIBR
 The readiness tests can be wrong about network interfaces and libraries on an unusual host. If the resource runs despite such a
 problem, the problem is a false alarm.
 """
-_INTENDED_DIFFERENCE_HINT = f"if it differs on purpose, add it to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
+_INTENDED_DIFFERENCE_HINT = f"if it differs on purpose, add it to the meta attribute {READINESS_IGNORE_SETTING}"
 _READ_AND_EXECUTE = 0o5
 _READ_WRITE_AND_EXECUTE = 0o7
 
@@ -295,7 +295,7 @@ def user_account_faults(
 
 def routing_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Finding]:
     """Yield a fault if the standby `node` lacks a default route or IP forwarding that the active node `holder` has."""
-    exemption = f"if that is on purpose, add {{}} to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
+    exemption = f"if that is on purpose, add {{}} to the meta attribute {READINESS_IGNORE_SETTING}"
     if active_result.has_default_route and result.has_default_route is False:
         remedy = f"add one, as on {holder}; {exemption.format('/proc/net/route')}"
         yield obstacle(Impact.DOUBT, "readiness.default-route", f"{node} has no default route", remedy)

@@ -15,6 +15,7 @@ from standfast.base.durations import interval_ms
 from standfast.base.fencing_configuration import FencingConfiguration
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
 from standfast.diagnosis.followed_checks import ClusterCheckResources
+from standfast.diagnosis.readiness_report import READINESS_IGNORE_SETTING
 from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, rsc_params
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives, self_and_ancestors, walk_resources
@@ -23,7 +24,6 @@ from standfast.scheduler.unpack.history_entries import DONE, RC_NOT_RUNNING, RC_
 
 READINESS_ENABLED_SETTING = "readiness"
 READINESS_FILES_SETTING = "readiness-files"
-READINESS_IGNORE_SETTING = "readiness-ignore"
 READINESS_COMMAND_SETTING = "readiness-command"
 """The meta attribute that adds a custom command to a resource's readiness tests."""
 READINESS_VALIDATE_SETTING = "readiness-validate"
@@ -52,6 +52,7 @@ class ResourceUnderTest:
     - `addresses` are the failover IPs that it runs with, and `cluster_addresses` are all failover IPs.
     - `later_addresses` are the failover IPs that start only after this resource.
     - `has_managed_routes` is True if the cluster adds routes.
+    - `is_passing` is True for a health check that succeeds on this node.
     """
 
     id: str
@@ -75,6 +76,7 @@ class ResourceUnderTest:
     cluster_addresses: frozenset[str] = frozenset()
     later_addresses: tuple[str, ...] = ()
     has_managed_routes: bool = False
+    is_passing: bool = False
 
     @property
     def opts_in(self) -> bool:
@@ -125,6 +127,7 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
     absent_paths = tuple(path for name, path in provided.items() if not _is_started_or_promoted_on_node(instances[name], node))
     cluster_addresses = frozenset(ip_managed_by_resource(cluster, rsc) for rsc, *_ in instances.values())
     has_managed_routes = any(rsc.agent[2] == "Route" for rsc, *_ in instances.values())
+    passing = {check.resource for check in checks.checks if check.succeeds_on(node)}
     for name, copies in instances.items():
         rsc = next((each for each in copies if node in each.active_nodes), copies[0])
         is_here = node in rsc.active_nodes
@@ -158,6 +161,7 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
             cluster_addresses=cluster_addresses,
             later_addresses=tuple(filter(None, (ip_managed_by_resource(cluster, each) for each in _later_group_members(rsc)))),
             has_managed_routes=has_managed_routes,
+            is_passing=name in passing,
         )
 
 
@@ -184,11 +188,6 @@ def fence_targets(fencing: FencingConfiguration, device: str, node: str, online:
 def has_recurring_monitor(rsc: Resource) -> bool:
     enabled = (op for op in rsc.ops_xml if is_true(op.get("enabled", "true")))
     return any(op.get("name") == "monitor" and interval_ms(op.get("interval")) for op in enabled)
-
-
-def listed_words(meta: Mapping[str, str], setting: str) -> list[str]:
-    """Return the words of a meta attribute such as `readiness-ignore`, which spaces or commas separate."""
-    return meta.get(setting, "").replace(",", " ").split()
 
 
 def _later_group_members(rsc: Resource) -> list[Resource]:

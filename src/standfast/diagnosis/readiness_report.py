@@ -26,6 +26,7 @@ The limit is needed because the reports are stored in the CIB of every node.
 """
 DECOMPRESSED_REPORT_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of a decompressed report, so that a damaged attribute cannot exhaust the memory."""
+READINESS_IGNORE_SETTING = "readiness-ignore"
 FILE_MISSING = "missing"
 FILE_PRESENT = "present"
 NO_SUCH_USER = -1
@@ -133,7 +134,12 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
       failover IP, and not if other software controls these settings.
     - `is_off_link` means that the failover IP is outside the node's connected networks, so something must route it there.
     - `listeners` are the sockets of the resource's processes, if it runs on the node.
-    - `was_running` means that the resource ran on the node during the tests, so that it had its ports itself.
+    - `was_running` means that the resource ran on the node during the tests, so that it had its ports itself. A health check
+      must also have passed.
+    - `closed_ports` are the listening TCP ports that the firewall closes for the clients of a failover IP on its holder.
+    - `former_listeners` are the sockets that the resource has had since its start, if it has none now.
+    - `checked_listeners` has the sockets of each program that a health check names, by that name or port. If a program has lost
+      all its sockets, they are those that it last had.
     """
 
     tested: str
@@ -156,6 +162,9 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     is_off_link: bool = False
     listeners: tuple[Listener, ...] = ()
     was_running: bool = False
+    closed_ports: tuple[int, ...] = ()
+    former_listeners: tuple[Listener, ...] = ()
+    checked_listeners: Mapping[str, tuple[Listener, ...]] = {}
 
 
 class UnitKind(StrEnum):

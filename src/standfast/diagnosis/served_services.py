@@ -49,6 +49,11 @@ class LapseKind(StrEnum):
     CHECK_FAILS = "check-fails"
     PROVIDER_FAILS = "provider-fails"
     ROUTED_ELSEWHERE = "routed-elsewhere"
+    # Only reachability.py finds the following kinds.
+    NOT_LISTENING = "not-listening"
+    LISTENS_ELSEWHERE = "listens-elsewhere"
+    PORT_CLOSED = "port-closed"
+    CHECK_MISLEADS = "check-misleads"
 
 
 class Lapse(NamedTuple):
@@ -380,10 +385,8 @@ def current_lapses(root: Element, services: Iterable[Service]) -> Iterator[Lapse
             continue
         for name, lapse in answers.items():
             if isinstance(lapse, Lapse):
-                yield {
-                    "resource": service.resource,
-                    "node": name,
-                    "kind": lapse.kind.value,
-                    "subject": lapse.subject,
-                    "text": lapse.text,
-                }
+                yield lapse_as_json(service, name, lapse)
+
+
+def lapse_as_json(service: Service, node: str, lapse: Lapse) -> LapseJson:
+    return {"resource": service.resource, "node": node, "kind": lapse.kind.value, "subject": lapse.subject, "text": lapse.text}

@@ -35,7 +35,6 @@ from standfast.diagnosis.fault_reports import absent_node_ids_by_address
 from standfast.diagnosis.findings.checks import without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
-from standfast.diagnosis.findings.listeners import unreachable_services
 from standfast.diagnosis.findings.nodes import members_to_ping
 from standfast.diagnosis.findings.roll import stopped_roll
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
@@ -56,7 +55,7 @@ from standfast.shell.hosts.keepalived_checks import keepalived_findings
 from standfast.shell.hosts.next_boot_checks import lowered_votes_findings, units_not_enabled, unloaded_conf_findings
 from standfast.shell.hosts.secret_checks import secret_findings, unprotected_databases
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
-from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_reports_with_unit_faults
+from standfast.shell.hosts.unit_checks import configured_unit_findings, refresh_readiness_reports
 from standfast.shell.levels.corosync import (
     has_third_vote,
     has_tie_breaking_quorum_device,
@@ -172,7 +171,6 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: stopped_roll(read_roll(host.configuration.root), host.status["now_s"]),
     _systemd_units,
     unmonitored_services,
-    lambda host: () if host.is_for_drill else unreachable_services(host.session.cluster.cib()),
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),
     lambda _host: state_directory_disk_faults(),
@@ -209,8 +207,10 @@ def show_cluster_health(session: CommandContext) -> bool:
 
 def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) -> tuple[list[Finding], list[Report]]:
     """Return all findings, and separately the reports about this host and the configuration that no finding explains."""
-    refresh_reports_with_unit_faults(session)
     silent_managers = _silent_managers(session)
+    members = (peer for peer in EngineFacts.from_json(engine_status()).peers if peer.member and peer.links)
+    if not silent_managers and all(peer.is_heard for peer in members):  # Otherwise the request would only wait.
+        refresh_readiness_reports(session)
     status = session.cluster.status()
     engine = engine_status_with_peer_traffic(session)
     if silent_managers:

@@ -12,7 +12,9 @@ from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUES
 from standfast.controller.node_effects import Now
 from standfast.controller.observers.observer_effects import CancelJob, Job, JobEnded, ManagerStarted, RunReadinessTests
 from standfast.controller.observers.readiness_schedule import ReadinessSchedule
+from standfast.diagnosis.readiness_report import Listener, ReadinessReport, ResourceResult, encode_report
 from standfast.executor.executor_effects import PostponeFenceMonitors
+from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
 
 CIB = f"""<cib epoch="1"><status><node_state crmd="online"><transient_attributes><instance_attributes>
 <nvpair name="{READINESS_REQUEST_ATTRIBUTE}" value=""/>
@@ -112,3 +114,15 @@ def test_report_is_withdrawn_while_a_run_is_overdue_and_returns_with_its_result(
 
 def test_run_that_never_ends_is_cancelled() -> None:
     assert running().after(seconds=1800) == [WITHDRAWN, CancelJob(Job.READINESS), WITHDRAWN]
+
+
+def test_holder_of_an_unreachable_service_is_soon_tested_again() -> None:
+    node = running()
+    text = f"{UNFENCED}primitive vip IPaddr2 params ip=10.0.0.9\nprimitive web systemd:web\ngroup site vip web\n"
+    report = encode_report(
+        ReadinessReport({"web": ResourceResult("", was_running=True, listeners=(Listener(80, "tcp", "::1"),))})
+    )
+    node.end(report.encode())
+    node.root = with_attribute(cluster(text), "alpha", READINESS_ATTRIBUTE, report).root
+    node.root.set("epoch", "1")
+    assert (node.after(CHANGE, 19), node.after(seconds=2)) == ([], [UNASKED_RUN])

@@ -12,6 +12,7 @@ from lxml import etree
 from standfast.base.cluster_events import CibChanged, TransitionChanged, VerdictChanged, ViewChanged
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
+from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
 from standfast.base.report import LogReport, notice
 from standfast.client.cib_file import CibFile
 from standfast.compat import alert_calls
@@ -20,9 +21,11 @@ from standfast.controller.node_effects import FailureProofUpdated, Now
 from standfast.controller.observers.job_schedule import QUIET_PERIOD_US, JobSchedule
 from standfast.controller.observers.observer_effects import CancelJob, ComputeVerdict, Job, JobEnded, ManagerStarted
 from standfast.controller.observers.verdict_schedule import FIRST_VERDICT_DELAY_US, VERDICT_INTERVAL_US_MAX, VerdictSchedule
+from standfast.diagnosis.readiness_report import ReadinessReport, encode_report
 from standfast.tools.exporter import failure_forecast_metrics
 from standfast.web.cluster_html import sections
 from standfast.web.cluster_view import ViewApiReplies, build_cluster_view
+from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
 
 RUNNING = TransitionChanged(1, "running", 3)
 COMPLETE = TransitionChanged(1, "complete", 3)
@@ -37,8 +40,8 @@ HARMFUL = {
 class Verdicts:
     """A verdict schedule in virtual time. `updates` collects the verdicts that it has published since its start."""
 
-    def __init__(self) -> None:
-        self.schedule, self.now_us, self.updates = VerdictSchedule(), 0, []
+    def __init__(self, cib=lambda: None) -> None:
+        self.schedule, self.now_us, self.updates = VerdictSchedule(cib), 0, []
         assert self.step(ManagerStarted())[0].proof["text"].startswith("The verdict is being checked")
         assert self.schedule.due_us == FIRST_VERDICT_DELAY_US
         self.updates.clear()
@@ -177,3 +180,18 @@ def test_web_interface_shows_the_failure_prediction() -> None:
     status = {**CibFile(str(example)).call("status"), "proof": {**HARMFUL, "is_current": True}}
     view = build_cluster_view(ViewApiReplies(status, etree.parse(example).getroot(), None, None), str)
     assert f'<p class="notice">{HARMFUL["text"]}</p>' in sections(view)["state"]
+
+
+def test_verdict_outlasts_requested_readiness_tests_that_find_nothing_new() -> None:
+    def with_report(report: ReadinessReport):
+        return with_attribute(question, "alpha", READINESS_ATTRIBUTE, encode_report(report))
+
+    question = cluster(UNFENCED)
+    question = with_report(ReadinessReport({}))
+    verdicts = Verdicts(lambda: question.root)
+    verdicts.start()
+    verdicts.end(HARMFUL)
+    question = with_attribute(with_report(ReadinessReport({}, ("token",))), "alpha", READINESS_REQUEST_ATTRIBUTE, "token")
+    assert not verdicts.step(CibChanged("0.1.2"))
+    question = with_report(ReadinessReport({}, ("token",), action_limit=2))
+    assert not verdicts.step(CibChanged("0.1.3"))[0].proof["is_current"]

@@ -113,7 +113,7 @@ def test_udp_port_of_a_running_service_is_found_although_no_file_names_it(tmp_pa
 
 @pytest.mark.parametrize(("port", "is_reported"), [(3306, True), (40_000, False)])
 def test_server_is_seen_despite_a_wide_local_port_range(port: int, is_reported: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listening_sockets, "_read", lambda _path: b"1024 65535")
+    monkeypatch.setattr(listening_sockets, "read_beginning", lambda _path: b"1024 65535")
     sockets = ListeningSockets()
     sockets.by_inode = {"0": Listener(port, "tcp", "::")}
     assert bool(sockets.of_host()) is is_reported

@@ -6,13 +6,16 @@ import pytest
 
 from standfast.agents.user_commands import COMMAND_VARIABLE
 from standfast.api.status_json import cluster_state_from_json
+from standfast.base.node_attributes import READINESS_ATTRIBUTE
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.diagnosis.cluster_summary import cluster_status_headline
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
+from standfast.diagnosis.readiness_report import Listener, ReadinessReport, ResourceResult, encode_report
 from standfast.history.failover_list import downtime_of_addresses, failovers, history_metrics, outages
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry, without_duplicates
+from standfast.history.outage_record import OutageRecord
 from standfast.tools.exporter import unavailable_services_metric
 from tests.support.cluster import SECOND
 from tests.support.hosts import Host
@@ -323,3 +326,23 @@ def test_first_start_that_fails_on_one_node_and_succeeds_on_another_is_no_takeov
     site.cluster.run(3)
     assert site.services.nodes_of("app") == "n1"
     assert not [each for each in failovers(site.entries) if each.resource == "app"]
+
+
+def test_start_of_a_replica_is_no_takeover() -> None:
+    site = Site(service("db"), "clone dbs db meta promotable=true clone-max=1", "location db-home dbs 10: n1")
+    site.cluster.shell.force("node standby n1")
+    site.cluster.run(15)
+    starts = (each for each in OutageRecord(site.entries).entries if each.kind == "taken" and each.facts["resource"] == "db")
+    assert [*map(describe_entry, starts)] == ["db was started on n1 as a replica", "db was started on n2 as a replica"]
+
+
+def test_headline_names_a_service_that_clients_cannot_reach() -> None:
+    site = Site(*EVERYWHERE)
+    result = ResourceResult("", was_running=True, listeners=(Listener(80, "tcp", "127.0.0.1"),))
+    report = encode_report(ReadinessReport({"web": result}))
+    site.cluster.shell.force(f"node status-attr n1 set '{READINESS_ATTRIBUTE}' {report}")
+    site.cluster.run(1)
+    assert site.headline() == "vip is not served on n1: web listens only on 127.0.0.1 port 80"
+    (found,) = find_problems(Facts(site.cluster.status("n1")))
+    assert found.is_outage
+    assert found.advice.first.startswith("on every node, let web listen on all addresses")

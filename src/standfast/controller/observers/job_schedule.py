@@ -63,6 +63,11 @@ class JobSchedule:
             self.is_current = False
             self._wanted_us = now_us + QUIET_PERIOD_US
 
+    def run_by(self, at_us: int) -> None:
+        """Bring the next run forward. The quiet period and the budget still apply."""
+        if self._wanted_us is not None:
+            self._wanted_us = min(self._wanted_us, at_us)
+
     def on_job_started(self, now_us: int) -> None:
         self.is_current = self.is_running = True
         self._wanted_us = now_us + self._period_us

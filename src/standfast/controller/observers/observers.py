@@ -32,7 +32,7 @@ class Observers:
         self._services = ServiceWatch(controller)
         readiness = ReadinessSchedule(controller.identity.name, self._cib_if_synced, is_using_fence_device)
         self._parts: tuple[VerdictSchedule | ReadinessSchedule | DatabaseRequests | Alerts | Recorder, ...] = (
-            VerdictSchedule(),
+            VerdictSchedule(self._cib_if_synced),
             readiness,
             DatabaseRequests(controller.identity.name, self._cib_if_synced),
             Alerts(controller),

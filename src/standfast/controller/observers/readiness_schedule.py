@@ -25,7 +25,9 @@ from standfast.controller.observers.observer_effects import (
     RequestFenceLogins,
     RunReadinessTests,
 )
+from standfast.diagnosis.reachability import unreachable_services
 from standfast.diagnosis.readiness_report import RequestedStep, attribute_of_online_nodes, decode_request
+from standfast.diagnosis.served_services import configured_services
 from standfast.executor.executor_effects import PostponeFenceMonitors
 
 FIRST_TESTS_DELAY_US = 50 * US_PER_S
@@ -35,6 +37,8 @@ A host that has just started has more urgent work, and may still be mounting fil
 """
 TEST_INTERVAL_US_MAX = 480 * US_PER_S
 """With this interval, a change on the host is noticed within ten minutes, including the time to test and evaluate it."""
+RETEST_INTERVAL_US = 20 * US_PER_S
+"""The interval while this node's report says that clients cannot reach a service, so that a repair shows soon."""
 REVIEW_DELAY_US = 300 * US_PER_MS
 """The delay between an event and the check whether tests are due or requested. A burst of events causes only one check."""
 LOGIN_INTERVAL_US = 3600 * US_PER_S
@@ -79,6 +83,8 @@ class ReadinessSchedule:
         self._overdue_at_us: int | None = None
         self._logins_due_us = 0
         self._is_logging_in = False
+        self._report = ""
+        self._is_report_judged = True
         self._is_alone = False
         self._has_tested_alone = False
 
@@ -150,6 +156,10 @@ class ReadinessSchedule:
         if root.get("epoch") != self._epoch:
             self._epoch = root.get("epoch")
             self._schedule.on_cluster_changed(now_us)
+        if not self._is_report_judged and attribute_of_online_nodes(root, READINESS_ATTRIBUTE).get(self._local) == self._report:
+            self._is_report_judged = True
+            if any(each["node"] == self._local for each in unreachable_services(root, configured_services(root).values())):
+                self._schedule.run_by(now_us + RETEST_INTERVAL_US)
         due_us = self._schedule.next_run_at_us
         if due_us is None:
             return  # The end of the transition causes the next review.
@@ -198,8 +208,6 @@ class ReadinessSchedule:
             self._answered = self._answering
             self._report_expires_us = now_us + REPORT_AGE_US_MAX
             # If the tests could not run, outdated results must not be trusted.
-            yield (
-                _WITHDRAW_REPORT
-                if result.exit_code
-                else SetNodeAttribute(READINESS_ATTRIBUTE, result.line.decode(errors="replace"))
-            )
+            self._report = "" if result.exit_code else result.line.decode(errors="replace")
+            self._is_report_judged = False
+            yield SetNodeAttribute(READINESS_ATTRIBUTE, self._report)

@@ -6,15 +6,18 @@ does not share it, so nodes of older releases are unaffected.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from hashlib import sha256
 from typing import Any
 
 import msgspec
+from lxml import etree
 
 from standfast.base.cluster_events import CibChanged
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
+from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
 from standfast.base.report import LogReport, notice
 from standfast.compat.status_text import VERDICT_PENDING_TEXT, mark_prediction_if_outdated
 from standfast.controller.node_effects import FailureProofUpdated, Now
@@ -28,6 +31,7 @@ from standfast.controller.observers.observer_effects import (
     ObserverEffect,
     ObserverEvent,
 )
+from standfast.diagnosis.readiness_report import decode_report
 
 FIRST_VERDICT_DELAY_US = 10 * US_PER_S
 """The delay from the manager's start to the first verdict. A host that has just started has more urgent work."""
@@ -43,7 +47,10 @@ class VerdictSchedule:
     current after the cluster has changed.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, cib: Callable[[], etree._Element | None] = lambda: None) -> None:
+        """`cib` returns the current CIB, or None while the node is not in sync."""
+        self._cib = cib
+        self._basis: bytes | None = None
         self._schedule = JobSchedule(VERDICT_INTERVAL_US_MAX)
         self._proof: dict[str, Any] = {
             "text": VERDICT_PENDING_TEXT,
@@ -66,13 +73,15 @@ class VerdictSchedule:
                 yield FailureProofUpdated(self._proof)
             case TimerFired() if self.due_us is not None and self.due_us <= now.us:
                 self._schedule.on_job_started(now.us)
+                self._basis = _digest_of_basis(self._cib())
                 yield ComputeVerdict(msgspec.json.encode(self._proof))
             case JobEnded(Job.VERDICT):
                 self._schedule.on_job_ended(now.us, event.used_s)
                 if not event.is_cancelled:
                     yield from self._publish_result(now, event)
             case CibChanged():
-                self._schedule.on_cluster_changed(now.us)
+                if self._schedule.is_current and (self._basis is None or self._basis != _digest_of_basis(self._cib())):
+                    self._schedule.on_cluster_changed(now.us)
             case LogReport(report) if report.code.startswith(NETWORK_REPORT_CODE_PREFIXES):
                 self._schedule.on_cluster_changed(now.us)
             case _:
@@ -103,6 +112,26 @@ class VerdictSchedule:
         if not is_current:
             self._proof = mark_prediction_if_outdated(self._proof)
             yield FailureProofUpdated(self._proof)
+
+
+def _digest_of_basis(root: etree._Element | None) -> bytes | None:
+    """Return a digest of the CIB that stays the same if readiness tests are requested, and find nothing new.
+
+    `crm doctor` requests them, and a monitoring system may run it every minute.
+    """
+    if root is None:
+        return None
+    digest = sha256(repr([each for each in root.items() if each[0] != "num_updates"]).encode())
+    for part in root.iterfind("status/*"):
+        digest.update(repr(part.items()).encode())
+        digest.update(b"".join(etree.tostring(each) for each in part if each.tag != "transient_attributes"))
+        for pair in part.iterfind("transient_attributes/*/nvpair"):
+            name, value = pair.get("name"), pair.get("value", "")
+            if name == READINESS_ATTRIBUTE and (report := decode_report(value)):
+                digest.update(msgspec.json.encode(msgspec.structs.replace(report, answered=())))
+            elif name != READINESS_REQUEST_ATTRIBUTE:
+                digest.update(repr((name, value)).encode())
+    return digest.digest()
 
 
 def _findings_for_alerts(proof: Mapping[str, Any]) -> list[list[str]]:

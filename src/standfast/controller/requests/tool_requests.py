@@ -23,7 +23,7 @@ from standfast.base.effects import ControllerTimer, SetTimer
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_INSUFFICIENT_PRIVILEGES, EXIT_OLD_VERSION, EXIT_USAGE
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, error
-from standfast.base.status_reply import RouteJson, Situation, StatusReply
+from standfast.base.status_reply import LapseJson, RouteJson, Situation, StatusReply
 from standfast.cib import merge_conflicts
 from standfast.cib.access_control_lists import Caller, cib_visible_to_caller, is_restricted_by_acls
 from standfast.cib.change_format import Change, Operation, check_change_limits
@@ -52,6 +52,7 @@ from standfast.controller.requests.agent_changes import AgentChanges
 from standfast.controller.requests.change_preview import ChangePreview
 from standfast.controller.requests.pending_answers import Requester, RequestMustWait, rejected_change_report
 from standfast.controller.status_records import NodeKey
+from standfast.diagnosis.reachability import unreachable_services
 from standfast.diagnosis.served_services import configured_services, current_lapses
 from standfast.engine.engine_contract import CongestionChanged
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
@@ -328,9 +329,13 @@ class ApiRequest:
             "in_grace_period": list(self._tools.role.fencing.nodes_in_grace_period),
             "held": [] if self.is_restricted else [asdict(action) for action in self._tools.role.holds.shown],
             "routes": [] if self.is_restricted else self._routes(),
-            "unserved": [] if self.is_restricted else list(current_lapses(root, configured_services(root).values())),
+            "unserved": [] if self.is_restricted else self._lapses(),
             "proof": None if self.is_restricted else self._tools.proof,
         }
+
+    def _lapses(self) -> list[LapseJson]:
+        services = configured_services(self.cib.root).values()
+        return [*current_lapses(self.cib.root, services), *unreachable_services(self.cib.root, services)]
 
     def _routes(self) -> list[RouteJson]:
         settings = self.managers.settings

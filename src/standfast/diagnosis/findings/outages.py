@@ -29,6 +29,14 @@ if TYPE_CHECKING:
 _URL = re.compile(r"\w+://")
 EXPLAINED_OUTAGES_MAX = 20
 """Causes are looked up for at most this many services that are down. The rest probably have the same causes."""
+_REPAIR_BY_UNREACHABLE_KIND = {
+    "not-listening": "run crm resource restart {quoted}; then find out why its monitor has missed the end of its server",
+    "listens-elsewhere": "on every node, let {subject} listen on all addresses, and restart it",
+    "port-closed": "open that on every node; nft list ruleset shows the rules",
+    "check-misleads": "start that server on {node}, listening on all addresses. Then make {subject} fail while it is down:"
+    " of a command, only the exit code counts, not what it prints",
+}
+"""The advice for the lapses of diagnosis/reachability.py. No plan of the scheduler would end them."""
 
 
 class UnavailableService(NamedTuple):
@@ -174,6 +182,10 @@ def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
         has_token = route["routed_by"] == DriverName.HETZNER
         advice = Advice(f"check the credentials, and that {node} reaches the API{token if has_token else ''}")
         return OutageAnalysis(OutageHeadline((cause,)), advice=advice)
+    if repair := _REPAIR_BY_UNREACHABLE_KIND.get(lapse["kind"]):
+        accept = f"If clients reach it in another way, add sockets to the meta attribute readiness-ignore of {subject}"
+        advice = Advice(f"{repair.format(node=node, subject=subject, quoted=quoted(subject))}. {accept}")
+        return OutageAnalysis(OutageHeadline((f"on {node}, {lapse['text']}",)), advice=advice)
     cause, advice = f"{lapse['text']} on {node}", Advice()
     if lapse["kind"] == "check-fails":
         own = (each for each in facts.situation.failures if (each.resource.partition(":")[0], each.node) == (subject, node))

@@ -10,7 +10,7 @@ from functools import cached_property
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from standfast.diagnosis.firewall_rules import Firewall
+from standfast.diagnosis.firewall_rules import Firewall, may_redirect
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import PortResult, Problem, ProblemCode
 from standfast.host.host_interfaces import COMMAND_TIMEOUT_S, nft_output
@@ -29,6 +29,7 @@ class HostNetworkSnapshot:
     def __init__(self, node: str) -> None:
         self._node = node
         self.sockets = ListeningSockets()
+        self._closed_ports: dict[tuple[str, int], tuple[int, ...]] = {}
 
     def failover_ip_interface_problem(self, address: str, nic: str) -> Problem | None:
         """Return why the host could not serve a failover IP, or None if it could."""
@@ -67,6 +68,15 @@ class HostNetworkSnapshot:
         is_closed = not bind_address.startswith(("127.", "::1")) and firewall.is_closed(number)
         is_provided = bind_address in resource.cluster_addresses and bind_address not in resource.later_addresses
         return PortResult(number, is_taken, is_closed, lacks_address=not is_provided and not _can_bind(bind_address))
+
+    def closed_ports_at(self, address: str) -> tuple[int, ...]:
+        """Return the TCP ports on which a program listens, but at which the firewall lets no client of `address` through."""
+        way = self._interface_for(address), 6 if ":" in address else 4
+        if way not in self._closed_ports:
+            ports = () if may_redirect(self._nftables_ruleset) else self.sockets.of_host()
+            numbers = dict.fromkeys(each.port for each in ports if each.protocol == "tcp")
+            self._closed_ports[way] = tuple(filter(Firewall(self._nftables_ruleset, *way).is_closed, numbers))
+        return self._closed_ports[way]
 
     def is_off_link(self, address: str) -> bool:
         """Return True if no connected network contains the address."""

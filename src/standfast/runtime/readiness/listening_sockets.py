@@ -18,6 +18,8 @@ REPORTED_LISTENERS_MAX = 256
 """The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
 EPHEMERAL_PORT_MIN = 32768
 """The kernel's default. Servers listen below it even on a host whose ip_local_port_range begins lower (ip-sysctl.rst)."""
+_PROCESS_NAME_CHARS_MAX = 15
+"""The kernel cuts the name in /proc/PID/comm to this length."""
 _TCP_LISTEN, _UDP_UNCONNECTED = "0A", "07"
 _PID_FILE_PARAMETERS = ("pid", "pidfile", "pid_file")
 PID_FILE_FOLDERS = ("/run", "/run/resource-agents")
@@ -47,14 +49,27 @@ class ListeningSockets:
         if is_unit:
             pids = self._pids_by_cgroup.get(full_unit_name(resource.agent[2]), [])
         else:
-            named = [word.decode() for path in _pid_files(resource) for word in _read(path).split()[:1] if word.isdigit()]
-            children = (word.decode() for pid in named for word in _read(f"/proc/{pid}/task/{pid}/children").split())
+            named = [
+                word.decode() for path in _pid_files(resource) for word in read_beginning(path).split()[:1] if word.isdigit()
+            ]
+            children = (word.decode() for pid in named for word in read_beginning(f"/proc/{pid}/task/{pid}/children").split())
             pids = [*self._pids_by_resource.get(resource.id, []), *named, *children]
+        return self._of_processes(pids)
+
+    def of_program(self, name: str) -> tuple[Listener, ...]:
+        """Return the sockets of the processes that have this name, or belong to the unit of this name."""
+        pids = (*self._pids_by_name.get(name[:_PROCESS_NAME_CHARS_MAX], ()), *self._pids_by_cgroup.get(f"{name}.service", ()))
+        return self._of_processes(pids) if pids else ()
+
+    def at_port(self, port: int) -> tuple[Listener, ...]:
+        return tuple(each for each in self.of_host() if each.port == port)
+
+    def _of_processes(self, pids: Iterable[str]) -> tuple[Listener, ...]:
         return self._reportable(inode for inode in _socket_inodes(pids) if inode in self.by_inode)
 
     def _reportable(self, inodes: Iterable[str]) -> tuple[Listener, ...]:
         """Leave out the ports that the kernel has chosen, such as those of a resolver's queries. They change all the time."""
-        low, high = map(int, _read("/proc/sys/net/ipv4/ip_local_port_range").split() or (b"32768", b"60999"))
+        low, high = map(int, read_beginning("/proc/sys/net/ipv4/ip_local_port_range").split() or (b"32768", b"60999"))
         chosen = range(max(low, EPHEMERAL_PORT_MIN), high + 1)
         found = {self.by_inode[inode] for inode in inodes}
         return tuple(sorted(each for each in found if each.port not in chosen))[:REPORTED_LISTENERS_MAX]
@@ -64,11 +79,18 @@ class ListeningSockets:
         return [name for name in os.listdir("/proc") if name.isdecimal()]
 
     @cached_property
+    def _pids_by_name(self) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        for pid in self._pids:
+            found.setdefault(read_beginning(f"/proc/{pid}/comm").decode(errors="replace").strip(), []).append(pid)
+        return found
+
+    @cached_property
     def _pids_by_cgroup(self) -> dict[str, list[str]]:
         """The processes by each part of their cgroup's path, one of which is their unit."""
         found: dict[str, list[str]] = {}
         for pid in self._pids:
-            for part in set(_read(f"/proc/{pid}/cgroup").decode(errors="replace").replace("\n", "/").split("/")):
+            for part in set(read_beginning(f"/proc/{pid}/cgroup").decode(errors="replace").replace("\n", "/").split("/")):
                 found.setdefault(part, []).append(pid)
         return found
 
@@ -77,7 +99,7 @@ class ListeningSockets:
         found: dict[str, list[str]] = {}
         # Reading the environment of a process blocks while that process hangs, so only those with a socket are asked.
         for pid in (pid for pid in self._pids if not self.by_inode.keys().isdisjoint(_socket_inodes([pid]))):
-            for variable in _read(f"/proc/{pid}/environ").split(b"\0"):
+            for variable in read_beginning(f"/proc/{pid}/environ").split(b"\0"):
                 if variable.startswith(_OCF_INSTANCE_PREFIX):
                     instance = variable.removeprefix(_OCF_INSTANCE_PREFIX).decode(errors="replace")
                     found.setdefault(instance.partition(":")[0], []).append(pid)
@@ -91,7 +113,7 @@ def _pid_files(resource: ResourceUnderTest) -> list[str]:
     return named or [f"{folder}/{name}.pid" for folder in PID_FILE_FOLDERS for name in names]
 
 
-def _read(path: str) -> bytes:
+def read_beginning(path: str) -> bytes:
     """Return the beginning of a regular file, or nothing if it is gone."""
     if not os.path.isfile(path):
         return b""

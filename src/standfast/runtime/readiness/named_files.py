@@ -21,9 +21,10 @@ from enum import Enum, auto
 from itertools import islice
 from typing import NamedTuple
 
+from standfast.base.primitive_settings import listed_words
 from standfast.base.secret_values import is_secret_name, masked_value
-from standfast.diagnosis.readiness_plan import READINESS_FILES_SETTING, READINESS_IGNORE_SETTING, ResourceUnderTest, listed_words
-from standfast.diagnosis.readiness_report import FILE_MISSING, FILE_PRESENT, FileAccess, FileResult
+from standfast.diagnosis.readiness_plan import READINESS_FILES_SETTING, ResourceUnderTest
+from standfast.diagnosis.readiness_report import FILE_MISSING, FILE_PRESENT, READINESS_IGNORE_SETTING, FileAccess, FileResult
 from standfast.runtime.readiness.saved_state import Fingerprint
 
 FILES_PER_RESOURCE_MAX = 4096

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from standfast.base.agent_names import ADDRESS_AGENTS, full_unit_name
+from standfast.base.agent_names import ADDRESS_AGENTS, HEALTH_CHECK_AGENT, full_unit_name
 from standfast.base.cib_values import is_true
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.fencing_configuration import FencingConfiguration
@@ -22,15 +22,23 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.diagnosis.readiness_plan import (
     READINESS_COMMAND_SETTING,
-    READINESS_IGNORE_SETTING,
     ResourceUnderTest,
     fence_targets,
 )
-from standfast.diagnosis.readiness_report import FILE_MISSING, NO_SUCH_USER, Listener, Problem, RequestedStep, ResourceResult
+from standfast.diagnosis.readiness_report import (
+    FILE_MISSING,
+    NO_SUCH_USER,
+    READINESS_IGNORE_SETTING,
+    Listener,
+    Problem,
+    RequestedStep,
+    ResourceResult,
+)
 from standfast.executor import agent_environment
 from standfast.host import secret_files
 from standfast.host.installed_agents import LOCAL_AGENT_DIRECTORIES
 from standfast.runtime.readiness import server_commands
+from standfast.runtime.readiness.checked_programs import checked_listeners
 from standfast.runtime.readiness.fence_logins import FenceDeviceLogin
 from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetworkSnapshot
 from standfast.runtime.readiness.named_files import ResourceFileAndPortTester
@@ -208,6 +216,8 @@ class ResourceReadinessTests:
             result = replace(result, problems=(*result.problems, problem))
         else:
             result = replace(result, is_off_link=self._network.is_off_link(address))
+        if resource.started_s is not None:
+            result = replace(result, closed_ports=self._network.closed_ports_at(address))
         version = 6 if ":" in address else 4
         if not resource.has_managed_routes and not named.is_ignored("/proc/net/route"):
             result = replace(result, has_default_route=self._network.has_default_route(version))
@@ -221,6 +231,21 @@ class ResourceReadinessTests:
             is_unit = self._is_started_by_systemd(resource)
             _finishes_in_time(lambda: found.extend(self._network.sockets.of_resource(resource, is_unit=is_unit)))
         return tuple(found)
+
+    def with_expected_listeners(
+        self, result: ResourceResult, resource: ResourceUnderTest, earlier: ResourceResult | None
+    ) -> ResourceResult:
+        """Add the sockets by which a dead server behind a passing monitor shows. `earlier` is from this node's last report."""
+        if earlier is None or earlier.tested != result.tested:
+            earlier = ResourceResult(result.tested)
+        if resource.agent == HEALTH_CHECK_AGENT and resource.is_enabled:
+            check, known = resource.parameters.get("check", ""), earlier.checked_listeners
+            found: dict[str, tuple[Listener, ...]] = {}
+            _finishes_in_time(lambda: found.update(checked_listeners(check, self._network.sockets, known)))
+            return replace(result, checked_listeners=dict(found), was_running=result.was_running and resource.is_passing)
+        if result.was_running and not result.listeners and result.loaded_s == earlier.loaded_s:
+            return replace(result, former_listeners=earlier.listeners or earlier.former_listeners)
+        return result
 
     def listeners_of_host(self) -> tuple[Listener, ...]:
         return self._network.sockets.of_host()

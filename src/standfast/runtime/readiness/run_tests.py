@@ -23,7 +23,14 @@ from standfast.client.daemon_connection import Connection
 from standfast.compat.date_text import parse_ctime
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
 from standfast.diagnosis.readiness_plan import resources_to_test
-from standfast.diagnosis.readiness_report import DataQuery, ReadinessReport, StoredData, decode_request, encode_report
+from standfast.diagnosis.readiness_report import (
+    DataQuery,
+    ReadinessReport,
+    StoredData,
+    decode_request,
+    encode_report,
+    readiness_reports,
+)
 from standfast.host.process_priority import use_idle_priority
 from standfast.host.stored_data import look_at_data
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
@@ -51,6 +58,7 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
     memories = {name: memory for name, memory in read_saved_state(path).items() if name in known}
     tests = ResourceReadinessTests(settings, key, context.plan.fencing, [each.name for each in cluster.nodes if each.online])
     results = {}
+    earlier = readiness_reports(scheduler_input.root).get(settings.agents.node, ReadinessReport({})).results
     changed_s = parse_ctime(scheduler_input.root.get("cib-last-written", "")) or math.inf
     units = [decode_request(each).unit for each in settings.answered]
     until_s = time.monotonic() + TEST_RUN_DURATION_S_MAX + sum(request.limit_s for request in settings.requests)
@@ -59,7 +67,7 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
             memory = memories.setdefault(subject.id, SavedResourceState())
             if settings.started_s.get(subject.id, 0.0) > changed_s:
                 memory.ran = subject.definition  # The CIB forgets that start when this node rejoins.
-            results[subject.id] = tests.run(subject, memory)
+            results[subject.id] = tests.with_expected_listeners(tests.run(subject, memory), subject, earlier.get(subject.id))
             if subject.is_enabled and subject.is_managed and tests.is_run_as_unit(subject):
                 units.append(subject.agent[2])
     if memories != stored:

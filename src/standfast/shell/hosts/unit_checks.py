@@ -8,19 +8,26 @@ from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import full_unit_name
 from standfast.base.primitive_settings import agent_of
+from standfast.client.readiness_requests import are_nodes_taking_turns
 from standfast.crm_language.configuration import outermost_container
 from standfast.diagnosis.findings.finding import Finding
-from standfast.diagnosis.findings.listeners import unreachable_services
 from standfast.diagnosis.findings.units import UNSUPERVISED_CODE, UnitUse, unit_findings
 from standfast.diagnosis.readiness_report import reported_units
+from standfast.diagnosis.served_services import configured_services
 from standfast.shell.command_context import CommandContext
 from standfast.shell.readiness_command import rerun_readiness_tests_if_cheap
 
 
-def refresh_reports_with_unit_faults(session: CommandContext) -> None:
-    """Ask the nodes again if their reports, which may be minutes old, show a fault that the user may have mended since."""
+def refresh_readiness_reports(session: CommandContext) -> None:
+    """Ask the nodes again if their reports, which may be minutes old, matter for a diagnosis.
+
+    They do if a failover IP has a service whose sockets may have gone, or if they show a fault that may have been mended since.
+    """
     root = session.cluster.cib()
-    if any(each.code != UNSUPERVISED_CODE for each in (*configured_unit_findings(root), *unreachable_services(root))):
+    has_sockets = any(each.parts or each.checks for each in configured_services(root).values())
+    # A new request from this node would replace that of a running drill or readiness test.
+    is_wanted = has_sockets and not are_nodes_taking_turns(root)
+    if is_wanted or any(each.code != UNSUPERVISED_CODE for each in configured_unit_findings(root)):
         rerun_readiness_tests_if_cheap(session)
 
 

@@ -1,0 +1,112 @@
+"""Tests when the status says that clients cannot reach a service whose monitors and checks pass."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.node_attributes import READINESS_ATTRIBUTE
+from standfast.diagnosis.firewall_rules import may_redirect
+from standfast.diagnosis.reachability import unreachable_services
+from standfast.diagnosis.readiness_report import Listener, ReadinessReport, ResourceResult, encode_report
+from standfast.diagnosis.served_services import configured_services
+from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
+
+LOOPBACK = (Listener(5432, "tcp", "127.0.0.1"),)
+EVERYWHERE = (Listener(80, "tcp", "::"),)
+
+
+CHECKED = """primitive vip IPaddr2 params ip=10.0.0.9
+primitive ok ocf:standfast:check params check=/etc/ok.sh {}
+clone oks ok
+location follows vip rule -inf: ok ne 1
+location home vip 10: alpha
+"""
+CLONED = """primitive vip IPaddr2 params ip=10.0.0.9
+primitive web systemd:web
+clone webs web
+colocation with-web inf: vip webs
+location home vip 10: alpha
+"""
+
+
+def report(*listeners: Listener, **results: dict[str, object]) -> ReadinessReport:
+    running = {name: ResourceResult("", **{"was_running": True, **fields}) for name, fields in results.items()}
+    return ReadinessReport(running, listeners=listeners)
+
+
+def lapses(text: str, **reports: ReadinessReport) -> list[str]:
+    question = cluster(UNFENCED + text, alpha={"ok": "1"}, beta={"ok": "1"})
+    for node, each in reports.items():
+        question = with_attribute(question, node, READINESS_ATTRIBUTE, encode_report(each))
+    return [each["text"] for each in unreachable_services(question.root, configured_services(question.root).values())]
+
+
+def causes(members: str, meta: str = "", **results: dict[str, object]) -> list[str]:
+    text = f"""primitive vip IPaddr2 params ip=10.0.0.9
+primitive db systemd:db {meta}
+primitive web systemd:web
+primitive disk Filesystem params device=/dev/sdb directory=/srv fstype=xfs
+group site {members}
+location home site 10: alpha
+"""
+    return lapses(text, alpha=report(**results))
+
+
+def test_service_that_listens_only_on_another_address_is_unreachable() -> None:
+    assert causes("disk vip db", db={"listeners": LOOPBACK}) == ["db listens only on 127.0.0.1 port 5432"]
+    assert not causes("disk vip db", "meta readiness-ignore=sockets", db={"listeners": LOOPBACK})
+
+
+@pytest.mark.parametrize("address", ["0.0.0.0", "::", "10.0.0.9", "::ffff:10.0.0.9"])
+def test_one_socket_at_the_address_is_enough(address: str) -> None:
+    assert not causes("vip db", db={"listeners": (*LOOPBACK, Listener(80, "tcp", address))})
+
+
+@pytest.mark.parametrize("listeners", [EVERYWHERE, ()])
+def test_service_behind_another_one_may_listen_on_loopback(listeners: tuple[Listener, ...]) -> None:
+    assert not causes("vip db web", db={"listeners": LOOPBACK}, web={"listeners": listeners})
+
+
+def test_service_whose_only_port_is_closed_is_unreachable() -> None:
+    assert causes("vip web", web={"listeners": EVERYWHERE}, vip={"closed_ports": (80,)}) == ["the firewall closes port 80"]
+    assert not causes("vip web", web={"listeners": (*EVERYWHERE, Listener(443, "tcp", "::"))}, vip={"closed_ports": (80,)})
+
+
+@pytest.mark.parametrize(("word", "port", "is_lapse"), [("nginx", 8080, True), ("80", 80, True), ("8008", 8008, False)])
+def test_closed_port_of_a_checked_program_counts_unless_it_may_be_only_for_the_check(
+    word: str, port: int, is_lapse: bool
+) -> None:
+    socket = Listener(port, "tcp", "::")
+    holder = report(socket, ok={"checked_listeners": {word: (socket,)}}, vip={"closed_ports": (port,)})
+    assert lapses(CHECKED.format(""), alpha=holder) == [f"the firewall closes port {port}"] * is_lapse
+
+
+def test_no_port_counts_as_closed_if_connections_are_redirected() -> None:
+    drop, dnat = ({"rule": {"table": "t", "expr": [{kind: None}]}} for kind in ("drop", "dnat"))
+    assert (may_redirect([drop]), may_redirect([drop, dnat])) == (False, True)
+
+
+def test_service_that_has_lost_its_sockets_is_unreachable() -> None:
+    assert causes("vip web", web={"former_listeners": EVERYWHERE}) == ["web counts as running, but nothing listens on port 80"]
+    assert not causes("vip web", web={"former_listeners": EVERYWHERE, "was_running": False})
+    assert not causes("vip web", web={"former_listeners": LOOPBACK})
+    assert not causes("vip web", web={})
+
+
+def test_clone_instance_without_the_sockets_of_its_peers_is_unreachable() -> None:
+    serving = report(*EVERYWHERE, web={"listeners": EVERYWHERE})
+    assert lapses(CLONED, alpha=report(web={}), beta=serving) == ["web counts as running, but nothing listens on port 80"]
+    assert not lapses(CLONED, alpha=report(*EVERYWHERE, web={}), beta=serving), "its processes were only not recognised"
+    assert not lapses(CLONED, alpha=serving, beta=report(web={}))
+
+
+def test_passing_check_is_not_believed_if_its_program_listens_only_on_the_standby() -> None:
+    ssh, nginx = Listener(22, "tcp", "::"), {"checked_listeners": {"nginx": EVERYWHERE}}
+    serving, dead, text = report(ssh, *EVERYWHERE, ok=nginx), report(ssh, ok={}), CHECKED.format("")
+    misled = ["the check ok passes, but nginx does not listen for clients on port 80"]
+    assert lapses(text, alpha=dead, beta=serving) == misled
+    assert lapses(text, alpha=report(ssh, ok=nginx), beta=dead) == misled, "it had that socket before"
+    assert not lapses(text, alpha=serving, beta=dead)
+    assert not lapses(text, alpha=dead, beta=report(ssh, *EVERYWHERE, ok={})), "the check is about another program"
+    assert not lapses(text, alpha=report(ssh, ok={"was_running": False}), beta=serving), "the report is from before a repair"
+    assert not lapses(CHECKED.format("meta readiness-ignore=sockets"), alpha=dead, beta=serving)
