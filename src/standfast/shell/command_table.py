@@ -72,6 +72,7 @@ CRMSH_ABBREVIATIONS: dict[str, dict[str, str]] = {
 
 
 OUTPUT_FORMATS = ("json", "text", "xml")
+ALL_NODES_OPTION = {"--all": "every node, except a witness"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +109,7 @@ class Command:
 
     `completes` names the kind of tab completion for each argument (see completion.py); the last kind repeats. `level` names
     the shell level that the command enters, if any. `method` names the Level method that implements the command.
+    `help` prints `notes` below the usage, and then `options`, which pairs each option with its meaning.
     """
 
     name: str
@@ -119,6 +121,8 @@ class Command:
     is_destructive: bool = False
     method: str = ""
     takes: Arity = _ANY_ARITY
+    notes: str = ""
+    options: tuple[tuple[str, str], ...] = ()
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -136,6 +140,8 @@ def command(
     completes: Sequence[str] = (),
     destructive: bool = False,
     takes: Arity = _ANY_ARITY,
+    notes: str = "",
+    options: Mapping[str, str] | None = None,
 ) -> Callable[[Method], Method]:
     """Return a decorator that registers a Level method as a command.
 
@@ -144,7 +150,8 @@ def command(
 
     def mark(method: Method) -> Method:
         own = name or method.__name__.removeprefix("do_").replace("_", "-")
-        entry = Command(own, usage, summary, aliases, tuple(completes), "", destructive, method.__name__, takes)
+        meanings = tuple((options or {}).items())
+        entry = Command(own, usage, summary, aliases, tuple(completes), "", destructive, method.__name__, takes, notes, meanings)
         method.command = entry  # type: ignore[attr-defined]
         return method
 

@@ -7,9 +7,13 @@ from the command definitions.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from textwrap import wrap
 from typing import NamedTuple
 
 from standfast.shell.command_table import Command, Level
+
+HELP_WIDTH = 100
+"""The column at which the notes and options of a command are wrapped."""
 
 TOP_LEVEL_HELP_INTRO = """This is crm, the shell of Standfast. Levels and commands may be abbreviated to a unique prefix.
 Changes in configure take effect only on `commit`.
@@ -228,4 +232,12 @@ def command_help(entry: Command) -> str:
     lines = [entry.summary, "", "usage: " + entry.usage.replace("\n", "\n       ")]
     if entry.aliases:
         lines.append(f"also:  {', '.join(entry.aliases)}")
+    if entry.notes:
+        lines += ["", *wrap(entry.notes, HELP_WIDTH, break_on_hyphens=False)]
+    if entry.options:
+        width = max(len(name) for name, _ in entry.options)
+        lines.append("")
+        for name, meaning in entry.options:
+            label = f"  {name:<{width}}  "
+            lines += wrap(meaning, HELP_WIDTH, initial_indent=label, subsequent_indent=" " * len(label), break_on_hyphens=False)
     return "\n".join(lines)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,8 @@ from standfast.base.report import Refused
 from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.statement_parser import KEYWORDS, parse
 from standfast.shell.crm_command import main
+from standfast.shell.databases.application import APPLICATION_PARAMETERS
+from standfast.shell.databases.first_primary import SELECTORS, VOLATILE_CONSENT
 from standfast.shell.help_topics import HELP_TOPICS
 from standfast.shell.keyword_pages import KEYWORD_PAGES, keyword_page
 from standfast.shell.preferences import skip_global_options
@@ -87,6 +90,42 @@ def test_help_for_the_property_keyword_lists_the_cluster_options() -> None:
     assert "no-quorum-policy [stop]" in keyword_page("property")
     assert keyword_page("property", ("no-quorum-policy",)).count("\n") == 0
     assert keyword_page("nosuch") == ""
+
+
+SELF_EXPLAINING_OPTIONS = {"--yes", "-o"}
+
+
+def test_help_of_every_command_explains_each_option_of_its_usage() -> None:
+    shell, level_names, unexplained = session(), [""], []
+    for level in map(shell.level, level_names):
+        level_names += [entry.level for entry in level.table.values() if entry.level]
+        for entry in (each for each in level.table.values() if each.method):
+            own_page = level.keyword_help_page(entry.name)
+            explained = own_page or " ".join([entry.summary, *(name for name, _ in entry.options)])
+            options = set(re.findall(r"(?<![\w-])--?[a-z][\w-]*", entry.usage)) - SELF_EXPLAINING_OPTIONS
+            unexplained += [f"{level.name} {entry.name} {option}" for option in sorted(options) if option not in explained]
+    assert len(level_names) > 15
+    assert unexplained == []
+
+
+@pytest.mark.parametrize("kind", ["postgresql", "mariadb", "redis"])
+def test_help_of_database_init_lists_every_parameter(kind: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["script", "show", kind]) == 0
+    of_script = re.findall(r"(?m)^  ([a-z-]+)\*?  ", capsys.readouterr().out)
+    assert main(["database", "help", "init"]) == 0
+    listed = re.findall(r"(?m)^  ([a-z-]+)=", capsys.readouterr().out)
+
+    assert "nodes" in of_script
+    assert {*of_script, *SELECTORS, *APPLICATION_PARAMETERS, VOLATILE_CONSENT} - set(listed) == set()
+
+
+def test_help_prints_the_notes_and_options_below_the_usage(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["configure", "help", "apply"]) == 0
+    _summary, usage, notes, options = capsys.readouterr().out.split("\n\n")
+
+    assert usage.startswith("usage: apply ")
+    assert "stopped and deleted" in notes
+    assert re.search(r"(?m)^  --check +only show what would change", options)
 
 
 def test_help_finds_a_command_on_any_level(capsys: pytest.CaptureFixture[str]) -> None:

@@ -15,6 +15,7 @@ from standfast.client.local_files import RUN_DIR
 from standfast.host.node_lock import is_node_running, refuse_if_remote_daemon_runs
 from standfast.shell.command_context import run_tool
 from standfast.shell.command_table import (
+    ALL_NODES_OPTION,
     Arity,
     CommandCall,
     Level,
@@ -76,7 +77,9 @@ class ClusterLevel(Level):
         self.output.write("")
         return CorosyncLevel(self.session).do_status(CommandCall("status", ()))
 
-    @command("start [--all|NODE...]", "start the services of this node, or of others", completes=("node",))
+    @command(
+        "start [--all|NODE...]", "start the services of this node, or of others", completes=("node",), options=ALL_NODES_OPTION
+    )
     def do_start(self, call: CommandCall) -> bool:
         """Start the cluster's services unless they are running. If the manager hangs, replace it."""
         if call.words:
@@ -103,6 +106,7 @@ class ClusterLevel(Level):
         "stop the services of this node, or of others: their resources move away first",
         completes=("node",),
         destructive=True,
+        options=ALL_NODES_OPTION,
     )
     def do_stop(self, call: CommandCall) -> bool:
         """Stop the cluster's services in reverse start order. It is not an error if they are already stopped."""
@@ -113,6 +117,7 @@ class ClusterLevel(Level):
         "stop and start the services of this node, or of others one at a time",
         completes=("node",),
         destructive=True,
+        options=ALL_NODES_OPTION,
     )
     def do_restart(self, call: CommandCall) -> bool:
         return (
@@ -126,19 +131,32 @@ class ClusterLevel(Level):
         "patch one host at a time: hand its services over, run its hook, reboot it, and wait until it could take over",
         completes=("node",),
         destructive=True,
+        notes=(
+            "The host with the fewest services goes first. Each host runs its own /etc/standfast/roll-hook, if it has one. "
+            "The roll stops at the first failure, and continues while this host reboots."
+        ),
+        options={
+            "--reboot": "reboot each host after its hook",
+            "--timeout 30m": "stop the roll if one step takes longer",
+            "--plan": "only show the order of the hosts, and what would move",
+            "--yes": "do not ask",
+            "status": "show how far the roll has come",
+            "resume": "continue after you have mended a failure, or watch a roll that is running",
+            "cancel": "end the roll; a host whose hook has begun stays in standby",
+            "drain, return": "take this host out of service, and back, for a tool that patches the host itself",
+        },
     )
     def do_roll(self, call: CommandCall) -> bool:
-        """Take each host out of service and back, the standby first.
-
-        Each host runs its own /etc/standfast/roll-hook, if it has one. The roll stops at the first failure, and survives the
-        reboot of this host. --timeout limits each step. `drain` and `return` are the two halves of this host's turn, for a
-        tool that patches the host itself.
-        """
         from standfast.shell.hosts.roll_command import roll
 
         return roll(self.session, call.words, self.table["roll"].usage.replace("\n", ", or "))
 
-    @command("enable [--now] [--all|NODE...]", "start services at boot; --now: also start them now", completes=("node",))
+    @command(
+        "enable [--now] [--all|NODE...]",
+        "start services at boot; --now: also start them now",
+        completes=("node",),
+        options=ALL_NODES_OPTION,
+    )
     def do_enable(self, call: CommandCall) -> bool:
         if call.words not in ((), ("--now",)):
             return self._run_on_nodes("enable", call)
@@ -151,6 +169,7 @@ class ClusterLevel(Level):
         "do not start services at boot; --now: also stop them now",
         completes=("node",),
         destructive=True,
+        options=ALL_NODES_OPTION,
     )
     def do_disable(self, call: CommandCall) -> bool:
         if call.words not in ((), ("--now",)):
@@ -281,9 +300,21 @@ class ClusterLevel(Level):
             return set_up_diskless_sbd(self.session, sbd.watchdog)
         return set_up_sbd_with_disks(self.session, sbd.disks, sbd.watchdog, is_agreed=is_agreed)
 
-    @command(_JOIN_USAGE, "join a cluster, with a token or by fetching one from a member over ssh", completes=("file",))
+    @command(
+        _JOIN_USAGE,
+        "join a cluster, with a token or by fetching one from a member over ssh",
+        completes=("file",),
+        notes=(
+            "The token comes from crm cluster invite on a node. It is read from FILE, standard input or a prompt, so that ps "
+            "cannot show it."
+        ),
+        options={
+            "--replace": "take the place of a lost node that had this host's name; the address may differ",
+            "-c MEMBER": "fetch a token from this node over ssh",
+            "--yes": "do not ask",
+        },
+    )
     def do_join(self, call: CommandCall) -> bool:
-        """Join a cluster. The token is read from FILE, standard input or a prompt, so that `ps` cannot show it."""
         from standfast.shell.crmsh_options import parse_join_arguments
         from standfast.shell.hosts.cluster_members import join_cluster
 
@@ -311,10 +342,15 @@ class ClusterLevel(Level):
         return add_hosts(self.session, call.words, is_agreed=self.is_forced)
 
     @command(
-        "invite [--count N|--witness] [--ttl 30m]", "print a token that lets other hosts join; --witness: a host that only votes"
+        "invite [--count N|--witness] [--ttl 30m]",
+        "print a token that lets other hosts join; --witness: a host that only votes",
+        options={
+            "--count N": "let the token admit this many hosts (default: 1)",
+            "--witness": "admit a host that only votes",
+            "--ttl 30m": "how long the token is valid",
+        },
     )
     def do_invite(self, call: CommandCall) -> bool:
-        """Print a join token. By default it admits one host and expires after 30 minutes."""
         from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S
         from standfast.shell.hosts.cluster_members import issue_join_token
 
@@ -364,6 +400,7 @@ class ClusterLevel(Level):
         "health [sbd [--fix]]",
         "look for anything that is wrong: nodes, quorum, failures, configuration; sbd: fencing by disks and watchdogs alone",
         completes=("sbd",),
+        options={"--fix": "with sbd: first start SBD where it is stopped, and correct its timeouts"},
     )
     def do_health(self, call: CommandCall) -> bool:
         if call.words[:1] == ("sbd",) and call.words[1:] in ((), ("--fix",), ("-f",)):
@@ -437,6 +474,7 @@ class ClusterLevel(Level):
         "show how a file differs between the nodes",
         completes=("file", "node"),
         takes=one_or_more("a file"),
+        options={"--checksum": "print each copy's SHA-256 instead of the differences"},
     )
     def do_diff(self, call: CommandCall) -> bool:
         return other_nodes.print_file_differences(self.session, os.path.abspath(call.words[0]), call.words[1:])

@@ -219,12 +219,15 @@ class ConfigureLevel(Level):
         self.output.write(option.default)
         return True
 
-    @command("delete [-f|--force] ID...", "delete objects", "rm", completes=("object",), destructive=True)
+    @command(
+        "delete [-f|--force] ID...",
+        "delete objects",
+        "rm",
+        completes=("object",),
+        destructive=True,
+        options={"-f, --force": "stop a running resource, and then delete it; otherwise a running resource is refused"},
+    )
     def do_delete(self, call: CommandCall) -> bool:
-        """Delete objects from the configuration.
-
-        Refuse to delete a running resource. If the user forces the deletion, stop the resource first.
-        """
         names = [word for word in call.words if word not in ("-f", "--force")]
         is_forced = self.is_forced or len(names) < len(call.words)
         if not names:
@@ -344,9 +347,13 @@ class ConfigureLevel(Level):
 
         return run_graph_command(self.edit.now, call.words, self.output)
 
-    @command("get-property [-t|--true] NAME...", "print cluster properties", "get_property")
+    @command(
+        "get-property [-t|--true] NAME...",
+        "print cluster properties",
+        "get_property",
+        options={"-t, --true": "print each value as true or false"},
+    )
     def do_get_property(self, call: CommandCall) -> bool:
-        """Print the values of cluster properties. With -t, print each as `true` or `false`."""
         names = [word for word in call.words if word not in ("-t", "--true")]
         if not names:
             raise usage_error("get-property [-t|--true] NAME...")
@@ -385,16 +392,30 @@ class ConfigureLevel(Level):
         self.output.print_reports(self.edit.replace(editing.load(self.edit.now, definitions, method, (), running)))
         return True
 
-    @command(APPLY_USAGE, "make the cluster match a file, and show what changes", completes=("file",))
+    @command(
+        APPLY_USAGE,
+        "make the cluster match a file, and show what changes",
+        completes=("file",),
+        notes=(
+            "The file is the whole configuration, so resources that it lacks are stopped and deleted. The command asks before"
+            " it deletes anything. Standby, maintenance and moves stay. A line `script NAME PARAMETER=VALUE...` stands for "
+            "the objects that crm script run makes. With - for FILE, the text is read from standard input."
+        ),
+        options={
+            "--check": "only show what would change; exit with 2 if anything differs",
+            "--yes": "delete without asking, as a script must",
+            "--force": "like --yes, even if that deletes every running resource, or one that is in maintenance",
+            "--source NAME": (
+                "the file is only a part of the configuration: delete only what the previous file with this NAME declared"
+            ),
+            "--exclusive": "with --source: also delete everything else that the file lacks",
+            "--vip ADDRESS/PREFIX": (
+                "with --source: declare the failover IP ha-vip. A change by hand stays until this value changes"
+            ),
+        },
+    )
     def do_apply(self, call: CommandCall) -> bool:
-        """Make the cluster match a file at once. Standby, maintenance and moves stay. With --check, change nothing.
-
-        A line `script NAME PARAMETER=VALUE...` stands for the objects that `crm script run` makes. Deleting anything needs
-        an answer at a terminal, or --yes. Deleting every running resource needs --force.
-
-        With --source, delete only what the last file of that NAME declared, or with --exclusive all else too.
-        --vip sets ha-vip whenever its value changes.
-        """
+        """Make the cluster match a file at once, without a separate `commit`."""
         from standfast.shell.editing.apply_command import apply_file
 
         if self.session.edit is not None and self.session.edit.has_changes:
@@ -529,12 +550,14 @@ class ConfigureLevel(Level):
         self.session.edit = None
         return True
 
-    @command("commit [--plan] [force]", "make the changes take effect", completes=("force",))
+    @command(
+        "commit [--plan] [force]",
+        "make the changes take effect",
+        completes=("force",),
+        options={"--plan": "show what the cluster would do, and ask; without a terminal, commit only if forced"},
+    )
     def do_commit(self, call: CommandCall) -> bool:
-        """Check the pending changes and commit them. If there are errors, ask the user whether to continue.
-
-        With --plan, show what the cluster would do and ask first. Without a terminal, --plan commits only if forced.
-        """
+        """Check the pending changes and commit them. If there are errors, ask the user whether to continue."""
         if not self.edit.has_changes:
             self.output.info("apparently there is nothing to commit")
             return True

@@ -175,12 +175,14 @@ class OverruledChangesLevel(Level):
             self.output.info("there are no conflicts")
         return True
 
-    @command("take ID [--plan]", "restore the overruled value", completes=("none",))
+    @command(
+        "take ID [--plan]",
+        "restore the overruled value",
+        completes=("none",),
+        options={"--plan": "first show what the cluster would do, and ask"},
+    )
     def do_take(self, call: CommandCall) -> bool:
-        """Restore a configuration change that was overruled when the two sides of a network split were merged.
-
-        With --plan, first show what the cluster would do, and ask for confirmation.
-        """
+        """Restore a configuration change that was overruled when the two sides of a network split were merged."""
         cib = self.cluster.cib()
         words, is_asked = split_flags(call.words, "--plan")
         chosen = _selected_conflict(cib, words, self.table["take"].usage)

@@ -159,6 +159,9 @@ def has_third_vote() -> bool:
     return voters > 2 and config.own.engine != "etcd"
 
 
+_CONFIRM_OPTION = {"--confirm SECONDS": "roll the change back unless you run crm corosync confirm within this time"}
+
+
 class CorosyncLevel(Level):
     """The commands of `crm corosync`, which show and change corosync.conf.
 
@@ -221,12 +224,10 @@ class CorosyncLevel(Level):
         "set PATH [VALUE] [--confirm SECONDS]",
         "change a key of corosync.conf on all nodes; without a value, remove it",
         completes=("corosync_path", "none"),
+        options=_CONFIRM_OPTION,
     )
     def do_set(self, call: CommandCall) -> bool:
-        """Set or remove a key in corosync.conf, keeping comments and order. Refuse if the result is invalid.
-
-        With --confirm, the change is rolled back automatically unless it is confirmed in time.
-        """
+        """Set or remove a key in corosync.conf, keeping comments and order. Refuse if the result is invalid."""
         words, confirm_s = _extract_confirm_option(self.table["set"].usage, call.words)
         if not 1 <= len(words) <= 2:
             raise usage_error(self.table["set"].usage, "Expected a path such as totem.token")
@@ -265,7 +266,7 @@ class CorosyncLevel(Level):
         text = read_corosync_conf()
         return self.install_config(without_node(text, parse_conf_without_dns(text), node_id_of(self.cluster, call.words[0])))
 
-    @command("edit [--confirm SECONDS]", "edit corosync.conf of all nodes with $EDITOR")
+    @command("edit [--confirm SECONDS]", "edit corosync.conf of all nodes with $EDITOR", options=_CONFIRM_OPTION)
     def do_edit(self, call: CommandCall) -> bool:
         """Edit corosync.conf in the user's editor. The change applies only if the text is valid and every member accepts it."""
         words, confirm_s = _extract_confirm_option(self.table["edit"].usage, call.words)
@@ -304,7 +305,12 @@ class CorosyncLevel(Level):
             else self.install_config(done.out.decode(errors="replace"))
         )
 
-    @command("diff [--checksum] [NODE...]", "show how corosync.conf differs between the nodes", completes=("node",))
+    @command(
+        "diff [--checksum] [NODE...]",
+        "show how corosync.conf differs between the nodes",
+        completes=("node",),
+        options={"--checksum": "print each copy's SHA-256 instead of the differences"},
+    )
     def do_diff(self, call: CommandCall) -> bool:
         """Compare each node's corosync.conf with this host's.
 

@@ -19,19 +19,47 @@ _STATUS_USAGE = "status [RSC]"
 _STOP_USAGE = "stop [RSC] [--yes]"
 _SWITCHOVER_USAGE = "switchover [RSC] [NODE] [--yes]"
 
+_INIT_OPTIONS = {
+    "ip=ADDRESS": "the failover IP that follows the primary",
+    "nodes=A,B": "the nodes that get a server (default: all)",
+    "id=NAME": "the name of the resource (default: postgresql, mariadb, redis or galera)",
+    "--yes": "do not ask",
+    "--copy": "PostgreSQL, MariaDB: also make the other hosts replicas, and set their old data aside",
+    "read-ip=ADDRESS": "PostgreSQL, MariaDB: a second failover IP for reading, which follows a replica that keeps up",
+    "app=NAME": "PostgreSQL, MariaDB: create a database and a user of this name, and print the password",
+    "clients=NETWORK": "with app=: the network from which that user may connect",
+    "user=NAME": "PostgreSQL, MariaDB: the replication user to create (default: standfast_replication)",
+    "password=TEXT": "that user's password (default: a random one)",
+    "volatile-tables=lose": "PostgreSQL, MariaDB: accept that each switchover empties UNLOGGED or MEMORY tables",
+    "mode=async": "PostgreSQL: commits do not wait for the replica, so a failover loses the last writes",
+    "replication=unprotected": "Redis, Galera: set up neither TLS nor a password",
+}
+_SERVER_SELECTORS = {
+    "port=PORT": "choose this host's PostgreSQL or MariaDB server by its port",
+    "data=FOLDER": "choose it by its data directory",
+    "config=FILE": "choose it by its configuration file",
+    "version=NUMBER": "choose a PostgreSQL server by its major version",
+    "bin=FOLDER": "choose a PostgreSQL server by the directory of its pg_ctl",
+}
+
 
 class DatabaseLevel(Level):
     """The `database` level. RSC can be left out if the cluster has one database."""
 
     name = "database"
 
-    @command(_INIT_USAGE, "make this host's server the primary of a new replicated database", destructive=True)
+    @command(
+        _INIT_USAGE,
+        "make this host's server the primary of a new replicated database",
+        destructive=True,
+        notes=(
+            "Run this on the host that has the data. The command lists what it will change, and asks. It may restart the "
+            "server. Without --copy, continue with crm database rebuild on each other host."
+        ),
+        options={**_INIT_OPTIONS, **_SERVER_SELECTORS},
+    )
     def do_init(self, call: CommandCall) -> bool:
-        """Prepare this host, and configure the cluster. The parameters are those of `crm script show` for that name.
-
-        For PostgreSQL and MariaDB, `--copy` also rebuilds the other hosts. `app=NAME clients=NETWORK` creates a database and its
-        user, and prints the password.
-        """
+        """Prepare this host, and configure the cluster with the script that has the database's name."""
         from standfast.shell.databases.first_primary import KINDS, set_up_first_primary
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.self_copying import set_up_source
@@ -53,9 +81,12 @@ class DatabaseLevel(Level):
         "make this host a replica: copy the primary's data, and set the old data aside",
         completes=("resource",),
         destructive=True,
+        notes=(
+            "Run this on the replica's host: for its first copy, or when crm doctor asks for it. The old files get the suffix"
+            " .old-DATE-TIME, so the disk needs room for both."
+        ),
     )
     def do_rebuild(self, call: CommandCall) -> bool:
-        """Use this for the first copy, for a lost primary that has returned, and for a broken replica."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.rebuild import rebuild_replica
         from standfast.shell.databases.self_copying import rebuild_copy
@@ -75,9 +106,12 @@ class DatabaseLevel(Level):
         "encrypt and authenticate the replication with new keys, and keep its passwords as secrets",
         completes=("resource",),
         destructive=True,
+        notes=(
+            "Run this on the primary's host: for a database from an earlier release, and after a host was removed. All "
+            "servers restart at once, which disconnects the clients. Redis also gets a password."
+        ),
     )
     def do_secure(self, call: CommandCall) -> bool:
-        """Use this for a database from an earlier release, and after a host was removed. Redis also gets a password."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.secure_sql import secure_pair
         from standfast.shell.databases.self_copying import secure
@@ -90,9 +124,15 @@ class DatabaseLevel(Level):
                 return secure(self.session, copying, is_agreed=is_agreed)
             return secure_pair(self.session, self._database(words, _SECURE_USAGE), is_agreed=is_agreed)
 
-    @command(_STATUS_USAGE, "show the servers, and whether a failover now would lose anything", completes=("resource",))
+    @command(
+        _STATUS_USAGE,
+        "show the servers, and whether a failover now would lose anything",
+        completes=("resource",),
+        notes=(
+            "This fails unless each database has a primary, and a replica that could take over. Only root sees lag and settings."
+        ),
+    )
     def do_status(self, call: CommandCall) -> bool:
-        """This fails unless each database has a primary, and a replica that could take over. Only root sees lag and settings."""
         from standfast.shell.databases.status_report import show_status
 
         words, _ = self._parse(call, _STATUS_USAGE)
@@ -100,9 +140,14 @@ class DatabaseLevel(Level):
         are_ready = [show_status(self.session, each) for each in found or [self._database(words, _STATUS_USAGE)]]
         return all(are_ready)
 
-    @command(_RELOAD_USAGE, "check this host's settings, and give them to all servers", completes=("resource",), destructive=True)
+    @command(
+        _RELOAD_USAGE,
+        "check this host's settings, and give them to all servers",
+        completes=("resource",),
+        destructive=True,
+        notes="Use this after you have edited a file, such as pg_hba.conf, or have used ALTER SYSTEM. The old files are kept.",
+    )
     def do_reload(self, call: CommandCall) -> bool:
-        """Use this after you have edited a file, such as pg_hba.conf, or have used ALTER SYSTEM. The old files are kept."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.settings_changes import reload_settings
 
@@ -110,9 +155,14 @@ class DatabaseLevel(Level):
         with reporting_file_errors():
             return reload_settings(self.session, self._database(words, _RELOAD_USAGE), is_agreed=is_agreed)
 
-    @command(_RESTART_USAGE, "restart the servers in turn, with one switchover", completes=("resource",), destructive=True)
+    @command(
+        _RESTART_USAGE,
+        "restart the servers in turn, with one switchover",
+        completes=("resource",),
+        destructive=True,
+        notes="This applies changed settings and upgraded packages. It stops at the first trouble.",
+    )
     def do_restart(self, call: CommandCall) -> bool:
-        """This applies changed settings and upgraded packages. It stops at the first trouble."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.settings_changes import restart_servers
 
@@ -120,9 +170,14 @@ class DatabaseLevel(Level):
         with reporting_file_errors():
             return restart_servers(self.session, self._database(words, _RESTART_USAGE), is_agreed=is_agreed)
 
-    @command(_STOP_USAGE, "stop all servers, for a restore or a major upgrade", completes=("resource",), destructive=True)
+    @command(
+        _STOP_USAGE,
+        "stop all servers, for a restore or a major upgrade",
+        completes=("resource",),
+        destructive=True,
+        notes="Your tools can then start this host's server. Continue with crm database source.",
+    )
     def do_stop(self, call: CommandCall) -> bool:
-        """Your tools can then start this host's server. Continue with `crm database source`."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.new_source import stop_database
 
@@ -135,9 +190,13 @@ class DatabaseLevel(Level):
         "make this host's restored or upgraded data the database's, and copy it to the other hosts",
         completes=("resource",),
         destructive=True,
+        notes=(
+            "Run crm database stop first. Writes that this host lacks are given up. If the data now belongs to another server"
+            " on this host, choose that server."
+        ),
+        options=_SERVER_SELECTORS,
     )
     def do_source(self, call: CommandCall) -> bool:
-        """Run `crm database stop` first. If the data is now another server's, choose that with version=, port= or data=."""
         from standfast.shell.databases.host_preparation import reporting_file_errors
         from standfast.shell.databases.new_source import declare_source
 
@@ -152,9 +211,9 @@ class DatabaseLevel(Level):
         "make a replica the primary, and wait until the old primary follows it",
         completes=("resource", "node"),
         destructive=True,
+        notes="Unlike crm resource move, this first checks that the replica is in sync, and leaves no constraint.",
     )
     def do_switchover(self, call: CommandCall) -> bool:
-        """Unlike `crm resource move`, this first checks that the replica is in sync, and leaves no constraint."""
         from standfast.shell.databases.switchover import switch_over
 
         words, is_agreed = self._parse(call, _SWITCHOVER_USAGE)

@@ -78,9 +78,14 @@ class FilesLevel(Level):
             "files.discard", call.words[0], "No edit is left on this host. crm files versions has those undone."
         )
 
-    @command(_VERSIONS_USAGE, "list replaced versions, compare one with today's files, or bring it back", completes=("file",))
+    @command(
+        _VERSIONS_USAGE,
+        "list replaced versions, compare one with today's files, or bring it back",
+        completes=("file",),
+        notes="Each host numbers its own versions.",
+        options={"--restore": "bring version NUMBER back; it is checked and copied like any other edit"},
+    )
     def do_versions(self, call: CommandCall) -> bool:
-        """Each host numbers its own versions. One that is brought back is checked and copied like any other edit."""
         words, restores = split_flags(call.words, "--restore")
         number = "".join(words[1:])
         if not 1 + restores <= len(words) <= 2 or (number and not (number.isdecimal() and int(number))):

@@ -52,6 +52,8 @@ if TYPE_CHECKING:
 _TRANSITION_USAGE = (
     "transition [PE] [nograph] [v...] [scores] [utilization] [actions]\ntransition log [PE]\ntransition save [PE [DRAFT]]"
 )
+_SINCE_OPTION = {"--since TIME": "begin at a time such as yesterday, monday, 3 days, 20m, 03:12 or 2026-11-22T03:12"}
+_EVENT_OPTIONS = {**_SINCE_OPTION, "--all": "show each step of an outage, a drill or a repeated failure, instead of one line"}
 EVENTS_SHOWN_BY_DEFAULT = 20
 LOG_LINES_SHOWN_BY_DEFAULT = 50
 _TIME_UNITS = ("day", "week", "month", "hour", "minute")
@@ -67,14 +69,15 @@ class HistoryLevel(Level):
     _from_us = 0
     _to_us = 0
 
-    @command("events [--since TIME] [--all] [-o json]", "the last events in plain sentences (all since TIME)", "latest", "info")
+    @command(
+        "events [--since TIME] [--all] [-o json]",
+        "the last events in plain sentences (all since TIME)",
+        "latest",
+        "info",
+        options=_EVENT_OPTIONS,
+    )
     def do_events(self, call: CommandCall) -> bool:
-        """Print the latest events, or all events since TIME.
-
-        What belongs together is one line: an outage, the stop of a node, a failure that repeats, a drill. --all unfolds it.
-
-        Examples of TIME: yesterday, monday, 3 days, 20m, 03:12, 2026-11-22T03:12.
-        """
+        """Print the latest events, or all events since TIME."""
         call, is_unfolded = _without_flag(call, "--all")
         since_us, is_json = self._parse_options_and_reject_arguments(call, "events")
         self._print_events(
@@ -103,7 +106,11 @@ class HistoryLevel(Level):
         if lines:
             self.output.write("\n".join(["", "Needs attention:", *lines]))
 
-    @command("failovers [--since TIME] [-o json]", "table of failovers: when, what, cause, seconds not served, from, to")
+    @command(
+        "failovers [--since TIME] [-o json]",
+        "table of failovers: when, what, cause, seconds not served, from, to",
+        options=_SINCE_OPTION,
+    )
     def do_failovers(self, call: CommandCall) -> bool:
         """List failovers and their outage times, as measured by the node that took over. `show NR` explains a measurement."""
         since_us, is_json = self._parse_options_and_reject_arguments(call, "failovers")
@@ -149,6 +156,13 @@ class HistoryLevel(Level):
         "replay [NR] [--with third-vote|fencing[=TIME]|timeout=TIME|token=TIME|monitor=TIME] [-o json]",
         "play a failover again in the simulator, as it was and with one thing changed; nothing is touched",
         completes=("replay",),
+        options={
+            "--with third-vote": "add a third vote",
+            "--with fencing[=TIME]": "add fencing that takes this long",
+            "--with timeout=TIME": "declare a silent node down after this time",
+            "--with token=TIME": "change totem.token",
+            "--with monitor=TIME": "change the monitor interval of the resource that failed over",
+        },
     )
     def do_replay(self, call: CommandCall) -> bool:
         """Replay a failover in the simulator.
@@ -196,20 +210,32 @@ class HistoryLevel(Level):
         is_changed = any(at_us > failover.entry.at_us for at_us in changes_us)
         return self.cluster.cib(), "today's configuration" + (", which was changed since" if is_changed else "")
 
-    @command("resource RSC... [--since TIME] [--all] [-o json]", "what happened to resources", completes=("resource",))
+    @command(
+        "resource RSC... [--since TIME] [--all] [-o json]",
+        "what happened to resources",
+        completes=("resource",),
+        options=_EVENT_OPTIONS,
+    )
     def do_resource(self, call: CommandCall) -> bool:
         return self._print_matching_events(
             call, "resource", lambda entry, name: entry.facts.get("resource") == name or _entry_mentions_name(entry, name)
         )
 
-    @command("node NODE... [--since TIME] [--all] [-o json]", "what happened on nodes, and to them", completes=("node",))
+    @command(
+        "node NODE... [--since TIME] [--all] [-o json]",
+        "what happened on nodes, and to them",
+        completes=("node",),
+        options=_EVENT_OPTIONS,
+    )
     def do_node(self, call: CommandCall) -> bool:
         """Print the history entries that the named nodes wrote or that mention them."""
         return self._print_matching_events(
             call, "node", lambda entry, name: entry.node == name or _entry_mentions_name(entry, name)
         )
 
-    @command("log [NODE...] [--since TIME]", "lines of the log, of this node or of others", completes=("node",))
+    @command(
+        "log [NODE...] [--since TIME]", "lines of the log, of this node or of others", completes=("node",), options=_SINCE_OPTION
+    )
     def do_log(self, call: CommandCall) -> bool:
         """Print the last 50 log lines, or all lines since TIME, of this node or the named nodes."""
         from standfast.shell.hosts.node_services import read_cluster_log_since
@@ -236,6 +262,7 @@ class HistoryLevel(Level):
         "scheduler inputs that this node has saved",
         "peinputs",
         completes=("decision",),
+        options=_SINCE_OPTION,
     )
     def do_transitions(self, call: CommandCall) -> bool:
         """List this node's saved scheduler inputs. `transition PE` shows one of them, and `crm resource why --at` explains it."""
@@ -316,9 +343,12 @@ class HistoryLevel(Level):
             raise usage_error(self.table["refresh"].usage)
         return True
 
-    @command("slo [--month] [--since TIME] [-o json]", "how long each address was not served, and why")
+    @command(
+        "slo [--month] [--since TIME] [-o json]",
+        "how long each address was not served, and why",
+        options={"--month": "count only the current month", **_SINCE_OPTION},
+    )
     def do_slo(self, call: CommandCall) -> bool:
-        """Print the downtime of each address: over the whole history, since TIME, or with --month in the current month."""
         call, month = _without_flag(call, "--month")
         since_us, is_json = self._parse_options_and_reject_arguments(call, "slo")
         now = datetime.fromtimestamp(self.session.now_s()).astimezone()

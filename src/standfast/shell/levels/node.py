@@ -13,7 +13,16 @@ from standfast.base.quoting import quoted
 from standfast.client.local_files import selected_cib_file
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.format_objects import FormatContext, format_nvpair
-from standfast.shell.command_table import CommandCall, Level, command, exactly_one, split_flags, split_output_option, usage_error
+from standfast.shell.command_table import (
+    ALL_NODES_OPTION,
+    CommandCall,
+    Level,
+    command,
+    exactly_one,
+    split_flags,
+    split_output_option,
+    usage_error,
+)
 from standfast.shell.editing import configuration_attributes
 from standfast.shell.editing.configuration_attributes import require_node_name
 from standfast.shell.editing.node_attributes import NodeAttributes
@@ -52,6 +61,7 @@ class NodeLevel(Level):
         "move all resources off a node and keep them off",
         completes=("node", "lifetime"),
         destructive=True,
+        options=ALL_NODES_OPTION,
     )
     def do_standby(self, call: CommandCall) -> bool:
         """Put nodes in standby, so that their resources move away.
@@ -67,7 +77,7 @@ class NodeLevel(Level):
             self.output.info(f"standby node {name}")
         return done
 
-    @command("online [NODE|--all]", "let resources run on a node again", completes=("node",))
+    @command("online [NODE|--all]", "let resources run on a node again", completes=("node",), options=ALL_NODES_OPTION)
     def do_online(self, call: CommandCall) -> bool:
         """Take nodes out of standby, whether it was permanent or set until reboot."""
         words, is_all = split_flags(call.words, "--all")
@@ -149,12 +159,12 @@ class NodeLevel(Level):
         "let a node serve although it has missed data, which is then lost",
         completes=("node", "resource"),
         destructive=True,
+        notes=(
+            "NODE is the surviving node. It serves everything that waits there, or only the named resources. Whatever was "
+            "written without NODE is lost, so start the awaited node instead, if you can."
+        ),
     )
     def do_accept_old_data(self, call: CommandCall) -> bool:
-        """End the wait for a node with newer data: NODE serves all that waits there, or only the named resources.
-
-        Whatever was written without NODE is lost. Start the awaited node instead, if you can.
-        """
         from standfast.shell.accept_old_data import accept_old_data
 
         words, is_agreed = split_flags(call.words, "--yes", "-y")

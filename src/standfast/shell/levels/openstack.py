@@ -21,6 +21,8 @@ from standfast.shell.hosts import openstack_commands as work
 from standfast.shell.hosts import openstack_third_vote as third_vote
 
 OPTIONS = ("--cloud", "--nodes")
+_CLOUD_OPTION = {"--cloud NAME": "the cloud's entry in clouds.yaml (default: the property openstack-cloud)"}
+_CLOUD_AND_NODES_OPTIONS = {**_CLOUD_OPTION, "--nodes A,B": "the nodes' names; needed, with --cloud, if no cluster is running"}
 CLUSTER_ID_BYTES = 4
 NO_CLOUD_PROPERTY_HINT = (
     "the cluster will not maintain this until it knows the cloud: crm configure property openstack-cloud=NAME"
@@ -33,7 +35,11 @@ class OpenStackLevel(Level):
     name = "openstack"
     open_worker: Callable[[str], Any] = staticmethod(work.open_cloud_worker)
 
-    @command("status [-o json] [--cloud NAME] [--nodes A,B]", "show ports, pairs and floating IPs of the nodes and failover IPs")
+    @command(
+        "status [-o json] [--cloud NAME] [--nodes A,B]",
+        "show ports, pairs and floating IPs of the nodes and failover IPs",
+        options=_CLOUD_AND_NODES_OPTIONS,
+    )
     def do_status(self, call: CommandCall) -> bool:
         """Show the cloud's ports and addresses. Return False if they differ from what the cluster needs."""
         words, form = split_output_option(call.words)
@@ -56,6 +62,7 @@ class OpenStackLevel(Level):
         "allow RESOURCE|ADDRESS|CIDR... [-o json] [--cloud NAME] [--nodes A,B]",
         "let every node send from a failover IP, an address or a network",
         completes=("resource",),
+        options=_CLOUD_AND_NODES_OPTIONS,
     )
     def do_allow(self, call: CommandCall) -> bool:
         """Allow the nodes to use these addresses in OpenStack.
@@ -91,6 +98,7 @@ class OpenStackLevel(Level):
         "remove an address or a network from every node's port, and delete the port that was made for it",
         completes=("resource",),
         destructive=True,
+        options=_CLOUD_AND_NODES_OPTIONS,
     )
     def do_revoke(self, call: CommandCall) -> bool:
         """Remove addresses from the allowed address pairs of the nodes' OpenStack ports.
@@ -116,9 +124,13 @@ class OpenStackLevel(Level):
             )
         return self._print_outcome(done, form, f"{', '.join(gone)}: no node's port allows it")
 
-    @command("doctor [--fix] [-o json] [--cloud NAME] [--nodes A,B]", "show what is wrong on OpenStack's side, and how to fix it")
+    @command(
+        "doctor [--fix] [-o json] [--cloud NAME] [--nodes A,B]",
+        "show what is wrong on OpenStack's side, and how to fix it",
+        options={"--fix": "apply the safe repairs, and check again", **_CLOUD_AND_NODES_OPTIONS},
+    )
     def do_doctor(self, call: CommandCall) -> bool:
-        """Print each problem in the cloud with its cause and remedy. With --fix, apply the safe repairs and check again."""
+        """Print each problem in the cloud with its cause and remedy."""
         words, form = split_output_option(call.words)
         words, wants_fix = split_flags(words, "--fix")
         left, found, root = self._read_desired_state(words, call.name)
@@ -150,9 +162,14 @@ class OpenStackLevel(Level):
     @command(
         "third-vote on|off|try|status [--network ID] [--cloud NAME] [--here]",
         "let Neutron decide between two nodes that have lost each other, end that, or only try it",
+        notes="Nothing restarts. try works from both hosts, and status is about this host.",
+        options={
+            "--network ID": "make the vote's ports in this network, if the nodes' network belongs to another project",
+            **_CLOUD_OPTION,
+            "--here": "with try: work only from this host",
+        },
     )
     def do_third_vote(self, call: CommandCall) -> bool:
-        """Nothing restarts. `try` works from both hosts, or with --here only from this one. `status` is about this host."""
         words, is_here = split_flags(call.words, "--here")
         left, given = self._split_options(words, call.name, ("--cloud", "--network"))
         is_valid = left == ["try"] or (not is_here and (left == ["on"] or (left in (["off"], ["status"]) and not given)))

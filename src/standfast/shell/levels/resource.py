@@ -94,12 +94,12 @@ class ResourceLevel(Level):
         "why RSC [--at TIME] [full]",
         "explain where a resource runs or why it is stopped, and what would change that",
         completes=("resource",),
+        options={
+            "--at TIME": "explain the decision that this node made at that time, such as 03:12",
+            "full": "also show all scores",
+        },
     )
     def do_why(self, call: CommandCall) -> bool:
-        """Explain why a resource runs where it does, or why it does not run.
-
-        With --at TIME, explain the scheduler input that this node saved at that time. The argument `full` adds all scores.
-        """
         from standfast.shell.why_and_what_if import explain_resource_placement
 
         words, form = split_output_option(call.words)

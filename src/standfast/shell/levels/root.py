@@ -13,17 +13,6 @@ drill [RSC...] [--probe ADDRESS:PORT,...] [--yes] [-o json]
 drill [RSC...] --plan [-o json]
 drill [RSC...] --at "Sun 04:00"|never [--probe ADDRESS:PORT,...]
 drill --last [-o json]"""
-_DRILL_HELP = """\
-Each service is interrupted twice, one service after the other. A drill does not start while anything is wrong, or while the loss
-of a host would leave a service down. It reverts on any problem and on Ctrl-C. It asks first. A database is moved only
-while its replica is in sync, and the drill waits until the former primary follows.
-
-  --yes                  do not ask
-  --plan                 say what would move, or why no drill would start; nothing is touched
-  --probe ADDRESS:PORT   also connect to these ports from this host; failover IPs are pinged anyway
-  --at "Sun 04:00"       run it each week, once in the cluster; never: cancel the schedule
-  --last                 the report of the last drill, on whichever node it ran
-  -o json                the report or the plan for programs"""
 
 
 class RootLevel(Level):
@@ -55,11 +44,7 @@ class RootLevel(Level):
 
     @staticmethod
     def keyword_help_page(word: str, names: Sequence[str] = ()) -> str:
-        """Return the long help page for `report` or `drill`, or "" for other words."""
-        if word == "drill" and not names:
-            from standfast.shell.help_topics import command_help
-
-            return f"{command_help(RootLevel.table[word])}\n\n{_DRILL_HELP}"
+        """Return the long help page for `report`, or "" for other words."""
         if word != "report" or names:
             return ""
         from standfast.shell.crmsh_options import REPORT_HELP
@@ -70,20 +55,23 @@ class RootLevel(Level):
         "status [bynode|inactive|ops|timing|failcounts|verbose|quiet|xml|html|noheaders|detail|brief|simple|full] [--watch]",
         "show the cluster: nodes, resources, failures",
         completes=("status",),
+        options={"--watch": "redraw the status whenever it changes"},
     )
     def do_status(self, call: CommandCall) -> bool:
-        """Print the cluster status like `crm_mon -1 -r`. With --watch, redraw it whenever it changes."""
+        """Print the cluster status like `crm_mon -1 -r`."""
         from standfast.shell.status_command import show_status
 
         return show_status(self.session, call.words)
 
-    @command("doctor [-o json]", "start here when something is wrong: what does not run, why, and what to type")
+    @command(
+        "doctor [-o json]",
+        "start here when something is wrong: what does not run, why, and what to type",
+        notes=(
+            "Doctor changes nothing. It exits with 0 if all is well or a change is under way, with 1 if something needs "
+            "attention, with 2 if a service or this node is down, and with 3 if it cannot reach the cluster."
+        ),
+    )
     def do_doctor(self, call: CommandCall) -> bool:
-        """Diagnose the cluster without changing it.
-
-        The exit code is that of a monitoring plugin: 0 healthy, 1 needs attention, 2 a service is down, 3 the
-        cluster cannot be queried.
-        """
         from standfast.shell.doctor import OK, run_doctor_command
 
         words, form = split_output_option(call.words)
@@ -174,6 +162,19 @@ class RootLevel(Level):
         "move each service to another host and back, and measure what a client notices",
         completes=("resource",),
         destructive=True,
+        notes=(
+            "Each service is interrupted twice, one service after the other. A drill does not start while anything is wrong, "
+            "or while the loss of a host would leave a service down. It reverts on any problem and on Ctrl-C. It asks first. "
+            "A database is moved only while its replica is in sync, and the drill waits until the former primary follows."
+        ),
+        options={
+            "--yes": "do not ask",
+            "--plan": "say what would move, or why no drill would start; nothing is touched",
+            "--probe ADDRESS:PORT": "also connect to these ports from this host; failover IPs are pinged anyway",
+            '--at "Sun 04:00"': "run it each week, once in the cluster; never: cancel the schedule",
+            "--last": "the report of the last drill, on whichever node it ran",
+            "-o json": "the report or the plan for programs",
+        },
     )
     def do_drill(self, call: CommandCall) -> bool:
         """Run, plan or schedule a failover drill. The manager passes the internal option `--due` to run the weekly drill."""

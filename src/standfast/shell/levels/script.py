@@ -71,13 +71,19 @@ class ScriptLevel(Level):
         "verify SCRIPT [NAME=VALUE...]",
         "show what a script would configure, and check it",
         completes=("script", "script_parameter"),
+        notes="crm script list names the scripts, and crm script show SCRIPT lists the parameters of one.",
     )
     def do_verify(self, call: CommandCall) -> bool:
         script, given = self._parse_script_call(call, "verify SCRIPT [NAME=VALUE...]")
         _pop_common_parameters(script, given)
         return self._print_and_validate_steps(script, run_script.steps_for_cluster(self.session, script, given))
 
-    @command(_RUN_USAGE, "run a script and apply its configuration", completes=("script", "script_parameter"))
+    @command(
+        _RUN_USAGE,
+        "run a script and apply its configuration",
+        completes=("script", "script_parameter"),
+        notes="crm script list names the scripts, and crm script show SCRIPT lists the parameters of one.",
+    )
     def do_run(self, call: CommandCall) -> bool:
         """Run a script. With `dry_run=yes`, only verify it."""
         script, given = self._parse_script_call(call, _RUN_USAGE)
