@@ -26,7 +26,7 @@ MODULE_FAMILIES = (("try_procedures", "try_recoveries"), ("try_migration", "try_
 SECTIONS_WITHOUT_PROCEDURE = ("Your scripts", "Differences from crmsh", "Environment and options")
 NOT_STEPS = {
     *("crm resource why", "crm resource ban", "crm cluster stop --all", "crm cluster restart --all"),
-    *("#!/bin/sh -e", "apt-get update", "apt-get -y -o Dpkg::Options::=--force-confold upgrade"),
+    *("#!/bin/sh -e", "apt-get update", "apt-get -y -o Dpkg::Options::=--force-confold --with-new-pkgs upgrade"),
     "4cb6bf web port: 80 is in force, 8080 was set on node2",
 }
 """What the pages only mention, or show as output."""

@@ -33,10 +33,7 @@ CHECKED_WITHOUT_TYPING = {
     "./run package": "`./run package --try` builds the packages in the same way, and then runs tests/packages",
     "./run image": "the stage `image` of `.ci/run long` builds it, and runs it on live hosts",
     "./run install": "tests/packages/try_install.py runs it with a prefix",
-    **dict.fromkeys(
-        ('crm database init postgresql nodes="test-node-1 test-node-2" ip=172.16.0.110', "crm database rebuild postgresql"),
-        "`./run faults --data` reads these from docs/databases.md, and types them",
-    ),
+    "crm database init postgresql ip=172.16.0.110 --copy": "test_live_long_year.py types it, with a login for its application",
     "man standfast-messages": "tests/packages checks that the page is installed, and test_docs.py that groff renders it",
 }
 

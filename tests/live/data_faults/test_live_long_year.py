@@ -252,7 +252,7 @@ def test_pair_lives_through_a_year_and_loses_only_what_a_restore_gives_up(databa
 
 
 class ShortestWay(Guide):
-    """Sets a pair up with the one command of the manual's table, on servers that have unusual settings."""
+    """Sets a pair up with the manual's one command for a new server, on servers that have unusual settings."""
 
     def set_up(self, addresses: Mapping[str, str], **_: bool) -> list[Typed]:
         init = f"crm database init {self.resource} ip={ADDRESS} app=my_shop clients=172.16.0.0/24 --copy --yes"
