@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -65,3 +66,13 @@ def test_closed_job_does_not_start(tmp_path: Path) -> None:
         return job.is_running
 
     assert not asyncio.run(run())
+
+
+@pytest.mark.slow
+def test_job_that_lowers_its_priority_after_a_raise_is_raised_again() -> None:
+    if not can_leave_idle_priority():
+        pytest.skip("needs root")
+    lowers = "os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))"
+    is_raised = "any(time.sleep(0.1) or os.sched_getscheduler(0) == os.SCHED_OTHER for _ in range(100))"
+    script = f"exec {sys.executable} -c 'import os, time; {lowers}; print({is_raised})'"
+    assert result_of(script, BackgroundJob.raise_priority).line == b"True"

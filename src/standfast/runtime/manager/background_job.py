@@ -19,6 +19,7 @@ from standfast.runtime.local_host import inherit_main_thread_priority
 OUTPUT_BYTES_MAX = 1024 * 1024
 RAISE_JOB_PRIORITY_AFTER_S = 15.0
 """A job starts at idle priority, and is raised to normal priority after this time, so that it also finishes on a busy host."""
+RAISE_AGAIN_AFTER_S = 0.5
 
 
 class JobResult(NamedTuple):
@@ -78,7 +79,11 @@ class BackgroundJob:
         self.cancel()
 
     def raise_priority(self) -> None:
-        """Give the running job the priority of an ordinary process."""
+        """Give the running job the priority of an ordinary process. That is repeated, because a new job has yet to lower it."""
+        if self._patience is not None:
+            self._patience.cancel()
+        if self.is_running and not self._is_closed:
+            self._patience = asyncio.get_running_loop().call_later(RAISE_AGAIN_AFTER_S, self.raise_priority)
         if (pid := self._pid) is None:
             return
         with contextlib.suppress(OSError):
