@@ -17,7 +17,9 @@ from standfast.diagnosis.findings.checks import find_problems, without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.engine.engine_contract import NetworkFault, PeerStatus
+from standfast.scheduler.injected_events import inject_operation
 from standfast.shell.crm_command import main as crm
+from tests.sim.readiness_rig import UNFENCED, cluster
 
 CIB = """<cib validate-with="pacemaker-3.9" epoch="1" num_updates="0" admin_epoch="0" have-quorum="1"><configuration>
 <crm_config><cluster_property_set id="o"><nvpair id="s" name="stonith-enabled" value="false"/></cluster_property_set></crm_config>
@@ -139,3 +141,21 @@ def test_checks_read_only_fields_that_the_engine_reports() -> None:
     """A renamed field would otherwise get its default, and the finding would vanish."""
     for read, reported in ((EngineFault, NetworkFault), (EnginePeer, PeerStatus)):
         assert set(read._fields) <= {field.name for field in fields(reported)}
+
+
+@pytest.mark.parametrize(
+    ("more", "commands"),
+    [
+        ("", ("crm resource ban site alpha", "crm resource cleanup fs")),
+        ("location never site -inf: beta\n", ("crm resource cleanup fs",)),
+    ],
+)
+def test_service_that_a_monitor_has_banned_everywhere_is_sent_to_another_node(more: str, commands: tuple[str, ...]) -> None:
+    text = "primitive fs ocf:heartbeat:Dummy op monitor interval=10s\nprimitive web ocf:heartbeat:Dummy\ngroup site fs web\n"
+    question = cluster(f"{UNFENCED}{text}location home site 100: alpha\n{more}")
+    root = question.root
+    for operation in ("fs_monitor_10000@alpha=6", "web_stop_0@alpha=0", "fs_stop_0@alpha=0"):
+        inject_operation(root, question.unpack(), operation, question.now_s)
+    advice = find_problems(Facts(status_reply_for_cib(root), None, lambda: root))[0].advice
+    assert advice.commands == commands
+    assert advice.outcome.endswith("start on alpha" if more else "start on beta")

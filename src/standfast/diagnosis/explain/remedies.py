@@ -64,7 +64,7 @@ from standfast.scheduler.cluster_model import FailedOperation, Node, Resource, p
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.old_data import OLD_DATA
 from standfast.scheduler.service_health import placed_with
-from standfast.scheduler.unpack.history_entries import NOT_INSTALLED, RC_NOT_INSTALLED, TIMEOUT
+from standfast.scheduler.unpack.history_entries import NOT_INSTALLED, RC_NOT_CONFIGURED, RC_NOT_INSTALLED, TIMEOUT
 
 REMEDY_SIMULATIONS_PER_STATUS_MAX = 16
 """The maximum number of remedies that are simulated for one status report. It is low because the web interface asks for the
@@ -529,11 +529,26 @@ class Advisor:
             advice = Advice(f"install what {rsc.xml_id} needs on {nodes}", (cleanup,))
         elif repair := next((text for error, text in _REPAIR_BY_SYSTEM_ERROR.items() if error in reason.lower()), ""):
             advice = Advice(repair.format(nodes=nodes, resource=rsc.xml_id), (cleanup,))
+        elif entry.interval_ms and entry.rc == RC_NOT_CONFIGURED and self._could_run_elsewhere(rsc, failures):
+            # These parameters have worked, so the fault is probably the host's. A cleanup alone would start it there again.
+            top, node = rsc.outermost_parent().xml_id, failures[-1].node.name
+            first = f"let another node take over. Then repair what made {rsc.xml_id} fail on {node}{log}"
+            advice = Advice(
+                f"{first}, and run crm resource clear {quoted(top)}", (f"crm resource ban {quoted(top)} {quoted(node)}", cleanup)
+            )
+            edit = suggested_changes.combine_edits(suggested_changes.ban(top, node), edit)
         # Any other failure gets general advice.
         # That includes a start that returned "not installed", because a bad configuration file can cause that code too.
         else:
             advice = Advice(f"repair what made {rsc.xml_id} fail on {nodes}{log}", (cleanup,))
         return _RemedyStep(RemedyInvasiveness.BY_HAND, advice, edit, is_retry=True)
+
+    def _could_run_elsewhere(self, rsc: Resource, failures: Sequence[FailedOperation]) -> bool:
+        """Return True if the resource runs once, has failed on only one node, and another node may run it."""
+        failed = {each.node.name for each in failures}
+        others = (node for node in self._cluster.nodes if node.is_available() and node.name not in failed)
+        is_single = len(failed) == 1 and rsc.outermost_parent().clone is None and rsc.bundle() is None
+        return is_single and any(not self.is_banned_from_node(rsc.xml_id, node.name) for node in others)
 
     # ---- trials ------------------------------------------------------------------------------------------------------
 

@@ -30,6 +30,16 @@ def delete_element(element_id: str) -> CibEditFunction:
     return _deletion("//rsc_location[rule/@id=$id] | //*[@id=$id]", id=element_id)
 
 
+def ban(resource: str, node: str) -> CibEditFunction:
+    def edit(root: etree._Element) -> None:
+        for constraints in root.iterfind("configuration/constraints"):
+            etree.SubElement(
+                constraints, "rsc_location", id=f"cli-ban-{resource}-on-{node}", rsc=resource, node=node, score="-INFINITY"
+            )
+
+    return edit
+
+
 def is_move_or_ban(constraint: etree._Element, resource: str) -> bool:
     """Return True if `crm resource move` or `ban` created this constraint for the resource (crm_language/move_constraints.py)."""
     name = constraint.get("id") or ""
