@@ -32,6 +32,7 @@ from standfast.host.firewalld import firewalld_rules, rules_accept_port
 from standfast.host.host_interfaces import COMMAND_TIMEOUT_S
 
 RENTED_CODE = "network.rented"
+OFF_LINK_CODE = "network.routed"
 
 InterfaceJson = Mapping[str, Any]
 """An interface as `ip -details -json address` prints it, with two extra keys.
@@ -324,7 +325,7 @@ def _address_reports(
     others = [each for each in same_subnet_links if each is not link and each.get("master") == link.get("master")]
     if link not in same_subnet_links and link.get("link_type") == "ether" and not parameters.get(ROUTED_BY_PARAMETER):
         why = "the router must look for it there by ARP; if the provider routes it to one server, set routed_by (docs/clouds.md)"
-        yield notice("network.routed", f"{resource} ({ip}) is outside the networks of {name}", why)
+        yield notice(OFF_LINK_CODE, f"{resource} ({ip}) is outside the networks of {name}", why)
     elif others and ip.version == 4 and not others[0]["settings"].get("ipv4/arp_ignore"):
         what = f"{name} and {others[0]['ifname']} are both in the network of {resource}"
         why = "each answers ARP for the other's addresses, so clients may use either cable"

@@ -29,6 +29,7 @@ from standfast.compat.status_text_resources import all_primitives
 from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role, services_in_maintenance
 from standfast.diagnosis.engine_facts import EngineFacts
+from standfast.diagnosis.evidence import REACHED_ATTRIBUTE_PREFIX
 from standfast.diagnosis.explain.english_grammar import said_of
 from standfast.diagnosis.explain.explanation import NO_FENCING_CODE, Advice
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
@@ -40,7 +41,7 @@ from standfast.diagnosis.findings.witness import describe_own_vote, nodes_withou
 from standfast.diagnosis.lone_boot_advice import LONE_BOOT_CODE, OLD_DATA_CODE
 from standfast.diagnosis.stray_services import StrayService, stray_services
 from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
-from standfast.host.address_networks import RENTED_CODE
+from standfast.host.address_networks import OFF_LINK_CODE, RENTED_CODE
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
 from standfast.host.sbd_host import SOFTDOG_CODE
@@ -83,6 +84,7 @@ _CODES_OF_HINTS = (
     UNSUPERVISED_CODE,
     UNMONITORED_CODE,
     RENTED_CODE,
+    OFF_LINK_CODE,
     SOFTDOG_CODE,
     KEY_NOT_CHANGED_CODE,
 )
@@ -155,6 +157,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         else:
             found.append(fault)
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
+    notes += _unproven_routes(reports, configuration.root)
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
     stopped = [_stopped_resource(each) for each in resources_with_restricting_target_role(situation)]
     notes += _stopped_by_default(configuration.root) if stopped else []
@@ -169,6 +172,14 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     return Diagnosis(
         code, summary, found, stopped, notes, strays, silence, unused_secrets(session, configuration.root), under_way
     )
+
+
+def _unproven_routes(reports: Sequence[Report], root: Element) -> list[Report]:
+    """Return a hint for each failover IP outside the hosts' networks, until a drill has shown that clients reach one."""
+    if root.xpath("configuration/nodes//nvpair[starts-with(@name, $prefix)]", prefix=REACHED_ATTRIBUTE_PREFIX):
+        return []
+    remedy = "If clients get no answer, add that route, or choose an address in the hosts' network. crm drill tests the route."
+    return [warning(each.code, each.what, each.why, remedy) for each in reports if each.code == OFF_LINK_CODE]
 
 
 def _stopped_by_default(root: Element) -> list[Report]:
@@ -194,6 +205,7 @@ def _summarize_calm_cluster(situation: ObservedClusterState, stopped: Sequence[S
         runs = "an administrator has stopped all services"
     elif stopped:
         runs += " except those that an administrator has stopped"
+    unwatched += "".join(f", but {each.what}" for each in notes if each.code == OFF_LINK_CODE)
     online = sum(node.online for node in situation.nodes)
     return f"{runs}, and {online} {'node is' if online == 1 else 'nodes are'} online{unwatched}"
 
