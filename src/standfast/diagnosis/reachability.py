@@ -26,19 +26,24 @@ _AGENTS_WITHOUT_SOCKETS = ("Filesystem", "LVM", "LVM-activate", "drbd")
 
 
 def unreachable_services(root: Element, services: Collection[Service]) -> Iterator[LapseJson]:
-    """Yield a lapse for each of `services` that counts as served, but has no socket that clients can reach.
+    """Yield a lapse for each of `services` that counts as served, but that clients cannot reach.
 
     A service that has never had a socket causes no lapse. It may serve in a way that no report shows, as a container does.
     """
-    needy = [each for each in services if each.parts or each.checks]
-    if not (needy and (reports := readiness_reports(root))):
+    reports = readiness_reports(root) if services else {}
+    undelivered = {(name, each.undelivered_to) for report in reports.values() for name, each in report.results.items()}
+    suspect = {name for name, holder in undelivered if holder}
+    if not (reports and (needy := [each for each in services if each.parts or each.checks or each.resource in suspect])):
         return
     primitives = {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
     addresses = {each.address.partition("/")[0] for each in services}
     for node in (each for each in present_nodes(root) if each.node in reports):
         sockets = _HolderSockets(node.node, reports, primitives, addresses)
         for service in (each for each in needy if node.serving(each) is Serving.YES):
-            if lapse := next(sockets.lapses(service), None):
+            if (service.resource, node.node) in undelivered and service.route is None:
+                text = "the network passes its own address, but not the failover IP"
+                yield lapse_as_json(service, node.node, Lapse(LapseKind.UNDELIVERED, service.resource, text))
+            elif lapse := next(sockets.lapses(service), None):
                 yield lapse_as_json(service, node.node, lapse)
 
 

@@ -53,6 +53,7 @@ class ResourceUnderTest:
     - `later_addresses` are the failover IPs that start only after this resource.
     - `has_managed_routes` is True if the cluster adds routes.
     - `is_passing` is True for a health check that succeeds on this node.
+    - `holder` is the other node on which the resource runs, if it runs on no other one and has not failed.
     """
 
     id: str
@@ -77,6 +78,7 @@ class ResourceUnderTest:
     later_addresses: tuple[str, ...] = ()
     has_managed_routes: bool = False
     is_passing: bool = False
+    holder: str = ""
 
     @property
     def opts_in(self) -> bool:
@@ -134,6 +136,7 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
         if not is_here and (not could_take_over(rsc, node, checks) or _has_target_role_stopped(rsc)):
             continue
         needed = resource_dependencies(rsc)
+        places = [place for each in copies for place in each.active_nodes]
         starts_s = [
             entry.last_change_s for entry in operation_history_on_node(cluster, rsc, node) if entry.task in _LIFECYCLE_TASKS
         ]
@@ -162,6 +165,7 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
             later_addresses=tuple(filter(None, (ip_managed_by_resource(cluster, each) for each in _later_group_members(rsc)))),
             has_managed_routes=has_managed_routes,
             is_passing=name in passing,
+            holder=places[0].name if len(places) == 1 and not (is_here or rsc.failed or rsc.pending_action) else "",
         )
 
 

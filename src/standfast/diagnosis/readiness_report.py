@@ -136,6 +136,7 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     - `listeners` are the sockets of the resource's processes, if it runs on the node.
     - `was_running` means that the resource ran on the node during the tests, so that it had its ports itself. A health check
       must also have passed.
+    - `undelivered_to` is the holder of a failover IP, if it answers this node at its own address but not at that one.
     - `closed_ports` are the listening TCP ports that the firewall closes for the clients of a failover IP on its holder.
     - `former_listeners` are the sockets that the resource has had since its start, if it has none now.
     - `checked_listeners` has the sockets of each program that a health check names, by that name or port. If a program has lost
@@ -162,6 +163,7 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     is_off_link: bool = False
     listeners: tuple[Listener, ...] = ()
     was_running: bool = False
+    undelivered_to: str = ""
     closed_ports: tuple[int, ...] = ()
     former_listeners: tuple[Listener, ...] = ()
     checked_listeners: Mapping[str, tuple[Listener, ...]] = {}

@@ -50,6 +50,7 @@ class LapseKind(StrEnum):
     PROVIDER_FAILS = "provider-fails"
     ROUTED_ELSEWHERE = "routed-elsewhere"
     # Only reachability.py finds the following kinds.
+    UNDELIVERED = "undelivered"
     NOT_LISTENING = "not-listening"
     LISTENS_ELSEWHERE = "listens-elsewhere"
     PORT_CLOSED = "port-closed"

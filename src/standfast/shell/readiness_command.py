@@ -45,7 +45,7 @@ def unit_state_by_node(session: CommandContext, unit: str, nodes: Collection[str
     return {node: report.units[unit] for node, report in reports.items() if unit in report.units}
 
 
-def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:
+def rerun_readiness_tests_if_cheap(session: CommandContext, limit_s: int = READINESS_RERUN_TIMEOUT_S) -> None:
     """Make the nodes repeat the readiness tests that only read, if the cluster is small and idle.
 
     Do nothing if the user lacks permission to request these tests.
@@ -57,7 +57,7 @@ def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:
     if nodes and len(root.findall("configuration/resources//primitive")) <= RESOURCES_FOR_READINESS_RERUN_MAX:
         with contextlib.suppress(Refused):
             if session.cluster.wait(READINESS_POLL_INTERVAL_S):
-                ReadinessRequester(session.cluster.call).read(nodes, READINESS_RERUN_TIMEOUT_S)
+                ReadinessRequester(session.cluster.call).read(nodes, limit_s)
 
 
 def problems_and_risks(

@@ -9,6 +9,8 @@ from standfast.diagnosis.firewall_rules import may_redirect
 from standfast.diagnosis.reachability import unreachable_services
 from standfast.diagnosis.readiness_report import Listener, ReadinessReport, ResourceResult, encode_report
 from standfast.diagnosis.served_services import configured_services
+from standfast.runtime.readiness import delivery_test
+from standfast.runtime.readiness.host_network import HostNetworkSnapshot
 from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
 
 LOOPBACK = (Listener(5432, "tcp", "127.0.0.1"),)
@@ -110,3 +112,31 @@ def test_passing_check_is_not_believed_if_its_program_listens_only_on_the_standb
     assert not lapses(text, alpha=dead, beta=report(ssh, *EVERYWHERE, ok={})), "the check is about another program"
     assert not lapses(text, alpha=report(ssh, ok={"was_running": False}), beta=serving), "the report is from before a repair"
     assert not lapses(CHECKED.format("meta readiness-ignore=sockets"), alpha=dead, beta=serving)
+
+
+def test_address_that_the_network_does_not_deliver_is_unreachable_only_on_the_tested_holder() -> None:
+    text = "primitive vip IPaddr2 params ip=10.0.0.9\nlocation home vip 10: alpha\n"
+    found = lapses(text, alpha=report(), beta=report(vip={"undelivered_to": "alpha"}))
+    assert found == ["the network passes its own address, but not the failover IP"]
+    assert not lapses(text, alpha=report(vip={"undelivered_to": "beta"}), beta=report())
+
+
+@pytest.mark.parametrize(
+    ("address", "nic", "answers", "is_undelivered"),
+    [
+        ("10.0.0.9", "", [{"10.0.0.1"}] * 5, True),
+        ("10.0.0.9", "", [{"10.0.0.1"}, {"10.0.0.1", "10.0.0.9"}], False),
+        ("10.0.0.9", "", [{"10.0.0.1"}, set()], False),
+        ("10.0.0.9", "lo", [], False),
+        ("10.9.9.9", "", [], False),
+    ],
+)
+def test_delivery_fails_only_if_the_holder_always_answers_for_itself_and_never_for_the_address(
+    monkeypatch: pytest.MonkeyPatch, address: str, nic: str, answers: list[set[str]], is_undelivered: bool
+) -> None:
+    network = HostNetworkSnapshot("beta")
+    network._routes_by_version = {4: [{"dst": "10.0.0.0/24", "dev": "eth0", "prefsrc": "10.0.0.2"}], 6: []}
+    left = iter(answers)
+    monkeypatch.setattr(delivery_test, "ask_by_arp", lambda *_: next(left))
+    test = delivery_test.DeliveryTest(network, {"alpha": ["fd00::1", "192.0.2.1", "10.0.0.1"]})
+    assert test.is_undelivered(address, nic, "alpha") is is_undelivered

@@ -27,7 +27,7 @@ from standfast.controller.observers.observer_effects import (
 )
 from standfast.diagnosis.reachability import unreachable_services
 from standfast.diagnosis.readiness_report import RequestedStep, attribute_of_online_nodes, decode_request
-from standfast.diagnosis.served_services import configured_services
+from standfast.diagnosis.served_services import LapseKind, configured_services
 from standfast.executor.executor_effects import PostponeFenceMonitors
 
 FIRST_TESTS_DELAY_US = 50 * US_PER_S
@@ -158,7 +158,9 @@ class ReadinessSchedule:
             self._schedule.on_cluster_changed(now_us)
         if not self._is_report_judged and attribute_of_online_nodes(root, READINESS_ATTRIBUTE).get(self._local) == self._report:
             self._is_report_judged = True
-            if any(each["node"] == self._local for each in unreachable_services(root, configured_services(root).values())):
+            lapses = unreachable_services(root, configured_services(root).values())
+            # The standbys test the delivery, and the holder tests its sockets.
+            if any((each["node"] == self._local) != (each["kind"] == LapseKind.UNDELIVERED) for each in lapses):
                 self._schedule.run_by(now_us + RETEST_INTERVAL_US)
         due_us = self._schedule.next_run_at_us
         if due_us is None:

@@ -29,6 +29,10 @@ if TYPE_CHECKING:
 _URL = re.compile(r"\w+://")
 EXPLAINED_OUTAGES_MAX = 20
 """Causes are looked up for at most this many services that are down. The rest probably have the same causes."""
+_UNDELIVERED_ADVICE = Advice(
+    "in a cloud, the provider must route the address: set routed_by (docs/clouds.md), or follow docs/openstack.md. Otherwise"
+    " allow the address on the ports of all nodes, in the anti-spoofing filter of the hypervisor or the switch"
+)
 _REPAIR_BY_UNREACHABLE_KIND = {
     "not-listening": "run crm resource restart {quoted}; then find out why its monitor has missed the end of its server",
     "listens-elsewhere": "on every node, let {subject} listen on all addresses, and restart it",
@@ -182,6 +186,9 @@ def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
         has_token = route["routed_by"] == DriverName.HETZNER
         advice = Advice(f"check the credentials, and that {node} reaches the API{token if has_token else ''}")
         return OutageAnalysis(OutageHeadline((cause,)), advice=advice)
+    if lapse["kind"] == "undelivered":
+        cause = f"another node gets answers from {node} at its own address, but none at the failover IP: the network filters it"
+        return OutageAnalysis(OutageHeadline((cause,)), advice=_UNDELIVERED_ADVICE)
     if repair := _REPAIR_BY_UNREACHABLE_KIND.get(lapse["kind"]):
         accept = f"If clients reach it in another way, add sockets to the meta attribute readiness-ignore of {subject}"
         advice = Advice(f"{repair.format(node=node, subject=subject, quoted=quoted(subject))}. {accept}")

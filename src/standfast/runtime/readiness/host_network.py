@@ -1,4 +1,4 @@
-"""Reads the interfaces, listening sockets and firewall of this host for the readiness tests. It sends no packet."""
+"""Reads the interfaces, listening sockets and firewall of this host for the readiness tests."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import errno
 import json
 import socket
 import subprocess
+from collections.abc import Mapping
 from functools import cached_property
 from ipaddress import ip_address, ip_network
 from typing import Any
@@ -99,19 +100,18 @@ class HostNetworkSnapshot:
         except OSError:
             return None
 
-    def _interface_for(self, address: str) -> str:
-        """Return the interface of the most specific connected network that contains the address, or "" if there is none."""
+    def connected_route(self, address: str) -> Mapping[str, Any]:
+        """Return the route of the most specific connected network that contains the address, or nothing if there is none."""
         try:
             wanted = ip_address(address)
         except ValueError:
-            return ""
-        found = []
-        for route in self._routes:
-            if "dev" in route and "gateway" not in route and route["dst"] != "default":
-                network = ip_network(route["dst"], strict=False)
-                if wanted in network:
-                    found.append((network.prefixlen, str(route["dev"])))
-        return max(found, default=(0, ""))[1]
+            return {}
+        connected = (each for each in self._routes if "dev" in each and "gateway" not in each and each["dst"] != "default")
+        found = [(network, each) for each in connected if wanted in (network := ip_network(each["dst"], strict=False))]
+        return max(found, key=lambda pair: (pair[0].prefixlen, pair[1]["dev"]))[1] if found else {}
+
+    def _interface_for(self, address: str) -> str:
+        return str(self.connected_route(address).get("dev", ""))
 
     def _default_interface(self) -> str:
         routes = sorted(self._routes, key=lambda route: route["dst"] != "default")

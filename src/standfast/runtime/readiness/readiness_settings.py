@@ -14,6 +14,7 @@ class ReadinessSettings(Struct, frozen=True):
     - `requests` are the new requests that this run answers. If there are any, the tests run at normal priority.
     - `answered` are the attribute values of these requests, and of earlier ones that have not been withdrawn.
     - `started_s` and `stopped_s` say when each resource's last start and stop on this node ended. The CIB lacks these times.
+    - `peer_addresses` are the cluster addresses of each node. The test process adds them itself.
     """
 
     agents: Settings
@@ -26,3 +27,4 @@ class ReadinessSettings(Struct, frozen=True):
     answered: tuple[str, ...] = ()
     started_s: dict[str, float] = {}
     stopped_s: dict[str, float] = {}
+    peer_addresses: dict[str, list[str]] = {}

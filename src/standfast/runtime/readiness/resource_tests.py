@@ -39,6 +39,7 @@ from standfast.host import secret_files
 from standfast.host.installed_agents import LOCAL_AGENT_DIRECTORIES
 from standfast.runtime.readiness import server_commands
 from standfast.runtime.readiness.checked_programs import checked_listeners
+from standfast.runtime.readiness.delivery_test import DeliveryTest
 from standfast.runtime.readiness.fence_logins import FenceDeviceLogin
 from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetworkSnapshot
 from standfast.runtime.readiness.named_files import ResourceFileAndPortTester
@@ -72,6 +73,7 @@ class ResourceReadinessTests:
         self._fencing = fencing
         self._online = online
         self._network = HostNetworkSnapshot(self._node)
+        self._delivery = DeliveryTest(self._network, settings.peer_addresses)
         self._now_s = int(time.time())
 
     def run(self, subject: ResourceUnderTest, memory: SavedResourceState) -> ResourceResult:
@@ -218,6 +220,8 @@ class ResourceReadinessTests:
             result = replace(result, is_off_link=self._network.is_off_link(address))
         if resource.started_s is not None:
             result = replace(result, closed_ports=self._network.closed_ports_at(address))
+        elif resource.holder and self._delivery.is_undelivered(address, resource.parameters.get("nic", ""), resource.holder):
+            result = replace(result, undelivered_to=resource.holder)
         version = 6 if ":" in address else 4
         if not resource.has_managed_routes and not named.is_ignored("/proc/net/route"):
             result = replace(result, has_default_route=self._network.has_default_route(version))

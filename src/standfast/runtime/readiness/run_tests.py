@@ -19,8 +19,9 @@ import msgspec
 from lxml import etree
 
 from standfast.base.report import Refused
-from standfast.client.daemon_connection import Connection
+from standfast.client.daemon_connection import Connection, engine_status
 from standfast.compat.date_text import parse_ctime
+from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
 from standfast.diagnosis.readiness_plan import resources_to_test
 from standfast.diagnosis.readiness_report import (
@@ -118,6 +119,8 @@ def main() -> None:
         sys.exit(refused.reports[0].as_one_line())
     root = etree.fromstring(xml.encode(), etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True))
     now_s = int(time.time())
+    peers = EngineFacts.from_json(engine_status()).peers
+    settings = msgspec.structs.replace(settings, peer_addresses={each.name: [ip for ip, _ in each.links] for each in peers})
     report = run_tests(settings, SchedulerInput(root, now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff))
     sys.stdout.write(f"\n{encode_report(report)}\n")
 

@@ -12,23 +12,31 @@ from standfast.client.readiness_requests import are_nodes_taking_turns
 from standfast.crm_language.configuration import outermost_container
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.units import UNSUPERVISED_CODE, UnitUse, unit_findings
+from standfast.diagnosis.reachability import unreachable_services
 from standfast.diagnosis.readiness_report import reported_units
 from standfast.diagnosis.served_services import configured_services
 from standfast.shell.command_context import CommandContext
 from standfast.shell.readiness_command import rerun_readiness_tests_if_cheap
 
+ROUTINE_REFRESH_TIMEOUT_S = 5
+"""How long a diagnosis waits for new reports if the old ones show no fault. Nagios gives many plugins only 10 s."""
+
 
 def refresh_readiness_reports(session: CommandContext) -> None:
     """Ask the nodes again if their reports, which may be minutes old, matter for a diagnosis.
 
-    They do if a failover IP has a service whose sockets may have gone, or if they show a fault that may have been mended since.
+    They do if they show a fault that may have been mended since, or if a failover IP has a service whose sockets may have gone.
     """
     root = session.cluster.cib()
-    has_sockets = any(each.parts or each.checks for each in configured_services(root).values())
-    # A new request from this node would replace that of a running drill or readiness test.
-    is_wanted = has_sockets and not are_nodes_taking_turns(root)
-    if is_wanted or any(each.code != UNSUPERVISED_CODE for each in configured_unit_findings(root)):
+    services = configured_services(root).values()
+    if are_nodes_taking_turns(root):
+        return  # A new request from this node would replace that of a running drill or readiness test.
+    if any(unreachable_services(root, services)) or any(
+        each.code != UNSUPERVISED_CODE for each in configured_unit_findings(root)
+    ):
         rerun_readiness_tests_if_cheap(session)
+    elif any(each.parts or each.checks for each in services):
+        rerun_readiness_tests_if_cheap(session, ROUTINE_REFRESH_TIMEOUT_S)
 
 
 def configured_unit_findings(root: Element) -> list[Finding]:
