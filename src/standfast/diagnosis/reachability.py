@@ -10,7 +10,13 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from standfast.base.primitive_settings import agent_of, listed_words, meta_attributes_of
-from standfast.diagnosis.readiness_report import READINESS_IGNORE_SETTING, Listener, ReadinessReport, readiness_reports
+from standfast.diagnosis.readiness_report import (
+    READINESS_IGNORE_SETTING,
+    REPORTED_LISTENERS_MAX,
+    Listener,
+    ReadinessReport,
+    readiness_reports,
+)
 from standfast.diagnosis.served_services import Lapse, LapseKind, Service, Serving, lapse_as_json, present_nodes
 
 if TYPE_CHECKING:
@@ -61,7 +67,9 @@ class _HolderSockets:
         parts = [each.resource for each in service.parts]
         parts = [name for name in parts if agent_of(self._primitives[name])[2] not in _AGENTS_WITHOUT_SOCKETS]
         address = self._own.results.get(service.resource)
-        closed = () if address is None else address.closed_ports
+        if address is None or not address.was_running:
+            return  # The report is from before the takeover, when a server may have been stopped on purpose.
+        closed = address.closed_ports
         for name in filter(self._is_judged, parts):
             yield from self._silent_part(name)
         if parts and all(self._is_judged(name) and self._own.results[name].listeners for name in parts):
@@ -93,8 +101,9 @@ class _HolderSockets:
     def _deserted_ports(self, expected: Iterable[Listener]) -> str:
         """Name the ports at which `expected` would take clients, or return "" if any program on the holder takes some there."""
         ports = {each[:2] for each in expected if self._takes_clients(each)}
-        is_served = any(each[:2] in ports and self._takes_clients(each) for each in self._own.listeners)
-        return "" if is_served or not ports else _name_ports(port for port, _ in ports)
+        present = (*self._own.listeners, *self._own.systemd_listeners)
+        is_served = any(each[:2] in ports and self._takes_clients(each) for each in present)
+        return "" if is_served or not ports or len(present) >= REPORTED_LISTENERS_MAX else _name_ports(port for port, _ in ports)
 
     def _hidden_parts(self, names: Sequence[str], closed: Collection[int]) -> Iterator[Lapse]:
         """Yield a lapse if all sockets of the parts are bound to other addresses, or are behind the firewall."""

@@ -26,6 +26,8 @@ The limit is needed because the reports are stored in the CIB of every node.
 """
 DECOMPRESSED_REPORT_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of a decompressed report, so that a damaged attribute cannot exhaust the memory."""
+REPORTED_LISTENERS_MAX = 256
+"""The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
 READINESS_IGNORE_SETTING = "readiness-ignore"
 FILE_MISSING = "missing"
 FILE_PRESENT = "present"
@@ -237,7 +239,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `action_limit` is how many operations the node runs at once.
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
     - `units` describes the systemd units of the resources, and those that the requests have asked about.
-    - `listeners` are the sockets of all programs on the node.
+    - `listeners` are the sockets of all programs on the node, except for `systemd_listeners`, which systemd holds for units.
     - `data` answers the requests' queries, by their `place`. A place that could not be read is missing.
     """
 
@@ -249,6 +251,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     units: Mapping[str, UnitState] = {}
     listeners: tuple[Listener, ...] = ()
     data: Mapping[str, StoredData] = {}
+    systemd_listeners: tuple[Listener, ...] = ()
 
 
 class RequestedStep(StrEnum):

@@ -119,9 +119,8 @@ def test_run_that_never_ends_is_cancelled() -> None:
 def test_holder_of_an_unreachable_service_is_soon_tested_again() -> None:
     node = running()
     text = f"{UNFENCED}primitive vip IPaddr2 params ip=10.0.0.9\nprimitive web systemd:web\ngroup site vip web\n"
-    report = encode_report(
-        ReadinessReport({"web": ResourceResult("", was_running=True, listeners=(Listener(80, "tcp", "::1"),))})
-    )
+    web = ResourceResult("", was_running=True, listeners=(Listener(80, "tcp", "::1"),))
+    report = encode_report(ReadinessReport({"vip": ResourceResult("", was_running=True), "web": web}))
     node.end(report.encode())
     node.root = with_attribute(cluster(text), "alpha", READINESS_ATTRIBUTE, report).root
     node.root.set("epoch", "1")

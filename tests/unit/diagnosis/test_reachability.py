@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.base.node_attributes import READINESS_ATTRIBUTE
 from standfast.diagnosis.firewall_rules import may_redirect
@@ -32,7 +33,7 @@ location home vip 10: alpha
 
 
 def report(*listeners: Listener, **results: dict[str, object]) -> ReadinessReport:
-    running = {name: ResourceResult("", **{"was_running": True, **fields}) for name, fields in results.items()}
+    running = {name: ResourceResult("", **{"was_running": True, **fields}) for name, fields in {"vip": {}, **results}.items()}
     return ReadinessReport(running, listeners=listeners)
 
 
@@ -111,6 +112,8 @@ def test_passing_check_is_not_believed_if_its_program_listens_only_on_the_standb
     assert not lapses(text, alpha=serving, beta=dead)
     assert not lapses(text, alpha=dead, beta=report(ssh, *EVERYWHERE, ok={})), "the check is about another program"
     assert not lapses(text, alpha=report(ssh, ok={"was_running": False}), beta=serving), "the report is from before a repair"
+    assert not lapses(text, alpha=report(ssh, ok={}, vip={"was_running": False}), beta=serving), "or from before the takeover"
+    assert not lapses(text, alpha=replace(dead, systemd_listeners=EVERYWHERE), beta=serving), "systemd holds its socket"
     assert not lapses(CHECKED.format("meta readiness-ignore=sockets"), alpha=dead, beta=serving)
 
 

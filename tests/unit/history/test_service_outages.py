@@ -339,7 +339,7 @@ def test_start_of_a_replica_is_no_takeover() -> None:
 def test_headline_names_a_service_that_clients_cannot_reach() -> None:
     site = Site(*EVERYWHERE)
     result = ResourceResult("", was_running=True, listeners=(Listener(80, "tcp", "127.0.0.1"),))
-    report = encode_report(ReadinessReport({"web": result}))
+    report = encode_report(ReadinessReport({"vip": ResourceResult("", was_running=True), "web": result}))
     site.cluster.shell.force(f"node status-attr n1 set '{READINESS_ATTRIBUTE}' {report}")
     site.cluster.run(1)
     assert site.headline() == "vip is not served on n1: web listens only on 127.0.0.1 port 80"

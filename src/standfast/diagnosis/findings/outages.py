@@ -34,7 +34,8 @@ _UNDELIVERED_ADVICE = Advice(
     " allow the address on the ports of all nodes, in the anti-spoofing filter of the hypervisor or the switch"
 )
 _REPAIR_BY_UNREACHABLE_KIND = {
-    "not-listening": "run crm resource restart {quoted}; then find out why its monitor has missed the end of its server",
+    "not-listening": "restart it, in maintenance by hand, and otherwise with crm resource restart {quoted}; then find out"
+    " why no monitor has noticed the end of its server",
     "listens-elsewhere": "on every node, let {subject} listen on all addresses, and restart it",
     "port-closed": "open that on every node; nft list ruleset shows the rules",
     "check-misleads": "start that server on {node}, listening on all addresses. Then make {subject} fail while it is down:"

@@ -12,10 +12,8 @@ from pathlib import Path
 
 from standfast.base.agent_names import full_unit_name
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
-from standfast.diagnosis.readiness_report import Listener
+from standfast.diagnosis.readiness_report import REPORTED_LISTENERS_MAX, Listener
 
-REPORTED_LISTENERS_MAX = 256
-"""The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
 EPHEMERAL_PORT_MIN = 32768
 """The kernel's default. Servers listen below it even on a host whose ip_local_port_range begins lower (ip-sysctl.rst)."""
 _PROCESS_NAME_CHARS_MAX = 15
@@ -37,8 +35,10 @@ class ListeningSockets:
 
     def of_host(self) -> tuple[Listener, ...]:
         """Return the sockets that a starting service would find in its way. systemd hands its own over to their services."""
-        of_systemd = set(_socket_inodes(["1"])) if os.path.isdir("/run/systemd/system") else set()
-        return self._reportable(inode for inode in self.by_inode if inode not in of_systemd)
+        return self._reportable(inode for inode in self.by_inode if inode not in self._inodes_of_systemd)
+
+    def of_systemd(self) -> tuple[Listener, ...]:
+        return self._reportable(inode for inode in self.by_inode if inode in self._inodes_of_systemd)
 
     def of_resource(self, resource: ResourceUnderTest, *, is_unit: bool) -> tuple[Listener, ...]:
         """Return the sockets of the resource's processes.
@@ -73,6 +73,10 @@ class ListeningSockets:
         chosen = range(max(low, EPHEMERAL_PORT_MIN), high + 1)
         found = {self.by_inode[inode] for inode in inodes}
         return tuple(sorted(each for each in found if each.port not in chosen))[:REPORTED_LISTENERS_MAX]
+
+    @cached_property
+    def _inodes_of_systemd(self) -> set[str]:
+        return set(_socket_inodes(["1"])) if os.path.isdir("/run/systemd/system") else set()
 
     @cached_property
     def _pids(self) -> list[str]:

@@ -219,7 +219,7 @@ class ResourceReadinessTests:
         else:
             result = replace(result, is_off_link=self._network.is_off_link(address))
         if resource.started_s is not None:
-            result = replace(result, closed_ports=self._network.closed_ports_at(address))
+            result = replace(result, was_running=True, closed_ports=self._network.closed_ports_at(address))
         elif resource.holder and self._delivery.is_undelivered(address, resource.parameters.get("nic", ""), resource.holder):
             result = replace(result, undelivered_to=resource.holder)
         version = 6 if ":" in address else 4
@@ -253,6 +253,9 @@ class ResourceReadinessTests:
 
     def listeners_of_host(self) -> tuple[Listener, ...]:
         return self._network.sockets.of_host()
+
+    def listeners_of_systemd(self) -> tuple[Listener, ...]:
+        return self._network.sockets.of_systemd()
 
     def _installation_problem(self, resource: ResourceUnderTest, unit_files: Sequence[str]) -> Problem | None:
         """Return a problem if the agent or the unit is missing, or if the unit is masked."""

@@ -82,6 +82,7 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
         settings.has_own_limit,
         units=unit_states(units),
         listeners=tests.listeners_of_host(),
+        systemd_listeners=tests.listeners_of_systemd(),
         data=_stored_data(decode_request(each).data for each in settings.answered),
     )
 
