@@ -160,6 +160,16 @@ def test_roll_patches_the_standby_first_and_moves_the_service_once(script, kind)
     cluster.assert_nothing_remains()
 
 
+def test_host_of_the_replica_goes_first_even_if_it_has_more_services():
+    """A hook may upgrade the server, and an older replica need not understand a newer primary."""
+    cluster = Patching(DATABASE, "witness")
+    for name in ("one", "two", "three"):
+        assert cluster.crm(f"configure primitive {name} ocf:heartbeat:Dummy", is_forced=True)[0]
+        assert cluster.crm(f"configure location {name}-home {name} 500000: n{cluster.standby}", is_forced=True)[0]
+    cluster.run(10)
+    assert f"1. n{cluster.standby}: hands over one, two and three" in cluster.roll("--plan", is_forced=True)[1]
+
+
 def test_preferred_host_that_comes_back_broken_does_not_get_the_service():
     cluster = Patching()
     assert cluster.crm("configure rsc_defaults resource-stickiness=100")[0]

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -115,7 +116,10 @@ def _refusal(obstacles: Sequence[Obstacle], remedy: str) -> Refused:
 
 
 def _nodes_in_order(session: CommandContext, situation: ObservedClusterState, names: Sequence[str]) -> tuple[str, ...]:
-    """Return the hosts to roll, those with the fewest services first. Raise Refused if one cannot take a turn."""
+    """Return the hosts to roll, those with the fewest services first. Raise Refused if one cannot take a turn.
+
+    A host with a database's primary comes last, because a hook may upgrade the server, and a replica must not be the older one.
+    """
     members = {node.name: node for node in situation.nodes if node.kind == "member"}
     levels = {each["node"]: int(each["level"]) for each in session.cluster.call("releases")["nodes"]}
     for name in names or members:
@@ -125,8 +129,9 @@ def _nodes_in_order(session: CommandContext, situation: ObservedClusterState, na
             raise _refusal([Obstacle("", f"{name} is {'in maintenance' if members[name].online else 'offline'}")], "crm doctor")
         if levels.get(name, 0) < ROLL_LEVEL:
             raise _refusal([Obstacle("", f"the release on {name} knows no roll")], "upgrade Standfast there first")
-    hosts = list(host_by_service(situation).values())
-    return tuple(sorted(dict.fromkeys(names or members), key=hosts.count))
+    hosts = host_by_service(situation)
+    services, primaries = Counter(hosts.values()), Counter(hosts[top.id] for top in situation.resources if top.kind == "clone")
+    return tuple(sorted(dict.fromkeys(names or members), key=lambda node: (primaries[node], services[node])))
 
 
 def _describe_plan(situation: ObservedClusterState, kind: RollKind, nodes: Sequence[str]) -> list[str]:

@@ -132,7 +132,8 @@ class ClusterLevel(Level):
         completes=("node",),
         destructive=True,
         notes=(
-            "The host with the fewest services goes first. Each host runs its own /etc/standfast/roll-hook, if it has one. "
+            "The host with the fewest services goes first, and that of a database's primary last. "
+            "Each host runs its own /etc/standfast/roll-hook, if it has one. "
             "The roll stops at the first failure, and continues while this host reboots."
         ),
         options={
