@@ -17,6 +17,7 @@ from tests.checker.causes import (
     left_running,
     may_act,
     outranked,
+    requested_move,
     wins_fencing_race,
 )
 from tests.checker.configuration import Role
@@ -229,10 +230,12 @@ def _justified_stops(facts: Facts, role: Role, node: str) -> Times:
 
 
 def _handovers(facts: Facts, role: Role) -> Times:
-    """Return the moments at which the role, or one that is tied to it, began to follow its address to a better host."""
+    """Return the moments at which the role, or one that is tied to it, began to leave for a better or a requested host."""
     roles = facts.related(role)
     places = product(filter(facts.is_address, roles), facts.workers)
-    return union(facts.stops(each, node) & outranked(facts, address, node) for address, node in places for each in roles)
+    preferred = [facts.stops(each, node) & outranked(facts, address, node) for address, node in places for each in roles]
+    requested = [facts.stops(each, node) & requested_move(facts, each, node) for each, node in product(roles, facts.workers)]
+    return union(preferred + requested)
 
 
 def wanted_services(facts: Facts) -> Iterator[Claim]:

@@ -55,3 +55,11 @@ def test_lost_node_is_fenced_after_its_delay_once_its_maintenance_ends(
 def test_fast_address_moves_once_a_dead_manager_is_given_up(drop_s: float, add_s: float, *, is_reported: bool) -> None:
     history = f"50-70 dead n1 manager; {drop_s} drop n1 vip; {add_s} add n2 vip"
     assert has_outage("trio silence_s=0 timeout_s=1.5 vip", history, "vip") == is_reported
+
+
+@pytest.mark.parametrize(("start_s", "is_reported"), [(80.4, False), (90, True)])
+def test_requested_move_has_the_deadline_of_a_repair_once_its_target_is_back(start_s: float, *, is_reported: bool) -> None:
+    """From seed 29600080."""
+    history = f"""20-80 off n2; 30 on n1 move app from n1; 30 on n1 move app from n3
+        ; 80.2 stop n1 app; {start_s} start n2 app"""
+    assert has_outage("trio app", history, "app") == is_reported
