@@ -35,6 +35,8 @@ DAYS = {
     "pause that ends the lease": f"{PAIR} resources=vip; at 4s stop 2; at 6s freeze 1 until 16s thaw 1; safety 18s",
     "pause for which the peer gives the holder up": f"{BESIDE_A_STANDBY}; at 10s freeze 1 until 15600ms thaw 1; safety 17s",
     "pause that barely ends the lease": f"{BESIDE_A_STANDBY}; at 10s freeze 1 until 16600ms thaw 1; safety 18s",
+    "pause that barely ends the lease while a bystander dies": """nodes=3 fencing=yes addresses=1 clients=1 resources=vip+app
+        ; at 10s freeze 1 until 16780ms thaw 1; at 13s power 2; safety 20s""",
     "long pause beside a standby": f"{BESIDE_A_STANDBY}; at 10s freeze 1 until 22s thaw 1; safety 24s",
     "unplugged holder": f"{PAIR} resources=vip+app; at 6s carrier 1 off until 16s carrier 1 on; safety 17s",
     "holder whose port blocks after a bounce": f"""{PAIR} resources=vip+app
@@ -61,6 +63,10 @@ DAYS = {
         ; at 3s standby 1 2 on; at 34s power 3 until 43s start 3; safety 43s""",
     "hung engine of a routed holder": """nodes=2 two_node=yes clients=0 parts=routing-provider
         ; at 10s pause 1 engine until 16s resume 1; safety 17s""",
+    "engine of a routed holder that resumes before its lease ends": """nodes=2 two_node=yes clients=0 parts=routing-provider
+        ; at 10s pause 1 engine until 12400ms resume 1; safety 15s""",
+    "hung engine of a holder whose peer's engine resumes later": f"""{PAIR} resources=vip
+        ; at 5s pause 2 engine until 18s resume 2; at 10s pause 1 engine; safety 22s""",
     "hung engine of the last node": f"{PAIR} resources=vip+app; {LAST_ENGINE_HANGS}",
     "hung engine of the last routed node": f"{ROUTED_PAIR}; {LAST_ENGINE_HANGS}",
     "routed address that returns as its peer boots": """nodes=2 two_node=yes clients=1 parts=routing-provider

@@ -380,6 +380,8 @@ class PeerStatus:
     mtus: tuple[int, ...] = ()
     """The path MTU to the node for each link number, or 0 if it is unknown."""
     is_witness: bool = False
+    has_answered_ping: bool = False
+    """True if the node's host has answered a ping since the node fell silent."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -311,12 +311,20 @@ class OutageOnset:
 class NodeLossTimestamps:
     """When the cluster layer last heard from a lost node, and when it declared the node down. 0 means unknown.
 
-    With `is_earliest`, the last heartbeat may also have come at any time after `heard_us`.
+    With `is_earliest`, the last heartbeat may also have come at any time after `heard_us`. `is_host_up` is True if the
+    node's host has answered a ping since that heartbeat.
     """
 
     heard_us: int = 0
     lost_us: int = 0
     is_earliest: bool = False
+    is_host_up: bool = False
+
+    @classmethod
+    def from_ages(cls, now_us: int, silent_ms: int, lost_ms: int, *, is_host_up: bool) -> NodeLossTimestamps:
+        """Convert what the engine's status says about a peer. An age of 0 means unknown there too."""
+        heard_us, lost_us = (now_us - age_ms * US_PER_MS if age_ms else 0 for age_ms in (silent_ms, lost_ms))
+        return cls(heard_us, lost_us, is_host_up=is_host_up)
 
 
 @dataclass(frozen=True, slots=True)
@@ -370,6 +378,9 @@ class TakeoverTimeline:
         elif is_known and known.is_earliest:
             basis = UNSEEN_LOSS_BASIS.format(node=self.outage.node)
             facts["uncertain_ms"] = rounded_ms(self.outage.began_us - known.heard_us)
+        elif is_known and known.is_host_up and self.routed_us:
+            basis = f"from the last heartbeat of {self.outage.node}, whose host may have served until the route moved"
+            facts["uncertain_ms"] = rounded_ms(self.routed_us - known.heard_us)
         elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
         ended_us = max(self.served_us, self.routed_us, self.unrouted_until_us)

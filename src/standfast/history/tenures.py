@@ -295,7 +295,8 @@ class TenureReader:
         if release is None or tenure.release is None:
             return self._with_earlier_reboots(tenure, claim)
         # An engine that resumes after a hang dates its peers' last heartbeats by that moment, when they were no members.
-        is_misdated = not self._nodes[successor.node].view_at(claim.earliest_us).may_have(tenure.node)
+        sides = (successor.node, tenure.node), (tenure.node, successor.node)
+        is_misdated = not all(self._nodes[node].view_at(claim.earliest_us).may_have(peer) for node, peer in sides)
         may_be_late = is_misdated or tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
         if not (tenure.is_lapsed or (may_be_late and release.earliest_us + RANGE_US_MIN < claim.earliest_us)):
             return claim

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.ids import US_PER_S
 from standfast.base.report import LogReport
 from standfast.controller.node_effects import ClientRequested, ReplyToClient
 from standfast.controller.observers import observer_effects as fx
@@ -55,8 +55,8 @@ class PassiveObservers(SimulatedObservers):
         if host.engine is None or host.is_paused:
             return {}
         return {
-            names.get(str(peer.node), peer.name): NodeLossTimestamps(
-                *(now_us - ms * US_PER_MS if ms else 0 for ms in (peer.silent_ms, peer.lost_ms))
+            names.get(str(peer.node), peer.name): NodeLossTimestamps.from_ages(
+                now_us, peer.silent_ms, peer.lost_ms, is_host_up=peer.has_answered_ping
             )
             for peer in host.engine.status(now_us).peers
         }

@@ -161,5 +161,7 @@ class CheckLeaseExpiry:
     """Tells a failover IP to check whether its lifetime in the kernel (its lease) has run out.
 
     If a lease or deadline has passed, the state machine gets this check before any other input. A process that was frozen
-    therefore notices the expiry before it acts.
+    therefore notices the expiry before it acts. `overslept_us` is how long ago the keeper's timer was due.
     """
+
+    overslept_us: int = 0

@@ -56,7 +56,7 @@ The kernel may end a lifetime up to 20 ms early (ADDRCONF_TIMER_FUZZ_MINUS in in
 """
 
 EXPIRY_LATENESS_IMPLYING_STALL_US = 300 * US_PER_MS
-"""If the expiry of a failover IP's lease is noticed more than this late, the process or the host must have been paused."""
+"""If the end of a lease, or an earlier timer, is noticed more than this late, the process or the host has been paused."""
 
 
 class LeaseTerms(NamedTuple):
@@ -162,13 +162,16 @@ class Lease:
         """Return True if more than half of the time from the renewal's due date to the end of the lifetime has passed."""
         return 2 * (now_us - self.renewed_us) > (self.put.valid_s or 0) * US_PER_S + max(0, self.period_us)
 
-    def expiry_reason(self, now_us: int, member_until_us: int) -> ExitReason | None:
-        """Return why this node may no longer keep the address, or None if it still may."""
+    def expiry_reason(self, now_us: int, member_until_us: int, overslept_us: int) -> ExitReason | None:
+        """Return why this node may no longer keep the address, or None if it still may.
+
+        `overslept_us` is how long ago the keeper's timer was due. It reveals a pause that has only just outlasted the lease.
+        """
         late_us = now_us - self.valid_until_us(member_until_us)
         if late_us < 0:
             return None
         since_s = (now_us - self.renewed_us) / US_PER_S
-        return lease_expiry_reason(since_s, was_paused=late_us > EXPIRY_LATENESS_IMPLYING_STALL_US)
+        return lease_expiry_reason(since_s, was_paused=max(late_us, overslept_us) > EXPIRY_LATENESS_IMPLYING_STALL_US)
 
 
 class Renewals:

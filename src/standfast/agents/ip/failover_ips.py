@@ -161,6 +161,7 @@ class FailoverIps:
     def step(self, now_us: int, event: IpInput) -> tuple[IpEffect, ...]:
         """Apply one event and return its effects. Input from a user, a peer or the kernel never raises an exception."""
         self._now_us = now_us
+        overslept_us = max(0, now_us - self._timer_us)
         if isinstance(event, TimerFired):
             # Clear the recorded deadline, so that `_set_timer` arms the timer again even for the same deadline.
             # This is needed because a timer can fire a microsecond before anything is due.
@@ -176,7 +177,7 @@ class FailoverIps:
         if isinstance(event, NodeJoined):
             self._isolation.on_node_joined()
         if expired := self._table.pop_expired(now_us, self._member_until_us):
-            self._deliver(expired, CheckLeaseExpiry())
+            self._deliver(expired, CheckLeaseExpiry(overslept_us))
         self._handovers.drop_expired_incoming_handovers(now_us)
         for stop in self._handovers.pop_overdue_stops(now_us):
             self._run_delayed_stop(stop)

@@ -112,6 +112,7 @@ def _peer_status(
         mtus=tuple(h.carries_bytes and h.carries_bytes + _ip_udp_header_bytes(h.address[0]) for h in links.health(node.id)),
         probation_ms=p.link_test_left_us // US_PER_MS,
         is_witness=node.is_witness,
+        has_answered_ping=p.has_answered_ping,
     )
 
 

@@ -282,7 +282,7 @@ def _history_query_reply(
 
 def _peer_last_seen_times(peer: Mapping[str, Any], now_us: int) -> NodeLossTimestamps:
     heard_ms, lost_ms = int(peer.get("silent_ms") or 0), int(peer.get("lost_ms") or 0)
-    return NodeLossTimestamps(now_us - 1000 * heard_ms if heard_ms else 0, now_us - 1000 * lost_ms if lost_ms else 0)
+    return NodeLossTimestamps.from_ages(now_us, heard_ms, lost_ms, is_host_up=bool(peer.get("has_answered_ping")))
 
 
 def _now_us() -> int:

@@ -31,8 +31,8 @@ GRATUITOUS_ARPS_UNTIL_REACHABLE = 5
 """After this many gratuitous ARP announcements, which take 1.1 s, the clients' packets are expected to arrive at this node."""
 
 
-def on_check_expiry(step: Step, phase: Assigned, _event: CheckLeaseExpiry) -> Phase:
-    after = _end_expired_lease(step, phase)
+def on_check_expiry(step: Step, phase: Assigned, check: CheckLeaseExpiry) -> Phase:
+    after = _end_expired_lease(step, phase, check.overslept_us)
     if not isinstance(after, Assigned):
         return after
     assignment = after.assignment
@@ -45,8 +45,9 @@ def on_check_expiry(step: Step, phase: Assigned, _event: CheckLeaseExpiry) -> Ph
     return after
 
 
-def _end_expired_lease(step: Step, phase: Assigned) -> Phase:
-    if isinstance(phase, Leased) and (reason := phase.lease.expiry_reason(step.now_us, step.context.member_until_us)):
+def _end_expired_lease(step: Step, phase: Assigned, overslept_us: int) -> Phase:
+    member_until_us = step.context.member_until_us
+    if isinstance(phase, Leased) and (reason := phase.lease.expiry_reason(step.now_us, member_until_us, overslept_us)):
         return transitions.suspend_after_lapse(step, phase, reason)
     if isinstance(phase, Adopting) and step.now_us >= phase.deadline_us:
         what = "the cluster layer did not confirm this node's membership before the adopted lease ran out"
