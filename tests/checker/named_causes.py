@@ -94,8 +94,7 @@ def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
     settings = [each for each in facts.trace.entries(Seen.COMMAND) if not each.subject.startswith("create ")]
     disturbances = [each for each in (*facts.trace.entries(*Fault), *settings) if times_of([each]) & recent]
     # A shutdown takes time, and fencing switches a lost node off later.
-    consequences = (Fault.POWER_OFF, Fault.DEAD) if facts.configuration.has_fencing else ()
-    others = [each for each in disturbances if abs(each.begin_s - began_s) > SAME_MOMENT_S and each.kind not in consequences]
+    others = [each for each in disturbances if abs(each.begin_s - began_s) > SAME_MOMENT_S and not _may_be_fencing(facts, each)]
     if any(each.kind is not Fault.SHUTDOWN or each.node not in {fault.node for fault in lasting} for each in others):
         return []
     if recent & facts.unwell(diagnosis.node):
@@ -105,6 +104,12 @@ def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
     if not any(each.kind is not Fault.SICK or _is_check_asked(facts, each) for each in own):
         return []
     return own + [each for each in _unnoticed_cures(facts, now_s) if abs(each.begin_s - began_s) <= SAME_MOMENT_S]
+
+
+def _may_be_fencing(facts: Facts, fault: Entry) -> bool:
+    """Return True for a host's loss of power in a cluster with fencing, and for the end of its daemons that comes with it."""
+    is_off = fault.begin_s in facts.times(Fault.POWER_OFF, node=fault.node).extended(SAME_MOMENT_S)
+    return facts.configuration.has_fencing and fault.kind in (Fault.POWER_OFF, Fault.DEAD) and is_off
 
 
 def _is_check_asked(facts: Facts, sickness: Entry) -> bool:
