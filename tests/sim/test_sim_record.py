@@ -94,6 +94,9 @@ DAYS = {
     "routed start that resumes just before the merge": """nodes=2 two_node=yes clients=0 parts=routing-provider
         ; at 10s carrier 1 off until 18045ms carrier 1 on; at 10s carrier 2 off until 19596ms carrier 2 on
         ; at 25s cut 1 2; safety 30s""",
+    "unrouted second holder that stops before the holder dies": f"""{ROUTED_PAIR}
+        ; at 8s port 1 blocks until 27s port 1 forwards; at 16s standby 1 1 on until 20s standby 1 1 off
+        ; at 24s stop 1 until 36s start 1; at 33s power 2 until 44s start 2; safety 47s""",
     "restart of a manager in a routed split": f"{ROUTED_PAIR}; at 10s cut 1 2; at 14300ms restart-manager 1 1400; safety 20s",
     "stop of one of two holders in a split": f"""{PAIR} resources=vip+clone+check setup=init
         ; at 20s cut 1 2 until 37900ms mend 1 2; at 26300ms standby 2 2 on; safety 40s""",
@@ -259,6 +262,14 @@ def test_shutdown_of_another_node_is_a_second_incident() -> None:
     lost = Entry(Fault.POWER_OFF, 20, 50, "n1")
     assert wrong_cause(facts_with(lost, Entry(Fault.SHUTDOWN, 15, 20, "n1")), diagnosis)
     assert not wrong_cause(facts_with(lost, Entry(Fault.SHUTDOWN, 28, 35, "n2")), diagnosis)
+
+
+@pytest.mark.parametrize(("fault", "is_judged"), [(Fault.POWER_OFF, True), (Fault.DEAD, False)])
+def test_only_the_loss_of_power_can_be_a_consequence_of_fencing(fault: Fault, *, is_judged: bool) -> None:
+    """From seed 29600212. The crash of another node's engine is a second incident, which doctor may name first."""
+    faults = [Entry(Fault.POWER_OFF, 20, 50, "n1"), Entry(fault, 28, 35, "n2", "engine" if fault is Fault.DEAD else "")]
+    facts = Facts(Trace(Configuration(("n1", "n2", "n3"), 5, 5.5, has_fencing=True), faults))
+    assert bool(wrong_cause(facts, Diagnosis(30, "n3", (("node.clock", "the clock of n2 is wrong"),)))) == is_judged
 
 
 @pytest.mark.parametrize(

@@ -206,7 +206,9 @@ class TenureReader:
             own.began_us, own.release = start.at_us, None
             return
         for earlier in self._last.values():
-            if earlier.release is None or earlier.claim_in(start):
+            # A node that never got the route has taken no client from another node.
+            is_bystander = "unrouted_ms" in start.facts and earlier.node != start.node
+            if (earlier.release is None and not is_bystander) or earlier.claim_in(start):
                 earlier.successors.append(start)
         self._last[start.node] = tenure = Tenure(start.node, start, start.at_us, End(NEVER, NEVER, start.node))
         self.tenures.append(tenure)
