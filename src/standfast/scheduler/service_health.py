@@ -53,7 +53,8 @@ def has_healthy_instance(clone: Resource, node: Node) -> bool:
 def recheck_while_instances_start(cluster: Cluster, clones: Iterable[Resource]) -> None:
     """Ask for another plan soon if one of the clones may still start somewhere. Call this after the initial scores."""
     if any(_may_start_on(clone, node) for clone in clones for node in cluster.nodes):
-        cluster.request_recheck(cluster.now_s + RECHECK_S)
+        # A plan is reused until its recheck, so every second until then must give the same time.
+        cluster.request_recheck(cluster.now_s - cluster.now_s % RECHECK_S + RECHECK_S)
 
 
 def _may_start_on(clone: Resource, node: Node) -> bool:

@@ -113,6 +113,7 @@ def test_dark_node_is_judged_again_while_an_instance_starts_elsewhere(clone: str
     if clone == "clone":
         del root.find(".//rsc_colocation").attrib["with-rsc-role"]
     assert schedule(root, NOW_S).recheck_s == recheck_s
+    assert schedule(root, NOW_S + 1).recheck_s == recheck_s, "a plan is reused until its recheck, so it must not differ"
 
 
 def promotions(root: etree._Element) -> list[str]:
