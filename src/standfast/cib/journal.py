@@ -361,7 +361,8 @@ def _decode_record(serial: int, payload: bytes, size: int, unreadable_bytes: int
         reports.append(error("cib.journal-damaged", what, "the newest record is intact", "check this disk"))
     elif unreadable_bytes:
         what = f"the last {unreadable_bytes} bytes of the CIB journal are an incomplete record"
-        reports.append(warning("cib.journal-cut", what, "a write was interrupted; no acknowledged change is lost"))
+        why = "a write was interrupted, which loses no acknowledged change, or this disk has corrupted the newest record"
+        reports.append(warning("cib.journal-cut", what, why))
     kept = saved.agreed, saved.past, saved.shared, saved.overwritten, saved.data_record
     return RecoveredRecord(cib, saved.lineage, serial, size, unreadable_bytes, tuple(reports), *kept)
 
