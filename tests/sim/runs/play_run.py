@@ -189,7 +189,8 @@ class ClusterRun:
             for node in core:
                 self._repair(node)
         self._until(CALM_US, self._not_agreed)
-        self._until(CALM_US, self._not_present)
+        # A late fencing may take a node away again, so the nodes must still agree when they are read.
+        self._until(CALM_US, lambda: self._not_agreed() or self._not_present())
         world.invariants.all_is_there(core, world.people)
         self._tidy()
         settling_us = (

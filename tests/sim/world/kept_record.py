@@ -135,4 +135,5 @@ def _present_problems(
     reply = request.status(msgspec.json.encode(cluster_status_from_cib(copy.deepcopy(cib), wall_s)))
     status, engine = (msgspec.json.decode(msgspec.json.encode(each)) for each in (reply, engine_status))
     found = find_problems(Facts(status, engine | {"silent_managers": silent_managers}, lambda: cib, skips_failback=True))
+    found.sort(key=lambda each: bool(each.under_way))  # Doctor's first line names a change only if there is no problem.
     return tuple((each.code, each.sentence()) for each in found if not each.is_forecast)
