@@ -98,6 +98,9 @@ DAYS = {
         ; at 8s port 1 blocks until 27s port 1 forwards; at 16s standby 1 1 on until 20s standby 1 1 off
         ; at 24s stop 1 until 36s start 1; at 33s power 2 until 44s start 2; safety 47s""",
     "restart of a manager in a routed split": f"{ROUTED_PAIR}; at 10s cut 1 2; at 14300ms restart-manager 1 1400; safety 20s",
+    "address that returns to a node in maintenance": f"""{PAIR} resources=vip setup=init
+        ; at 6s isolate 2 until 21480ms rejoin 2; at 16s maintenance 2 n2 true until 31s maintenance 2 n2 false
+        ; at 20270ms pause 1 engine until 21690ms resume 1; safety 36s""",
     "stop of one of two holders in a split": f"""{PAIR} resources=vip+clone+check setup=init
         ; at 20s cut 1 2 until 37900ms mend 1 2; at 26300ms standby 2 2 on; safety 40s""",
     "holder that loses the witness beside its successor": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+db

@@ -229,6 +229,8 @@ class HistoryObserver:
         """When the manager of each node was last declared lost. The node's keeper gave up its addresses then."""
         self._outages: dict[str, OutageOnset] = {}
         self._ended_leases: dict[str, OutageOnset] = {}
+        self._suspensions: dict[str, OutageOnset] = {}
+        """When this node's keeper last let go of each address, for whatever reason."""
         self._asked: dict[str, int] = {}
         self._suspended: dict[str, str] = {}
         """Maps each suspended failover IP to its node. Only a monitor or a probe will report that it has come up."""
@@ -347,8 +349,12 @@ class HistoryObserver:
             store_in_bounded_cache(self._unmanaged_us, node, now_us)
 
     def on_address_resumed(self, now_us: int, resource: str, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
-        """Return the entry for an address that was back so soon after its lease ran out that its monitor has reported nothing."""
-        outage = self._ended_leases.pop(resource, None)
+        """Return the entry for a suspended address that is back, if no monitor has reported the suspension and so will tell.
+
+        The suspension was then brief, or the address is unmanaged.
+        """
+        suspension = self._suspensions.pop(resource, None)
+        outage = self._ended_leases.pop(resource, None) or (None if self._suspended.get(resource) == self.local else suspension)
         if outage is None or self._is_down_after_failure_on(resource, self.local):
             return ()
         takeover = TakeoverTimeline(resource, resource_facts.address, outage, 0, 0, 0, now_us)
@@ -357,8 +363,9 @@ class HistoryObserver:
 
     def _on_address_released(self, now_us: int, report: Report, reason: ExitReason) -> None:
         self._ended_leases.pop(report.where, None)
+        outage = OutageOnset(now_us, FAILED, self.local, report.why, unnoticed_us=reason.paused_ms * US_PER_MS)
+        store_in_bounded_cache(self._suspensions, report.where, outage)
         if reason.has_lease_ended:
-            outage = OutageOnset(now_us, FAILED, self.local, report.why, unnoticed_us=reason.paused_ms * US_PER_MS)
             store_in_bounded_cache(self._ended_leases, report.where, outage)
 
     def on_resources_added(self, resources: Collection[str]) -> None:
