@@ -223,6 +223,26 @@ class ClusterWithServices:
         holder.must("rm /broken; crm resource cleanup; crm wait 60")
         return ""
 
+    def believe_no_stop_that_systemd_has_given_up(self) -> str:
+        """a stop that systemd has given up fails or waits, but one that a kill has completed succeeds"""
+        stubborn = "ExecStart=/bin/sh -c 'trap \"\" TERM; while [ ! -e /run/go ]; do sleep 0.2; done'"
+        shapes = {
+            "killed": (stubborn, True),
+            "spared": (f"{stubborn}\nSendSIGKILL=no", False),
+            "mounted": ("ExecStart=/bin/sleep 1d\nExecStopPost=/bin/sleep 1d", False),
+            "composed": ("Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecStop=/bin/sleep 1d", False),
+        }
+        for name, (lines, _) in shapes.items():
+            for host in self.lab.nodes:
+                host.write(f"/etc/systemd/system/{name}.service", f"[Service]\nTimeoutStopSec=1\n{lines}\n".encode())
+            self.first.must(f"crm -w -F configure primitive {name} systemd:{name} op stop timeout=8s on-fail=block")
+        self.first.must(f"crm -w resource stop {' '.join(shapes)} || true")
+        failed = self.first.must("cibadmin --query -o status | grep -o '[a-z]*_last_failure_0' || true")
+        self._on_all("touch /run/go; sleep 1; systemctl reset-failed")
+        self.first.must(f"crm -w resource cleanup; crm -w -F configure delete {' '.join(shapes)}")
+        wrong = [name for name, (_, has_stopped) in shapes.items() if (f"{name}_last_failure_0" in failed) == has_stopped]
+        return f"the stop of {', '.join(wrong)} has the wrong result" if wrong else ""
+
     def run_each_due_time_once(self) -> str:
         """a persistent timer runs each due time once although it moves, and its job ends before it leaves a host"""
         job = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'date +%%s >> /root/runs; sleep 3; echo >> /root/ends'\n"
@@ -350,6 +370,7 @@ def try_unit_shapes(release: str) -> int:
                 cluster.create_cluster,
                 cluster.refuse_wrong_units,
                 cluster.leave_adopted_crash_loop,
+                cluster.believe_no_stop_that_systemd_has_given_up,
                 cluster.run_each_due_time_once,
                 cluster.move_socket_with_service,
                 cluster.leave_crash_loop_behind_socket,

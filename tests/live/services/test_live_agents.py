@@ -714,6 +714,7 @@ async def test_systemd_unit_can_be_started_monitored_and_stopped(tmp_path: Path)
             "Reload",
             "LoadUnit nginx.service",
             "StopUnit nginx.service",
+            "LoadUnit nginx.service",  # A job that is done may still have been given up.
         ]
 
 

@@ -34,6 +34,22 @@ def test_first_failed_process_is_the_cause(result: str, main: End, kind: str, he
     assert describe_end("web.service", {"Result": result, kind: [command], **properties}) == text
 
 
+@pytest.mark.parametrize(
+    ("kind", "remains", "is_optional", "code", "is_unfinished"),
+    [
+        ("ExecStopPost", False, False, CLD_KILLED, True),
+        ("ExecStopPost", False, True, CLD_KILLED, False),
+        ("ExecStopPost", False, False, CLD_EXITED, False),
+        ("ExecStop", True, False, CLD_KILLED, True),
+        ("ExecStop", False, False, CLD_KILLED, False),
+    ],
+)
+def test_stop_is_unfinished_if_nothing_has_done_the_work_of_a_killed_command(kind, remains, is_optional, code, is_unfinished):
+    command = ("/usr/bin/umount", ["umount"], is_optional, 0, 0, 0, 2, 77, code, 15)
+    said = unit_failure.describe_unfinished_stop("web.service", {"RemainAfterExit": remains, kind: [command]})
+    assert (f"its {kind}=umount was killed" in said) == bool(said) == is_unfinished
+
+
 def test_what_systemd_alone_has_noticed_is_among_the_last_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     telling = "httpd.service: Can't open PID file /run/httpd/httpd.pid (yet?) after start: No such file or directory"
     of_systemd = [

@@ -416,6 +416,8 @@ class SystemdUnitRunner:
         if result == "done" and effect.verb == "start" and await self._was_start_skipped(bus, effect.unit):
             why = await _unmet_conditions(bus, effect.unit) or "a Condition of the unit is not met, or the unit ended at once"
             return _failure_result(effect, f"{effect.unit} is inactive after its start: {why}")
+        if result == "done" and effect.verb == "stop" and (why := await _await_end_of_stop(bus, effect.unit)):
+            return _failure_result(effect, why)
         if result == "done":
             return AgentExited(effect.run, Rc.OK, b"", b"")
         if result == "lost":
@@ -633,6 +635,27 @@ async def _is_job_running(bus: Bus, unit: str) -> bool:
         queued_job_id, _path = await _unit_property(bus, loaded, "Job")
         return bool(queued_job_id) or await _unit_property(bus, loaded, "SubState") not in _IDLE_JOB_STATES
     return False
+
+
+async def _await_end_of_stop(bus: Bus, name: str) -> str:
+    """Wait until a service whose stop job is done has really stopped. Return "", or why it may not have. Raises BusError.
+
+    systemd also calls a stop done if it has given up after TimeoutStopSec. Processes then survive if they wait for a disk, or if
+    the unit has SendSIGKILL=no. The service must not start on another node beside them.
+    """
+    if not name.endswith(".service"):
+        return ""
+    with _ignoring_refusal():
+        unit = await _load_unit(bus, name)
+        if await _unit_property(bus, unit, "ActiveState") != "failed":
+            return ""
+        properties = {each: await _unit_property(bus, unit, each, "Service") for each in unit_failure.STOP_PROPERTIES}
+        list_processes = new_method_call(_SYSTEMD_MANAGER, "GetUnitProcesses", "s", (name,))
+        # systemd sends no signal when the last process of a failed unit ends. The executor's timeout limits this wait.
+        while properties["Result"] == "timeout" and (await bus.call(list_processes))[0]:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S_MIN)
+        return unit_failure.describe_unfinished_stop(name, properties)
+    return ""
 
 
 async def _share_last_run(resource: str, timer: str) -> str:

@@ -17,6 +17,7 @@ from standfast.runtime.agents.agent_processes import without_time_and_pid
 
 COMMAND_PROPERTIES = ("ExecStartPre", "ExecStart", "ExecStartPost", "ExecStop", "ExecStopPost")
 FAILURE_PROPERTIES = ("Result", "ExecMainCode", "ExecMainStatus", "ExecMainExitTimestampMonotonic", *COMMAND_PROPERTIES)
+STOP_PROPERTIES = ("Result", "RemainAfterExit", "ExecStop", "ExecStopPost")
 JOURNAL_LINES_MAX = 200
 """The error is looked for among this many last lines, because a stack trace or a tidy shutdown may follow it."""
 JOURNAL_TIMEOUT_S = 1.0
@@ -62,6 +63,19 @@ def describe_end(unit: str, properties: Mapping[str, Any]) -> str:
         how = f"exited with status {first.status}" if result == "exit-code" else f"was killed by {_signal_name(first.status)}"
         return f"{first.subject} {how}"
     return f"{unit} failed with result '{result}'"
+
+
+def describe_unfinished_stop(unit: str, properties: Mapping[str, Any]) -> str:
+    """Return which command of a failed service's stop was killed before it had done its work, or "" if none was.
+
+    Killing the service's processes does the work of ExecStop, unless the service counts as running without any. Nothing does the
+    work of ExecStopPost, such as unmounting a disk.
+    """
+    for name in ("ExecStop", "ExecStopPost") if properties.get("RemainAfterExit") else ("ExecStopPost",):
+        for path, _argv, ignores_failure, *_, code, _status in properties.get(name, ()):
+            if code == os.CLD_KILLED and not ignores_failure:
+                return f"{unit} may not have stopped: its {name}={os.path.basename(path)} was killed before it had finished"
+    return ""
 
 
 def _process_ends(unit: str, properties: Mapping[str, Any]) -> Iterator[_ProcessEnd]:
