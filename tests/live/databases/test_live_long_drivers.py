@@ -14,8 +14,10 @@ import pymysql
 import pytest
 
 from standfast.agents.database.contract import Command, Observed, Process, Verb
+from standfast.agents.database.guard import LINK_PATIENCE_US
 from standfast.base.database_reports import Trouble
 from standfast.base.exit_reasons import NEEDS_COPY_REASON
+from standfast.base.ids import US_PER_S
 from standfast.lab.lab_network import wait_until
 from tests.live.databases.servers import POSTGRESQL_PROGRAMS, Server, make_template, model_pair, real_pair
 
@@ -137,6 +139,17 @@ def test_commit_waits_for_the_replica_until_the_primary_may_acknowledge_alone(pa
     leave_waiting(primary, 2)
     assert not succeeds(primary, Command(Verb.ACKNOWLEDGE_ALONE)).awaited
     until(primary, lambda _: 2 in primary.acknowledged)
+
+
+@pytest.mark.timed
+@on("pgsql", "real")
+def test_idle_primary_has_no_commit_waiting_for_long_once_it_awaits_its_replica(pair: Pair) -> None:
+    """The machine would drop the replica for such a commit. Whether one is left is a race, so this takes several tries."""
+    primary, replica = pair
+    for _ in range(12):
+        guard(primary, replica)
+        until(primary, lambda seen: not seen.waiting_commits, timeout_s=LINK_PATIENCE_US / US_PER_S)
+        succeeds(primary, Command(Verb.ACKNOWLEDGE_ALONE))
 
 
 @on()

@@ -343,20 +343,24 @@ class PostgresqlDriver(Driver):
 
         A session waits only once the checkpointer has read the setting, and that process may be busy with the disk for seconds.
         No view shows whether it has. So the server first awaits nobody, until a commit is seen waiting.
+
+        The replica may confirm that commit before its word counts. Only its next reply then releases the commit, and an idle
+        replica sends none for seconds. So one more record follows, which itself waits for nobody.
         """
         self._set_awaited(NOBODY)
-        commit = "SET synchronous_commit = on; SELECT pg_logical_emit_message(true, 'standfast', '')"
+        commit = "SET synchronous_commit = {}; SELECT pg_logical_emit_message(true, 'standfast', '')"
         is_waiting = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' LIMIT 1"
         probes: list[threading.Thread] = []
 
         def is_commit_waiting() -> bool:
             if not (probes and probes[-1].is_alive()):
-                probes.append(self._run_aside(commit, 2 * QUERY_TIMEOUT_S))
+                probes.append(self._run_aside(commit.format("on"), 2 * QUERY_TIMEOUT_S))
             return bool(self._query(is_waiting))
 
         if not wait_until(is_commit_waiting, STEP_TIMEOUT_S):
             raise CommandFailed("commits do not wait for a replica yet")
         self._set_awaited(replica)
+        self._run_aside(commit.format("local"), QUERY_TIMEOUT_S)
 
     def _mode(self, replica: str) -> dict[str, str]:
         settings = {"synchronous_standby_names": replica if replica in ("", NOBODY) else f'"{replica}"'}
