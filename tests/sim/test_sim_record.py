@@ -23,6 +23,7 @@ CONTAINERS_ON_RENTED_SERVERS = "nodes=2 witness=yes setup=container addresses=1 
 APP_BESIDE_WITNESS = "nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+app"
 ROUTED_PAIR = "nodes=2 two_node=yes setup=container addresses=1 clients=0 resources=vip+app parts=routing-provider"
 ROUTED_DATABASE = "nodes=2 two_node=yes setup=init addresses=1 clients=0 resources=vip+db parts=routing-provider"
+ANNOUNCING_PAIR = "nodes=2 witness=yes setup=init addresses=1 clients=0 resources=vip+clone parts=bgp"
 SLOW_MOVE = f"{PAIR} resources=vip+app; at 0s slow app start 8000; at 14s standby 2 1 on; safety 26s"
 BESIDE_A_STANDBY = "nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+db; at 4s standby 2 2 on"
 LAST_ENGINE_HANGS = "at 6s stop 2; at 10s pause 1 engine until 24s resume 1; safety 27s"
@@ -101,6 +102,9 @@ DAYS = {
     "address that returns to a node in maintenance": f"""{PAIR} resources=vip setup=init
         ; at 6s isolate 2 until 21480ms rejoin 2; at 16s maintenance 2 n2 true until 31s maintenance 2 n2 false
         ; at 20270ms pause 1 engine until 21690ms resume 1; safety 36s""",
+    "stop of an announced address that waits after its holder's reboot": f"""{ANNOUNCING_PAIR}
+        ; at 6s standby 2 2 on; at 10s power 1 until 22s start 1; at 20s stop 2; at 24500ms stop 1 until 28s start 1
+        ; safety 38s""",
     "stop of one of two holders in a split": f"""{PAIR} resources=vip+clone+check setup=init
         ; at 20s cut 1 2 until 37900ms mend 1 2; at 26300ms standby 2 2 on; safety 40s""",
     "holder that loses the witness beside its successor": """nodes=2 witness=yes setup=init addresses=1 clients=1 resources=vip+db

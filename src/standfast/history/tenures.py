@@ -224,7 +224,11 @@ class TenureReader:
             self._lapses.pop(entry.node, None)
         if own is None or (own.release and not _says_more(entry, own.release)) or self._was_replaced(own, entry.at_us):
             return
-        if entry.facts.get("operation") == "start" or ("from_start" in entry.facts and boot_us > own.began_us):
+        # The stop of an address has a reason only if it has found nothing to remove.
+        has_found_none = self._is_address and entry.kind == "released" and "reason" in entry.facts
+        if entry.facts.get("operation") == "start" or (
+            ("from_start" in entry.facts or has_found_none) and boot_us > own.began_us
+        ):
             self._last.pop(entry.node).successors.append(entry)  # The node tries to start it anew.
         elif is_end:
             own.release = entry
