@@ -181,7 +181,7 @@ PRIMITIVE_META: Mapping[str, Option] = {
     "readiness": _boolean("test on every node whether it could run there", "true"),
     "readiness-validate": _boolean("validate it, or log in to a fence device, without being asked", "false"),
     "readiness-files": Option("more files that must be the same on every node"),
-    "readiness-ignore": Option("files that differ between the nodes on purpose"),
+    "readiness-ignore": Option("files that differ between the nodes on purpose, `sockets` or `host-loss`"),
     "readiness-command": Option("a program in /etc/standfast/readiness.d that must succeed on every node"),
     "restart-type": _choice("whether it restarts together with a resource that it is ordered after", "ignore", "ignore restart"),
     "native": _boolean("Standfast's own IPaddr2; false runs the shell agent of that name", "true"),
