@@ -47,14 +47,23 @@ def report_misspelt_variables(module):
 
 
 def apply_text(module, *, knows_yes):
-    """Apply the text. The role never upgrades a member, and a release that lacks --yes deletes without it."""
-    words = ["configure", "apply", "--check"] if module.check_mode else ["--wait", "configure", "apply"]
-    words += [f"--source={SOURCE}", *(f"--{name}" for name in ("exclusive", "force") if module.params[name])]
+    """Apply the text. The role never upgrades a member, and a release that lacks --yes would delete without being allowed to."""
+    words = [f"--source={SOURCE}", *(f"--{name}" for name in ("exclusive", "force") if module.params[name])]
     if module.params["allow_deletions"] and knows_yes:
         words.append("--yes")
     if module.params["vip"] is not None:
         words.append("--vip=" + module.params["vip"].strip(" \t\r\n\"'"))
-    result = json.loads(run_crm(module, ["-o", "json", *words, "-"], module.params["text"]))
+
+    def run(*command):
+        return json.loads(run_crm(module, ["-o", "json", *command, *words, "-"], module.params["text"]))
+
+    if not (knows_yes or module.check_mode or module.params["allow_deletions"]):
+        preview = run("configure", "apply", "--check")
+        if any(each["before"] and not each["after"] for each in preview["objects"]):
+            module.fail_json(
+                msg="nothing was changed: to delete objects, set standfast_allow_deletions=true", plan=preview["plan"]
+            )
+    result = run("configure", "apply", "--check") if module.check_mode else run("--wait", "configure", "apply")
     # crm has masked the secrets in these statements.
     diff = {side: "".join(f"{each[side]}\n" for each in result["objects"] if each[side]) for side in ("before", "after")}
     plan = {"prepared": "\n".join(result["plan"])}
