@@ -8,7 +8,7 @@ from standfast.executor.operation_queues import OperationQueue
 
 EARLY_MONITORS_MAX = 2
 WINDOW_US = 60 * US_PER_S
-"""Within this time, at most EARLY_MONITORS_MAX monitors of a resource run at once."""
+"""Within this time, at most EARLY_MONITORS_MAX monitors of a resource run without delay."""
 CRASH_LOOP_DELAY_US = 10 * US_PER_S
 """The delay of each further monitor.
 

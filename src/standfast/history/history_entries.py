@@ -322,7 +322,7 @@ class NodeLossTimestamps:
 
     @classmethod
     def from_ages(cls, now_us: int, silent_ms: int, lost_ms: int, *, is_host_up: bool) -> NodeLossTimestamps:
-        """Convert what the engine's status says about a peer. An age of 0 means unknown there too."""
+        """Return the times of a node that was last heard `silent_ms` ago, and declared down `lost_ms` ago. 0 means unknown."""
         heard_us, lost_us = (now_us - age_ms * US_PER_MS if age_ms else 0 for age_ms in (silent_ms, lost_ms))
         return cls(heard_us, lost_us, is_host_up=is_host_up)
 

@@ -349,9 +349,9 @@ class HistoryObserver:
             store_in_bounded_cache(self._unmanaged_us, node, now_us)
 
     def on_address_resumed(self, now_us: int, resource: str, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
-        """Return the entry for a suspended address that is back, if no monitor has reported the suspension and so will tell.
+        """Return the entry for a suspended address that is back, unless a monitor has reported the suspension.
 
-        The suspension was then brief, or the address is unmanaged.
+        That monitor reports the return too. None has if the suspension was brief, or if the address is unmanaged.
         """
         suspension = self._suspensions.pop(resource, None)
         outage = self._ended_leases.pop(resource, None) or (None if self._suspended.get(resource) == self.local else suspension)

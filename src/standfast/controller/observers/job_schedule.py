@@ -64,7 +64,7 @@ class JobSchedule:
             self._wanted_us = now_us + QUIET_PERIOD_US
 
     def run_by(self, at_us: int) -> None:
-        """Bring the next run forward. The quiet period and the budget still apply."""
+        """Make a planned run due at `at_us`, if it was due later. The limits on how often the job runs may still delay it."""
         if self._wanted_us is not None:
             self._wanted_us = min(self._wanted_us, at_us)
 

@@ -41,7 +41,7 @@ _REPAIR_BY_UNREACHABLE_KIND = {
     "check-misleads": "start that server on {node}, listening on all addresses. Then make {subject} fail while it is down:"
     " of a command, only the exit code counts, not what it prints",
 }
-"""The advice for the lapses of diagnosis/reachability.py. No plan of the scheduler would end them."""
+"""What to do about a service that runs, but that clients cannot reach. The cluster does not repair that by itself."""
 
 
 class UnavailableService(NamedTuple):

@@ -16,7 +16,7 @@ from ipaddress import IPv4Address, IPv4Network
 from standfast.runtime.readiness.host_network import HostNetworkSnapshot
 
 TESTED_ADDRESSES_MAX = 4
-"""A network treats all failover IPs alike, and each one that does not answer takes a second."""
+"""How many failover IPs are tested. A sample is enough, because a filter drops them all, and each failed test takes a second."""
 REQUESTS, ANSWER_WAIT_S = 5, 0.2
 _ETH_ARP, _ARP_REQUEST, _ARP_REPLY = 0x0806, 1, 2
 _ARP_PACKET = struct.Struct("!HHBBH6s4s6s4s")
