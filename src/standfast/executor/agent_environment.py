@@ -37,7 +37,11 @@ _AGENT_PACKAGE_HINTS = {
     "openstack": "resource-agents",
     "linbit": "drbd-utils",
     "redhat": "resource-agents",
+    "ceph": "ceph-resource-agents",
 }
+"""The package that has most agents of a provider. Any package or administrator may add others to a provider's folder."""
+_PACKAGE_BY_AGENT = {("heartbeat", "pgsqlms"): "resource-agents-paf"}
+"""The agents of Debian that are not in their provider's package."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,8 +149,10 @@ def package_hint(agent: Agent) -> str:
     """Return advice on which package to install for a missing agent."""
     if runnable_definitions.is_full_path(agent.type):
         return "copy the script to this node, or correct its path"
+    if package := _PACKAGE_BY_AGENT.get((agent.provider or "", agent.type)):
+        return f"install the package {package} on this node"
     if agent.standard is AgentClass.OCF and agent.provider in _AGENT_PACKAGE_HINTS:
-        return f"install the package {_AGENT_PACKAGE_HINTS[agent.provider]} on this node"
+        return f"install it on this node, perhaps from {_AGENT_PACKAGE_HINTS[agent.provider]}"
     return "install the package that ships it on this node, or correct the agent's name"
 
 

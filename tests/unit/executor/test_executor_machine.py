@@ -436,7 +436,7 @@ FAULTS = """
     agent 1: Dummy start
     timer 20000
     > 10 broken 1 fault=missing text='/x/Dummy: No such file or directory'
-    = d_start_0: Not installed (/x/Dummy: No such file or directory (install the package resource-agents on this node)) call 1 10+0ms
+    = d_start_0: Not installed (/x/Dummy: No such file or directory (install it on this node, perhaps from resource-agents)) call 1 10+0ms
     > 20 perform d start
     agent 2: Dummy start
     timer 20020

@@ -23,6 +23,7 @@ from standfast.base.primitive_settings import parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.status_reply import LapseJson
 from standfast.diagnosis.explain import suggested_changes
+from standfast.diagnosis.explain.attribute_advice import repair_of_attributes
 from standfast.diagnosis.explain.database_advice import advice_for_locked_server
 from standfast.diagnosis.explain.english_grammar import english_list, names_or_count
 from standfast.diagnosis.explain.explain_nodes import latest_failure
@@ -420,7 +421,7 @@ class Advisor:
         """Return what to repair if these node attributes keep a resource off a node."""
         checks = [(each, check) for each in self._services.values() for check in each.checks if check.attribute in attributes]
         if not checks:
-            return f"repair what sets the node attribute {english_list(attributes)}"
+            return repair_of_attributes(self._cluster, attributes)
         for service, check in (pair for pair in checks if pair[0].address):
             failures = failing_checks_by_node(self._question.root, service.resource).values()
             if not self._resource(service.resource).active_nodes and any(is_named(service.address, each) for each in failures):
@@ -526,7 +527,8 @@ class Advisor:
         elif nic and nic in reason:
             advice = Advice(f"create {nic} on {nodes}", (cleanup,))
         elif entry.status == NOT_INSTALLED or (entry.rc == RC_NOT_INSTALLED and entry.task == "monitor"):
-            advice = Advice(f"install what {rsc.xml_id} needs on {nodes}", (cleanup,))
+            origin = _where_to_get_agent(rsc) if entry.status == NOT_INSTALLED else ""
+            advice = Advice(f"install what {rsc.xml_id} needs on {nodes}{origin}", (cleanup,))
         elif repair := next((text for error, text in _REPAIR_BY_SYSTEM_ERROR.items() if error in reason.lower()), ""):
             advice = Advice(repair.format(nodes=nodes, resource=rsc.xml_id), (cleanup,))
         elif entry.interval_ms and entry.rc == RC_NOT_CONFIGURED and self._could_run_elsewhere(rsc, failures):
@@ -620,6 +622,14 @@ class Advisor:
 
 def _headline_of(causes: Sequence[Cause]) -> OutageHeadline:
     return OutageHeadline.of(*{obstacle_text(cause): cause.failure for cause in causes}.items())
+
+
+def _where_to_get_agent(rsc: Resource) -> str:
+    """Return a parenthesis that says how to find the package of an OCF agent. A provider's name does not tell it."""
+    if rsc.agent[0] != "ocf":
+        return ""
+    file = quoted(f"/usr/lib/ocf/resource.d/{rsc.agent[1]}/{rsc.agent[2]}")
+    return f" (on a node that has the agent, dpkg -S or rpm -qf names the package of {file}; if it has none, copy that file)"
 
 
 def _where_to_read_more(rsc: Resource, exit_reason: str) -> str:
