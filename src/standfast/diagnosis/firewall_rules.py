@@ -7,6 +7,7 @@ A condition that depends on the client, such as its address, is unknown. A port 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 CHAIN_JUMP_DEPTH_MAX = 16
@@ -32,13 +33,20 @@ def may_redirect(ruleset: Sequence[NftObject]) -> bool:
     return any(kind in ("dnat", "redirect", "tproxy") or (table, kind) == ("nat", "xt") for table, kind in kinds)
 
 
+def tells_addresses_apart(ruleset: Sequence[NftObject]) -> bool:
+    """Return True if any rule depends on the destination address."""
+    return any("'daddr'" in repr(item["rule"]) for item in ruleset if "rule" in item)
+
+
 class Firewall:
     """Evaluates a host's nftables input chains, to find out whether clients can connect to a TCP port.
 
-    The clients use IP version `version` (4 or 6), and their packets arrive on `interface` ("" if unknown).
+    The clients use IP version `version` (4 or 6), and their packets arrive on `interface` ("" if unknown). They connect to
+    `address` ("" if unknown), which is written as nft writes it.
     """
 
-    def __init__(self, ruleset: Sequence[NftObject], interface: str, version: int = 4) -> None:
+    def __init__(self, ruleset: Sequence[NftObject], interface: str, version: int = 4, address: str = "") -> None:
+        self._address = address
         self._interface = interface
         self._version = version
         families = ("inet", "ip" if version == 4 else "ip6")
@@ -129,8 +137,10 @@ class Firewall:
                 return (port,)
             case {"meta": {"key": "l4proto"}} | {"payload": {"field": "protocol" | "nexthdr"}}:
                 return "tcp", 6
-            case {"payload": {"protocol": "ip" | "ip6" as protocol}}:
-                return None if (protocol == "ip") == (self._version == 4) else ()
+            case {"payload": {"protocol": "ip" | "ip6" as protocol, "field": name}}:
+                if (protocol == "ip") != (self._version == 4):
+                    return ()
+                return (self._address,) if name == "daddr" and self._address else None
             case {"payload": {"protocol": str(protocol)}} if protocol not in ("tcp", "th", "ether"):
                 return ()
             case {"meta": {"key": "nfproto"}}:
@@ -149,6 +159,10 @@ class Firewall:
                 return any(self._rule_value_matches(table, item, value) for item in items)
             case {"range": [int(low), int(high)]}:
                 return isinstance(value, int) and low <= value <= high
+            case {"range": [str(low), str(high)]} if value == self._address:
+                return int(ip_address(low)) <= int(ip_address(value)) <= int(ip_address(high))
+            case {"prefix": {"addr": str(network), "len": int(length)}} if value == self._address:
+                return ip_address(value) in ip_network((network, length), strict=False)
             case {"elem": {"val": inner}}:
                 return self._rule_value_matches(table, inner, value)
             case str() if rule_value.startswith("@"):

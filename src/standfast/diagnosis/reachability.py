@@ -13,8 +13,11 @@ from standfast.base.primitive_settings import agent_of, listed_words, meta_attri
 from standfast.diagnosis.readiness_report import (
     READINESS_IGNORE_SETTING,
     REPORTED_LISTENERS_MAX,
+    SERVICE_PORTS,
+    Delivery,
     Listener,
     ReadinessReport,
+    SocketFaultKind,
     readiness_reports,
 )
 from standfast.diagnosis.served_services import Lapse, LapseKind, Service, Serving, lapse_as_json, present_nodes
@@ -28,6 +31,8 @@ ACCEPTED_SOCKETS = "sockets"
 """The word in `readiness-ignore` for a service that clients reach in another way, such as a proxy or a translated address."""
 NAMED_SOCKETS_MAX = 3
 _WEB_PORTS = ("80", "443")
+_HOST_PORTS = frozenset((22, 25, 68, 111, 123, 161, 323, 546, 2224, 3121, 5353, 5355, *range(5403, 5413), 7630, 9100, 9664))
+"""The ports of programs that run on every host, such as sshd, the cluster itself and exporters. No failover IP is for them."""
 _AGENTS_WITHOUT_SOCKETS = ("Filesystem", "LVM", "LVM-activate", "drbd")
 
 
@@ -37,9 +42,13 @@ def unreachable_services(root: Element, services: Collection[Service]) -> Iterat
     A service that has never had a socket causes no lapse. It may serve in a way that no report shows, as a container does.
     """
     reports = readiness_reports(root) if services else {}
-    undelivered = {(name, each.undelivered_to) for report in reports.values() for name, each in report.results.items()}
-    suspect = {name for name, holder in undelivered if holder}
-    if not (reports and (needy := [each for each in services if each.parts or each.checks or each.resource in suspect])):
+    undelivered = _undelivered(reports, Delivery.NO_NEIGHBOUR)
+    # An address without parts may be meant for any server, unless the cluster's servers have addresses of their own.
+    are_all_bare = not any(each.parts for each in services)
+    has_servers = are_all_bare and any(each.port in SERVICE_PORTS for report in reports.values() for each in _known(report))
+    suspect = {name for name, _ in undelivered}
+    needy = [each for each in services if each.parts or each.checks or has_servers or each.resource in suspect]
+    if not (reports and needy):
         return
     primitives = {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
     addresses = {each.address.partition("/")[0] for each in services}
@@ -49,8 +58,40 @@ def unreachable_services(root: Element, services: Collection[Service]) -> Iterat
             if (service.resource, node.node) in undelivered and service.route is None:
                 text = "the network passes its own address, but not the failover IP"
                 yield lapse_as_json(service, node.node, Lapse(LapseKind.UNDELIVERED, service.resource, text))
-            elif lapse := next(sockets.lapses(service), None):
+            elif lapse := next(sockets.lapses(service, is_bare=has_servers), None):
                 yield lapse_as_json(service, node.node, lapse)
+
+
+def unanswered_addresses(root: Element, services: Collection[Service]) -> Iterator[tuple[Service, str, bool]]:
+    """Yield each service whose address answers no ping of another node, and at which its holder has seen no client.
+
+    With it come its holder, and whether the address is outside the holder's networks. That is no proof of an outage.
+    """
+    reports = readiness_reports(root) if services else {}
+    unanswered = _undelivered(reports, Delivery.NO_ECHO)
+    primitives = {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
+    for node in (each for each in present_nodes(root) if each.node in reports):
+        for service in (each for each in services if (each.resource, node.node) in unanswered and each.route is None):
+            result = reports[node.node].results.get(service.resource)
+            if result is None or not result.was_running or result.has_clients or result.forwards:
+                continue
+            if node.serving(service) is Serving.YES and not _accepts_any_sockets(primitives[service.resource]):
+                yield service, node.node, result.is_off_link
+
+
+def _undelivered(reports: Mapping[str, ReadinessReport], delivery: Delivery) -> set[tuple[str, str]]:
+    """Return the failover IPs to which the delivery fails in this way, each with its holder."""
+    results = ((name, each) for report in reports.values() for name, each in report.results.items())
+    return {(name, each.undelivered_to) for name, each in results if each.undelivered_to and each.delivery is delivery}
+
+
+def _known(report: ReadinessReport) -> Iterator[Listener]:
+    yield from report.listeners
+    yield from (each for result in report.results.values() for each in result.former_listeners)
+
+
+def _accepts_any_sockets(primitive: Element) -> bool:
+    return ACCEPTED_SOCKETS in listed_words(meta_attributes_of(primitive), READINESS_IGNORE_SETTING)
 
 
 class _HolderSockets:
@@ -60,10 +101,12 @@ class _HolderSockets:
         self, node: str, reports: Mapping[str, ReadinessReport], primitives: Mapping[str, Element], addresses: set[str]
     ) -> None:
         self._own = reports[node]
-        self._reports = [self._own, *(report for name, report in reports.items() if name != node)]
+        self._others = {name: report for name, report in reports.items() if name != node}
+        self._reports = [self._own, *self._others.values()]
         self._primitives, self._addresses = primitives, addresses
 
-    def lapses(self, service: Service) -> Iterator[Lapse]:
+    def lapses(self, service: Service, *, is_bare: bool) -> Iterator[Lapse]:
+        """Yield the reasons why clients do not reach `service`. `is_bare` means that any server may be meant."""
         parts = [each.resource for each in service.parts]
         parts = [name for name in parts if agent_of(self._primitives[name])[2] not in _AGENTS_WITHOUT_SOCKETS]
         address = self._own.results.get(service.resource)
@@ -72,16 +115,60 @@ class _HolderSockets:
         closed = address.closed_ports
         for name in filter(self._is_judged, parts):
             yield from self._silent_part(name)
+            yield from self._faulty_sockets(name, name, self._own.results[name].listeners)
         if parts and all(self._is_judged(name) and self._own.results[name].listeners for name in parts):
             yield from self._hidden_parts(parts, closed)
         for name in filter(self._is_judged, (each.resource for each in service.checks)):
             yield from self._misled_check(name)
             yield from self._closed_programs(name, closed)
+            for word, listeners in self._own.results[name].checked_listeners.items():
+                yield from self._faulty_sockets(name, "the server" if word.isdecimal() else word, listeners)
+        if is_bare and self._is_judged(service.resource) and all(self._is_judged(each.resource) for each in service.checks):
+            servers = [each for each in self._own.listeners if each.port in SERVICE_PORTS]
+            yield from self._faulty_sockets(service.resource, "the server", servers)
+            yield from () if self._own.may_pass_on else self._bare_address(service, servers, closed)
+
+    def _faulty_sockets(self, subject: str, program: str, listeners: Collection[Listener]) -> Iterator[Lapse]:
+        """Yield a lapse if one of `listeners` takes the clients of a failover IP, but gives them no service."""
+        for listener, kind, detail in self._own.socket_faults:
+            if listener not in listeners or not self._takes_clients(listener):
+                continue
+            if kind is SocketFaultKind.NO_BACKEND:
+                yield Lapse(LapseKind.NO_BACKEND, subject, f"all servers behind haproxy are down, such as {detail}")
+            else:
+                why = "a signal has stopped it" if kind is SocketFaultKind.STOPPED else "it hangs, or is overloaded"
+                yield Lapse(LapseKind.NOT_ACCEPTING, subject, f"{program} takes no clients on port {listener.port}: {why}")
+
+    def _bare_address(self, service: Service, servers: Sequence[Listener], closed: Collection[int]) -> Iterator[Lapse]:
+        """Yield a lapse if no server at all takes clients at an address without parts, although there is one for it to have.
+
+        `servers` are the holder's sockets at SERVICE_PORTS.
+        """
+        name, present = service.resource, (*self._own.listeners, *self._own.systemd_listeners)
+        if offered := [each for each in present if each.port not in _HOST_PORTS and self._takes_clients(each)]:
+            yield from _closed_sockets(name, offered, closed) if any(each in servers for each in offered) else ()
+            return
+        checks = (self._own.results[each.resource] for each in service.checks)
+        checked = {each for result in checks for found in result.checked_listeners.values() for each in found}
+        if hidden := [each for each in servers if each in checked or not ip_address(each.address).is_loopback]:
+            yield Lapse(LapseKind.LISTENS_ELSEWHERE, name, f"the server listens only on {_name_sockets(hidden)}")
+        for node, report in self._others.items():
+            for each in (each for each in report.listeners if each.port in SERVICE_PORTS and self._takes_clients(each)):
+                text = f"nothing listens on port {each.port}, and {name} does not follow"
+                owners = (owner for owner, result in report.results.items() if each in result.listeners)
+                if (owner := next(owners, "")) in self._primitives:
+                    yield Lapse(LapseKind.STRAY, owner, f"{text} {owner}, which runs on {node}")
+                elif each.protocol == "tcp" and ip_address(each.address).is_unspecified:
+                    yield Lapse(LapseKind.UNFOLLOWED, str(each.port), f"{text} the server that listens on {node}")
+                else:
+                    yield Lapse(LapseKind.NOT_LISTENING, name, f"{text} the server that listens on {node}")
+        if ports := self._deserted_ports(self._own.results[name].former_listeners):
+            yield Lapse(LapseKind.NOT_LISTENING, name, f"nothing listens on {ports} any more, and no resource starts that server")
 
     def _is_judged(self, name: str) -> bool:
         """Return True if the resource ran during the holder's tests, and the user has not exempted its sockets."""
-        ignored = listed_words(meta_attributes_of(self._primitives[name]), READINESS_IGNORE_SETTING)
-        return name in self._own.results and self._own.results[name].was_running and ACCEPTED_SOCKETS not in ignored
+        has_run = name in self._own.results and self._own.results[name].was_running
+        return has_run and not _accepts_any_sockets(self._primitives[name])
 
     def _silent_part(self, name: str) -> Iterator[Lapse]:
         """Yield a lapse if the part has no socket, although it had one before, or has one on another node."""
@@ -111,8 +198,9 @@ class _HolderSockets:
         listeners = [each for result in results for each in result.listeners]
         offered = [*filter(self._takes_clients, listeners)]
         if not offered:
-            sockets = [*dict.fromkeys(f"{each.address} port {each.port}" for each in results[-1].listeners)][:NAMED_SOCKETS_MAX]
-            yield Lapse(LapseKind.LISTENS_ELSEWHERE, names[-1], f"{names[-1]} listens only on {', '.join(sockets)}")
+            yield Lapse(
+                LapseKind.LISTENS_ELSEWHERE, names[-1], f"{names[-1]} listens only on {_name_sockets(results[-1].listeners)}"
+            )
         else:
             name = next(name for name in names if offered[0] in self._own.results[name].listeners)
             yield from _closed_sockets(name, offered, closed)
@@ -137,6 +225,10 @@ class _HolderSockets:
 def _closed_sockets(subject: str, offered: Sequence[Listener], closed: Collection[int]) -> Iterator[Lapse]:
     if all(each.protocol == "tcp" and each.port in closed for each in offered):
         yield Lapse(LapseKind.PORT_CLOSED, subject, f"the firewall closes {_name_ports(each.port for each in offered)}")
+
+
+def _name_sockets(listeners: Iterable[Listener]) -> str:
+    return ", ".join([*dict.fromkeys(f"{each.address} port {each.port}" for each in listeners)][:NAMED_SOCKETS_MAX])
 
 
 def _name_ports(ports: Iterable[int]) -> str:

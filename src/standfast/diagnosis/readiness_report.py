@@ -28,6 +28,8 @@ DECOMPRESSED_REPORT_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of a decompressed report, so that a damaged attribute cannot exhaust the memory."""
 REPORTED_LISTENERS_MAX = 256
 """The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
+SERVICE_PORTS = frozenset((53, 80, 389, 443, 445, 1883, 2049, 3128, 3306, 5432, 5672, 6379, 6443, 8080, 8443))
+"""The ports of the servers that are commonly put behind a failover IP. Any other port may be a tool's."""
 READINESS_IGNORE_SETTING = "readiness-ignore"
 FILE_MISSING = "missing"
 FILE_PRESENT = "present"
@@ -106,6 +108,34 @@ class Listener(NamedTuple):
     address: str
 
 
+class SocketFaultKind(StrEnum):
+    """Why the clients of a listening socket get no service."""
+
+    STOPPED = "stopped"
+    """A signal has stopped every process that has the socket."""
+    STALLED = "stalled"
+    """Connections wait in its queue, which does not shrink."""
+    NO_BACKEND = "no-backend"
+    """It belongs to a proxy whose servers are all down."""
+
+
+class SocketFault(NamedTuple):
+    """A socket whose clients get no service. For NO_BACKEND, `detail` describes one of the servers."""
+
+    listener: Listener
+    kind: SocketFaultKind
+    detail: str = ""
+
+
+class Delivery(StrEnum):
+    """Which requests the holder of a failover IP answers at its own address, but not at the failover IP."""
+
+    NO_NEIGHBOUR = "no-neighbour"
+    """ARP or neighbour discovery, without which no client in that network reaches the address."""
+    NO_ECHO = "no-echo"
+    """Pings. That proves no outage, because a firewall or a cloud's load balancer may pass only the service's port."""
+
+
 class Problem(Struct, frozen=True, omit_defaults=True):
     """A failed readiness test. `text` describes the failure and names the node, and `remedy` says what to do on that node.
 
@@ -138,9 +168,12 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     - `listeners` are the sockets of the resource's processes, if it runs on the node.
     - `was_running` means that the resource ran on the node during the tests, so that it had its ports itself. A health check
       must also have passed.
-    - `undelivered_to` is the holder of a failover IP, if it answers this node at its own address but not at that one.
+    - `undelivered_to` is the holder of a failover IP, if it does not answer this node there. `delivery` says what was asked.
+    - `own_address` is the holder's own address in the network of the failover IP.
+    - `has_clients` means that a TCP connection to the failover IP was seen since the node has had it.
     - `closed_ports` are the listening TCP ports that the firewall closes for the clients of a failover IP on its holder.
-    - `former_listeners` are the sockets that the resource has had since its start, if it has none now.
+    - `former_listeners` are the sockets that the resource has had since its start, if it has none now. For a failover
+      IP, they are the last sockets at SERVICE_PORTS that any node has had outside its resources.
     - `checked_listeners` has the sockets of each program that a health check names, by that name or port. If a program has lost
       all its sockets, they are those that it last had.
     """
@@ -166,6 +199,9 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     listeners: tuple[Listener, ...] = ()
     was_running: bool = False
     undelivered_to: str = ""
+    delivery: Delivery = Delivery.NO_NEIGHBOUR
+    own_address: str = ""
+    has_clients: bool = False
     closed_ports: tuple[int, ...] = ()
     former_listeners: tuple[Listener, ...] = ()
     checked_listeners: Mapping[str, tuple[Listener, ...]] = {}
@@ -240,6 +276,8 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
     - `units` describes the systemd units of the resources, and those that the requests have asked about.
     - `listeners` are the sockets of all programs on the node, except for `systemd_listeners`, which systemd holds for units.
+    - `socket_faults` are the sockets that listen, but whose clients get no service.
+    - `may_pass_on` means that a packet for a failover IP needs no socket: the node routes, translates or balances it.
     - `data` answers the requests' queries, by their `place`. A place that could not be read is missing.
     """
 
@@ -252,6 +290,8 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     listeners: tuple[Listener, ...] = ()
     data: Mapping[str, StoredData] = {}
     systemd_listeners: tuple[Listener, ...] = ()
+    socket_faults: tuple[SocketFault, ...] = ()
+    may_pass_on: bool = False
 
 
 class RequestedStep(StrEnum):

@@ -52,14 +52,20 @@ class LapseKind(StrEnum):
     # Only reachability.py finds the following kinds.
     UNDELIVERED = "undelivered"
     NOT_LISTENING = "not-listening"
+    NOT_ACCEPTING = "not-accepting"
+    NO_BACKEND = "no-backend"
+    STRAY = "stray"
+    UNFOLLOWED = "unfollowed"
     LISTENS_ELSEWHERE = "listens-elsewhere"
     PORT_CLOSED = "port-closed"
     CHECK_MISLEADS = "check-misleads"
 
 
 class Lapse(NamedTuple):
-    """Why a holder does not serve. `subject` is the part, the check, the interface or the provider. `text` quotes no setting.
+    """Why a holder does not serve. `text` quotes no setting.
 
+    `subject` is the part, the check, the interface or the provider. For an address without parts, it may also be the address
+    itself, or the resource (STRAY) or the port (UNFOLLOWED) that the address should follow.
     `unnoticed_ms` is how long before it was noticed a monitor or a check had last succeeded.
     """
 

@@ -36,6 +36,7 @@ from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.network import with_own_fault_first
 from standfast.diagnosis.findings.nodes import STANDBY_CODE
+from standfast.diagnosis.findings.unanswered_addresses import UNANSWERED_CODE
 from standfast.diagnosis.findings.units import BOOT_CODE, UNSUPERVISED_CODE
 from standfast.diagnosis.findings.witness import describe_own_vote, nodes_without_vote
 from standfast.diagnosis.lone_boot_advice import LONE_BOOT_CODE, OLD_DATA_CODE
@@ -157,7 +158,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         else:
             found.append(fault)
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
-    notes += _unproven_routes(reports, configuration.root)
+    notes += [] if any(each.code == UNANSWERED_CODE for each in found) else _unproven_routes(reports, configuration.root)
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
     stopped = [_stopped_resource(each) for each in resources_with_restricting_target_role(situation)]
     notes += _stopped_by_default(configuration.root) if stopped else []

@@ -37,6 +37,7 @@ from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.findings.nodes import members_to_ping
 from standfast.diagnosis.findings.roll import stopped_roll
+from standfast.diagnosis.findings.unanswered_addresses import unanswered_address_findings
 from standfast.diagnosis.lone_boot_advice import lone_boot_warning
 from standfast.diagnosis.migration_state import migration_marker
 from standfast.host.address_networks import network_reports
@@ -170,6 +171,7 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     _next_boot,
     lambda host: stopped_roll(read_roll(host.configuration.root), host.status["now_s"]),
     _systemd_units,
+    lambda host: () if host.is_for_drill else unanswered_address_findings(host.session.cluster.cib()),
     unmonitored_services,
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),

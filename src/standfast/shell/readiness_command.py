@@ -48,12 +48,15 @@ def unit_state_by_node(session: CommandContext, unit: str, nodes: Collection[str
 def rerun_readiness_tests_if_cheap(session: CommandContext, limit_s: int = READINESS_RERUN_TIMEOUT_S) -> None:
     """Make the nodes repeat the readiness tests that only read, if the cluster is small and idle.
 
-    Do nothing if the user lacks permission to request these tests.
+    Do nothing if the user lacks permission to request these tests. Only a person at a terminal also waits for the first tests
+    of a node that has just started.
     """
     if selected_cib_file():
         return
     root = session.cluster.cib()
-    nodes = attribute_of_online_nodes(root, READINESS_ATTRIBUTE)
+    nodes = [*attribute_of_online_nodes(root, READINESS_ATTRIBUTE)]
+    if session.output.is_interactive:
+        nodes = root.xpath("status/node_state[@crmd='online' and not(@remote_node)]/@uname")
     if nodes and len(root.findall("configuration/resources//primitive")) <= RESOURCES_FOR_READINESS_RERUN_MAX:
         with contextlib.suppress(Refused):
             if session.cluster.wait(READINESS_POLL_INTERVAL_S):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import shlex
+import sys
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
@@ -255,6 +256,21 @@ def test_blocked_service_is_in_the_headline_and_does_not_count_as_running(site: 
     site.sh("1", "crm resource move slow force")
     tab.wait("slow is blocked on", "1 of 2\nresources running")
     site.sh("1", "crm configure set slow.stop.timeout 20s; crm -w resource cleanup slow")
+
+
+def test_service_that_clients_cannot_reach_is_in_the_headline_until_it_answers_again(site: Site) -> None:
+    holder, other = site.player.holder_and_standby()
+    tab = site.tab("", CALM, host=other)
+    site.sh(holder, f"{sys.executable} -m http.server 8080 -d /var/empty </dev/null &>/dev/null & echo $! >/run/server.pid")
+    site.player.wait("it listens", lambda: ":8080 " in site.sh(holder, "ss -ltn"), 30)
+    site.sh(holder, "kill -STOP $(cat /run/server.pid); crm cluster readiness || true")
+    tab.wait(f"ha-vip is not served on {NAMES[holder]}", "takes no clients on port 8080", "restart that server")
+    assert "not served" in tab.run('document.querySelector("#state h1").textContent')
+    assert CALM not in tab.text()
+    site.sh(holder, "kill -CONT $(cat /run/server.pid)")
+    tab.wait(CALM, within_s=90)
+    site.sh(holder, "crm -w resource meta ha-vip set readiness-ignore sockets; kill $(cat /run/server.pid)")
+    site.sh(holder, "crm cluster readiness || true")
 
 
 def test_state_of_the_last_visit_never_flashes_up(site: Site) -> None:

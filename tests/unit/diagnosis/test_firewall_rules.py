@@ -27,6 +27,13 @@ USUAL = 'policy drop; ct state established,related accept; iifname "lo" accept; 
         ("tcp dport != 80 drop", False),
         ("tcp dport 1-1024 counter reject", True),
         ("ip saddr 192.0.2.7 drop", False),
+        ("ip daddr 192.0.2.9 drop", True),
+        ("ip daddr 192.0.2.0/28 drop", True),
+        ("ip daddr { 192.0.2.5-192.0.2.10, 192.0.2.99 } drop", True),
+        ("ip daddr != 192.0.2.0/28 drop", False),
+        ("ip6 daddr != ::1 drop", False),
+        (f"{USUAL}; ip daddr 192.0.2.1 tcp dport 80 accept", True),
+        (f"{USUAL}; ip daddr 192.0.2.0/24 tcp dport 80 accept", False),
         (f"{USUAL}; tcp dport 22 accept", True),
         (f"{USUAL}; tcp dport {{ 22, 80 }} accept", False),
         (f"{USUAL}; tcp dport @open accept", False),
@@ -46,4 +53,4 @@ def test_port_counts_as_closed_only_if_the_nftables_rules_block_every_client(rul
     }}\n"""
     command = ["unshare", "--net", "sh", "-c", "nft -f - && nft -j list ruleset"]
     listed = subprocess.run(command, input=ruleset, capture_output=True, text=True, check=True).stdout
-    assert Firewall(json.loads(listed)["nftables"], "eth0").is_closed(80) is is_closed
+    assert Firewall(json.loads(listed)["nftables"], "eth0", 4, "192.0.2.9").is_closed(80) is is_closed

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import pytest
+from lxml.etree import _Element as Element
 from msgspec.structs import replace
 
 from standfast.base.node_attributes import READINESS_ATTRIBUTE
+from standfast.diagnosis.findings.unanswered_addresses import unanswered_address_findings
 from standfast.diagnosis.firewall_rules import may_redirect
 from standfast.diagnosis.reachability import unreachable_services
-from standfast.diagnosis.readiness_report import Listener, ReadinessReport, ResourceResult, encode_report
+from standfast.diagnosis.readiness_report import (
+    Delivery,
+    Listener,
+    ReadinessReport,
+    ResourceResult,
+    SocketFault,
+    SocketFaultKind,
+    encode_report,
+)
 from standfast.diagnosis.served_services import configured_services
 from standfast.runtime.readiness import delivery_test
 from standfast.runtime.readiness.host_network import HostNetworkSnapshot
@@ -17,7 +27,7 @@ from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
 LOOPBACK = (Listener(5432, "tcp", "127.0.0.1"),)
 EVERYWHERE = (Listener(80, "tcp", "::"),)
 
-
+BARE = "primitive vip IPaddr2 params ip=10.0.0.9\nlocation home vip 10: alpha\n"
 CHECKED = """primitive vip IPaddr2 params ip=10.0.0.9
 primitive ok ocf:standfast:check params check=/etc/ok.sh {}
 clone oks ok
@@ -37,11 +47,16 @@ def report(*listeners: Listener, **results: dict[str, object]) -> ReadinessRepor
     return ReadinessReport(running, listeners=listeners)
 
 
-def lapses(text: str, **reports: ReadinessReport) -> list[str]:
+def cib(text: str, **reports: ReadinessReport) -> Element:
     question = cluster(UNFENCED + text, alpha={"ok": "1"}, beta={"ok": "1"})
     for node, each in reports.items():
         question = with_attribute(question, node, READINESS_ATTRIBUTE, encode_report(each))
-    return [each["text"] for each in unreachable_services(question.root, configured_services(question.root).values())]
+    return question.root
+
+
+def lapses(text: str, **reports: ReadinessReport) -> list[str]:
+    root = cib(text, **reports)
+    return [each["text"] for each in unreachable_services(root, configured_services(root).values())]
 
 
 def causes(members: str, meta: str = "", **results: dict[str, object]) -> list[str]:
@@ -110,7 +125,8 @@ def test_passing_check_is_not_believed_if_its_program_listens_only_on_the_standb
     assert lapses(text, alpha=dead, beta=serving) == misled
     assert lapses(text, alpha=report(ssh, ok=nginx), beta=dead) == misled, "it had that socket before"
     assert not lapses(text, alpha=serving, beta=dead)
-    assert not lapses(text, alpha=dead, beta=report(ssh, *EVERYWHERE, ok={})), "the check is about another program"
+    other = lapses(text, alpha=dead, beta=report(ssh, *EVERYWHERE, ok={}))
+    assert "does not follow" in other[0], "the check is about another program, and is not blamed"
     assert not lapses(text, alpha=report(ssh, ok={"was_running": False}), beta=serving), "the report is from before a repair"
     assert not lapses(text, alpha=report(ssh, ok={}, vip={"was_running": False}), beta=serving), "or from before the takeover"
     assert not lapses(text, alpha=replace(dead, systemd_listeners=EVERYWHERE), beta=serving), "systemd holds its socket"
@@ -118,28 +134,89 @@ def test_passing_check_is_not_believed_if_its_program_listens_only_on_the_standb
 
 
 def test_address_that_the_network_does_not_deliver_is_unreachable_only_on_the_tested_holder() -> None:
-    text = "primitive vip IPaddr2 params ip=10.0.0.9\nlocation home vip 10: alpha\n"
-    found = lapses(text, alpha=report(), beta=report(vip={"undelivered_to": "alpha"}))
+    found = lapses(BARE, alpha=report(), beta=report(vip={"undelivered_to": "alpha"}))
     assert found == ["the network passes its own address, but not the failover IP"]
-    assert not lapses(text, alpha=report(vip={"undelivered_to": "beta"}), beta=report())
+    assert not lapses(BARE, alpha=report(vip={"undelivered_to": "beta"}), beta=report())
+
+
+OWN, BOTH = {"10.0.0.1"}, {"10.0.0.1", "10.0.0.9"}
 
 
 @pytest.mark.parametrize(
-    ("address", "nic", "answers", "is_undelivered"),
+    ("address", "nic", "answers", "delivery"),
     [
-        ("10.0.0.9", "", [{"10.0.0.1"}] * 5, True),
-        ("10.0.0.9", "", [{"10.0.0.1"}, {"10.0.0.1", "10.0.0.9"}], False),
-        ("10.0.0.9", "", [{"10.0.0.1"}, set()], False),
-        ("10.0.0.9", "lo", [], False),
-        ("10.9.9.9", "", [], False),
+        ("10.0.0.9", "", [OWN] * 5, Delivery.NO_NEIGHBOUR),
+        ("10.0.0.9", "", [OWN, BOTH, BOTH], None),
+        ("10.0.0.9", "", [OWN, set(), set()], None),
+        ("10.0.0.9", "", [BOTH, *[OWN] * 5], Delivery.NO_ECHO),
+        ("10.0.0.9", "lo", [], None),
+        ("10.9.9.9", "", [], None),
+        ("10.9.9.9", "eth1", [], None),
+        ("10.9.9.9", "eth0", [OWN] * 5, Delivery.NO_ECHO),
+        ("no address", "eth0", [], None),
     ],
 )
 def test_delivery_fails_only_if_the_holder_always_answers_for_itself_and_never_for_the_address(
-    monkeypatch: pytest.MonkeyPatch, address: str, nic: str, answers: list[set[str]], is_undelivered: bool
+    monkeypatch: pytest.MonkeyPatch, address: str, nic: str, answers: list[set[str]], delivery: Delivery | None
 ) -> None:
     network = HostNetworkSnapshot("beta")
-    network._routes_by_version = {4: [{"dst": "10.0.0.0/24", "dev": "eth0", "prefsrc": "10.0.0.2"}], 6: []}
+    network._routes_by_version = {4: [{"dst": "10.0.0.0/24", "dev": "eth0"}], 6: []}
     left = iter(answers)
-    monkeypatch.setattr(delivery_test, "ask_by_arp", lambda *_: next(left))
-    test = delivery_test.DeliveryTest(network, {"alpha": ["fd00::1", "192.0.2.1", "10.0.0.1"]})
-    assert test.is_undelivered(address, nic, "alpha") is is_undelivered
+    monkeypatch.setattr(delivery_test, "ask_neighbours", lambda *_: next(left))
+    monkeypatch.setattr(delivery_test, "ping", lambda *_: next(left))
+    source = "10.0.0.2" if network.connected_route(address) else ""
+    assert delivery_test.DeliveryTest(network).run(address, nic, source, ["fd00::1", "192.0.2.1", "10.0.0.1"]) is delivery
+
+
+def test_address_without_answers_to_pings_is_a_warning_until_anything_shows_that_clients_reach_it() -> None:
+    def causes_of(held: dict[str, object], text: str = BARE) -> list[str]:
+        standby = report(vip={"undelivered_to": "alpha", "delivery": Delivery.NO_ECHO, "was_running": False})
+        assert not lapses(text, alpha=report(vip=held), beta=standby)
+        return [each.cause for each in unanswered_address_findings(cib(text, alpha=report(vip=held), beta=standby))]
+
+    assert causes_of({}) == ["alpha answers another node's pings at its own address, but not at 10.0.0.9"]
+    assert causes_of({"is_off_link": True})[0].startswith("10.0.0.9 is outside the networks of alpha")
+    assert not causes_of({"has_clients": True})
+    assert not causes_of({"forwards": True})
+    assert not causes_of({}, BARE.replace("\n", " meta readiness-ignore=sockets\n", 1))
+    assert not causes_of({}, f"{BARE}primitive probe azure-lb\ncolocation together inf: probe vip\n")
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        (SocketFaultKind.STOPPED, "{} takes no clients on port 80: a signal has stopped it"),
+        (SocketFaultKind.STALLED, "{} takes no clients on port 80: it hangs, or is overloaded"),
+        (SocketFaultKind.NO_BACKEND, "all servers behind haproxy are down, such as app/one"),
+    ],
+)
+def test_server_that_listens_but_gives_no_service_is_unreachable(kind: SocketFaultKind, text: str) -> None:
+    def holder(listener: Listener, **results: dict[str, object]) -> ReadinessReport:
+        return replace(report(*EVERYWHERE, listener, **results), socket_faults=(SocketFault(listener, kind, "app/one"),))
+
+    web, tool = EVERYWHERE[0], Listener(9000, "tcp", "::")
+    assert lapses(CLONED, alpha=holder(web, web={"listeners": EVERYWHERE})) == [text.format("web")]
+    assert lapses(CHECKED.format(""), alpha=holder(web, ok={"checked_listeners": {"nginx": EVERYWHERE}})) == [
+        text.format("nginx")
+    ]
+    assert lapses(BARE, alpha=holder(web)) == [text.format("the server")]
+    assert not lapses(CLONED, alpha=holder(tool, web={"listeners": EVERYWHERE})), "it is another program"
+    assert not lapses(CLONED, alpha=holder(*LOOPBACK, web={"listeners": (web, *LOOPBACK)})), "that socket is not for clients"
+    assert not lapses(CLONED, alpha=report(web, web={"listeners": EVERYWHERE}), beta=holder(web, web={"listeners": EVERYWHERE}))
+
+
+def test_address_without_parts_is_unreachable_only_if_it_has_no_server_at_all_and_should_have_one() -> None:
+    ssh, tool, own = Listener(22, "tcp", "::"), Listener(9000, "tcp", "::"), Listener(80, "tcp", "10.0.0.1")
+    serving, idle = report(ssh, *EVERYWHERE), report(ssh, *LOOPBACK)
+    unfollowed = "nothing listens on port 80, and vip does not follow the server that listens on beta"
+    assert lapses(BARE, alpha=idle, beta=serving) == [unfollowed]
+    assert lapses(BARE, alpha=report(own)) == ["the server listens only on 10.0.0.1 port 80"]
+    assert lapses(BARE, alpha=report(ssh, *EVERYWHERE, vip={"closed_ports": (80,)})) == ["the firewall closes port 80"]
+    assert "port 80 any more" in lapses(BARE, alpha=report(ssh, vip={"former_listeners": EVERYWHERE}))[0]
+    assert not lapses(BARE, alpha=serving, beta=idle)
+    assert not lapses(BARE, alpha=idle, beta=report(tool)), "it has never had a server"
+    assert not lapses(BARE, alpha=report(tool), beta=serving), "it may be for that program"
+    assert not lapses(BARE, alpha=replace(idle, may_pass_on=True), beta=serving), "it may be a router's"
+    assert not lapses(BARE.replace("\n", " meta readiness-ignore=sockets\n", 1), alpha=idle, beta=serving)
+    other = "primitive two IPaddr2 params ip=10.0.0.8\nprimitive web systemd:web\ngroup g two web\nlocation away g 10: beta\n"
+    assert not lapses(BARE + other, alpha=idle, beta=report(*EVERYWHERE, web={"listeners": EVERYWHERE})), "it has its own"

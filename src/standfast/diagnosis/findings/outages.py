@@ -15,6 +15,7 @@ from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, englis
 from standfast.diagnosis.explain.explanation import Advice, OutageAnalysis, OutageHeadline
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.reachability_advice import analyse_unreachable
 from standfast.diagnosis.findings.under_way import (
     PROMOTED_ROLE_NAMES,
     WAIT_ADVICE,
@@ -29,19 +30,6 @@ if TYPE_CHECKING:
 _URL = re.compile(r"\w+://")
 EXPLAINED_OUTAGES_MAX = 20
 """Causes are looked up for at most this many services that are down. The rest probably have the same causes."""
-_UNDELIVERED_ADVICE = Advice(
-    "in a cloud, the provider must route the address: set routed_by (docs/clouds.md), or follow docs/openstack.md. Otherwise"
-    " allow the address on the ports of all nodes, in the anti-spoofing filter of the hypervisor or the switch"
-)
-_REPAIR_BY_UNREACHABLE_KIND = {
-    "not-listening": "restart it, in maintenance by hand, and otherwise with crm resource restart {quoted}; then find out"
-    " why no monitor has noticed the end of its server",
-    "listens-elsewhere": "on every node, let {subject} listen on all addresses, and restart it",
-    "port-closed": "open that on every node; nft list ruleset shows the rules",
-    "check-misleads": "start that server on {node}, listening on all addresses. Then make {subject} fail while it is down:"
-    " of a command, only the exit code counts, not what it prints",
-}
-"""What to do about a service that runs, but that clients cannot reach. The cluster does not repair that by itself."""
 
 
 class UnavailableService(NamedTuple):
@@ -187,13 +175,8 @@ def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
         has_token = route["routed_by"] == DriverName.HETZNER
         advice = Advice(f"check the credentials, and that {node} reaches the API{token if has_token else ''}")
         return OutageAnalysis(OutageHeadline((cause,)), advice=advice)
-    if lapse["kind"] == "undelivered":
-        cause = f"another node gets answers from {node} at its own address, but none at the failover IP: the network filters it"
-        return OutageAnalysis(OutageHeadline((cause,)), advice=_UNDELIVERED_ADVICE)
-    if repair := _REPAIR_BY_UNREACHABLE_KIND.get(lapse["kind"]):
-        accept = f"If clients reach it in another way, add sockets to the meta attribute readiness-ignore of {subject}"
-        advice = Advice(f"{repair.format(node=node, subject=subject, quoted=quoted(subject))}. {accept}")
-        return OutageAnalysis(OutageHeadline((f"on {node}, {lapse['text']}",)), advice=advice)
+    if unreachable := analyse_unreachable(lapse, facts.situation):
+        return unreachable
     cause, advice = f"{lapse['text']} on {node}", Advice()
     if lapse["kind"] == "check-fails":
         own = (each for each in facts.situation.failures if (each.resource.partition(":")[0], each.node) == (subject, node))

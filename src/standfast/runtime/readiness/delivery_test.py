@@ -6,65 +6,98 @@ A cloud, or a switch with source guard, passes only the addresses that it has as
 from __future__ import annotations
 
 import contextlib
+import os
 import select
 import socket
-import struct
 import time
-from collections.abc import Mapping, Sequence
-from ipaddress import IPv4Address, IPv4Network
+from collections.abc import Callable, Sequence
 
-from standfast.runtime.readiness.host_network import HostNetworkSnapshot
+from standfast.diagnosis.readiness_report import Delivery
+from standfast.runtime.engine.reachable_hosts import PING_COOKIE_BYTES, PingSocket
+from standfast.runtime.keeper.arp_ndp import arp_request, nd_solicitation, parse_sender_ip
+from standfast.runtime.readiness.host_network import HostNetworkSnapshot, normal_address
 
 TESTED_ADDRESSES_MAX = 4
 """How many failover IPs are tested. A sample is enough, because a filter drops them all, and each failed test takes a second."""
 REQUESTS, ANSWER_WAIT_S = 5, 0.2
-_ETH_ARP, _ARP_REQUEST, _ARP_REPLY = 0x0806, 1, 2
-_ARP_PACKET = struct.Struct("!HHBBH6s4s6s4s")
+_ETH_ARP, _ETH_IPV6 = 0x0806, 0x86DD
+_FRAME_BYTES_MAX = 128
 
 
 class DeliveryTest:
-    """Asks by ARP, which no host's firewall suppresses. `peer_addresses` has the cluster addresses of each other node."""
+    """Compares the answers at a failover IP with those at an address of its holder's own."""
 
-    def __init__(self, network: HostNetworkSnapshot, peer_addresses: Mapping[str, Sequence[str]]) -> None:
-        self._network, self._peer_addresses = network, peer_addresses
+    def __init__(self, network: HostNetworkSnapshot) -> None:
+        self._network = network
         self._tests_left = TESTED_ADDRESSES_MAX
 
-    def is_undelivered(self, address: str, nic: str, holder: str) -> bool:
-        """Return True if `holder` answers every request for its own address in that network, but none for `address`."""
-        route = self._network.connected_route(address)
-        if ":" in address or not self._tests_left or "prefsrc" not in route or nic not in ("", route["dev"]):
-            return False
-        network = IPv4Network(route["dst"], strict=False)
-        own = next((each for each in self._peer_addresses.get(holder, ()) if _is_in(each, network)), "")
-        if not own:
-            return False
+    def run(self, address: str, nic: str, source: str, holder_addresses: Sequence[str]) -> Delivery | None:
+        """Return how the delivery to `address` fails. Return None if it works, or if the holder's own address fails too.
+
+        `source` is this host's own address in the network of `address`, or "" if it has none.
+        """
+        address = normal_address(address)
+        if not self._tests_left or not (own := self._comparable_address(address, nic, holder_addresses)):
+            return None
         self._tests_left -= 1
-        return all(ask_by_arp(route["dev"], route["prefsrc"], (own, address)) == {own} for _ in range(REQUESTS))
+        interface = self._network.connected_route(own)["dev"]
+
+        def is_only_own_answered(ask: Callable[[Sequence[str]], set[str]]) -> bool:
+            return all(ask((own, address)) == {own} for _ in range(REQUESTS))
+
+        if source and is_only_own_answered(lambda addresses: ask_neighbours(interface, source, addresses)):
+            return Delivery.NO_NEIGHBOUR
+        return Delivery.NO_ECHO if is_only_own_answered(ping) else None
+
+    def _comparable_address(self, address: str, nic: str, holder_addresses: Sequence[str]) -> str:
+        """Return the holder's address in the network of `address`. If this host is not in that network, return one on `nic`."""
+        wanted = self._network.connected_route(address)
+        if not (address and (wanted or nic)):
+            return ""
+        for own in (each for each in holder_addresses if (":" in each) == (":" in address)):
+            route = self._network.connected_route(own)
+            if route and nic in ("", route["dev"]) and (not wanted or wanted == route):
+                return own
+        return ""
 
 
-def ask_by_arp(interface: str, source: str, addresses: Sequence[str]) -> set[str]:
-    """Return those of `addresses` that answer within ANSWER_WAIT_S. Without CAP_NET_RAW, or without Ethernet, none does.
+def ask_neighbours(interface: str, source: str, addresses: Sequence[str]) -> set[str]:
+    """Return those of `addresses` that answer ARP or neighbour discovery within ANSWER_WAIT_S. No host's firewall suppresses ARP.
 
     These are a client's requests. A probe, which has no source, would tell the holder that this node wants its address.
+    Without CAP_NET_RAW, or without Ethernet, the result is empty.
     """
-    answered: set[str] = set()
-    with contextlib.suppress(OSError), socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as line:
-        line.bind((interface, _ETH_ARP))
-        sender = line.getsockname()[4], socket.inet_aton(source)
+    protocol, build_request = (_ETH_IPV6, nd_solicitation) if ":" in source else (_ETH_ARP, arp_request)
+    with contextlib.suppress(OSError), socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as line:
+        line.bind((interface, protocol))
+        if len(mac := line.getsockname()[4]) != 6:
+            return set()
         for address in addresses:
-            request = _ARP_PACKET.pack(1, 0x0800, 6, 4, _ARP_REQUEST, *sender, bytes(6), socket.inet_aton(address))
-            line.sendto(request, (interface, _ETH_ARP, 0, 0, b"\xff" * 6))
-        end_s = time.monotonic() + ANSWER_WAIT_S
-        while len(answered) < len(addresses) and (left_s := end_s - time.monotonic()) > 0:
-            if select.select([line], [], [], left_s)[0]:
-                *_, operation, _, claimed, _, _ = _ARP_PACKET.unpack(line.recv(_ARP_PACKET.size).ljust(_ARP_PACKET.size, b"\0"))
-                if operation == _ARP_REPLY and socket.inet_ntoa(claimed) in addresses:
-                    answered.add(socket.inet_ntoa(claimed))
+            line.send(build_request(mac, source, address))
+
+        def read() -> list[str]:
+            ip, is_reply = parse_sender_ip(line.recv(_FRAME_BYTES_MAX)) or ("", False)
+            return [ip] * is_reply
+
+        return _answers(line.fileno(), read, addresses)
+    return set()
+
+
+def ping(addresses: Sequence[str]) -> set[str]:
+    """Return those of `addresses`, which are of one IP version, that answer a ping within ANSWER_WAIT_S."""
+    anywhere = "::" if ":" in addresses[0] else "0.0.0.0"  # noqa: S104
+    with contextlib.closing(PingSocket(anywhere, os.urandom(PING_COOKIE_BYTES))) as line:
+        if line.fault:
+            return set()
+        for address in addresses:
+            line.ping((address, 0), 0)
+        return _answers(line.fileno(), lambda: [target[0] for target, _ in line.read_replies()], addresses)
+
+
+def _answers(descriptor: int, read: Callable[[], list[str]], addresses: Sequence[str]) -> set[str]:
+    answered: set[str] = set()
+    end_s = time.monotonic() + ANSWER_WAIT_S
+    while len(answered) < len(addresses) and (left_s := end_s - time.monotonic()) > 0:
+        if select.select([descriptor], [], [], left_s)[0]:
+            answered.update(each for each in read() if each in addresses)
     return answered
-
-
-def _is_in(address: str, network: IPv4Network) -> bool:
-    try:
-        return IPv4Address(address) in network
-    except ValueError:
-        return False

@@ -6,18 +6,19 @@ import errno
 import json
 import socket
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import cached_property
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from standfast.diagnosis.firewall_rules import Firewall, may_redirect
+from standfast.diagnosis.firewall_rules import Firewall, may_redirect, tells_addresses_apart
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import PortResult, Problem, ProblemCode
 from standfast.host.host_interfaces import COMMAND_TIMEOUT_S, nft_output
-from standfast.runtime.readiness.listening_sockets import ListeningSockets
+from standfast.runtime.readiness.listening_sockets import ListeningSockets, read_beginning
 
 FORWARDING_SYSCTL_BY_IP_VERSION = {4: "/proc/sys/net/ipv4/ip_forward", 6: "/proc/sys/net/ipv6/conf/all/forwarding"}
+_IPVS_HEADER_LINES = 3
 _GUEST_BRIDGE_PREFIXES = ("docker", "podman", "cni", "virbr", "lxcbr", "lxdbr")
 """Name prefixes of the bridges for containers and virtual machines. The software that creates them enables IP forwarding for
 its own guests, so forwarding does not show that the host is a gateway.
@@ -29,8 +30,9 @@ class HostNetworkSnapshot:
 
     def __init__(self, node: str) -> None:
         self._node = node
+        self._own_addresses: dict[tuple[str, str], str] = {}
         self.sockets = ListeningSockets()
-        self._closed_ports: dict[tuple[str, int], tuple[int, ...]] = {}
+        self._closed_ports: dict[tuple[str, int, str], tuple[int, ...]] = {}
 
     def failover_ip_interface_problem(self, address: str, nic: str) -> Problem | None:
         """Return why the host could not serve a failover IP, or None if it could."""
@@ -72,12 +74,30 @@ class HostNetworkSnapshot:
 
     def closed_ports_at(self, address: str) -> tuple[int, ...]:
         """Return the TCP ports on which a program listens, but at which the firewall lets no client of `address` through."""
-        way = self._interface_for(address), 6 if ":" in address else 4
+        destination = normal_address(address) if self._firewall_tells_addresses_apart else ""
+        way = self._interface_for(address), 6 if ":" in address else 4, destination
         if way not in self._closed_ports:
             ports = () if may_redirect(self._nftables_ruleset) else self.sockets.of_host()
             numbers = dict.fromkeys(each.port for each in ports if each.protocol == "tcp")
             self._closed_ports[way] = tuple(filter(Firewall(self._nftables_ruleset, *way).is_closed, numbers))
         return self._closed_ports[way]
+
+    def own_address_beside(self, address: str, failover_ips: Collection[str]) -> str:
+        """Return an address of this host in the connected network of `address` that is no failover IP, or "" if it has none."""
+        if not (route := self.connected_route(address)):
+            return ""
+        if (place := (route["dev"], route["dst"])) not in self._own_addresses:
+            network, shared = ip_network(route["dst"], strict=False), {*map(normal_address, failover_ips)}
+            links = _run_ip_command("address", "show", "dev", route["dev"])
+            own = (each["local"] for link in links for each in link.get("addr_info", ()) if not each.get("temporary"))
+            self._own_addresses[place] = next((each for each in own if each not in shared and ip_address(each) in network), "")
+        return self._own_addresses[place]
+
+    def may_pass_on(self) -> bool:
+        """Return True if the host may route, translate or balance a packet for a failover IP, instead of answering it."""
+        has_other_rules = b"nat" in read_beginning("/proc/net/ip_tables_names") or _has_ipvs_services()
+        forwards = any(read_beginning(path).strip() == b"1" for path in FORWARDING_SYSCTL_BY_IP_VERSION.values())
+        return forwards or has_other_rules or may_redirect(self._nftables_ruleset)
 
     def is_off_link(self, address: str) -> bool:
         """Return True if no connected network contains the address."""
@@ -130,11 +150,27 @@ class HostNetworkSnapshot:
         return [*self._routes_by_version[4], *self._routes_by_version[6]]
 
     @cached_property
+    def _firewall_tells_addresses_apart(self) -> bool:
+        return tells_addresses_apart(self._nftables_ruleset)
+
+    @cached_property
     def _nftables_ruleset(self) -> list[dict[str, Any]]:
         try:
             return list(json.loads(nft_output("-j", "list ruleset"))["nftables"])
         except (ValueError, LookupError):
             return []
+
+
+def normal_address(text: str) -> str:
+    """Return the address as the kernel's tools write it, or "" if `text` is no address."""
+    try:
+        return str(ip_address(text))
+    except ValueError:
+        return ""
+
+
+def _has_ipvs_services() -> bool:
+    return len(read_beginning("/proc/net/ip_vs").splitlines()) > _IPVS_HEADER_LINES
 
 
 def _can_bind(address: str) -> bool:

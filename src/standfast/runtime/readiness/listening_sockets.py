@@ -7,7 +7,8 @@ import os
 import sys
 from collections.abc import Iterable, Iterator
 from functools import cached_property
-from ipaddress import ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from itertools import islice, takewhile
 from pathlib import Path
 
 from standfast.base.agent_names import full_unit_name
@@ -19,6 +20,8 @@ EPHEMERAL_PORT_MIN = 32768
 _PROCESS_NAME_CHARS_MAX = 15
 """The kernel cuts the name in /proc/PID/comm to this length."""
 _TCP_LISTEN, _UDP_UNCONNECTED = "0A", "07"
+READ_CONNECTIONS_MAX = 10_000
+"""How many connections of each IP version are read. A busy server has so many that reading them all takes seconds."""
 _PID_FILE_PARAMETERS = ("pid", "pidfile", "pid_file")
 PID_FILE_FOLDERS = ("/run", "/run/resource-agents")
 """HA_VARRUN and HA_RSCTMP of ocf-directories."""
@@ -63,6 +66,21 @@ class ListeningSockets:
 
     def at_port(self, port: int) -> tuple[Listener, ...]:
         return tuple(each for each in self.of_host() if each.port == port)
+
+    def inodes_of_stopped_processes(self) -> set[str]:
+        """Return the listening sockets of which every owner has been stopped by a signal."""
+        stopped = {pid for pid in self._pids if read_beginning(f"/proc/{pid}/stat").rpartition(b") ")[2].startswith(b"T")}
+        inodes = self.by_inode.keys() & _socket_inodes(stopped)
+        return inodes.difference(_socket_inodes(pid for pid in self._pids if pid not in stopped)) if inodes else set()
+
+    @cached_property
+    def addresses_with_clients(self) -> set[str]:
+        """This host's addresses at which another host has a TCP connection, or has had one within the last minute."""
+        ports = {f"{each.port:04X}" for each in self.by_inode.values() if each.protocol == "tcp"}
+        rows = (fields for table in ("tcp", "tcp6") for fields in islice(_rows(table), READ_CONNECTIONS_MAX))
+        ends = ((*fields[1].split(":"), fields[2].partition(":")[0]) for fields in rows if fields[3] != _TCP_LISTEN)
+        found = map(_decode_address, {own for own, port, other in ends if port in ports and other != own})
+        return {str(getattr(each, "ipv4_mapped", None) or each) for each in found}
 
     def _of_processes(self, pids: Iterable[str]) -> tuple[Listener, ...]:
         return self._reportable(inode for inode in _socket_inodes(pids) if inode in self.by_inode)
@@ -138,17 +156,31 @@ def _socket_inodes(pids: Iterable[str]) -> Iterator[str]:
                         yield target.removeprefix("socket:[").removesuffix("]")
 
 
-def _read_table(table: str, protocol: str) -> Iterator[tuple[str, Listener]]:
-    """Yield the inode of each listening socket in /proc/net/TABLE, and the socket.
+def accept_queues() -> dict[str, int]:
+    """Return how many connections wait to be accepted, by the inode of each TCP socket at which any does."""
+    rows = (fields for table in ("tcp", "tcp6") for fields in _listening_rows(table, "tcp"))
+    return {fields[9]: count for fields in rows if (count := int(fields[4].partition(":")[2], 16))}
 
-    For TCP, reading stops at the first connection, because the kernel lists the listening sockets first (proc_net_tcp).
-    """
+
+def _read_table(table: str, protocol: str) -> Iterator[tuple[str, Listener]]:
+    """Yield the inode of each listening socket in /proc/net/TABLE, and the socket."""
+    for fields in _listening_rows(table, protocol):
+        digits, _, port = fields[1].partition(":")
+        yield fields[9], Listener(int(port, 16), protocol, str(_decode_address(digits)))
+
+
+def _listening_rows(table: str, protocol: str) -> Iterator[list[str]]:
+    """For TCP, stop at the first connection, because the kernel lists the listening sockets first (proc_net_tcp)."""
+    if protocol == "tcp":
+        return takewhile(lambda fields: fields[3] == _TCP_LISTEN, _rows(table))
+    return (fields for fields in _rows(table) if fields[3] == _UDP_UNCONNECTED)
+
+
+def _rows(table: str) -> Iterator[list[str]]:
     with contextlib.suppress(OSError), open(f"/proc/net/{table}", encoding="ascii") as lines:  # IPv6 may be turned off.
-        next(lines)
-        for fields in map(str.split, lines):
-            if fields[3] == (_TCP_LISTEN if protocol == "tcp" else _UDP_UNCONNECTED):
-                digits, _, port = fields[1].partition(":")
-                words = [int(digits[start : start + 8], 16).to_bytes(4, sys.byteorder) for start in range(0, len(digits), 8)]
-                yield fields[9], Listener(int(port, 16), protocol, str(ip_address(b"".join(words))))
-            elif protocol == "tcp":
-                break
+        yield from map(str.split, islice(lines, 1, None))
+
+
+def _decode_address(digits: str) -> IPv4Address | IPv6Address:
+    words = [int(digits[start : start + 8], 16).to_bytes(4, sys.byteorder) for start in range(0, len(digits), 8)]
+    return ip_address(b"".join(words))

@@ -10,6 +10,8 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property
+from ipaddress import ip_address
 
 from msgspec.structs import replace
 
@@ -29,10 +31,13 @@ from standfast.diagnosis.readiness_report import (
     FILE_MISSING,
     NO_SUCH_USER,
     READINESS_IGNORE_SETTING,
+    SERVICE_PORTS,
     Listener,
     Problem,
+    ReadinessReport,
     RequestedStep,
     ResourceResult,
+    SocketFault,
 )
 from standfast.executor import agent_environment
 from standfast.host import secret_files
@@ -41,12 +46,13 @@ from standfast.runtime.readiness import server_commands
 from standfast.runtime.readiness.checked_programs import checked_listeners
 from standfast.runtime.readiness.delivery_test import DeliveryTest
 from standfast.runtime.readiness.fence_logins import FenceDeviceLogin
-from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetworkSnapshot
+from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetworkSnapshot, normal_address
 from standfast.runtime.readiness.named_files import ResourceFileAndPortTester
 from standfast.runtime.readiness.programs import ProgramResult, failure_reason, run_program, unfinished
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 from standfast.runtime.readiness.replication_tests import replication_problems
 from standfast.runtime.readiness.saved_state import SavedResourceState
+from standfast.runtime.readiness.socket_faults import socket_faults
 from standfast.runtime.readiness.unit_states import SYSTEMD_RUNTIME_FOLDER
 from standfast.runtime.readiness.validation import agent_of_resource, uses_built_in_agent, validate
 
@@ -63,17 +69,26 @@ _DEFAULT_USER_BY_AGENT = {"mysql": "mysql", "mariadb": "mysql", "galera": "mysql
 class ResourceReadinessTests:
     """Tests whether this host could run a resource, using the environment that the manager gives its agents.
 
-    `key` is the secret key with which the checksums of a resource's files are computed. `online` names the online nodes.
+    `key` is the secret key with which the checksums of a resource's files are computed. `online` names the online nodes, and
+    `reports` has their last reports.
     """
 
-    def __init__(self, settings: ReadinessSettings, key: bytes, fencing: FencingConfiguration, online: Sequence[str]) -> None:
+    def __init__(
+        self,
+        settings: ReadinessSettings,
+        key: bytes,
+        fencing: FencingConfiguration,
+        online: Sequence[str],
+        reports: Mapping[str, ReadinessReport],
+    ) -> None:
+        self._reports = reports
         self._settings = settings
         self._node = settings.agents.node
         self._key = key
         self._fencing = fencing
         self._online = online
         self._network = HostNetworkSnapshot(self._node)
-        self._delivery = DeliveryTest(self._network, settings.peer_addresses)
+        self._delivery = DeliveryTest(self._network)
         self._now_s = int(time.time())
 
     def run(self, subject: ResourceUnderTest, memory: SavedResourceState) -> ResourceResult:
@@ -218,15 +233,25 @@ class ResourceReadinessTests:
             result = replace(result, problems=(*result.problems, problem))
         else:
             result = replace(result, is_off_link=self._network.is_off_link(address))
-        if resource.started_s is not None:
-            result = replace(result, was_running=True, closed_ports=self._network.closed_ports_at(address))
-        elif resource.holder and self._delivery.is_undelivered(address, resource.parameters.get("nic", ""), resource.holder):
-            result = replace(result, undelivered_to=resource.holder)
+        result = self._with_delivery(result, resource, address)
         version = 6 if ":" in address else 4
         if not resource.has_managed_routes and not named.is_ignored("/proc/net/route"):
             result = replace(result, has_default_route=self._network.has_default_route(version))
         if not named.is_ignored(FORWARDING_SYSCTL_BY_IP_VERSION[version]):
             result = replace(result, forwards=self._network.forwards(version))
+        return result
+
+    def _with_delivery(self, result: ResourceResult, resource: ResourceUnderTest, address: str) -> ResourceResult:
+        """Add what the holder of a failover IP, or a standby, can tell about whether clients reach it."""
+        own = self._network.own_address_beside(address, resource.cluster_addresses)
+        if resource.started_s is not None:
+            has_clients = normal_address(address) in self._network.sockets.addresses_with_clients
+            closed = self._network.closed_ports_at(address)
+            return replace(result, was_running=True, closed_ports=closed, own_address=own, has_clients=has_clients)
+        held = self._reports.get(resource.holder, ReadinessReport({})).results.get(resource.id, ResourceResult(""))
+        known = (*self._settings.peer_addresses.get(resource.holder, ()), *filter(None, [held.own_address]))
+        if resource.holder and (delivery := self._delivery.run(address, resource.parameters.get("nic", ""), own, known)):
+            return replace(result, undelivered_to=resource.holder, delivery=delivery)
         return result
 
     def _listeners_of(self, resource: ResourceUnderTest) -> tuple[Listener, ...]:
@@ -247,9 +272,29 @@ class ResourceReadinessTests:
             found: dict[str, tuple[Listener, ...]] = {}
             _finishes_in_time(lambda: found.update(checked_listeners(check, self._network.sockets, known)))
             return replace(result, checked_listeners=dict(found), was_running=result.was_running and resource.is_passing)
+        if resource.agent[2] in ADDRESS_AGENTS:
+            has_clients = result.has_clients or (result.was_running and earlier.has_clients)
+            return replace(result, has_clients=has_clients, former_listeners=self._unmanaged_servers or earlier.former_listeners)
         if result.was_running and not result.listeners and result.loaded_s == earlier.loaded_s:
             return replace(result, former_listeners=earlier.listeners or earlier.former_listeners)
         return result
+
+    @cached_property
+    def _unmanaged_servers(self) -> tuple[Listener, ...]:
+        """The sockets at which any node waits for other hosts at one of SERVICE_PORTS, if no resource has a socket."""
+        if any(result.listeners for report in self._reports.values() for result in report.results.values()):
+            return ()
+        others = (each for node, report in self._reports.items() if node != self._node for each in report.listeners)
+        found = {each for each in (*self.listeners_of_host(), *others) if each.port in SERVICE_PORTS}
+        return tuple(sorted(each for each in found if ip_address(each.address).is_unspecified))
+
+    def socket_faults(self) -> tuple[SocketFault, ...]:
+        found: list[SocketFault] = []
+        _finishes_in_time(lambda: found.extend(socket_faults(self._network.sockets)))
+        return tuple(found)
+
+    def may_pass_on(self) -> bool:
+        return self._network.may_pass_on()
 
     def listeners_of_host(self) -> tuple[Listener, ...]:
         return self._network.sockets.of_host()

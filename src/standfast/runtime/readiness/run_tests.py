@@ -57,9 +57,10 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
     stored = read_saved_state(path)
     known = {rsc.get("id") for rsc in scheduler_input.root.iter("primitive")}
     memories = {name: memory for name, memory in read_saved_state(path).items() if name in known}
-    tests = ResourceReadinessTests(settings, key, context.plan.fencing, [each.name for each in cluster.nodes if each.online])
+    reports, online = readiness_reports(scheduler_input.root), [each.name for each in cluster.nodes if each.online]
+    tests = ResourceReadinessTests(settings, key, context.plan.fencing, online, reports)
     results = {}
-    earlier = readiness_reports(scheduler_input.root).get(settings.agents.node, ReadinessReport({})).results
+    earlier = reports.get(settings.agents.node, ReadinessReport({})).results
     changed_s = parse_ctime(scheduler_input.root.get("cib-last-written", "")) or math.inf
     units = [decode_request(each).unit for each in settings.answered]
     until_s = time.monotonic() + TEST_RUN_DURATION_S_MAX + sum(request.limit_s for request in settings.requests)
@@ -83,6 +84,8 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
         units=unit_states(units),
         listeners=tests.listeners_of_host(),
         systemd_listeners=tests.listeners_of_systemd(),
+        socket_faults=tests.socket_faults(),
+        may_pass_on=tests.may_pass_on(),
         data=_stored_data(decode_request(each).data for each in settings.answered),
     )
 

@@ -12,7 +12,7 @@ from standfast.client.readiness_requests import are_nodes_taking_turns
 from standfast.crm_language.configuration import outermost_container
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.units import UNSUPERVISED_CODE, UnitUse, unit_findings
-from standfast.diagnosis.reachability import unreachable_services
+from standfast.diagnosis.reachability import unanswered_addresses, unreachable_services
 from standfast.diagnosis.readiness_report import reported_units
 from standfast.diagnosis.served_services import configured_services
 from standfast.shell.command_context import CommandContext
@@ -20,22 +20,25 @@ from standfast.shell.readiness_command import rerun_readiness_tests_if_cheap
 
 ROUTINE_REFRESH_TIMEOUT_S = 5
 """How long a diagnosis waits for new reports if the old ones show no fault. Nagios gives many plugins only 10 s."""
+INTERACTIVE_REFRESH_TIMEOUT_S = 30
+"""How long it waits at a terminal. On an overloaded host, a person is better served by a late answer than by an old one."""
 
 
 def refresh_readiness_reports(session: CommandContext) -> None:
     """Ask the nodes again if their reports, which may be minutes old, matter for a diagnosis.
 
-    They do if they show a fault that may have been mended since, or if a failover IP has a service whose sockets may have gone.
+    They do if they show a fault that may have been mended since, or if there is a failover IP, whose server may have gone.
     """
     root = session.cluster.cib()
     services = configured_services(root).values()
     if are_nodes_taking_turns(root):
         return  # A new request from this node would replace that of a running drill or readiness test.
-    if any(unreachable_services(root, services)) or any(
-        each.code != UNSUPERVISED_CODE for each in configured_unit_findings(root)
-    ):
+    has_unit_fault = any(each.code != UNSUPERVISED_CODE for each in configured_unit_findings(root))
+    if services and session.output.is_interactive:
+        rerun_readiness_tests_if_cheap(session, INTERACTIVE_REFRESH_TIMEOUT_S)
+    elif has_unit_fault or any(unreachable_services(root, services)) or any(unanswered_addresses(root, services)):
         rerun_readiness_tests_if_cheap(session)
-    elif any(each.parts or each.checks for each in services):
+    elif services:
         rerun_readiness_tests_if_cheap(session, ROUTINE_REFRESH_TIMEOUT_S)
 
 
