@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from lxml.etree import _Element as Element
 
 from standfast.api.status_json import cluster_state_from_json
-from standfast.base.primitive_settings import agent_of, parameters_of
+from standfast.base.primitive_settings import agent_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.base.roll_record import read_roll
@@ -49,6 +49,7 @@ from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.databases.status_report import problems_of_settings
 from standfast.shell.editing.configuration_faults import verifiable_part
+from standfast.shell.hosts.data_disks import database_disk_faults, with_full_disk_first
 from standfast.shell.hosts.dead_units import command_to_monitor, dead_unit_findings
 from standfast.shell.hosts.declaration_checks import declaration_findings
 from standfast.shell.hosts.former_key_holders import unchanged_key_warnings
@@ -75,14 +76,8 @@ AUTHKEY_PERMISSION_REPORT_CODES = ("authkey.mode", "authkey.owner")
 These errors matter even on a running node, because the node could not restart.
 """
 
-DATABASE_FREE_BYTES_MIN = 16 << 20
-"""The least free space that a database needs: the size of one segment of PostgreSQL's write-ahead log."""
-
 MANAGER_PINGS = 2
 """Each ping waits for 3 s. A healthy manager on a busy host may miss one."""
-
-_DATA_DIR_PARAMETERS = {"pgsql": ("pgdata", "/var/lib/pgsql/data"), "mysql": ("datadir", "/var/lib/mysql")}
-"""For each database agent, the parameter that names its data directory, and that parameter's default."""
 
 
 class HostFacts(NamedTuple):
@@ -176,7 +171,6 @@ HOST_CHECKS: tuple[Callable[[HostFacts], Iterable[Finding | Report]], ...] = (
     lambda host: declaration_findings(host.configuration, host.status["local_node"]),
     lambda host: () if host.is_for_drill else keepalived_findings(host.configuration, host.status["local_node"]),
     lambda _host: state_directory_disk_faults(),
-    lambda host: database_disk_faults(host.configuration.root),
     lambda host: () if host.is_for_drill else problems_of_settings(host.session, host.configuration),
     lambda host: () if host.is_for_drill else rabbitmq_agent_findings(host.configuration.root),
     lambda host: () if host.is_for_drill else unprotected_databases(host.configuration),
@@ -223,6 +217,8 @@ def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) ->
     host = HostFacts(session, status, engine, verifiable_part(session, session.cluster.configuration()), is_for_drill)
     results = [result for host_check in HOST_CHECKS for result in host_check(host)]
     findings += [each for each in results if isinstance(each, Finding)]
+    for disk in database_disk_faults(host.configuration.root, status["local_node"]):
+        findings = with_full_disk_first(disk, findings)
     reports = [
         each
         for each in results
@@ -300,27 +296,6 @@ def state_directory_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
         return ()
     why = "once the reserved space is used up, this node cannot save configuration changes"
     return (error("health.disk-full", f"the disk under {folder} is full", why, f"free space: df {quoted(folder)}"),)
-
-
-def database_disk_faults(configuration: Element) -> Iterator[Report]:
-    """Yield one error for each full disk that holds the data of a configured database.
-
-    A database server exits when its disk is full, and its agent reports a misleading cause. PostgreSQL's agent, for example,
-    says that the data may be inconsistent.
-    """
-    told: set[int] = set()
-    for primitive in configuration.iterfind(".//primitive"):
-        parameter, default = _DATA_DIR_PARAMETERS.get(agent_of(primitive)[2], ("", ""))
-        folder = parameters_of(primitive).get(parameter) or default
-        try:
-            device, found = os.stat(folder).st_dev, os.statvfs(folder)
-        except OSError:
-            continue  # not a database, or its data directory is not on this host
-        if found.f_bavail * found.f_frsize < DATABASE_FREE_BYTES_MIN and device not in told:
-            told.add(device)
-            why = f"{primitive.get('id')} cannot write on this host, and may not start"
-            remedy = f"free space: df {quoted(folder)}; then run crm doctor again"
-            yield error("health.data-disk-full", f"the disk under {folder} is full", why, remedy)
 
 
 def rabbitmq_agent_findings(configuration: Element) -> Iterator[Finding]:

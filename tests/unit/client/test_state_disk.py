@@ -9,7 +9,10 @@ from types import SimpleNamespace
 import pytest
 from lxml import etree
 
-from standfast.shell.health_checks import database_disk_faults, state_directory_disk_faults
+from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.shell.health_checks import state_directory_disk_faults
+from standfast.shell.hosts.data_disks import database_disk_faults, with_full_disk_first
 
 
 def test_state_disk_is_reported_only_if_it_is_full_or_read_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -31,15 +34,30 @@ def test_full_data_disk_shared_by_two_databases_is_reported_once(tmp_path: Path,
     elsewhere = text.format("away", "pgsql", "pgdata", tmp_path / "none")
     configuration = etree.fromstring(f"<cib>{elsewhere}{''.join(here)}</cib>")
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=4096, f_frsize=4096))
-    assert list(database_disk_faults(configuration)) == []
+    assert list(database_disk_faults(configuration, "n1")) == []
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=4095, f_frsize=4096))
-    (fault,) = database_disk_faults(configuration)
-    assert fault.as_one_line().startswith(f"the disk under {tmp_path} is full: pg cannot write on this host")
+    (fault,) = database_disk_faults(configuration, "n1")
+    assert fault.as_one_line().startswith(f"the disk under {tmp_path} is full: pg cannot write on n1")
 
 
 def test_full_data_disk_is_reported_for_a_database_defined_by_a_template(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = f"<instance_attributes id='i'><nvpair id='p' name='pgdata' value='{tmp_path}'/></instance_attributes>"
     resources = f"<template id='db' type='pgsql'>{folder}</template><primitive id='pg' template='db'/>"
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=0, f_frsize=4096))
-    (fault,) = database_disk_faults(etree.fromstring(f"<configuration><resources>{resources}</resources></configuration>"))
+    (fault,) = database_disk_faults(etree.fromstring(f"<configuration><resources>{resources}</resources></configuration>"), "n1")
     assert "pg cannot write" in fault.as_one_line()
+
+
+def test_full_data_disk_of_any_agent_comes_before_the_failures_that_it_causes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder = f"<instance_attributes><nvpair name='pgdata' value='{tmp_path}'/></instance_attributes>"
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=0, f_frsize=4096))
+    (disk,) = database_disk_faults(etree.fromstring(f"<cib><primitive id='pg' type='pgsqlms'>{folder}</primitive></cib>"), "n1")
+    down = Finding("service.down", "down", Advice("wait"), impact=Impact.OUTAGE, involves=frozenset({"pg"}))
+    timeout = Finding("resource.failed", "failed", Advice("raise the timeout"), resource="pg:1", node="n1", failed_at_s=1)
+    elsewhere = timeout._replace(node="n2")
+    first, *others = with_full_disk_first(disk, [down, timeout, elsewhere])
+    assert (first.state, first.is_outage) == (disk.state, True)
+    assert [each.part_of for each in others] == [disk.advice, disk.advice, None]
+    assert with_full_disk_first(disk, [elsewhere]) == [elsewhere, disk]
