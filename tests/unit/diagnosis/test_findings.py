@@ -159,3 +159,12 @@ def test_service_that_a_monitor_has_banned_everywhere_is_sent_to_another_node(mo
     advice = find_problems(Facts(status_reply_for_cib(root), None, lambda: root))[0].advice
     assert advice.commands == commands
     assert advice.outcome.endswith("start on alpha" if more else "start on beta")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("votes_needed", "may_run_twice"), [(1, True), (2, False)])
+def test_silent_node_is_not_taken_to_be_off(votes_needed: int, may_run_twice: bool) -> None:
+    root = etree.fromstring(CIB.format(resources="", history="").replace("</nodes>", '<node id="2" uname="n2"/></nodes>'))
+    (offline,) = find_problems(Facts(status_reply_for_cib(root), {"quorum": {"votes_needed": votes_needed}}, lambda: root))
+    assert "the network between the hosts is cut" in offline.advice.first
+    assert ("split brain" in offline.advice.first) is may_run_twice

@@ -18,6 +18,7 @@ from standfast.diagnosis.fault_reports import (
     disk_faults_of_nodes,
     faults_of_absent_nodes,
     is_being_fenced,
+    no_quorum_policy_from_status,
     partition_causes,
     seconds_until_rejoin_by_node_id,
 )
@@ -173,4 +174,9 @@ def _explain_offline_member(facts: Facts, node: NodeStatus, offline: Finding, ab
     # A network fault explains why the node is offline. That fault has its own finding, so give only the remedy here.
     if absence.severity in ("warning", "error"):
         return offline._replace(advice=Advice(absence.remedy))
-    return offline._replace(advice=start._replace(first="check that the host is on and plugged in"))
+    first = "check that the host is on and plugged in"
+    if node.name not in facts.status.get("fenced", ()):
+        first += ". If it is, the network between the hosts is cut: repair that"
+        if facts.engine.quorum.votes_needed == 1 or no_quorum_policy_from_status(facts.status) == "ignore":
+            first += f", because {node.name} then runs the failover IPs and services too (split brain)"
+    return offline._replace(advice=start._replace(first=first))
