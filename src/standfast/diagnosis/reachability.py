@@ -20,7 +20,15 @@ from standfast.diagnosis.readiness_report import (
     SocketFaultKind,
     readiness_reports,
 )
-from standfast.diagnosis.served_services import Lapse, LapseKind, Service, Serving, lapse_as_json, present_nodes
+from standfast.diagnosis.served_services import (
+    Lapse,
+    LapseKind,
+    Service,
+    Serving,
+    configured_services,
+    lapse_as_json,
+    present_nodes,
+)
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -43,11 +51,13 @@ def unreachable_services(root: Element, services: Collection[Service]) -> Iterat
     """
     reports = readiness_reports(root) if services else {}
     undelivered = _undelivered(reports, Delivery.NO_NEIGHBOUR)
-    # An address without parts may be meant for any server, unless the cluster's servers have addresses of their own.
-    are_all_bare = not any(each.parts for each in services)
-    has_servers = are_all_bare and any(each.port in SERVICE_PORTS for report in reports.values() for each in _known(report))
+    # An address may be meant for any server, unless the cluster has servers that belong to other addresses.
+    all_parts = {each.parts for each in services if each.parts}
+    has_servers = any(each.port in SERVICE_PORTS for report in reports.values() for each in _known(report))
     suspect = {name for name, _ in undelivered}
-    needy = [each for each in services if each.parts or each.checks or has_servers or each.resource in suspect]
+    needy = [
+        each for each in services if each.parts or each.checks or (has_servers and not all_parts) or each.resource in suspect
+    ]
     if not (reports and needy):
         return
     primitives = {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
@@ -58,8 +68,18 @@ def unreachable_services(root: Element, services: Collection[Service]) -> Iterat
             if (service.resource, node.node) in undelivered and service.route is None:
                 text = "the network passes its own address, but not the failover IP"
                 yield lapse_as_json(service, node.node, Lapse(LapseKind.UNDELIVERED, service.resource, text))
-            elif lapse := next(sockets.lapses(service, is_bare=has_servers), None):
+            elif lapse := next(sockets.lapses(service, is_for_any_server=all_parts <= {service.parts}), None):
                 yield lapse_as_json(service, node.node, lapse)
+
+
+def fault_behind_check(root: Element, lapse: LapseJson) -> LapseJson | None:
+    """Return what the holder's report shows to be wrong with the servers that the failing check of `lapse` asks."""
+    reports, services, node = readiness_reports(root), configured_services(root), lapse["node"]
+    if node not in reports or lapse["subject"] not in reports[node].results or lapse["resource"] not in services:
+        return None
+    sockets = _HolderSockets(node, reports, {}, {each.address.partition("/")[0] for each in services.values()})
+    fault = next(sockets.faults_of_checked_servers(lapse["subject"]), None)
+    return None if fault is None else lapse_as_json(services[lapse["resource"]], node, fault)
 
 
 def unanswered_addresses(root: Element, services: Collection[Service]) -> Iterator[tuple[Service, str, bool]]:
@@ -105,8 +125,8 @@ class _HolderSockets:
         self._reports = [self._own, *self._others.values()]
         self._primitives, self._addresses = primitives, addresses
 
-    def lapses(self, service: Service, *, is_bare: bool) -> Iterator[Lapse]:
-        """Yield the reasons why clients do not reach `service`. `is_bare` means that any server may be meant."""
+    def lapses(self, service: Service, *, is_for_any_server: bool) -> Iterator[Lapse]:
+        """Yield the reasons why clients do not reach `service`."""
         parts = [each.resource for each in service.parts]
         parts = [name for name in parts if agent_of(self._primitives[name])[2] not in _AGENTS_WITHOUT_SOCKETS]
         address = self._own.results.get(service.resource)
@@ -121,12 +141,17 @@ class _HolderSockets:
         for name in filter(self._is_judged, (each.resource for each in service.checks)):
             yield from self._misled_check(name)
             yield from self._closed_programs(name, closed)
-            for word, listeners in self._own.results[name].checked_listeners.items():
-                yield from self._faulty_sockets(name, "the server" if word.isdecimal() else word, listeners)
-        if is_bare and self._is_judged(service.resource) and all(self._is_judged(each.resource) for each in service.checks):
+            yield from self.faults_of_checked_servers(name)
+        if is_for_any_server and all(
+            map(self._is_judged, (service.resource, *parts, *(each.resource for each in service.checks)))
+        ):
             servers = [each for each in self._own.listeners if each.port in SERVICE_PORTS]
             yield from self._faulty_sockets(service.resource, "the server", servers)
-            yield from () if self._own.may_pass_on else self._bare_address(service, servers, closed)
+            yield from () if self._own.may_pass_on else self._address_without_server(service, servers, closed)
+
+    def faults_of_checked_servers(self, check: str) -> Iterator[Lapse]:
+        for word, listeners in self._own.results[check].checked_listeners.items():
+            yield from self._faulty_sockets(check, "the server" if word.isdecimal() else word, listeners)
 
     def _faulty_sockets(self, subject: str, program: str, listeners: Collection[Listener]) -> Iterator[Lapse]:
         """Yield a lapse if one of `listeners` takes the clients of a failover IP, but gives them no service."""
@@ -139,8 +164,8 @@ class _HolderSockets:
                 why = "a signal has stopped it" if kind is SocketFaultKind.STOPPED else "it hangs, or is overloaded"
                 yield Lapse(LapseKind.NOT_ACCEPTING, subject, f"{program} takes no clients on port {listener.port}: {why}")
 
-    def _bare_address(self, service: Service, servers: Sequence[Listener], closed: Collection[int]) -> Iterator[Lapse]:
-        """Yield a lapse if no server at all takes clients at an address without parts, although there is one for it to have.
+    def _address_without_server(self, service: Service, servers: Sequence[Listener], closed: Collection[int]) -> Iterator[Lapse]:
+        """Yield a lapse if no server at all takes clients at the address, although some node has one or has had one.
 
         `servers` are the holder's sockets at SERVICE_PORTS.
         """

@@ -64,7 +64,7 @@ class LapseKind(StrEnum):
 class Lapse(NamedTuple):
     """Why a holder does not serve. `text` quotes no setting.
 
-    `subject` is the part, the check, the interface or the provider. For an address without parts, it may also be the address
+    `subject` is the part, the check, the interface or the provider. For an address without a server, it may also be the address
     itself, or the resource (STRAY) or the port (UNFOLLOWED) that the address should follow.
     `unnoticed_ms` is how long before it was noticed a monitor or a check had last succeeded.
     """

@@ -7,6 +7,9 @@ from lxml.etree import _Element as Element
 from msgspec.structs import replace
 
 from standfast.base.node_attributes import READINESS_ATTRIBUTE
+from standfast.client.cib_file import status_reply_for_cib
+from standfast.diagnosis.findings import outages
+from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.unanswered_addresses import unanswered_address_findings
 from standfast.diagnosis.firewall_rules import may_redirect
 from standfast.diagnosis.reachability import unreachable_services
@@ -220,3 +223,18 @@ def test_address_without_parts_is_unreachable_only_if_it_has_no_server_at_all_an
     assert not lapses(BARE.replace("\n", " meta readiness-ignore=sockets\n", 1), alpha=idle, beta=serving)
     other = "primitive two IPaddr2 params ip=10.0.0.8\nprimitive web systemd:web\ngroup g two web\nlocation away g 10: beta\n"
     assert not lapses(BARE + other, alpha=idle, beta=report(*EVERYWHERE, web={"listeners": EVERYWHERE})), "it has its own"
+
+
+def test_address_whose_parts_have_no_sockets_misses_a_server_that_is_no_resource() -> None:
+    assert "port 80 any more" in causes("vip db", db={}, vip={"former_listeners": EVERYWHERE})[0]
+    assert not causes("vip db", db={"was_running": False}, vip={"former_listeners": EVERYWHERE})
+
+
+def test_failing_check_is_explained_by_the_fault_of_the_server_that_it_asks() -> None:
+    holder = report(*EVERYWHERE, ok={"was_running": False, "checked_listeners": {"80": EVERYWHERE}})
+    dead = replace(holder, socket_faults=(SocketFault(EVERYWHERE[0], SocketFaultKind.NO_BACKEND, "app/one"),))
+    lapse = {"resource": "vip", "node": "alpha", "kind": "check-fails", "subject": "ok", "text": "the check ok fails"}
+    for each, is_named in ((dead, True), (holder, False)):
+        root = cib(CHECKED.format(""), alpha=each)
+        (outage,) = outages.lapses(Facts({**status_reply_for_cib(root), "unserved": [lapse]}, None, lambda root=root: root))
+        assert outage.cause.startswith("on alpha, all servers behind haproxy are down") is is_named

@@ -187,5 +187,15 @@ def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
             advice = Advice(f"{advice.first}. If it works by hand, it may need the environment of a login, which it lacks")
         if start := start_that_check_awaits(facts, subject, node):
             return OutageAnalysis(OutageHeadline((cause,)), planned=start)
+        if deeper := _analyse_server_behind_check(facts, lapse):
+            cause, advice = f"{deeper.cause.text()}; {cause}", deeper.advice
     own_fault = OutageAnalysis(OutageHeadline((cause,)), advice=advice)
     return own_fault if facts.advisor is None else facts.advisor.advise_on_lapse(lapse, own_fault)
+
+
+def _analyse_server_behind_check(facts: Facts, lapse: LapseJson) -> OutageAnalysis | None:
+    """Explain a failing check by the fault of the server that it asks. A check's exit code seldom tells that fault."""
+    from standfast.diagnosis.reachability import fault_behind_check  # `crm status` seldom needs this module.
+
+    fault = None if facts.cib is None else fault_behind_check(facts.cib, lapse)
+    return None if fault is None else analyse_unreachable(fault, facts.situation)

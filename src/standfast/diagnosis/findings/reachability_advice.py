@@ -80,6 +80,9 @@ def _restart(primitive: str, node: str, situation: ObservedClusterState) -> Advi
         if top.kind == "clone":
             command = f"crm_resource --restart -r {quoted(top.id)} -N {quoted(node)}"
         return Advice("", (command,), outcome)
-    by_hand = [f"crm_resource --force --force-{action} -r {quoted(primitive)}" for action in ("stop", "start")]
-    commands = (f"systemctl restart {quoted(unit)}",) if standard == "systemd" else tuple(by_hand)
+    by_hand = (
+        f"crm_resource --force --force-stop -r {quoted(primitive)}",
+        f"crm_resource --force --force-start -r {quoted(primitive)}",
+    )
+    commands = (f"systemctl restart {quoted(unit)}",) if standard == "systemd" else by_hand
     return Advice(f"log in to {node}, because the cluster does not manage {primitive} now", commands, f"{primitive} restarts")
