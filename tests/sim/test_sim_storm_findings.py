@@ -243,3 +243,13 @@ def test_cut_off_host_stops_its_service_in_time_although_its_engine_hangs(hang_m
     trace = trace_without_findings(f"""nodes=3 resources=vip+vm
         at 3s cast vm; at 4s isolate A; at {hang_ms}ms pause A engine; safety 13s""")
     assert len(starts_s(trace, "vm")) == 2
+
+
+@pytest.mark.parametrize(("resumes_s", "back_s"), [(20, 24), (70, 46)], ids=["resumes", "is given up"])
+def test_ban_by_a_failed_start_is_lifted_although_the_coordinator_hung_at_that_moment(resumes_s: int, back_s: int) -> None:
+    """The start fails at 11.6 s, for lack of a keeper. The coordinator writes its fail count late, or never."""
+    run = play_day(f"""nodes=2 two_node=yes resources=vip; at 3s standby 1 1 on; at 7s wedge-keeper 2 until 14s resume 2
+        at 11570ms pause 1 manager until {resumes_s}s resume 1; safety {back_s + 1}s""")
+    held = run.world.recorder.trace.times(Seen.ADDRESS, node="n2")
+    assert 13 not in held
+    assert back_s in held

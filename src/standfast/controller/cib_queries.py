@@ -168,6 +168,15 @@ def has_fail_count(root: Element, node: NodeId | str, resource: str, task: str, 
     return transient_attribute(root, node, f"fail-count-{resource}#{task}_{interval_ms}") is not None
 
 
+def has_failed_start(root: Element, node: NodeId | str, resource: str) -> bool:
+    """Return True if the status shows that a start of `resource` has failed on `node`, and has not been cleaned up.
+
+    The node itself records the failure, but the coordinator writes the fail count. Either may be there without the other.
+    """
+    failures = (entry for entry in history_entries(root, node, resource) if entry.get("id") == f"{resource}_last_failure_0")
+    return any(entry.get("operation") == "start" for entry in failures) or has_fail_count(root, node, resource, "start", "0")
+
+
 def history_entries(root: Element, node: NodeId | str, resource: str) -> Iterator[Element]:
     """Yield the `lrm_rsc_op` elements of a resource on a node."""
     state = element_lookup.node_state(root, str(node))

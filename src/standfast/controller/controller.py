@@ -164,7 +164,7 @@ class Controller:
 
         Also return True while the CIB is not synchronized.
         """
-        return not self.is_cib_synced or cib_queries.has_fail_count(self.cib.root, self.identity.id, resource, "start", "0")
+        return not self.is_cib_synced or cib_queries.has_failed_start(self.cib.root, self.identity.id, resource)
 
     def was_fenced(self, remote_node: str) -> bool:
         return cib_queries.was_fenced(self.cib.root, remote_node)

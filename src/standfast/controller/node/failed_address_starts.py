@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -13,11 +14,16 @@ from standfast.base.operations import NativeOperationDone, Rc
 
 VALIDATION_INTERVAL_US = 2 * US_PER_S
 
+LATE_BAN_US_MAX = 60 * US_PER_S
+"""For how long a failed start is remembered without a ban. A coordinator that hangs for up to 30 s still writes its fail count."""
+
 
 class _FailedStart(NamedTuple):
     start: RunIpOperation
     was_in_use: bool
     due_us: int
+    banned_us: int
+    """When the start failed, or its ban was last seen."""
 
 
 class FailedAddressStarts:
@@ -55,16 +61,20 @@ class FailedAddressStarts:
         is_ban_wanted = checks_link and ReasonCode.CUT_OFF in result.reason_codes
         was_host_unready = result.rc == Rc.NOT_INSTALLED and not is_ban_wanted
         if was_in_use or was_host_unready:
-            self._failed[start.resource] = _FailedStart(start, was_in_use, now_us + VALIDATION_INTERVAL_US)
+            self._failed[start.resource] = _FailedStart(start, was_in_use, now_us + VALIDATION_INTERVAL_US, now_us)
 
     def forget(self, resource: str) -> None:
         self._failed.pop(resource, None)
 
-    def take_due_validations(self, now_us: int) -> list[RunIpOperation]:
-        due = [failed for failed in self._failed.values() if now_us >= failed.due_us]
-        for failed in due:
-            self._failed[failed.start.resource] = failed._replace(due_us=now_us + VALIDATION_INTERVAL_US)
-        return [replace(failed.start, action="validate-all") for failed in due]
+    def take_due_validations(self, now_us: int, banned: Container[str]) -> list[RunIpOperation]:
+        """Return the validations that are due for the `banned` resources, and forget the starts that have long had no ban."""
+        due = {resource: failed for resource, failed in self._failed.items() if now_us >= failed.due_us}
+        for resource, failed in due.items():
+            banned_us = now_us if resource in banned else failed.banned_us
+            self._failed[resource] = failed._replace(due_us=now_us + VALIDATION_INTERVAL_US, banned_us=banned_us)
+            if now_us - banned_us > LATE_BAN_US_MAX:
+                self.forget(resource)
+        return [replace(failed.start, action="validate-all") for resource, failed in due.items() if resource in banned]
 
     def reason_to_retry(self, resource: str, validation: NativeOperationDone) -> str:
         """Return why the start may be tried again, or "" if the result of the validation shows that it may not.

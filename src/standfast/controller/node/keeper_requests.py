@@ -273,12 +273,11 @@ class KeeperRequestTracker:
 
     def _validate_failed_starts(self, now_us: int) -> Iterator[Effect]:
         failed = self._failed_starts
-        for resource in failed.resources:
-            if not self._controller.is_banned_by_failed_start(resource):
-                failed.forget(resource)
-            elif failed.was_address_in_use(resource) and self._controller.is_running_on_another_node(resource):
+        banned = dict.fromkeys(filter(self._controller.is_banned_by_failed_start, failed.resources))
+        for resource in banned:
+            if failed.was_address_in_use(resource) and self._controller.is_running_on_another_node(resource):
                 yield StartMayBeRetried(resource, "the cluster now manages its address")
-        for validation in failed.take_due_validations(now_us):
+        for validation in failed.take_due_validations(now_us, banned):
             if validation.run not in self._validations:
                 self._validations.add(validation.run)
                 yield from self.messages_for_keeper(validation)

@@ -249,7 +249,7 @@ class LocalNode:
     def _forget_failed_start(self, resource: str, reason: str) -> None:
         """Clear a resource's failed start on this node, as `crm resource cleanup` would, because the cause is gone."""
         local = self.identity.id
-        if self._replica.is_synced and cib_queries.has_fail_count(self._replica.cib.root, local, resource, "start", "0"):
+        if self._replica.is_synced and cib_queries.has_failed_start(self._replica.cib.root, local, resource):
             forgotten = (
                 status_records.delete_resource_history(local, resource),
                 *action_requests.fail_count_delete_operations(local, resource),

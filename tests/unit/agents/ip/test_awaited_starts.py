@@ -27,10 +27,20 @@ def failed_with(result):
 def test_failed_start_is_validated_every_two_seconds_until_it_is_forgotten():
     starts = failed_with(TAKEN)
     for due_us in (2 * US_PER_S, 4 * US_PER_S):
-        assert starts.take_due_validations(due_us - 1) == []
-        (validation,) = starts.take_due_validations(due_us)
+        assert starts.take_due_validations(due_us - 1, {"vip"}) == []
+        (validation,) = starts.take_due_validations(due_us, {"vip"})
         assert (validation.action, validation.parameters) == ("validate-all", START.parameters)
     starts.forget("vip")
+    assert starts.next_validation_us is None
+
+
+def test_failed_start_without_a_ban_is_not_validated_and_is_forgotten_after_a_minute():
+    starts = failed_with(TAKEN)
+    assert starts.take_due_validations(30 * US_PER_S, ()) == []
+    assert starts.take_due_validations(32 * US_PER_S, {"vip"})
+    assert starts.take_due_validations(92 * US_PER_S, ()) == []
+    assert starts.resources == ("vip",)
+    assert starts.take_due_validations(94 * US_PER_S, ()) == []
     assert starts.next_validation_us is None
 
 
