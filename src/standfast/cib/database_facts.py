@@ -32,12 +32,13 @@ def clone_id_of(primitive: Element) -> str:
     return str(primitive.xpath("string(../@id)"))
 
 
-def database_facts(root: Element, agent_types: Collection[str] = SERVER_AGENTS) -> list[DatabaseJson]:
-    """Return the facts of the clones that `primitives_with_one_primary` yields."""
-    return [_facts_of(root, primitive) for primitive in primitives_with_one_primary(root, agent_types)]
+def database_facts(root: Element) -> list[DatabaseJson]:
+    """Return the facts of each clone that has one of the SERVER_AGENTS and a single primary."""
+    return [facts_of_database(root, primitive) for primitive in primitives_with_one_primary(root, SERVER_AGENTS)]
 
 
-def _facts_of(root: Element, primitive: Element) -> DatabaseJson:
+def facts_of_database(root: Element, primitive: Element) -> DatabaseJson:
+    """Return the facts of the clone around `primitive`, whatever its agent is, and however many primaries it has."""
     name, agent_type, parameters = primitive.get("id", ""), primitive.get("type", ""), parameters_of(primitive)
     is_built_in = has_built_in_replication(agent_type, name, parameters, meta_attributes_of(primitive))
     copies = read_data_copies(root)

@@ -671,6 +671,14 @@ def test_old_failure_does_not_look_new_when_the_servers_stop(node: str) -> None:
     assert read_status(shell.session, database).failures == before
 
 
+def test_status_of_a_database_with_several_primaries_is_read() -> None:
+    """`crm database init`, `rebuild` and `secure` follow the servers of Galera in this way."""
+    shell, _ = pair()
+    database = require_database(shell.session.cluster.configuration(), "pg")
+    assert shell.run("resource", "meta", "pg-clone", "set", "promoted-max", "2")[0]
+    assert read_status(shell.session, database).running == {ONE, TWO}
+
+
 def test_source_is_refused_while_the_cluster_may_run_the_database(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(new_source, "require_root", lambda: None)
     shell, _ = pair()

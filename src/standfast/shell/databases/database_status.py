@@ -17,7 +17,9 @@ from standfast.base.primitive_settings import meta_attributes_of, parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.secret_uses import REPLICATION_KEY
-from standfast.cib.database_facts import clone_id_of, database_facts, primitives_with_one_primary
+from standfast.base.status_reply import DatabaseJson
+from standfast.cib.database_facts import clone_id_of, facts_of_database, primitives_with_one_primary
+from standfast.cib.element_lookup import children_with_id
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.status_text_resources import all_primitives
 from standfast.crm_language.adopted_databases import has_generated_user
@@ -32,7 +34,7 @@ POLL_INTERVAL_S = 0.2
 
 
 class Database(NamedTuple):
-    """A promotable clone with one primary. `id` is that of its primitive."""
+    """A promotable clone. `id` is that of its primitive."""
 
     id: str
     clone_id: str
@@ -113,12 +115,9 @@ def read_status(session: CommandContext, database: Database) -> DatabaseStatus:
     status = session.cluster.status()
     situation = cluster_state_from_json(status["situation"])
     servers = list(all_primitives(top for top in situation.resources if top.id == database.clone_id))
-    known = [each for each in status.get("databases", ()) if each["resource"] == database.id]
-    # The status lacks the clones of other agents, and has none from the manager of an earlier release.
-    known = known or [each for each in database_facts(session.cluster.cib(), ()) if each["resource"] == database.id]
-    if not known:
-        raise Refused(error("database.none", f"{database.id} is no longer configured"), exit_code=EXIT_NO_SUCH_OBJECT)
-    overview = overview_of(known[0], situation)
+    # The status lacks Galera and the clones of other agents, and has no database from the manager of an earlier release.
+    facts = next((each for each in status.get("databases", ()) if each["resource"] == database.id), None)
+    overview = overview_of(facts or _facts_in_cib(session.cluster.cib(), database), situation)
     failures = (each for each in situation.failures if each.resource.partition(":")[0] == database.id)
     return DatabaseStatus(
         situation,
@@ -129,6 +128,13 @@ def read_status(session: CommandContext, database: Database) -> DatabaseStatus:
         failures=frozenset(replace(each, resource=database.id) for each in failures),
         online=frozenset(node.name for node in situation.nodes if node.online and not node.unclean),
     )
+
+
+def _facts_in_cib(root: etree._Element, database: Database) -> DatabaseJson:
+    primitives = children_with_id([root], "configuration/resources/*/primitive", database.id)
+    if not primitives:
+        raise Refused(error("database.none", f"{database.id} is no longer configured"), exit_code=EXIT_NO_SUCH_OBJECT)
+    return facts_of_database(root, primitives[0])
 
 
 def wait_for_status(
