@@ -6,6 +6,7 @@ import shutil
 import time
 from pathlib import Path
 
+import pg8000.dbapi  # noqa: F401  # As a driver's process does, load it as root. The server's user may not be able to read it.
 import pytest
 
 from standfast.agents.database.contract import Command, DriveServer, Observed, Process, Verb
