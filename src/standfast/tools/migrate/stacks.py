@@ -25,6 +25,7 @@ from standfast.host.node_lock import is_node_running
 from standfast.host.system_calls import spawn_in_new_session
 from standfast.host.unit_overrides import PACEMAKER_DROP_IN_NAME, RUNTIME_DROP_IN_DIR, cluster_controlled_units, write_drop_in
 from standfast.shell.hosts import node_services
+from standfast.tools.migrate.control_group import free_pacemakers_control_group
 
 TOOL_TIMEOUT_S = 60.0
 """The time limit for one call of a cluster tool such as cibadmin.
@@ -155,6 +156,7 @@ class Pacemaker(ClusterStack):
     def start(self) -> None:
         if node_services.has_systemd():
             _write_pacemaker_drop_ins()
+            free_pacemakers_control_group()
             self._start_units()
             return
         if not pids_by_process_name("corosync"):
