@@ -207,7 +207,8 @@ class Procedures:
         for host in self.site.nodes:
             host.must("mkdir -p /etc/standfast")
             host.write("/etc/standfast/roll-hook", b"#!/bin/sh -e\necho ran >> /root/hook-runs\n", 0o755)
-        standby.type(operations("crm cluster roll --reboot") + " --yes", check=False)
+        # The shutdown stops every process before it kills them, and an nsenter that waited for this one would stay stopped.
+        standby.must(f"setsid --fork {operations('crm cluster roll --reboot')} --yes > roll.log 2>&1")
         for host, other in ((standby, holder), (holder, standby)):
             rebooting_hosts.wait_until_off(host)
             self.site.wait_until_served(f"while {host.name} reboots")
