@@ -120,10 +120,11 @@ class DatabaseCluster:
         return gap_s
 
     def stop_by_hand(self, command: str) -> None:
-        """Stop the primary's server with `command`, bypassing the cluster, and wait until the other host takes over."""
+        """Stop the primary's server with `command`, bypassing the cluster, and wait until the cluster has restarted it."""
         before, since_s = self.primary(), time.monotonic()
         self.host(before).type(command)
-        self._back(before, since_s)
+        self._writes(time.monotonic(), since_s)
+        assert self.primary() == before
         self.take_part()
 
     def kill_server_while_its_replica_starts(self) -> float:
