@@ -22,7 +22,8 @@ class AgentCluster(DatabaseCluster):
 
     def run_script(self) -> None:
         write = f"export CIB_file=/run/made.xml; cibadmin --empty > $CIB_file; crm -F script run {self.database.script}"
-        show = "crm configure show type:primitive type:clone type:location type:colocation type:order"
+        # Unlike `show`, `save` does not mask the password.
+        show = "crm configure save type:primitive type:clone type:location type:colocation type:order -"
         made = self.host().type(f"{{ {write}; }} >/dev/null 2>&1; {show}")
         text = made.replace("replication=built-in", "replication=agent").replace("old-data=wait", "old-data=start")
         self.host().type("crm -F configure load update -", stdin=text)
