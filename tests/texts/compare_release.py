@@ -7,7 +7,7 @@ checkout. If the exit status, the CIB or the standard output differs, the line i
 crmsh (the "original"). A result that now matches the original is a correction. Any other difference needs a reason in
 release_differs.txt. Additional elements, keys and lines in the output do not count as differences.
 
-The playbook and the containers' declarations of each earlier release are compared too, which needs root and ansible-core.
+The playbook and the containers' declarations of earlier releases are compared too, which needs root and ansible-core.
 Their names begin with "playbook" and "container".
 """
 

@@ -1,4 +1,4 @@
-"""Runs the playbook and the containers' declarations of each earlier release, with that release and with this checkout.
+"""Runs the playbook and the containers' declarations of earlier releases, with their release and with this checkout.
 
 Each run gets a fresh lab host. Today's cluster must have everything that the release's had, and Ansible must report the same.
 `python -m tests.texts.compare_release` calls this.

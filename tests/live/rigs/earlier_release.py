@@ -17,13 +17,14 @@ SEVENTH, EIGHTH, NINTH = "83955df5", "824567f5", "0372958a"
 """The commits of the releases 0.7.0 to 0.9.0."""
 FIFTH_REVISED = "31fed39c"
 """A build after 0.5.0 that counts as a release too. It reports itself as 0.6.0.dev0."""
-SIXTH_REVISED, SEVENTH_REVISED, NINTH_REVISED = "e956a59f", "6bc6a5ce", "4f480d04"
-"""Builds after 0.6.0, 0.7.0 and 0.9.0 that count as releases too."""
+NINTH_REVISED = "4f480d04"
+"""A build after 0.9.0 that counts as a release too."""
 
-WITH_ANSIBLE_ROLE = (FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED, SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
-WITH_CONTAINER = (SEVENTH, SEVENTH_REVISED, EIGHTH, NINTH)
+WITH_ANSIBLE_ROLE = (NINTH_REVISED,)
+WITH_CONTAINER = (SEVENTH, NINTH_REVISED)
+"""One release for each version of the example playbook, and of the containers' example files."""
 
-_NEED_PIDFD_OPEN = (FIRST, SECOND, THIRD, FOURTH, FIFTH, FIFTH_REVISED, SIXTH, SIXTH_REVISED)
+_NEED_PIDFD_OPEN = (FIRST, SECOND, THIRD, FOURTH, FIFTH, FIFTH_REVISED, SIXTH)
 """These releases refuse a Python that was built without `os.pidfd_open`, such as conda's."""
 
 ROLLING_UPGRADE_LEVELS = {NINTH: 7, NINTH_REVISED: 7}
