@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import report_codes
@@ -16,6 +17,7 @@ import tables
 
 from standfast import __version__
 from standfast.config.known_keys import SECTIONS, KeyDefinition, KeySupportLevel
+from standfast.shell.command_table import Command
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import LEVELS, Session
 from standfast.tools.complete import capture_help_text
@@ -137,8 +139,16 @@ def level_section(name: str) -> str:
     session = Session(Output(is_interactive=False))
     everywhere = session.level("").table.values()
     entries = [entry for entry in session.level(name).table.values() if not name or entry not in everywhere]
-    terms = [(f"{name} {entry.usage}".strip().replace("\n", " | "), entry.summary) for entry in entries if not entry.level]
-    return listed(f"COMMANDS OF {name.upper()}" if name else "COMMANDS", sorted(terms))
+    by_usage = {f"{name} {entry.usage}".strip().replace("\n", " | "): entry for entry in entries if not entry.level}
+    title = f"COMMANDS OF {name.upper()}" if name else "COMMANDS"
+    return f".SH {title}\n" + "".join(command_entry(usage, by_usage[usage]) for usage in sorted(by_usage))
+
+
+def command_entry(usage: str, command: Command) -> str:
+    """Return what `crm help` says about a command: its summary, its notes and its options."""
+    notes = f".IP\n{plain(command.notes)}\n" if command.notes else ""
+    options = f".RS\n{described(command.options)}.RE\n" if command.options else ""
+    return described([(usage, command.summary)]) + notes + options
 
 
 def literal(title: str, text: str) -> str:
@@ -146,9 +156,13 @@ def literal(title: str, text: str) -> str:
     return f".SH {title}\n.nf\n{plain(text.expandtabs().strip(chr(10)))}\n.fi\n"
 
 
-def listed(title: str, entries: list[tuple[str, str]] | tuple[tuple[str, str], ...]) -> str:
+def listed(title: str, entries: Sequence[tuple[str, str]]) -> str:
     """Return a section that lists terms, each with its description below it."""
-    return f".SH {title}\n" + "".join(f".TP\n.B {plain(term)}\n{plain(text)}\n" for term, text in entries)
+    return f".SH {title}\n{described(entries)}"
+
+
+def described(entries: Sequence[tuple[str, str]]) -> str:
+    return "".join(f".TP\n.B {plain(term)}\n{plain(text)}\n" for term, text in entries)
 
 
 def plain(text: str) -> str:

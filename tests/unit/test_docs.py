@@ -320,6 +320,12 @@ def test_manual_page_of_every_installed_command_says_what_it_is_for() -> None:
 
 
 @pytest.mark.skipif(shutil.which("groff") is None, reason="groff is not installed")
+def test_manual_page_of_crm_explains_the_options_that_its_help_explains() -> None:
+    pages = script("packaging/manual_pages.py")
+    assert {"--all", "except", "witness"} <= words_of_manual(pages.heading("crm", 8, "") + pages.level_section("cluster"))
+
+
+@pytest.mark.skipif(shutil.which("groff") is None, reason="groff is not installed")
 def test_configuration_manual_page_lists_every_corosync_conf_key() -> None:
     words = words_of_manual(script("packaging/manual_pages.py").configuration_page())
     missing = {name for keys in SECTIONS.values() for name in keys} - {word.rpartition(".")[2] for word in words}
