@@ -60,7 +60,7 @@ from standfast.shell.health_checks import (
 from standfast.shell.hosts.former_key_holders import KEY_NOT_CHANGED_CODE
 from standfast.shell.hosts.next_boot_checks import RESTART_AFTER_EDIT
 from standfast.shell.hosts.node_services import hung_manager_pid
-from standfast.shell.hosts.secret_checks import UNPROTECTED_CODE, unused_secrets
+from standfast.shell.hosts.secret_checks import ROUNDED_COPY_CODE, UNPROTECTED_CODE, unused_secrets
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.levels.corosync import read_cluster_config
 
@@ -78,6 +78,7 @@ HINTS_MAX = 3
 STOPPED_BY_DEFAULT_CODE = "doctor.stopped-by-default"
 _CODES_OF_HINTS = (
     STOPPED_BY_DEFAULT_CODE,
+    ROUNDED_COPY_CODE,
     UNPROTECTED_CODE,
     LONE_BOOT_CODE,
     OLD_DATA_CODE,

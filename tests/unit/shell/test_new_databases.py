@@ -92,6 +92,15 @@ def test_file_neither_adds_nor_removes_the_protection_of_an_existing_database(tm
     assert remedies == ([] if is_protected else ["on test-node-1, run: crm database secure renamed"])
 
 
+def test_doctor_says_that_an_earlier_release_has_rounded_the_copy_of_a_mariadb(tmp_path):
+    cluster = initialised(tmp_path)
+    assert cluster.apply(f"{ADDRESS}script mariadb {WORDS_BY_SCRIPT['mariadb']} user=standfast_replication\n")[0]
+    rounded, unprotected = unprotected_databases(cluster.session.cluster.configuration())
+    assert "FLOAT" in rounded.why
+    assert "crm database rebuild x" in rounded.remedy
+    assert "crm database secure x" in unprotected.remedy
+
+
 @pytest.mark.parametrize(("answer", "complaint"), [(EMPTY, "only root can create"), (StoredData(True), "could replace the data")])
 def test_form_of_the_web_page_adds_neither_an_open_redis_nor_one_over_data(tmp_path, monkeypatch, answer, complaint):
     hosts_have(monkeypatch, EMPTY, answer)

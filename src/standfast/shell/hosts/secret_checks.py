@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from standfast.base.database_records import rebuild_command
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, warning
 from standfast.base.secret_uses import secret_uses
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
 
 UNPROTECTED_CODE = "database.unprotected"
+ROUNDED_COPY_CODE = "database.rounded-copy"
 
 
 def secret_findings(session: CommandContext, root: etree._Element) -> list[Finding]:
@@ -44,11 +46,24 @@ def unprotected_databases(configuration: Configuration) -> Iterator[Report]:
         is_self_copying = database.agent_type in SELF_COPYING_AGENTS
         # The login and the TLS of a PostgreSQL or MariaDB that was set up by hand belong to its administrator.
         if not database.protection and (is_self_copying or has_generated_user(database.parameters)):
+            if database.agent_type == "mysql":
+                yield _rounded_copy(database.id)
             what = f"the cluster does not protect the replication of {database.id}"
             why = "whoever reaches the servers' network may read the data, or copy it"
             host = database.nodes[0] if is_self_copying else "the host of its primary"
             remedy = f"on {host}, run: crm database secure {quoted(database.id)}"
             yield warning(UNPROTECTED_CODE, what, why, remedy)
+
+
+def _rounded_copy(database: str) -> Report:
+    """Return the hint for a MariaDB that an earlier release has set up. Nothing records whether it was copied again since."""
+    what = f"a copy of {database} may lack data, unless you have rebuilt it since the upgrade"
+    why = "releases up to 0.9.0 rounded FLOAT values when they copied, and left out the history of versioned tables"
+    remedy = (
+        f"before the next switchover, run on the replica's host: {rebuild_command(database)}. If that host was the first primary,"
+        f" save those values from it first. This hint ends with: crm database secure {quoted(database)}"
+    )
+    return warning(ROUNDED_COPY_CODE, what, why, remedy)
 
 
 def unused_secrets(session: CommandContext, root: etree._Element) -> list[SecretParameterId]:
