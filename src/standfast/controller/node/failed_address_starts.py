@@ -15,7 +15,7 @@ from standfast.base.operations import NativeOperationDone, Rc
 VALIDATION_INTERVAL_US = 2 * US_PER_S
 
 LATE_BAN_US_MAX = 60 * US_PER_S
-"""For how long a failed start is remembered without a ban. A coordinator that hangs for up to 30 s still writes its fail count."""
+"""How long a failed start is remembered without a ban. A coordinator that hangs for up to 30 s still writes its fail count."""
 
 
 class _FailedStart(NamedTuple):

@@ -20,7 +20,7 @@ _REPAIR_BY_KIND = {
     "not-listening": "start that server on {node}, listening on all addresses",
     "not-accepting": "restart that server on {node}",
     "no-backend": "repair the servers behind it, or their addresses and checks in its configuration",
-    "listens-elsewhere": "on every node, let that server listen on all addresses, and restart it",
+    "listens-elsewhere": "on every node, let {server} listen on all addresses, and restart it",
     "port-closed": "open that on every node; nft list ruleset shows the rules",
     "check-misleads": "start that server on {node}, listening on all addresses. Then make {subject} fail while it is down:"
     " of a command, only the exit code counts, not what it prints",
@@ -44,7 +44,8 @@ def analyse_unreachable(lapse: LapseJson, situation: ObservedClusterState) -> Ou
     elif kind in _KINDS_THAT_A_RESTART_ENDS and (restart := _restart(subject, node, situation)) and subject != address:
         advice = restart
     elif kind in _REPAIR_BY_KIND:
-        repair = _REPAIR_BY_KIND[kind].format(node=node, subject=subject)
+        server = "that server" if subject == address else subject
+        repair = _REPAIR_BY_KIND[kind].format(node=node, subject=subject, server=server)
         if kind in _KINDS_THAT_MAY_BE_INTENDED or subject == address:
             repair += f". If clients reach it in another way, add sockets to the meta attribute readiness-ignore of {subject}"
         advice = Advice(repair)
