@@ -28,6 +28,7 @@ def test_every_node_warns_if_the_next_host_failure_would_harm_a_service(cluster:
     for host in hosts.values():
         host.write("/run/verdict-agent", AGENT, 0o755)
     hosts[holder].type("crm configure alert verdicts /run/verdict-agent")
+    hosts[holder].type("crm cluster readiness")  # Without a terminal, `what-if all` does not wait for a node's first tests.
 
     assert f"ha-vip has never run on {other} (crm drill ha-vip)" in hosts[holder].type("crm what-if all")
     hosts[holder].type("crm -F drill")
