@@ -88,7 +88,8 @@ class Facts:
         for exit_code in (PROMOTED,) if role.is_primary else (PROMOTED, SUCCESS):
             begins += self._ends(role, node, ("monitor",), exit_code)
         stops = [call.begin_s for call in self.calls[role.resource, node] if call.action in STOPS[role.is_primary]]
-        return between(begins, stops + self._deaths(role, node))
+        # A stop that was queued behind a call begins at the very moment at which that call ends, and must still end the period.
+        return between(set(begins) - set(stops), stops + self._deaths(role, node))
 
     def starts(self, role: Role, node: str) -> Times:
         if self.is_address(role):

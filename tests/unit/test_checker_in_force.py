@@ -114,3 +114,8 @@ def test_maintenance_does_not_outlive_a_configuration_that_all_disks_have_lost(s
 @pytest.mark.parametrize("loss", ["frozen n1", "killed n1", "dead n1 manager", "isolate n1; 50- no_third_vote n1"])
 def test_ordinary_failover_must_not_wait_for_the_data_of_a_lost_holder(third_vote: str, loss: str) -> None:
     assert has_outage(f"{third_vote} serves_after_lone_boot app", f"50- {loss}; 60 crash n1 app")
+
+
+def test_service_is_down_after_a_stop_that_begins_at_the_moment_when_a_monitor_ends() -> None:
+    trace = written_trace("trio app", "49-50 monitor n1 app; 50 stop n1 app")
+    assert Harm.OUTAGE in {each.claim.harm for each in findings(trace, END_S)}
