@@ -85,7 +85,9 @@ def test_unmodified_crmsh_and_pcs_can_administer_the_cluster(player: Player, she
     program = ROOT / "usr/sbin" / shell
     if not program.exists() or subprocess.run(["grep", "-q", "standfast", program], check=False).returncode == 0:
         pytest.skip(f"Debian's {shell} is not at {program}: see STANDFAST_CLIENTS")
-    prefix = f"PYTHONPATH={ROOT}/usr/lib/python3/dist-packages /usr/bin/python3 {program}"
+    # PYTHONPATH would also reach the tools that the shell calls, whose Python may be another.
+    start = f"import runpy, sys; sys.path.insert(0, '{ROOT}/usr/lib/python3/dist-packages'); sys.argv.pop(0)"
+    prefix = shlex.join(["/usr/bin/python3", "-c", f"{start}; runpy.run_path(sys.argv[0], run_name='__main__')", str(program)])
     wrong = []
     for typed, asked, expected in SHELLS[shell]:
         code, said = player.type("on", "1", f"{prefix} {typed} </dev/null")
