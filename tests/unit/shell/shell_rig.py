@@ -22,17 +22,19 @@ from standfast.base.api_message import ApiMessage
 from standfast.base.cluster_status import NodeStatus, ObservedClusterState, ResourceStatus
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.cib.apply_change import apply, query
-from standfast.cib.change_format import Change, Operation, OpKind, Origin
+from standfast.cib.change_format import Change, Operation, OpKind, Origin, operation_from_json
 from standfast.cib.cib_document import Cib
+from standfast.controller.requests.change_preview import ChangePreview
 from standfast.diagnosis.readiness_report import StoredData
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
+from standfast.scheduler.plan import schedule
 from standfast.shell import agent_lookup
 from standfast.shell.command_context import GlobalOptions
 from standfast.shell.editing import new_databases
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
-from tests.unit.shell.circumstances import Plain
+from tests.unit.shell.circumstances import Plain, Restricted
 
 INSTALLED = {
     ("ocf", "heartbeat", "Dummy"): AgentMetadata("Dummy", parameters=(Parameter("fake"), Parameter("state"))),
@@ -138,6 +140,12 @@ class FakeManager:
         origin = Origin(request.get("user", ""), request.get("client", ""), "test-node-1", NOW_S)
         self.cib = self.circumstance.changed(self.cib, Change(operations, origin))
         return {"version": str(self.cib.version), **({"reports": self.remarks} if self.remarks else {})}
+
+    def verb_cib_preview(self, request: ApiMessage) -> ApiMessage:
+        """Only a user who cannot read the whole CIB asks for this."""
+        change = Change(tuple(map(operation_from_json, request["operations"])), Origin("", "", "", NOW_S))
+        preview = ChangePreview(self.circumstance.whole(self.cib), change, Restricted.CALLER)
+        return preview.answer(schedule(preview.after.root, NOW_S))
 
     def verb_status(self, request: ApiMessage) -> ApiMessage:
         return {
