@@ -183,7 +183,6 @@ def test_remote_node_keeps_its_service_and_attributes_if_the_host_of_its_connect
     assert (transient_attribute(cluster.root, "far", "colour"), "web stop" in remote.far.ran) == ("red", False)
 
 
-@pytest.mark.thorough
 def test_remote_node_that_has_never_connected_takes_attributes_and_begins_in_standby() -> None:
     cluster = crm_cluster(FAR.replace("op monitor", "meta target-role=Stopped op monitor"), WEB, parts=[RemoteHost()])
     for line in ("attrd_updater -N far -n site -U 1", "crm_attribute -N far -l reboot -n rack -v 1", "crm_standby -N far -v on"):

@@ -74,6 +74,8 @@ def unpack_status(cluster: Cluster) -> None:
             node.remote.next_role = Role.STOPPED
         if not node.unpacked:
             determine_remote_node_online(node)
+            # Pacemaker reads this only with the node's history, and so starts resources on a standby node that connects.
+            node.standby = node.standby or is_true(node.attrs.get("standby"))
 
 
 def _unpack_histories_of_ready_nodes(
