@@ -313,6 +313,17 @@ def test_crm_resource_passes_every_option_to_the_agent(answer: Answer, run_dir: 
     assert (run_dir / "seen").read_text() == "3 4\n"
 
 
+def test_agent_of_a_database_with_a_replication_key_can_be_run_by_hand(
+    answer: Answer, run_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (run_dir / "agent").write_text(f'#!/bin/sh\necho "$OCF_RESKEY_CRM_meta_replication_key" > {run_dir}/seen\n')
+    (run_dir / "agent").chmod(0o755)
+    monkeypatch.setattr("standfast.executor.agent_environment.agent_path", lambda *_: str(run_dir / "agent"))
+    answer("crm_resource -r report --meta --set-parameter replication-key --parameter-value lrm://")
+    answer("crm_resource -r report --force-check")
+    assert (run_dir / "seen").read_text() == "true\n"
+
+
 def test_crm_simulate_leaves_no_shadow_file(answer: Answer, run_dir: Path) -> None:
     before = sorted(run_dir.iterdir())
     assert "Transition Summary" in answer("crm_simulate -S -x cib.xml --node-down db1")

@@ -6,6 +6,7 @@ import os
 
 from standfast.base.agent_output import EXIT_REASON_PREFIX
 from standfast.base.exit_codes import EXIT_UNIMPLEMENTED, EXIT_UNSAFE, EXIT_USAGE, refusal
+from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 from standfast.compat.exit_codes import exit_code_description, ocf_exit_code_text
 from standfast.host.agent_action import ActionResult, run_action_capturing_output
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, rsc_params
@@ -33,6 +34,8 @@ def run(asked: CrmResourceInvocation) -> int:
         config = find_op_config(resource, action, 0, include_disabled=True)
         timeout_s = timeout_s or int(action_meta_attributes(asked.cluster, resource, None, action, 0, config)["timeout"]) / 1000
         parameters |= {f"CRM_meta_{key.replace('-', '_')}": value for key, value in resource.meta.items() if ":" not in key}
+        if parameters.get("CRM_meta_replication_key") == SECRET_FILE_PLACEHOLDER:
+            parameters["CRM_meta_replication_key"] = "true"  # As in an action of the cluster. The key is no secret of the agent.
 
     level = asked.options.value(command)
     parameters |= {**overrides, **({"OCF_CHECK_LEVEL": level} if level else {})}
