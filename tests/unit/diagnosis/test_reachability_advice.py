@@ -6,6 +6,7 @@ import pytest
 
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.operations import Agent, AgentClass
+from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.explain.remedies import Advisor
 from standfast.diagnosis.findings.reachability_advice import analyse_unreachable
 from standfast.executor.agent_environment import package_hint
@@ -13,6 +14,10 @@ from standfast.runtime.readiness.socket_faults import dead_backend_server
 from tests.sim.readiness_rig import UNFENCED, cluster
 
 HEADER = "# pxname,svname,status,type,check_desc,last_chk\nweb,FRONTEND,OPEN,0,,\nstats,BACKEND,UP,1,,\n"
+
+
+def commands_for(lapse, situation: ObservedClusterState) -> list[str]:
+    return [*analyse_unreachable(lapse, situation, lambda _state, command, _node: Advice(commands=(command,))).advice.commands]
 
 
 def web(agent: str = "systemd:nginx", **state: bool) -> ResourceStatus:
@@ -37,7 +42,22 @@ def test_restart_is_advised_by_the_command_that_works_in_the_present_state(
     kind: str, top: ResourceStatus, commands: list[str]
 ) -> None:
     lapse = {"resource": "vip", "node": "n1", "kind": kind, "subject": "web", "text": ""}
-    assert [*analyse_unreachable(lapse, ObservedClusterState(resources=(top,))).advice.commands] == commands
+    assert commands_for(lapse, ObservedClusterState(resources=(top,))) == commands
+
+
+@pytest.mark.parametrize(
+    ("state", "options", "command"),
+    [
+        ({"maintenance": True}, (("maintenance-mode", "true"),), "crm maintenance off"),
+        ({"maintenance": True}, (), "crm resource maintenance dbs off"),
+        ({}, (), "crm resource manage dbs"),
+    ],
+)
+def test_unmanaged_primary_is_never_restarted_by_hand(state, options, command: str) -> None:
+    primary = ResourceStatus("db", "primitive", "ocf:heartbeat:mysql", "Promoted", nodes=("n1",), managed=False, **state)
+    situation = ObservedClusterState(resources=(ResourceStatus("dbs", "clone", children=(primary,)),), options=options)
+    lapse = {"resource": "vip", "node": "n1", "kind": "not-listening", "subject": "db", "text": ""}
+    assert commands_for(lapse, situation) == [command]
 
 
 @pytest.mark.parametrize(

@@ -175,7 +175,7 @@ def _analyse_lapse(facts: Facts, lapse: LapseJson) -> OutageAnalysis:
         has_token = route["routed_by"] == DriverName.HETZNER
         advice = Advice(f"check the credentials, and that {node} reaches the API{token if has_token else ''}")
         return OutageAnalysis(OutageHeadline((cause,)), advice=advice)
-    if unreachable := analyse_unreachable(lapse, facts.situation):
+    if unreachable := analyse_unreachable(lapse, facts.situation, facts.advice_to_leave_state):
         return unreachable
     cause, advice = f"{lapse['text']} on {node}", Advice()
     if lapse["kind"] == "check-fails":
@@ -198,4 +198,4 @@ def _analyse_server_behind_check(facts: Facts, lapse: LapseJson) -> OutageAnalys
     from standfast.diagnosis.reachability import fault_behind_check  # `crm status` seldom needs this module.
 
     fault = None if facts.cib is None else fault_behind_check(facts.cib, lapse)
-    return None if fault is None else analyse_unreachable(fault, facts.situation)
+    return None if fault is None else analyse_unreachable(fault, facts.situation, facts.advice_to_leave_state)

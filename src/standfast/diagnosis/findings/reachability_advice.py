@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.quoting import quoted, shell_quote_and_join
 from standfast.compat.status_text_resources import all_primitives
 from standfast.diagnosis.explain.explanation import Advice, OutageAnalysis, OutageHeadline
+from standfast.diagnosis.findings.under_way import PROMOTED_ROLE_NAMES
 
 if TYPE_CHECKING:
     from standfast.base.status_reply import LapseJson
@@ -28,8 +30,11 @@ _REPAIR_BY_KIND = {
 _KINDS_THAT_A_RESTART_ENDS = ("not-listening", "not-accepting")
 _KINDS_THAT_MAY_BE_INTENDED = ("listens-elsewhere", "port-closed", "check-misleads")
 
+AdviceToLeaveState = Callable[[str, str, str], Advice]
+"""`Facts.advice_to_leave_state`, which foresees what the end of a maintenance will move."""
 
-def analyse_unreachable(lapse: LapseJson, situation: ObservedClusterState) -> OutageAnalysis | None:
+
+def analyse_unreachable(lapse: LapseJson, situation: ObservedClusterState, leave: AdviceToLeaveState) -> OutageAnalysis | None:
     """Return the cause and the advice for a lapse that diagnosis/reachability.py has found, and None for any other."""
     kind, node, subject, address = lapse["kind"], lapse["node"], lapse["subject"], lapse["resource"]
     if kind == "undelivered":
@@ -41,7 +46,7 @@ def analyse_unreachable(lapse: LapseJson, situation: ObservedClusterState) -> Ou
         words = (f"id={address}-port-{subject}", f"virtual-ip:id={address}", f"check=127.0.0.1:{subject}")
         outcome = f"{address} moves to a node where port {subject} answers, now and in future"
         advice = Advice("", (f"crm script run followed-ip {shell_quote_and_join(words)}",), outcome)
-    elif kind in _KINDS_THAT_A_RESTART_ENDS and (restart := _restart(subject, node, situation)) and subject != address:
+    elif kind in _KINDS_THAT_A_RESTART_ENDS and (restart := _restart(subject, node, situation, leave)) and subject != address:
         advice = restart
     elif kind in _REPAIR_BY_KIND:
         server = "that server" if subject == address else subject
@@ -68,7 +73,7 @@ def _colocation(service: ResourceStatus, address: ResourceStatus) -> Advice:
     return Advice("", (f"crm configure colocation {shell_quote_and_join(words)}",), "the two run on the same node from now on")
 
 
-def _restart(primitive: str, node: str, situation: ObservedClusterState) -> Advice | None:
+def _restart(primitive: str, node: str, situation: ObservedClusterState, leave: AdviceToLeaveState) -> Advice | None:
     """Return the advice that restarts the resource on `node` in its present state, or None if it is only a health check."""
     top = _top_of(primitive, situation)
     leaf = max(_instances(primitive, top), key=lambda each: node in each.nodes)
@@ -76,11 +81,20 @@ def _restart(primitive: str, node: str, situation: ObservedClusterState) -> Advi
     if leaf.agent == "ocf:standfast:check":
         return None
     outcome = f"{primitive} restarts on {node}. Its monitor has not noticed the fault, so let a health check watch it too"
-    if leaf.managed and not leaf.maintenance and not any(each.name == node and each.maintenance for each in situation.nodes):
+    is_node_in_maintenance = any(each.name == node and each.maintenance for each in situation.nodes)
+    if leaf.managed and not leaf.maintenance and not is_node_in_maintenance:
         command = f"crm resource restart {quoted(primitive)}"
         if top.kind == "clone":
             command = f"crm_resource --restart -r {quoted(top.id)} -N {quoted(node)}"
         return Advice("", (command,), outcome)
+    if leaf.role in PROMOTED_ROLE_NAMES:  # A start by hand gives a replica. Only the cluster knows which server may be promoted.
+        if dict(situation.options).get("maintenance-mode") == "true":
+            return leave("maintenance-mode", "crm maintenance off", "")
+        if is_node_in_maintenance:
+            return leave("maintenance", f"crm node ready {quoted(node)}", node)
+        clone = quoted(top.id)
+        command = f"crm resource maintenance {clone} off" if leaf.maintenance else f"crm resource manage {clone}"
+        return Advice("", (command,), f"the cluster recovers {primitive}")
     by_hand = (
         f"crm_resource --force --force-stop -r {quoted(primitive)}",
         f"crm_resource --force --force-start -r {quoted(primitive)}",
