@@ -33,8 +33,8 @@ _NEEDED_WORDS = {
 """What a user must tell each script, beside the resource's name."""
 _OPTIONAL_WORDS = {"nodes": "nodes=n1,n2", "filesystem:device": f"{_DISK} directory=/srv/www"}
 """The parameters without a default that change what a script makes."""
-_SCRIPTS_WITHOUT_SERVICE = ("health", "virtual-ip", "followed-ip", "filesystem")
-"""`health` configures nothing. The others are the address, the check and the disk of a case."""
+_SCRIPTS_WITHOUT_SERVICE = ("health", "virtual-ip", "followed-ip", "filesystem", "files")
+"""`health` configures nothing, and `files` only copies. The others are the address, the check and the disk of a case."""
 _PROMOTING_SCRIPTS = ("postgresql", "mariadb", "redis", "galera")
 
 CHECKS = {

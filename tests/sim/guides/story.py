@@ -5,7 +5,7 @@ repairs the fault and cleans up. The promises are these:
 
 1. If any node could serve, clients are served, and the address then stays where it is.
 2. If none could, the address stays up and stops moving, unless the owner has asked for the opposite.
-3. A command holds while it is in force. A move is the exception, and yields to promise 1.
+3. A command holds while it is in force. A move is the exception, and yields to promise 1 until its node has recovered.
 4. `crm doctor` is content if, and only if, nothing is wrong.
 5. Beside a third vote, a replica that was in standby is not promoted while the primary is lost (docs/third-vote.md).
 """
@@ -79,7 +79,9 @@ class Story:
 
     def undo_command(self) -> None:
         if line := COMMANDS[self._in_force][1]:
-            self.type(line.format_map(self._names))
+            # The end of a maintenance asks for consent while a host is off.
+            is_host_off = not all(self._world.hosts[node].is_powered for node in self._world.members)
+            self.type(line.format_map(self._names), is_forced=self._in_force == "maintenance" and is_host_off)
             if self._is_primary_lost_during_standby:
                 self._outdated = self._emptied
             self._in_force, self._emptied = "none", set()
@@ -113,6 +115,8 @@ class Story:
             world.power_off(holder)
         if fault == "all-reboot":
             self._reboot_all()
+        if fault == "dies" and self._in_force == "move" and not self.case.runs_once:
+            self._expect("the move holds again", lambda: self._is_served() and cluster.holders(ADDRESS) == [holder])
         self.expect_service()
 
     def _reboot_all(self) -> None:
