@@ -92,9 +92,8 @@ def _restart(primitive: str, node: str, situation: ObservedClusterState, leave: 
             return leave("maintenance-mode", "crm maintenance off", "")
         if is_node_in_maintenance:
             return leave("maintenance", f"crm node ready {quoted(node)}", node)
-        clone = quoted(top.id)
-        command = f"crm resource maintenance {clone} off" if leaf.maintenance else f"crm resource manage {clone}"
-        return Advice("", (command,), f"the cluster recovers {primitive}")
+        words = ("maintenance", top.id, "off") if leaf.maintenance else ("manage", top.id)
+        return Advice("", (f"crm resource {shell_quote_and_join(words)}",), f"the cluster recovers {primitive}")
     by_hand = (
         f"crm_resource --force --force-stop -r {quoted(primitive)}",
         f"crm_resource --force --force-start -r {quoted(primitive)}",
