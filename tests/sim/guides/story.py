@@ -69,9 +69,13 @@ class Story:
             self.type(line.format_map(self._names), is_forced=line == "drill" or ("move {service}" in line and self._is_cloned))
         self._in_force = self.case.command
         self._emptied = {holder} if self._in_force in ("ban", "standby") else set()
-        if self._in_force == "move" or (self._in_force == "move-service" and not self._is_cloned):
+        if self._is_pinned:
             self._expect("the address has moved", lambda: self.cluster.holders(ADDRESS) == [standby])
         self.expect_service()
+
+    @property
+    def _is_pinned(self) -> bool:
+        return self._in_force == "move" or (self._in_force == "move-service" and not self._is_cloned)
 
     @property
     def _is_cloned(self) -> bool:
@@ -115,7 +119,7 @@ class Story:
             world.power_off(holder)
         if fault == "all-reboot":
             self._reboot_all()
-        if fault == "dies" and self._in_force == "move" and not self.case.runs_once:
+        if fault == "dies" and self._is_pinned and not self.case.runs_once:
             self._expect("the move holds again", lambda: self._is_served() and cluster.holders(ADDRESS) == [holder])
         self.expect_service()
 
