@@ -52,9 +52,7 @@ def add_postgresql(hosts: Machines) -> None:
     first.run(
         f'crm script run postgresql id=postgresql nodes="test-node-1 test-node-2" version={version} virtual-ip:ip={ADDRESS}'
     )
-    # An emulated host needs longer for one monitor of this agent than the script's interval.
-    first.run(r"crm configure show postgresql | sed -E 's/interval=([34])s/interval=2\1s/' | crm -F configure load update -")
-    assert "interval=23s" in first.run("crm configure show postgresql; crm maintenance off")
+    first.run("crm maintenance off")
     wait_until("the replica may take over", lambda: re.search(r"master-postgresql\s*: 100\s", first.run("crm_mon -1A")))
 
 
@@ -168,7 +166,7 @@ def pair(request: pytest.FixtureRequest) -> Iterator[tuple[Server, Machines, Cli
 def test_no_acknowledged_row_is_lost_when_the_primarys_machine_fails(
     pair: tuple[Server, Machines, ClientView], fault: holder_faults.Fault
 ) -> None:
-    """Each fault starts from a healthy pair, because a failed PostgreSQL primary needs manual repair to become a replica."""
+    """Each fault starts from the same healthy pair."""
     server, hosts, view = pair
     hosts.load()
     with Writers(server.command(hosts, ADDRESS)) as writers:
