@@ -63,7 +63,8 @@ def add_mariadb(hosts: Machines) -> None:
         host.run("sed -i /pam_systemd/s/^/#/ /etc/pam.d/runuser-l")
         host.run("mysql && mysqladmin shutdown", stdin=databases.MARIADB_SQL.encode())
     hosts[1].run(f"crm script run mariadb id=mariadb password=secret virtual-ip:ip={ADDRESS}")
-    wait_until("the replica may take over", lambda: re.search(r"master-mariadb\s*: 1\s", hosts[1].run("crm_mon -1A")))
+    # Both servers have a promotion score before the first promotion, so only the data status shows a replica.
+    wait_until("the replica may take over", lambda: "STREAMING|SYNC" in hosts[1].run("crm_mon -1A"))
 
 
 @dataclass(frozen=True)
