@@ -77,19 +77,23 @@ class Facts:
         if self.is_address(role):
             return self.times(Seen.ADDRESS, node=node, subject=role.resource)
         ends = self._ends(role, node, STOPS[role.is_primary], SUCCESS) + self._ends(role, node, ("monitor",), NOT_RUNNING)
-        return between(self.starts(role, node).begins + self.ready(role, node).begins, ends + self._deaths(role, node))
+        return between(self.starts(role, node).begins + self._seen_running(role, node), ends + self._deaths(role, node))
 
     @remembered
     def ready(self, role: Role, node: str) -> Times:
         """Return the times from the end of a successful start to the beginning of a stop."""
         if self.is_address(role):
             return self.active(role, node)
-        begins = self._ends(role, node, STARTS[role.is_primary], SUCCESS)
-        for exit_code in (PROMOTED,) if role.is_primary else (PROMOTED, SUCCESS):
-            begins += self._ends(role, node, ("monitor",), exit_code)
         stops = [call.begin_s for call in self.calls[role.resource, node] if call.action in STOPS[role.is_primary]]
         # A stop that was queued behind a call begins at the very moment at which that call ends, and must still end the period.
-        return between(set(begins) - set(stops), stops + self._deaths(role, node))
+        return between(set(self._seen_running(role, node)) - set(stops), stops + self._deaths(role, node))
+
+    def _seen_running(self, role: Role, node: str) -> list[float]:
+        """Return the ends of the successful starts, and of the monitors that found the role."""
+        moments_s = self._ends(role, node, STARTS[role.is_primary], SUCCESS)
+        for exit_code in (PROMOTED,) if role.is_primary else (PROMOTED, SUCCESS):
+            moments_s += self._ends(role, node, ("monitor",), exit_code)
+        return moments_s
 
     def starts(self, role: Role, node: str) -> Times:
         if self.is_address(role):

@@ -94,7 +94,9 @@ def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
     settings = [each for each in facts.trace.entries(Seen.COMMAND) if not each.subject.startswith("create ")]
     disturbances = [each for each in (*facts.trace.entries(*Fault), *settings) if times_of([each]) & recent]
     # A shutdown takes time, and fencing switches a lost node off later.
-    others = [each for each in disturbances if abs(each.begin_s - began_s) > SAME_MOMENT_S and not _may_be_fencing(facts, each)]
+    first_hit = {each.node for each in lasting if each.begin_s - began_s <= SAME_MOMENT_S}
+    later = [each for each in disturbances if abs(each.begin_s - began_s) > SAME_MOMENT_S]
+    others = [each for each in later if not _may_be_consequence(facts, each, first_hit)]
     if any(each.kind is not Fault.SHUTDOWN or each.node not in {fault.node for fault in lasting} for each in others):
         return []
     if recent & facts.unwell(diagnosis.node):
@@ -106,10 +108,10 @@ def _single_incident(facts: Facts, diagnosis: Diagnosis) -> list[Entry]:
     return own + [each for each in _unnoticed_cures(facts, now_s) if abs(each.begin_s - began_s) <= SAME_MOMENT_S]
 
 
-def _may_be_fencing(facts: Facts, fault: Entry) -> bool:
-    """Return True for a host's loss of power in a cluster with fencing, and for the end of its daemons that comes with it."""
+def _may_be_consequence(facts: Facts, fault: Entry, first_hit: set[str]) -> bool:
+    """With fencing, return True for a loss of power, and for a daemon that ends with it or on a node in `first_hit`."""
     is_off = fault.begin_s in facts.times(Fault.POWER_OFF, node=fault.node).extended(SAME_MOMENT_S)
-    return facts.configuration.has_fencing and fault.kind in (Fault.POWER_OFF, Fault.DEAD) and is_off
+    return facts.configuration.has_fencing and fault.kind in (Fault.POWER_OFF, Fault.DEAD) and (is_off or fault.node in first_hit)
 
 
 def _is_check_asked(facts: Facts, sickness: Entry) -> bool:

@@ -230,12 +230,13 @@ def _justified_stops(facts: Facts, role: Role, node: str) -> Times:
 
 
 def _handovers(facts: Facts, role: Role) -> Times:
-    """Return the moments at which the role, or one that is tied to it, began to leave for a better or a requested host."""
+    """Return when the role, or one that is tied to it, left for a better host, or a host joined while a move was requested."""
     roles = facts.related(role)
     places = product(filter(facts.is_address, roles), facts.workers)
     preferred = [facts.stops(each, node) & outranked(facts, address, node) for address, node in places for each in roles]
-    requested = [facts.stops(each, node) & requested_move(facts, each, node) for each, node in product(roles, facts.workers)]
-    return union(preferred + requested)
+    requested = union(requested_move(facts, each, node) for each, node in product(roles, facts.workers))
+    joins = union(instants(facts.together(*pair).begins) for pair in combinations(facts.workers, 2))
+    return union(preferred) | (requested & joins)
 
 
 def wanted_services(facts: Facts) -> Iterator[Claim]:

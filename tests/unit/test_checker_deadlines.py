@@ -63,3 +63,15 @@ def test_requested_move_has_the_deadline_of_a_repair_once_its_target_is_back(sta
     history = f"""20-80 off n2; 30 on n1 move app from n1; 30 on n1 move app from n3
         ; 80.2 stop n1 app; {start_s} start n2 app"""
     assert has_outage("trio app", history, "app") == is_reported
+
+
+@pytest.mark.parametrize(
+    "calls",
+    [
+        pytest.param("150 stop n1 app; 150.2 start n2 app", id="two minutes late"),
+        pytest.param("60 stop n1 app; 60.5 start n1 app; 70 stop n1 app; 70.5 start n1 app", id="restarts instead"),
+        pytest.param("40 undo n1 move app from n1; 51 stop n1 app; 51.5 start n1 app", id="after it was taken back"),
+    ],
+)
+def test_requested_move_excuses_no_outage_long_after_it_was_possible(calls: str) -> None:
+    assert has_outage("trio app", f"30 on n1 move app from n1; 30 on n1 move app from n3; {calls}", "app")

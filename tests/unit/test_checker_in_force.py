@@ -119,3 +119,8 @@ def test_ordinary_failover_must_not_wait_for_the_data_of_a_lost_holder(third_vot
 def test_service_is_down_after_a_stop_that_begins_at_the_moment_when_a_monitor_ends() -> None:
     trace = written_trace("trio app", "49-50 monitor n1 app; 50 stop n1 app")
     assert Harm.OUTAGE in {each.claim.harm for each in findings(trace, END_S)}
+
+
+def test_second_copy_that_a_probe_finds_runs_on_if_its_stop_begins_at_once_and_fails() -> None:
+    trace = written_trace("trio app", "49-50 monitor n2 app; 50 stop n2 app 1")
+    assert Harm.TWO_COPIES in {each.claim.harm for each in findings(trace, END_S)}
