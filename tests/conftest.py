@@ -19,7 +19,8 @@ from tests import skips
 from tests.parallel_run import QUICK
 
 settings.register_profile("same", deadline=None, derandomize=True, max_examples=40)
-settings.register_profile("other", deadline=None, max_examples=100)
+# Hypothesis would switch `derandomize` on if the variable CI is set.
+settings.register_profile("other", deadline=None, derandomize=False, max_examples=100)
 settings.load_profile("same")
 
 
