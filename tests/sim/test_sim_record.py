@@ -281,7 +281,9 @@ def test_only_the_loss_of_power_can_be_a_consequence_of_fencing(fault: Fault, *,
 
 def test_second_daemon_that_dies_on_a_node_before_its_fencing_is_no_second_incident() -> None:
     faults = [Entry(Fault.DEAD, 20, 50, "n1", "manager"), Entry(Fault.DEAD, 22, 50, "n1", "engine")]
-    facts = Facts(Trace(Configuration(("n1", "n2", "n3"), 5, 5.5, has_fencing=True), [*faults, Entry(Fault.POWER_OFF, 26, 50, "n1")]))
+    facts = Facts(
+        Trace(Configuration(("n1", "n2", "n3"), 5, 5.5, has_fencing=True), [*faults, Entry(Fault.POWER_OFF, 26, 50, "n1")])
+    )
     assert "finds nothing" in wrong_cause(facts, Diagnosis(40, "n3", ()))
 
 

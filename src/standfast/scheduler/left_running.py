@@ -6,6 +6,8 @@ it stops its services when it loses quorum. These nodes stop nothing, and the cl
 - A cluster node that has left on purpose, and has marked what still ran there (controller/node/left_running.py).
 - A remote node whose connection was lost. It has no vote to lose. This concerns only resources with old-data=wait, so that a
   cluster from Pacemaker keeps its behaviour.
+- A remote node whose connection ended during its maintenance, when nothing may be stopped. Its resources wait while the
+  maintenance lasts, and also afterwards if the administrator keeps the connection stopped.
 """
 
 from __future__ import annotations
@@ -15,8 +17,9 @@ from collections.abc import Iterator
 from standfast.base.agent_names import HEALTH_CHECK_AGENT, NOTIFY_AGENT
 from standfast.cib.address_lookup import resources_promoted_on, resources_running_on
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives
-from standfast.scheduler.cluster_options import Role
+from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG, Role
 from standfast.scheduler.old_data import ban_from_nodes, is_guarded
+from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
 LEFT_RUNNING_ATTRIBUTE = "left-running"
 """The XML attribute of an `lrm_resource` element, and the source of the bans in the scheduler's reasons."""
@@ -33,7 +36,7 @@ def hold_resources_left_running(cluster: Cluster) -> None:
     for top in cluster.resources_to_plan() if left else ():
         for rsc in primitives(top):
             node, role = left.get(rsc.xml_id, (None, ""))
-            if node is None or (node.is_remote and not is_guarded(cluster, rsc)):
+            if node is None or (node.is_remote and not is_guarded(cluster, rsc) and not _is_left_in_maintenance(cluster, node)):
                 continue
             if _is_service(rsc) and not rsc.active_nodes:
                 rsc.left_running_on = node
@@ -50,6 +53,13 @@ def _left_on(cluster: Cluster, node: Node) -> Iterator[tuple[str, str]]:
     elif node.remote is not None and node.remote.launcher is None:  # A guest ends with its VM or container.
         yield from ((name, UNPROMOTED_ROLE) for name in resources_running_on(cluster.root, node.id))
         yield from ((name, ANY_ROLE) for name in resources_promoted_on(cluster.root, node.id))
+
+
+def _is_left_in_maintenance(cluster: Cluster, node: Node) -> bool:
+    """Return True if an offline remote node was in maintenance when last connected, and still is or is kept disconnected."""
+    is_kept_off = node.remote is not None and (not node.remote.managed or is_disabled_by_target_role(node.remote))
+    was_in_maintenance = cluster.root.xpath(f"status/node_state[@id=$id][@{IN_MAINTENANCE_FLAG}='1']", id=node.id)
+    return bool(was_in_maintenance) and (node.maintenance or is_kept_off)
 
 
 def _is_service(rsc: Resource) -> bool:

@@ -197,6 +197,63 @@ def test_remote_node_that_has_never_connected_takes_attributes_and_begins_in_sta
     assert cluster.where()["web"] == "far"
 
 
+def test_remote_node_that_is_in_maintenance_when_it_first_connects_gets_no_service() -> None:
+    cluster = crm_cluster(FAR.replace("op monitor", "meta target-role=Stopped op monitor"), WEB, parts=[RemoteHost()])
+    cluster.shell.tool("crm_attribute -N far -n maintenance -v on")
+    cluster.shell.force("resource start far")
+    cluster.run(10)
+    assert cluster.where()["web"] in cluster.members
+    cluster.shell.force("node ready far")
+    cluster.run(10)
+    assert cluster.where()["web"] == "far"
+
+
+def starts_on_members(cluster: SimulatedCluster) -> list[str]:
+    return [call for call in cluster.ran if call.endswith("Dummy start")]
+
+
+def unfenced_in_maintenance(command: str) -> tuple[SimulatedCluster, RemoteHost]:
+    remote = RemoteHost()
+    cluster = crm_cluster(FAR, WEB, parts=[remote])
+    cluster.shell.force(command)
+    cluster.ran.clear()
+    return cluster, remote
+
+
+def test_without_fencing_service_of_a_remote_node_that_is_cut_off_in_maintenance_waits_for_the_end_of_that() -> None:
+    cluster, remote = unfenced_in_maintenance("node maintenance far")
+    remote.cut_far()
+    cluster.run(70)
+    assert starts_on_members(cluster) == []
+    cluster.shell.force("node ready far")
+    cluster.run(5)
+    assert cluster.where()["web"] in cluster.members
+
+
+def test_without_fencing_service_stays_on_a_remote_node_whose_unmanaged_connection_has_lost_its_host() -> None:
+    cluster, remote = unfenced_in_maintenance("resource maintenance far on")
+    cluster.lose("n2")
+    cluster.run(10)
+    cluster.shell.force("resource maintenance far off")
+    cluster.run(10)
+    assert (starts_on_members(cluster), cluster.where()["web"], remote.far.running) == ([], "far", {"web"})
+
+
+@pytest.mark.parametrize(("way_out", "is_on_far"), [("resource start far", True), ("node clearstate far", False)])
+def test_without_fencing_service_that_a_stopped_connection_has_left_running_starts_nowhere_else(
+    way_out: str, is_on_far: bool
+) -> None:
+    cluster, _ = unfenced_in_maintenance("node maintenance far")
+    for command in ("resource stop far", "node ready far"):
+        cluster.shell.force(command)
+        cluster.run(5)
+    assert starts_on_members(cluster) == []
+    assert "web may still run on far" in cluster.shell.force("doctor", succeeds=None)
+    cluster.shell.force(way_out)
+    cluster.run(10)
+    assert (cluster.where()["web"] == "far", len(starts_on_members(cluster))) == (is_on_far, int(not is_on_far))
+
+
 def test_attributes_of_a_remote_node_that_has_never_connected_go_with_its_resource() -> None:
     cluster = crm_cluster("primitive far ocf:pacemaker:remote meta target-role=Stopped", parts=[RemoteHost()])
     cluster.shell.tool("attrd_updater -N far -n site -U 1")

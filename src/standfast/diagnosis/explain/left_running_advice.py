@@ -6,6 +6,7 @@ from standfast.base.quoting import quoted
 from standfast.diagnosis.explain.explanation import UNPROMOTED_CAUSE_CODE, Advice, Cause, ExplainContext, RemedyInvasiveness
 from standfast.scheduler.cluster_model import Resource
 from standfast.scheduler.left_running import LEFT_RUNNING_ATTRIBUTE
+from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
 
 def left_running_causes(_context: ExplainContext, rsc: Resource) -> list[Cause]:
@@ -16,6 +17,10 @@ def left_running_causes(_context: ExplainContext, rsc: Resource) -> list[Cause]:
         return []
     how = "whose connection was lost" if node.is_remote else "which left the cluster without stopping it"
     back = f"bring {node.name} back" if node.is_remote else f"start the cluster on {node.name}"
+    if node.remote is not None and is_disabled_by_target_role(node.remote):
+        how, back = "whose connection is stopped", f"crm resource start {quoted(node.remote.id)}"
+    elif node.remote is not None and not node.remote.managed:
+        back = f"let the cluster manage {node.remote.id} again"
     remedy = f"{back}; or, only if {rsc.xml_id} has surely stopped there: crm node clearstate {quoted(node.name)}"
     return [
         Cause(

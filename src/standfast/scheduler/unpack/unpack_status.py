@@ -74,8 +74,10 @@ def unpack_status(cluster: Cluster) -> None:
             node.remote.next_role = Role.STOPPED
         if not node.unpacked:
             determine_remote_node_online(node)
-            # Pacemaker reads this only with the node's history, and so starts resources on a standby node that connects.
+            # Pacemaker reads these modes only with the node's history, and so starts resources on such a node as it connects.
             node.standby = node.standby or is_true(node.attrs.get("standby"))
+            # The recorded flag stays as it is, because it says in which mode the node was last connected (left_running.py).
+            node.maintenance = node.remote_maintenance = is_true(node.attrs.get("maintenance"))
 
 
 def _unpack_histories_of_ready_nodes(
