@@ -38,3 +38,13 @@ def test_peer_that_restarts_while_the_third_vote_is_awaited_is_not_fenced() -> N
     cluster.play("stop 1", 5_000, "start 1", 1_500, "qnetd cut 1", "stop 2", 500, "start 2", 8_000)
     assert not cluster.world.switch.fenced
     assert len(cluster.running()) == 1
+
+
+@pytest.mark.slow
+def test_node_that_restarts_before_it_has_rejoined_keeps_its_time_to_return() -> None:
+    """From seed 63. Its engine says that it leaves, but no member's manager can have seen it stop."""
+    cluster = Cluster(1, QUIET, WITH_FENCING)
+    cluster.play("cut 1 2", "cut 1 3", "cut 2 3", 8_000, "mend 1 2", 500, "mend 1 3", 500, "stop 3", 1_000)
+    cluster.play("mend 2 3", "start 3", 8_000)
+    assert not cluster.world.switch.fenced
+    assert len(cluster.running()) == 1

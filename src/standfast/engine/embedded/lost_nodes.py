@@ -69,7 +69,8 @@ class LostNodeTracker:
         self._missing_us: dict[NodeId, int] = {}
         self._handover_until_us = 0
         self._fencing_us_min: dict[NodeId, int] = {}
-        self._left: dict[NodeId, None] = {}
+        self._left: dict[NodeId, bool] = {}
+        """The nodes that have left gracefully, and whether each was a member then."""
         self._expected: set[NodeId] = set()
         """The nodes that have been members, and have not left gracefully since."""
         self._lost: tuple[NodeId, ...] = ()
@@ -114,7 +115,7 @@ class LostNodeTracker:
         self._missing_us = missing_us
         self.down_members = ()
         self._fencing_us_min = {node: self._fencing_us_min.get(node, self._handover_until_us) for node in missing_us}
-        self._left = {node: None for node in self._left if node in self._missing_us}
+        self._left = {node: was_member for node, was_member in self._left.items() if node in self._missing_us}
         self._expected = {*members, *self.lost_members} - self._left.keys()
         self._lost = tuple(node for node in self._lost if node in self._missing_us)
         if not self._missing_us:
@@ -133,7 +134,7 @@ class LostNodeTracker:
         """Start the wait before fencing again, because the missing nodes may be about to return too."""
         self._reconnected_us = now_us
         self._missing_us = dict.fromkeys(self._missing_us, now_us)
-        self._lost = tuple(node for node in self._lost if node in self._left)
+        self._lost = tuple(node for node in self._lost if self._left.get(node))
         self._notify_manager(output)
 
     def record_lost_node_stop_time(self, now_us: int, stopping_us: int) -> None:
@@ -193,8 +194,11 @@ class LostNodeTracker:
         self._missing_us = {node: since_us + late_us for node, since_us in self._missing_us.items()}
 
     def on_peer_left(self, node: NodeId) -> None:
-        """Record that `node` is leaving gracefully, so that there is no need to wait for its return."""
-        self._left[node] = None
+        """Record that `node` is leaving gracefully. There is no need to wait for the return of a member that does so.
+
+        A node that was already missing keeps its time to return. No manager here has seen it stop, so it would be fenced at once.
+        """
+        self._left.setdefault(node, node not in self._missing_us)
 
     def next_deadline_us(self, peers: Mapping[NodeId, Peer]) -> int | None:
         if not self._has_had_manager or not self._missing_us:
@@ -284,7 +288,7 @@ class LostNodeTracker:
 
     def _earliest_fencing_time_us(self, peer: Peer) -> int:
         since_us = self._missing_us[peer.node]
-        if peer.node in self._left:
+        if self._left.get(peer.node):
             return since_us
         waits = self.waits
         silent_since_us = peer.heard_us or since_us
