@@ -61,3 +61,14 @@ def test_full_data_disk_of_any_agent_comes_before_the_failures_that_it_causes(
     assert (first.state, first.is_outage) == (disk.state, True)
     assert [each.part_of for each in others] == [disk.advice, disk.advice, None]
     assert with_full_disk_first(disk, [elsewhere]) == [elsewhere, disk]
+
+
+def test_full_disk_of_a_standby_is_not_the_cause_of_an_outage_on_another_node() -> None:
+    disk = Finding("health.data-disk-full", "full", Advice("free space"), node="n1", involves=frozenset({"pg"}))
+    down = Finding("service.down", "down", Advice("wait"), impact=Impact.OUTAGE, involves=frozenset({"pg"}))
+    failed = Finding("resource.failed", "failed", Advice("repair"), resource="pg:1", node="n2", failed_at_s=1)
+    assert with_full_disk_first(disk, [down, failed]) == [down, failed, disk]
+    unserved = down._replace(code="service.unserved", node="n2")
+    first, outage, _ = with_full_disk_first(disk, [unserved, failed._replace(node="n1")])
+    assert (first.is_outage, outage) == (False, unserved)
+    assert with_full_disk_first(disk, [unserved._replace(node="n1")])[0].is_outage

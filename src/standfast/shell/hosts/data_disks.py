@@ -46,11 +46,15 @@ def database_disk_faults(configuration: Element, node: str) -> Iterator[Finding]
 
 def with_full_disk_first(disk: Finding, findings: Sequence[Finding]) -> list[Finding]:
     """Return `findings` with `disk`. If a database on it is down or has failed there, the disk is the cause and comes first."""
+    failures = [each for each in findings if each.failed_at_s and each.resource.partition(":")[0] in disk.involves]
+    # A service that is down names no node, and neither does a failure on several nodes.
+    has_failed_here = any(each.node in (disk.node, "") for each in failures)
 
     def is_symptom(finding: Finding) -> bool:
         if finding.is_outage:
-            return not disk.involves.isdisjoint(finding.involves)
-        return bool(finding.failed_at_s) and finding.node == disk.node and finding.resource.partition(":")[0] in disk.involves
+            is_here = finding.node == disk.node if finding.node else has_failed_here
+            return is_here and not disk.involves.isdisjoint(finding.involves)
+        return finding in failures and finding.node == disk.node
 
     if not (symptoms := [*filter(is_symptom, findings)]):
         return [*findings, disk]
