@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
+from standfast.base.cluster_status import ObservedClusterState, OperationStatus, ResourceStatus
 from standfast.compat.status_text_resources import all_primitives, is_disabled, nodes_with_suspended_ip
 from standfast.diagnosis.explain.english_grammar import LISTED_NAMES_MAX, english_list, said_of
 from standfast.diagnosis.fault_reports import running_operations
@@ -87,12 +87,23 @@ def is_only_changing(findings: Sequence[Finding]) -> bool:
 
 
 def changes_under_way(findings: Sequence[Finding], situation: ObservedClusterState) -> list[str]:
-    """Say what the cluster is doing. A resource counts as running from the beginning of its start, so that makes no finding."""
-    changes = [each.under_way for each in findings if each.under_way]
-    if not changes and not any(each.is_outage for each in findings):
-        running = (each for each in running_operations(situation) if each.task != "monitor")
-        changes = [f"the {each.task} of {each.resource.partition(':')[0]} on {each.node}" for each in running]
-    return [*dict.fromkeys(changes)]
+    """Say what the cluster is doing, and which operation has run longest.
+
+    A resource counts as running from the beginning of its start, so that makes no finding.
+    """
+    changes = [*dict.fromkeys(each.under_way for each in findings if each.under_way)]
+    oldest_first = sorted(running_operations(situation), key=lambda each: each.last_rc_change_s)
+    running = [_name_operation(each) for each in oldest_first if changes or each.task != "monitor"]
+    if changes and running:
+        more = f" and {len(running) - 1} more" if running[1:] else ""
+        changes[0] += f"; now at {running[0]}{more}"
+    return changes or ([] if any(each.is_outage for each in findings) else [*dict.fromkeys(running)])
+
+
+def _name_operation(operation: OperationStatus) -> str:
+    task = "probe" if operation.task == "monitor" else operation.task
+    since = f" (since {format_time_of_day(operation.last_rc_change_s)})" if operation.last_rc_change_s else ""
+    return f"the {task} of {operation.resource.partition(':')[0]} on {operation.node}{since}"
 
 
 def resources_with_restricting_target_role(situation: ObservedClusterState) -> list[ResourceStatus]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import io
+import re
 from pathlib import Path
 from typing import Any
 
@@ -303,6 +304,15 @@ def test_fencing_is_no_alarm_until_it_has_failed() -> None:
     assert "the device says no" in first_problem(cluster)[0]
 
 
+def test_change_under_way_names_the_operation_that_runs() -> None:
+    cluster = crm_cluster(PAIR, ADDRESS, service("web"), "group site vip web", "location home site 10: n1", nodes=2)
+    cluster.part(Services).takes_s |= {"web stop": 15}
+    cluster.shell.define("location there site inf: n2")
+    for command in ("doctor", "status"):
+        output = cluster.shell.crm("n1", command)[2]
+        assert re.search(r"to n2; now at the stop of web on n1 \(since \d\d:\d\d:\d\d\)", output), output
+
+
 def test_slow_move_is_under_way_and_no_alarm() -> None:
     cluster = crm_cluster(PAIR, ADDRESS, service("web"), "group site vip web", "location home site 10: n1", nodes=2)
     cluster.part(Services).takes_s |= {"web stop": 15, "web start": 15}
@@ -326,7 +336,8 @@ def test_start_elsewhere_after_a_failed_start_is_under_way() -> None:
     while not any(each["node"] == "n2" and each["task"] == "start" for each in cluster.status("n1")["situation"]["operations"]):
         cluster.run(1)
     found = cluster.shell.doctor("n1")
-    assert (found["state"], found["under_way"]) == ("warning", ["the start of web on n2"])
+    (change,) = found["under_way"]
+    assert (found["state"], change.partition(" (since ")[0]) == ("warning", "the start of web on n2")
 
 
 def test_exporter_does_not_excuse_a_service_that_nothing_works_on() -> None:
