@@ -45,6 +45,13 @@ def test_restart_is_advised_by_the_command_that_works_in_the_present_state(
     assert commands_for(lapse, ObservedClusterState(resources=(top,))) == commands
 
 
+@pytest.mark.parametrize("subject", ["web", "vip"])
+def test_advice_for_a_server_that_takes_no_clients_begins_with_its_load(subject: str) -> None:
+    lapse = {"resource": "vip", "node": "n1", "kind": "not-accepting", "subject": subject, "text": ""}
+    situation = ObservedClusterState(resources=(web(), ResourceStatus("vip", "primitive")))
+    assert analyse_unreachable(lapse, situation, lambda *_: Advice()).advice.first.startswith("look at the load on n1")
+
+
 @pytest.mark.parametrize(
     ("state", "options", "command"),
     [

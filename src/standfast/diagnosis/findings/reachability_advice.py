@@ -18,9 +18,10 @@ FILTER_REPAIR = (
     "in a cloud, the provider must route the address: set routed_by (docs/clouds.md), or follow docs/openstack.md. Otherwise"
     " allow the address on the ports of all nodes, in the anti-spoofing filter of the hypervisor or the switch"
 )
+_LOOK_AT_LOAD = "look at the load on {node} first (top): a server that is only busy recovers without a restart"
 _REPAIR_BY_KIND = {
     "not-listening": "start that server on {node}, listening on all addresses",
-    "not-accepting": "restart that server on {node}",
+    "not-accepting": f"{_LOOK_AT_LOAD}. Otherwise restart that server",
     "no-backend": "repair the servers behind it, or their addresses and checks in its configuration",
     "listens-elsewhere": "on every node, let {server} listen on all addresses, and restart it",
     "port-closed": "open that on every node; nft list ruleset shows the rules",
@@ -47,7 +48,8 @@ def analyse_unreachable(lapse: LapseJson, situation: ObservedClusterState, leave
         outcome = f"{address} moves to a node where port {subject} answers, now and in future"
         advice = Advice("", (f"crm script run followed-ip {shell_quote_and_join(words)}",), outcome)
     elif kind in _KINDS_THAT_A_RESTART_ENDS and (restart := _restart(subject, node, situation, leave)) and subject != address:
-        advice = restart
+        steps = (_LOOK_AT_LOAD.format(node=node) if kind == "not-accepting" else "", restart.first)
+        advice = restart._replace(first=". Then ".join(filter(None, steps)))
     elif kind in _REPAIR_BY_KIND:
         server = "that server" if subject == address else subject
         repair = _REPAIR_BY_KIND[kind].format(node=node, subject=subject, server=server)
