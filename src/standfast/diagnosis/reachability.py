@@ -1,22 +1,26 @@
 """Finds the failover IPs at which nothing answers although all monitors and checks pass, from the readiness reports.
 
+A server counts only if something ties it to the address: the configuration, a socket that is bound to that very address, or
+clients that have used its port there. Any other server may have nothing to do with the address, and causes no lapse.
+
 A report may be minutes old. These lapses are therefore shown as the present state, but are not recorded in the history.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from ipaddress import ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TYPE_CHECKING
 
 from standfast.base.primitive_settings import agent_of, listed_words, meta_attributes_of
 from standfast.diagnosis.readiness_report import (
+    ADMINISTRATION_PORTS,
     READINESS_IGNORE_SETTING,
     REPORTED_LISTENERS_MAX,
-    SERVICE_PORTS,
     Delivery,
     Listener,
     ReadinessReport,
+    ResourceResult,
     SocketFaultKind,
     readiness_reports,
 )
@@ -39,8 +43,10 @@ ACCEPTED_SOCKETS = "sockets"
 """The word in `readiness-ignore` for a service that clients reach in another way, such as a proxy or a translated address."""
 NAMED_SOCKETS_MAX = 3
 _WEB_PORTS = ("80", "443")
-_HOST_PORTS = frozenset((22, 25, 68, 111, 123, 161, 323, 546, 2224, 3121, 5353, 5355, *range(5403, 5413), 7630, 9100, 9664))
-"""The ports of programs that run on every host, such as sshd, the cluster itself and exporters. No failover IP is for them."""
+_SERVICE_PORTS = frozenset((53, 80, 389, 443, 445, 1883, 2049, 3128, 3306, 5432, 5672, 6379, 6443, 8080, 8443))
+"""The ports of common servers. Any other port that a check asks may be meant only for that check."""
+_HOST_PORTS = ADMINISTRATION_PORTS | {25, 68, 111, 123, 161, 323, 546, 5353, 5355}
+"""The ports of programs that run on every host. Unless it is tied to a failover IP, such a program is not its server."""
 _AGENTS_WITHOUT_SOCKETS = ("Filesystem", "LVM", "LVM-activate", "drbd")
 
 
@@ -51,24 +57,19 @@ def unreachable_services(root: Element, services: Collection[Service]) -> Iterat
     """
     reports = readiness_reports(root) if services else {}
     undelivered = _undelivered(reports, Delivery.NO_NEIGHBOUR)
-    # An address may be meant for any server, unless the cluster has servers that belong to other addresses.
-    all_parts = {each.parts for each in services if each.parts}
-    has_servers = any(each.port in SERVICE_PORTS for report in reports.values() for each in _known(report))
-    suspect = {name for name, _ in undelivered}
-    needy = [
-        each for each in services if each.parts or each.checks or (has_servers and not all_parts) or each.resource in suspect
-    ]
+    results = ((name, each, report) for report in reports.values() for name, each in report.results.items())
+    suspect = {name for name, each, report in results if each.client_ports or each.closed_ports or report.socket_faults}
+    suspect.update(name for name, _ in undelivered)
+    needy = [each for each in services if each.parts or each.checks or each.resource in suspect]
     if not (reports and needy):
         return
     primitives = {each.get("id", ""): each for each in root.iterfind("configuration/resources//primitive")}
-    addresses = {each.address.partition("/")[0] for each in services}
     for node in (each for each in present_nodes(root) if each.node in reports):
-        sockets = _HolderSockets(node.node, reports, primitives, addresses)
         for service in (each for each in needy if node.serving(each) is Serving.YES):
             if (service.resource, node.node) in undelivered and service.route is None:
                 text = "the network passes its own address, but not the failover IP"
                 yield lapse_as_json(service, node.node, Lapse(LapseKind.UNDELIVERED, service.resource, text))
-            elif lapse := next(sockets.lapses(service, is_for_any_server=all_parts <= {service.parts}), None):
+            elif lapse := next(_HolderSockets(service, node.node, reports, primitives).lapses(services), None):
                 yield lapse_as_json(service, node.node, lapse)
 
 
@@ -77,7 +78,7 @@ def fault_behind_check(root: Element, lapse: LapseJson) -> LapseJson | None:
     reports, services, node = readiness_reports(root), configured_services(root), lapse["node"]
     if node not in reports or lapse["subject"] not in reports[node].results or lapse["resource"] not in services:
         return None
-    sockets = _HolderSockets(node, reports, {}, {each.address.partition("/")[0] for each in services.values()})
+    sockets = _HolderSockets(services[lapse["resource"]], node, reports, {})
     fault = next(sockets.faults_of_checked_servers(lapse["subject"]), None)
     return None if fault is None else lapse_as_json(services[lapse["resource"]], node, fault)
 
@@ -105,28 +106,24 @@ def _undelivered(reports: Mapping[str, ReadinessReport], delivery: Delivery) -> 
     return {(name, each.undelivered_to) for name, each in results if each.undelivered_to and each.delivery is delivery}
 
 
-def _known(report: ReadinessReport) -> Iterator[Listener]:
-    yield from report.listeners
-    yield from (each for result in report.results.values() for each in result.former_listeners)
-
-
 def _accepts_any_sockets(primitive: Element) -> bool:
     return ACCEPTED_SOCKETS in listed_words(meta_attributes_of(primitive), READINESS_IGNORE_SETTING)
 
 
 class _HolderSockets:
-    """Judges the sockets on `node`. `addresses` are all failover IPs."""
+    """Judges the sockets on `node` as the clients of `service` meet them."""
 
     def __init__(
-        self, node: str, reports: Mapping[str, ReadinessReport], primitives: Mapping[str, Element], addresses: set[str]
+        self, service: Service, node: str, reports: Mapping[str, ReadinessReport], primitives: Mapping[str, Element]
     ) -> None:
         self._own = reports[node]
         self._others = {name: report for name, report in reports.items() if name != node}
         self._reports = [self._own, *self._others.values()]
-        self._primitives, self._addresses = primitives, addresses
+        self._service, self._primitives = service, primitives
 
-    def lapses(self, service: Service, *, is_for_any_server: bool) -> Iterator[Lapse]:
-        """Yield the reasons why clients do not reach `service`."""
+    def lapses(self, all_services: Collection[Service]) -> Iterator[Lapse]:
+        """Yield the reasons why clients do not reach the service."""
+        service = self._service
         parts = [each.resource for each in service.parts]
         parts = [name for name in parts if agent_of(self._primitives[name])[2] not in _AGENTS_WITHOUT_SOCKETS]
         address = self._own.results.get(service.resource)
@@ -137,24 +134,23 @@ class _HolderSockets:
             yield from self._silent_part(name)
             yield from self._faulty_sockets(name, name, self._own.results[name].listeners)
         if parts and all(self._is_judged(name) and self._own.results[name].listeners for name in parts):
-            yield from self._hidden_parts(parts, closed)
+            yield from self._hidden_parts(parts, closed, all_services)
         for name in filter(self._is_judged, (each.resource for each in service.checks)):
             yield from self._misled_check(name)
             yield from self._closed_programs(name, closed)
             yield from self.faults_of_checked_servers(name)
-        if is_for_any_server and all(
-            map(self._is_judged, (service.resource, *parts, *(each.resource for each in service.checks)))
-        ):
-            servers = [each for each in self._own.listeners if each.port in SERVICE_PORTS]
+        if all(map(self._is_judged, (service.resource, *parts, *(each.resource for each in service.checks)))):
+            present = (*self._own.listeners, *self._own.systemd_listeners)
+            servers = [each for each in present if _is_used(each, address) or _is_bound_to(each, service)]
             yield from self._faulty_sockets(service.resource, "the server", servers)
-            yield from () if self._own.may_pass_on else self._address_without_server(service, servers, closed)
+            yield from () if self._own.may_pass_on else self._address_without_server(parts, servers, all_services)
 
     def faults_of_checked_servers(self, check: str) -> Iterator[Lapse]:
         for word, listeners in self._own.results[check].checked_listeners.items():
             yield from self._faulty_sockets(check, "the server" if word.isdecimal() else word, listeners)
 
     def _faulty_sockets(self, subject: str, program: str, listeners: Collection[Listener]) -> Iterator[Lapse]:
-        """Yield a lapse if one of `listeners` takes the clients of a failover IP, but gives them no service."""
+        """Yield a lapse if one of `listeners` takes the clients of the address, but gives them no service."""
         for listener, kind, detail in self._own.socket_faults:
             if listener not in listeners or not self._takes_clients(listener):
                 continue
@@ -164,30 +160,39 @@ class _HolderSockets:
                 why = "a signal has stopped it" if kind is SocketFaultKind.STOPPED else "it hangs, or is overloaded"
                 yield Lapse(LapseKind.NOT_ACCEPTING, subject, f"{program} takes no clients on port {listener.port}: {why}")
 
-    def _address_without_server(self, service: Service, servers: Sequence[Listener], closed: Collection[int]) -> Iterator[Lapse]:
-        """Yield a lapse if no server at all takes clients at the address, although some node has one or has had one.
+    def _address_without_server(
+        self, parts: Collection[str], servers: Collection[Listener], all_services: Collection[Service]
+    ) -> Iterator[Lapse]:
+        """Yield a lapse if no server at all takes clients at the address, although clients or a check expect one.
 
-        `servers` are the holder's sockets at SERVICE_PORTS.
+        `servers` are the holder's sockets that clients have used, or that are bound to the address.
         """
-        name, present = service.resource, (*self._own.listeners, *self._own.systemd_listeners)
-        if offered := [each for each in present if each.port not in _HOST_PORTS and self._takes_clients(each)]:
-            yield from _closed_sockets(name, offered, closed) if any(each in servers for each in offered) else ()
-            return
-        checks = (self._own.results[each.resource] for each in service.checks)
+        name, results = self._service.resource, self._own.results
+        address, present = results[name], (*self._own.listeners, *self._own.systemd_listeners)
+        checks = (results[each.resource] for each in self._service.checks)
         checked = {each for result in checks for found in result.checked_listeners.values() for each in found}
-        if hidden := [each for each in servers if each in checked or not ip_address(each.address).is_loopback]:
+        tied = {*servers, *checked, *(each for part in parts for each in results[part].listeners)}
+        if offered := [each for each in present if (each in tied or each.port not in _HOST_PORTS) and self._takes_clients(each)]:
+            yield from _closed_sockets(name, offered, address.closed_ports) if any(each in servers for each in offered) else ()
+            return
+        hidden = [each for each in servers if not ip_address(each.address).is_loopback]
+        hidden += [each for each in present if each in checked and each.port in _SERVICE_PORTS and not parts]
+        if hidden and not any(_is_bound_to(each, service) for service in all_services for each in hidden):
             yield Lapse(LapseKind.LISTENS_ELSEWHERE, name, f"the server listens only on {_name_sockets(hidden)}")
         for node, report in self._others.items():
-            for each in (each for each in report.listeners if each.port in SERVICE_PORTS and self._takes_clients(each)):
+            for each in (each for each in report.listeners if _is_used(each, address) and self._takes_clients(each)):
                 text = f"nothing listens on port {each.port}, and {name} does not follow"
                 owners = (owner for owner, result in report.results.items() if each in result.listeners)
-                if (owner := next(owners, "")) in self._primitives:
+                owner = next(owners, "")
+                if any(part.resource == owner for service in all_services for part in service.parts):
+                    continue  # That server has its own failover IP.
+                if owner in self._primitives:
                     yield Lapse(LapseKind.STRAY, owner, f"{text} {owner}, which runs on {node}")
-                elif each.protocol == "tcp" and ip_address(each.address).is_unspecified:
+                elif ip_address(each.address).is_unspecified:
                     yield Lapse(LapseKind.UNFOLLOWED, str(each.port), f"{text} the server that listens on {node}")
                 else:
                     yield Lapse(LapseKind.NOT_LISTENING, name, f"{text} the server that listens on {node}")
-        if ports := self._deserted_ports(self._own.results[name].former_listeners):
+        if ports := self._deserted_ports(Listener(port, "tcp", "::") for port in address.client_ports):
             yield Lapse(LapseKind.NOT_LISTENING, name, f"nothing listens on {ports} any more, and no resource starts that server")
 
     def _is_judged(self, name: str) -> bool:
@@ -217,18 +222,20 @@ class _HolderSockets:
         is_served = any(each[:2] in ports and self._takes_clients(each) for each in present)
         return "" if is_served or not ports or len(present) >= REPORTED_LISTENERS_MAX else _name_ports(port for port, _ in ports)
 
-    def _hidden_parts(self, names: Sequence[str], closed: Collection[int]) -> Iterator[Lapse]:
+    def _hidden_parts(self, names: Sequence[str], closed: Collection[int], all_services: Iterable[Service]) -> Iterator[Lapse]:
         """Yield a lapse if all sockets of the parts are bound to other addresses, or are behind the firewall."""
         results = [self._own.results[name] for name in names]
         listeners = [each for result in results for each in result.listeners]
         offered = [*filter(self._takes_clients, listeners)]
-        if not offered:
+        # A server that has several failover IPs need not use them all: one may be a gateway, or only a source address.
+        sharing = (each for each in all_services if any(part.resource in names for part in each.parts))
+        if offered:
+            name = next(name for name in names if offered[0] in self._own.results[name].listeners)
+            yield from _closed_sockets(name, offered, closed)
+        elif not any(_is_bound_to(each, service) for service in sharing for each in listeners):
             yield Lapse(
                 LapseKind.LISTENS_ELSEWHERE, names[-1], f"{names[-1]} listens only on {_name_sockets(results[-1].listeners)}"
             )
-        else:
-            name = next(name for name in names if offered[0] in self._own.results[name].listeners)
-            yield from _closed_sockets(name, offered, closed)
 
     def _closed_programs(self, check: str, closed: Collection[int]) -> Iterator[Lapse]:
         """Yield a lapse if the firewall closes all ports of the programs that the check names.
@@ -241,10 +248,8 @@ class _HolderSockets:
             yield from _closed_sockets(check, offered, closed)
 
     def _takes_clients(self, listener: Listener) -> bool:
-        """Return True if the socket is bound to all addresses, or to a failover IP."""
-        bound = ip_address(listener.address)
-        bound = getattr(bound, "ipv4_mapped", None) or bound
-        return bound.is_unspecified or any(_is_same(str(bound), each) for each in self._addresses)
+        """Return True if the socket is bound to all addresses, or to this failover IP."""
+        return _bound_address(listener).is_unspecified or _is_bound_to(listener, self._service)
 
 
 def _closed_sockets(subject: str, offered: Sequence[Listener], closed: Collection[int]) -> Iterator[Lapse]:
@@ -261,8 +266,17 @@ def _name_ports(ports: Iterable[int]) -> str:
     return f"port{'s' * (len(numbers) > 1)} {', '.join(map(str, numbers))}"
 
 
-def _is_same(normal: str, configured: str) -> bool:
+def _is_used(listener: Listener, address: ResourceResult) -> bool:
+    return listener.protocol == "tcp" and listener.port in address.client_ports
+
+
+def _bound_address(listener: Listener) -> IPv4Address | IPv6Address:
+    bound = ip_address(listener.address)
+    return getattr(bound, "ipv4_mapped", None) or bound
+
+
+def _is_bound_to(listener: Listener, service: Service) -> bool:
     try:
-        return normal == str(ip_address(configured))
+        return _bound_address(listener) == ip_address(service.address.partition("/")[0])
     except ValueError:
         return False

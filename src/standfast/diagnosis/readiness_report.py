@@ -28,8 +28,8 @@ DECOMPRESSED_REPORT_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of a decompressed report, so that a damaged attribute cannot exhaust the memory."""
 REPORTED_LISTENERS_MAX = 256
 """The most sockets that a node or a resource reports, the lowest ports first. Every node stores the reports of all nodes."""
-SERVICE_PORTS = frozenset((53, 80, 389, 443, 445, 1883, 2049, 3128, 3306, 5432, 5672, 6379, 6443, 8080, 8443))
-"""The ports of the servers that are commonly put behind a failover IP. Any other port may be a tool's."""
+ADMINISTRATION_PORTS = frozenset((22, 2224, 3121, *range(5403, 5413), 7630, 9100, 9664))
+"""The ports of sshd, the cluster itself and exporters. A connection to them does not show what a failover IP is for."""
 READINESS_IGNORE_SETTING = "readiness-ignore"
 FILE_MISSING = "missing"
 FILE_PRESENT = "present"
@@ -114,7 +114,7 @@ class SocketFaultKind(StrEnum):
     STOPPED = "stopped"
     """A signal has stopped every process that has the socket."""
     STALLED = "stalled"
-    """Connections wait in its queue, which does not shrink."""
+    """Connections wait in its queue, and the server accepts none."""
     NO_BACKEND = "no-backend"
     """It belongs to a proxy whose servers are all down."""
 
@@ -171,9 +171,9 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     - `undelivered_to` is the holder of a failover IP, if it does not answer this node there. `delivery` says what was asked.
     - `own_address` is the holder's own address in the network of the failover IP.
     - `has_clients` means that a TCP connection to the failover IP was seen since the node has had it.
+    - `client_ports` are the TCP ports that clients have used at the failover IP, on this holder or an earlier one.
     - `closed_ports` are the listening TCP ports that the firewall closes for the clients of a failover IP on its holder.
-    - `former_listeners` are the sockets that the resource has had since its start, if it has none now. For a failover
-      IP, they are the last sockets at SERVICE_PORTS that any node has had outside its resources.
+    - `former_listeners` are the sockets that the resource has had since its start, if it has none now.
     - `checked_listeners` has the sockets of each program that a health check names, by that name or port. If a program has lost
       all its sockets, they are those that it last had.
     """
@@ -205,6 +205,7 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     closed_ports: tuple[int, ...] = ()
     former_listeners: tuple[Listener, ...] = ()
     checked_listeners: Mapping[str, tuple[Listener, ...]] = {}
+    client_ports: tuple[int, ...] = ()
 
 
 class UnitKind(StrEnum):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.lab.lab_network import is_possible
+from standfast.lab.lab_network import VIP, is_possible
 from tests.live.rigs import chromium
 from tests.live.rigs.chromium import Tab
 from tests.live.rigs.durations import holds_for
@@ -261,7 +261,8 @@ def test_blocked_service_is_in_the_headline_and_does_not_count_as_running(site: 
 def test_service_that_clients_cannot_reach_is_in_the_headline_until_it_answers_again(site: Site) -> None:
     holder, other = site.player.holder_and_standby()
     tab = site.tab("", CALM, host=other)
-    site.sh(holder, f"{sys.executable} -m http.server 8080 -d /var/empty </dev/null &>/dev/null & echo $! >/run/server.pid")
+    server = f"{sys.executable} -m http.server 8080 --bind {VIP} -d /var/empty"
+    site.sh(holder, f"{server} </dev/null &>/dev/null & echo $! >/run/server.pid")
     site.player.wait("it listens", lambda: ":8080 " in site.sh(holder, "ss -ltn"), 30)
     site.sh(holder, "kill -STOP $(cat /run/server.pid); crm cluster readiness || true")
     tab.wait(f"ha-vip is not served on {NAMES[holder]}", "takes no clients on port 8080", "restart that server")

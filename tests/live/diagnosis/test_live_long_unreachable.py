@@ -63,6 +63,9 @@ def test_server_whose_workers_hang_is_an_outage_once_a_client_has_tried(hosts: V
 @pytest.mark.parametrize("is_resource", [False, True], ids=["started by hand", "resource"])
 def test_advice_brings_an_address_to_the_only_node_that_has_a_server(hosts: VerdictCluster, is_resource: bool) -> None:
     primitive = hosts.nginx("web", 80)
+    hosts.one.type(START_NGINX)
+    assert (hosts.served_by(80), diagnose(hosts)["state"]) == (ONE, "ok")
+    hosts.one.type("kill $(cat /run/web.pid); while test -e /run/web.pid; do sleep 0.1; done")
     if is_resource:
         hosts.configure(f"{primitive}location away web 100: {TWO}\n")
     else:
@@ -71,6 +74,16 @@ def test_advice_brings_an_address_to_the_only_node_that_has_a_server(hosts: Verd
     assert "nothing listens on port 80, and ha-vip does not follow" in cause
     hosts.two.type("; ".join(commands))
     wait_until("a client is served", lambda: hosts.served_by(80), 30)
+
+
+def test_server_that_no_client_has_used_at_the_address_may_end_or_run_elsewhere(hosts: VerdictCluster) -> None:
+    hosts.nginx("web", 80)
+    hosts.one.type(START_NGINX)
+    assert diagnose(hosts)["state"] == "ok"
+    hosts.one.type("kill $(cat /run/web.pid); while test -e /run/web.pid; do sleep 0.1; done")
+    assert diagnose(hosts)["state"] == "ok"
+    hosts.two.type(START_NGINX)
+    assert diagnose(hosts)["state"] == "ok"
 
 
 def test_address_outside_the_network_is_a_warning_until_a_client_has_connected(hosts: VerdictCluster) -> None:

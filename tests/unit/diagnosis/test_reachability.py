@@ -25,10 +25,12 @@ from standfast.diagnosis.readiness_report import (
 from standfast.diagnosis.served_services import configured_services
 from standfast.runtime.readiness import delivery_test
 from standfast.runtime.readiness.host_network import HostNetworkSnapshot
+from standfast.runtime.readiness.resource_tests import remembered_client_ports
 from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
 
 LOOPBACK = (Listener(5432, "tcp", "127.0.0.1"),)
 EVERYWHERE = (Listener(80, "tcp", "::"),)
+USED: dict[str, object] = {"client_ports": (80,)}
 
 BARE = "primitive vip IPaddr2 params ip=10.0.0.9\nlocation home vip 10: alpha\n"
 CHECKED = """primitive vip IPaddr2 params ip=10.0.0.9
@@ -128,7 +130,7 @@ def test_passing_check_is_not_believed_if_its_program_listens_only_on_the_standb
     assert lapses(text, alpha=dead, beta=serving) == misled
     assert lapses(text, alpha=report(ssh, ok=nginx), beta=dead) == misled, "it had that socket before"
     assert not lapses(text, alpha=serving, beta=dead)
-    other = lapses(text, alpha=dead, beta=report(ssh, *EVERYWHERE, ok={}))
+    other = lapses(text, alpha=report(ssh, ok={}, vip=USED), beta=report(ssh, *EVERYWHERE, ok={}))
     assert "does not follow" in other[0], "the check is about another program, and is not blamed"
     assert not lapses(text, alpha=report(ssh, ok={"was_running": False}), beta=serving), "the report is from before a repair"
     assert not lapses(text, alpha=report(ssh, ok={}, vip={"was_running": False}), beta=serving), "or from before the takeover"
@@ -202,7 +204,7 @@ def test_server_that_listens_but_gives_no_service_is_unreachable(kind: SocketFau
     assert lapses(CHECKED.format(""), alpha=holder(web, ok={"checked_listeners": {"nginx": EVERYWHERE}})) == [
         text.format("nginx")
     ]
-    assert lapses(BARE, alpha=holder(web)) == [text.format("the server")]
+    assert lapses(BARE, alpha=holder(web, vip=USED)) == [text.format("the server")]
     assert not lapses(CLONED, alpha=holder(tool, web={"listeners": EVERYWHERE})), "it is another program"
     assert not lapses(CLONED, alpha=holder(*LOOPBACK, web={"listeners": (web, *LOOPBACK)})), "that socket is not for clients"
     assert not lapses(CLONED, alpha=report(web, web={"listeners": EVERYWHERE}), beta=holder(web, web={"listeners": EVERYWHERE}))
@@ -210,24 +212,26 @@ def test_server_that_listens_but_gives_no_service_is_unreachable(kind: SocketFau
 
 def test_address_without_parts_is_unreachable_only_if_it_has_no_server_at_all_and_should_have_one() -> None:
     ssh, tool, own = Listener(22, "tcp", "::"), Listener(9000, "tcp", "::"), Listener(80, "tcp", "10.0.0.1")
-    serving, idle = report(ssh, *EVERYWHERE), report(ssh, *LOOPBACK)
+    serving, idle = report(ssh, *EVERYWHERE, vip=USED), report(ssh, *LOOPBACK, vip=USED)
     unfollowed = "nothing listens on port 80, and vip does not follow the server that listens on beta"
     assert lapses(BARE, alpha=idle, beta=serving) == [unfollowed]
-    assert lapses(BARE, alpha=report(own)) == ["the server listens only on 10.0.0.1 port 80"]
-    assert lapses(BARE, alpha=report(ssh, *EVERYWHERE, vip={"closed_ports": (80,)})) == ["the firewall closes port 80"]
-    assert "port 80 any more" in lapses(BARE, alpha=report(ssh, vip={"former_listeners": EVERYWHERE}))[0]
+    assert lapses(BARE, alpha=report(own, vip=USED)) == ["the server listens only on 10.0.0.1 port 80"]
+    assert lapses(BARE, alpha=report(ssh, *EVERYWHERE, vip={**USED, "closed_ports": (80,)})) == ["the firewall closes port 80"]
+    assert "port 80 any more" in lapses(BARE, alpha=report(ssh, vip=USED))[0]
     assert not lapses(BARE, alpha=serving, beta=idle)
-    assert not lapses(BARE, alpha=idle, beta=report(tool)), "it has never had a server"
-    assert not lapses(BARE, alpha=report(tool), beta=serving), "it may be for that program"
+    assert not lapses(BARE, alpha=report(ssh, *LOOPBACK), beta=report(tool)), "it has never had a server"
+    assert not lapses(BARE, alpha=report(tool, vip=USED), beta=serving), "it may be for that program"
     assert not lapses(BARE, alpha=replace(idle, may_pass_on=True), beta=serving), "it may be a router's"
     assert not lapses(BARE.replace("\n", " meta readiness-ignore=sockets\n", 1), alpha=idle, beta=serving)
     other = "primitive two IPaddr2 params ip=10.0.0.8\nprimitive web systemd:web\ngroup g two web\nlocation away g 10: beta\n"
-    assert not lapses(BARE + other, alpha=idle, beta=report(*EVERYWHERE, web={"listeners": EVERYWHERE})), "it has its own"
+    web = report(*EVERYWHERE, web={"listeners": EVERYWHERE})
+    assert not lapses(BARE + other, alpha=report(ssh, *LOOPBACK), beta=web), "it has its own"
+    assert "port 80 any more" in lapses(BARE + other, alpha=idle, beta=web)[0], "web belongs to the other address"
 
 
 def test_address_whose_parts_have_no_sockets_misses_a_server_that_is_no_resource() -> None:
-    assert "port 80 any more" in causes("vip db", db={}, vip={"former_listeners": EVERYWHERE})[0]
-    assert not causes("vip db", db={"was_running": False}, vip={"former_listeners": EVERYWHERE})
+    assert "port 80 any more" in causes("vip db", db={}, vip=USED)[0]
+    assert not causes("vip db", db={"was_running": False}, vip=USED)
 
 
 def test_failing_check_is_explained_by_the_fault_of_the_server_that_it_asks() -> None:
@@ -238,3 +242,71 @@ def test_failing_check_is_explained_by_the_fault_of_the_server_that_it_asks() ->
         root = cib(CHECKED.format(""), alpha=each)
         (outage,) = outages.lapses(Facts({**status_reply_for_cib(root), "unserved": [lapse]}, None, lambda root=root: root))
         assert outage.cause.startswith("on alpha, all servers behind haproxy are down") is is_named
+
+
+SSH, SMTP, MARIADB, TOOL = (Listener(port, "tcp", "0.0.0.0") for port in (22, 25, 3306, 8080))
+GROUPED = "primitive vip IPaddr2 params ip=10.0.0.9\nprimitive app systemd:app\ngroup g vip app\nlocation home g 10: alpha\n"
+DB_AWAY = "primitive db systemd:db\nlocation away db 10: beta\n"
+SECOND = "primitive two IPaddr2 params ip=10.0.0.8\nlocation second two 10: alpha\n"
+AT_ADDRESS, AT_SECOND = Listener(443, "tcp", "10.0.0.9"), Listener(443, "tcp", "10.0.0.8")
+
+
+def with_stopped(holder: ReadinessReport, listener: Listener) -> ReadinessReport:
+    return replace(holder, socket_faults=(SocketFault(listener, SocketFaultKind.STOPPED),))
+
+
+@pytest.mark.parametrize(
+    ("text", "alpha", "beta"),
+    [
+        (GROUPED + DB_AWAY, report(SMTP, app={"listeners": (SMTP,)}), report(MARIADB, db={"listeners": (MARIADB,)})),
+        (BARE, report(SMTP._replace(address="10.0.0.9"), MARIADB._replace(address="10.0.0.1")), report()),
+        (CHECKED.format(""), report(SMTP, ok={"checked_listeners": {"25": (SMTP,)}}), report(*EVERYWHERE)),
+        (GROUPED, report(SSH, app={}), report(*EVERYWHERE)),
+        (BARE, report(SSH, vip={"former_listeners": (TOOL,)}), report()),
+        (BARE, report(SSH, TOOL, vip={"closed_ports": (8080,)}), report()),
+        (GROUPED, with_stopped(report(MARIADB, TOOL, app={"listeners": (MARIADB,)}), TOOL), report()),
+    ],
+    ids=["mail", "private database", "checked mail", "tunnel", "ended tool", "closed tool", "suspended tool"],
+)
+def test_server_that_nothing_ties_to_the_address_is_no_outage(text: str, alpha: ReadinessReport, beta: ReadinessReport) -> None:
+    assert not lapses(text, alpha=alpha, beta=beta)
+
+
+def test_socket_at_a_failover_ip_is_the_server_of_that_address_only() -> None:
+    root = cib(BARE + SECOND, alpha=with_stopped(report(AT_ADDRESS, AT_SECOND, two={}), AT_SECOND))
+    assert [each["resource"] for each in unreachable_services(root, configured_services(root).values())] == ["two"]
+    holder = report(AT_SECOND, two={}, app={"listeners": (AT_SECOND,)})
+    assert lapses(GROUPED + SECOND, alpha=holder) == ["app listens only on 10.0.0.8 port 443"]
+    assert not lapses(SECOND.partition("location")[0] + GROUPED.replace("vip app", "vip two app"), alpha=holder)
+
+
+@pytest.mark.parametrize(
+    ("text", "server", "results"),
+    [
+        (GROUPED, SMTP, {"app": {"listeners": (SMTP,)}}),
+        (CHECKED.format(""), SMTP, {"ok": {"checked_listeners": {"25": (SMTP,)}}}),
+        (BARE, SSH._replace(address="10.0.0.9"), {}),
+    ],
+)
+def test_server_at_a_port_of_every_host_counts_if_it_is_tied_to_the_address(
+    text: str, server: Listener, results: dict[str, dict[str, object]]
+) -> None:
+    assert not lapses(text, alpha=report(server, vip=USED, **results))
+    assert lapses(BARE, alpha=report(SSH, SMTP, vip=USED))
+
+
+def test_ports_of_clients_outlast_the_holder_until_clients_use_others() -> None:
+    standby, holder = ResourceResult("a"), ResourceResult("a", was_running=True, client_ports=(25, 8080))
+    kept = replace(holder, was_running=False)
+    assert remembered_client_ports(standby, [standby, holder], ()) == (25, 8080)
+    assert remembered_client_ports(replace(holder, client_ports=()), [kept], ()) == (25, 8080), "it has taken over"
+    assert remembered_client_ports(replace(holder, client_ports=(80,)), [holder], [SMTP, *EVERYWHERE]) == (25, 80)
+    assert remembered_client_ports(standby, [kept, replace(holder, client_ports=(80,))], ()) == (80,)
+    assert not remembered_client_ports(ResourceResult("changed"), [holder], ())
+
+
+def test_checked_server_that_listens_only_on_loopback_is_unreachable() -> None:
+    holder = report(*LOOPBACK, ok={"checked_listeners": {"postgres": LOOPBACK}})
+    assert lapses(CHECKED.format(""), alpha=holder) == ["the server listens only on 127.0.0.1 port 5432"]
+    holder = report(AT_SECOND, two={}, ok={"checked_listeners": {"haproxy": (AT_SECOND,)}})
+    assert not lapses(CHECKED.format("") + SECOND, alpha=holder), "it serves another failover IP"

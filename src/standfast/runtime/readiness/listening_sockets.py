@@ -10,6 +10,7 @@ from functools import cached_property
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from itertools import islice, takewhile
 from pathlib import Path
+from typing import NamedTuple
 
 from standfast.base.agent_names import full_unit_name
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
@@ -20,12 +21,27 @@ EPHEMERAL_PORT_MIN = 32768
 _PROCESS_NAME_CHARS_MAX = 15
 """The kernel cuts the name in /proc/PID/comm to this length."""
 _TCP_LISTEN, _UDP_UNCONNECTED = "0A", "07"
+_TCP_CLOSED_BY_THIS_END = ("04", "05", "06", "09", "0B")
+"""FIN_WAIT1, FIN_WAIT2, TIME_WAIT, LAST_ACK and CLOSING (the kernel's tcp_states.h)."""
 READ_CONNECTIONS_MAX = 10_000
 """How many connections of each IP version are read. A busy server has so many that reading them all takes seconds."""
 _PID_FILE_PARAMETERS = ("pid", "pidfile", "pid_file")
 PID_FILE_FOLDERS = ("/run", "/run/resource-agents")
 """HA_VARRUN and HA_RSCTMP of ocf-directories."""
 _OCF_INSTANCE_PREFIX = b"OCF_RESOURCE_INSTANCE="
+
+
+class Connection(NamedTuple):
+    """A TCP connection at this host's `port`. The addresses and the peer's port are hexadecimal, as in /proc/net/tcp.
+
+    `is_accepted` means that a process has it, or has closed it.
+    """
+
+    address: str
+    port: int
+    peer_address: str
+    peer_port: str
+    is_accepted: bool
 
 
 class ListeningSockets:
@@ -74,13 +90,15 @@ class ListeningSockets:
         return inodes.difference(_socket_inodes(pid for pid in self._pids if pid not in stopped)) if inodes else set()
 
     @cached_property
-    def addresses_with_clients(self) -> set[str]:
-        """This host's addresses at which another host has a TCP connection, or has had one within the last minute."""
-        ports = {f"{each.port:04X}" for each in self.by_inode.values() if each.protocol == "tcp"}
-        rows = (fields for table in ("tcp", "tcp6") for fields in islice(_rows(table), READ_CONNECTIONS_MAX))
-        ends = ((*fields[1].split(":"), fields[2].partition(":")[0]) for fields in rows if fields[3] != _TCP_LISTEN)
-        found = map(_decode_address, {own for own, port, other in ends if port in ports and other != own})
-        return {str(getattr(each, "ipv4_mapped", None) or each) for each in found}
+    def client_ports_by_address(self) -> dict[str, set[int]]:
+        """The listening ports at which another host has a TCP connection, or has had one within the last minute."""
+        ports = {each.port for each in self.by_inode.values() if each.protocol == "tcp"}
+        ends = {(each.address, each.port) for each in _connections() if each.port in ports and each.peer_address != each.address}
+        found: dict[str, set[int]] = {}
+        for digits, port in ends:
+            address = _decode_address(digits)
+            found.setdefault(str(getattr(address, "ipv4_mapped", None) or address), set()).add(port)
+        return found
 
     def _of_processes(self, pids: Iterable[str]) -> tuple[Listener, ...]:
         return self._reportable(inode for inode in _socket_inodes(pids) if inode in self.by_inode)
@@ -160,6 +178,18 @@ def accept_queues() -> dict[str, int]:
     """Return how many connections wait to be accepted, by the inode of each TCP socket at which any does."""
     rows = (fields for table in ("tcp", "tcp6") for fields in _listening_rows(table, "tcp"))
     return {fields[9]: count for fields in rows if (count := int(fields[4].partition(":")[2], 16))}
+
+
+def accepted_connections() -> set[Connection]:
+    return {each for each in _connections() if each.is_accepted}
+
+
+def _connections() -> Iterator[Connection]:
+    for fields in (fields for table in ("tcp", "tcp6") for fields in islice(_rows(table), READ_CONNECTIONS_MAX)):
+        if fields[3] != _TCP_LISTEN:
+            (address, port), (peer_address, peer_port) = fields[1].split(":"), fields[2].split(":")
+            is_accepted = fields[9] != "0" or fields[3] in _TCP_CLOSED_BY_THIS_END
+            yield Connection(address, int(port, 16), peer_address, peer_port, is_accepted)
 
 
 def _read_table(table: str, protocol: str) -> Iterator[tuple[str, Listener]]:

@@ -9,9 +9,7 @@ import pwd
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import cached_property
-from ipaddress import ip_address
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -28,10 +26,11 @@ from standfast.diagnosis.readiness_plan import (
     fence_targets,
 )
 from standfast.diagnosis.readiness_report import (
+    ADMINISTRATION_PORTS,
     FILE_MISSING,
     NO_SUCH_USER,
     READINESS_IGNORE_SETTING,
-    SERVICE_PORTS,
+    REPORTED_LISTENERS_MAX,
     Listener,
     Problem,
     ReadinessReport,
@@ -245,9 +244,9 @@ class ResourceReadinessTests:
         """Add what the holder of a failover IP, or a standby, can tell about whether clients reach it."""
         own = self._network.own_address_beside(address, resource.cluster_addresses)
         if resource.started_s is not None:
-            has_clients = normal_address(address) in self._network.sockets.addresses_with_clients
-            closed = self._network.closed_ports_at(address)
-            return replace(result, was_running=True, closed_ports=closed, own_address=own, has_clients=has_clients)
+            used = self._network.sockets.client_ports_by_address.get(normal_address(address), set())
+            result = replace(result, has_clients=bool(used), client_ports=tuple(sorted(used - ADMINISTRATION_PORTS)))
+            return replace(result, was_running=True, closed_ports=self._network.closed_ports_at(address), own_address=own)
         held = self._reports.get(resource.holder, ReadinessReport({})).results.get(resource.id, ResourceResult(""))
         known = (*self._settings.peer_addresses.get(resource.holder, ()), *filter(None, [held.own_address]))
         if resource.holder and (delivery := self._delivery.run(address, resource.parameters.get("nic", ""), own, known)):
@@ -274,19 +273,13 @@ class ResourceReadinessTests:
             return replace(result, checked_listeners=dict(found), was_running=result.was_running and resource.is_passing)
         if resource.agent[2] in ADDRESS_AGENTS:
             has_clients = result.has_clients or (result.was_running and earlier.has_clients)
-            return replace(result, has_clients=has_clients, former_listeners=self._unmanaged_servers or earlier.former_listeners)
+            reported = (each.results[resource.id] for each in self._reports.values() if resource.id in each.results)
+            present = (*self.listeners_of_host(), *self.listeners_of_systemd()) if result.client_ports else ()
+            ports = remembered_client_ports(result, reported, present) if resource.is_enabled else ()
+            return replace(result, has_clients=has_clients, client_ports=ports)
         if result.was_running and not result.listeners and result.loaded_s == earlier.loaded_s:
             return replace(result, former_listeners=earlier.listeners or earlier.former_listeners)
         return result
-
-    @cached_property
-    def _unmanaged_servers(self) -> tuple[Listener, ...]:
-        """The sockets at which any node waits for other hosts at one of SERVICE_PORTS, if no resource has a socket."""
-        if any(result.listeners for report in self._reports.values() for result in report.results.values()):
-            return ()
-        others = (each for node, report in self._reports.items() if node != self._node for each in report.listeners)
-        found = {each for each in (*self.listeners_of_host(), *others) if each.port in SERVICE_PORTS}
-        return tuple(sorted(each for each in found if ip_address(each.address).is_unspecified))
 
     def socket_faults(self) -> tuple[SocketFault, ...]:
         found: list[SocketFault] = []
@@ -355,6 +348,20 @@ class ResourceReadinessTests:
     def _run_command(self, argv: Sequence[str], extra_environment: Mapping[str, str]) -> ProgramResult:
         environment = {**dict(agent_environment.base_environment(self._settings.agents)), **extra_environment}
         return run_program(argv, environment, COMMAND_TIMEOUT_S)
+
+
+def remembered_client_ports(
+    result: ResourceResult, reported: Iterable[ResourceResult], present: Iterable[Listener]
+) -> tuple[int, ...]:
+    """Return the `client_ports` of a failover IP's new `result`, with those that its last holder has `reported`.
+
+    Every node keeps them, so they outlast the holder. A port without a `present` socket is forgotten once clients use another.
+    """
+    known = [each for each in reported if each.tested == result.tested]
+    ports = {port for each in [each for each in known if each.was_running] or known for port in each.client_ports}
+    if result.client_ports:
+        ports = {*result.client_ports, *(each.port for each in present if each.port in ports)}
+    return tuple(sorted(ports))[:REPORTED_LISTENERS_MAX]
 
 
 def _finishes_in_time(read: Callable[[], None]) -> bool:

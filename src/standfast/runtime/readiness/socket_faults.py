@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator
 
 from standfast.diagnosis.readiness_report import REPORTED_LISTENERS_MAX, SocketFault, SocketFaultKind
-from standfast.runtime.readiness.listening_sockets import ListeningSockets, accept_queues, read_beginning
+from standfast.runtime.readiness.listening_sockets import ListeningSockets, accept_queues, accepted_connections, read_beginning
 
 QUEUE_SAMPLES, QUEUE_SAMPLE_INTERVAL_S = 15, 0.1
 """A server gets as long to accept a connection as a health check waits by default."""
@@ -27,7 +27,7 @@ _STATS_SOCKET = re.compile(rb"(?m)^\s*stats\s+socket\s+(?:unix@)?(/\S+)")
 def socket_faults(sockets: ListeningSockets) -> tuple[SocketFault, ...]:
     stopped = sockets.inodes_of_stopped_processes()
     found = {SocketFault(sockets.by_inode[inode], SocketFaultKind.STOPPED) for inode in stopped}
-    stalled = (inode for inode in _inodes_with_stalled_queue() if inode in sockets.by_inode and inode not in stopped)
+    stalled = (inode for inode in _inodes_with_stalled_queue(sockets) if inode not in stopped)
     found.update(SocketFault(sockets.by_inode[inode], SocketFaultKind.STALLED) for inode in stalled)
     proxy = sockets.of_program("haproxy")
     if proxy and (server := dead_backend_server(_haproxy_statistics())):
@@ -35,17 +35,20 @@ def socket_faults(sockets: ListeningSockets) -> tuple[SocketFault, ...]:
     return tuple(sorted(found))[:REPORTED_LISTENERS_MAX]
 
 
-def _inodes_with_stalled_queue() -> Iterator[str]:
-    """Yield the sockets at which connections wait, and whose queue does not shrink. Usually none waits, and this takes no time.
+def _inodes_with_stalled_queue(sockets: ListeningSockets) -> Iterator[str]:
+    """Yield the sockets at which connections wait, and whose server accepts none. Usually none waits, and this takes no time.
 
     A connection stays in the queue after its client has given up, so one client since the server's last accept is enough.
     """
     waiting = accept_queues()
+    accepted = accepted_connections() if waiting else set()
     for _ in range(QUEUE_SAMPLES):
         if waiting:
             time.sleep(QUEUE_SAMPLE_INTERVAL_S)
             waiting = {inode: count for inode, count in accept_queues().items() if count >= waiting.get(inode, count + 1)}
-    yield from waiting
+    # The queue of a busy server does not shrink either, because new clients fill it up.
+    busy_ports = {each.port for each in accepted_connections() - accepted} if waiting else set()
+    yield from (inode for inode in waiting if inode in sockets.by_inode and sockets.by_inode[inode].port not in busy_ports)
 
 
 def _haproxy_statistics() -> str:
