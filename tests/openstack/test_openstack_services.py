@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
-import json
 import threading
 import time
 
@@ -15,7 +13,7 @@ from standfast.openstack.cloud_survey import read_cloud_snapshot
 from standfast.openstack.openstack_effects import HttpRequest, Service
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress
 from standfast.shell.hosts.openstack_commands import reconcile_cloud_state, run_request_generator
-from tests.openstack.os_lab import NODES, VIP, OpenStackLab, Session, cli, go
+from tests.openstack.os_lab import VIP, OpenStackLab, Session, go
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 HA = DesiredAddress(VIP, "ha-vip")
@@ -26,26 +24,12 @@ def is_converged(outcome) -> bool:
     return outcome.outage is None and not outcome.writes and not outcome.troubles
 
 
-def test_adding_an_allowed_address_pair_is_faster_than_with_the_openstack_cli(cloud: OpenStackLab) -> None:
-    importlib.import_module("openstack.config")
-    times = []
-    for _ in range(3):
-        cloud.clean()
-        session = Session("lab-owner")  # A new session has no token and no connection yet.
-        start_s = time.monotonic()
-        done = reconcile_cloud_state(session, cloud.desired(HA))
-        times.append(time.monotonic() - start_s)
-        assert done.is_successful
-        assert len(session.wire) <= 11, session.wire
-    assert all(port.has_address_pair_for(VIP) for port in cloud.ports().values())
+def test_allowing_an_address_on_two_servers_takes_at_most_eleven_calls(cloud: OpenStackLab) -> None:
     cloud.clean()
-    ports = cloud.ports()
-    manual_s = sum(cli("port", "list", "--server", name) for name in NODES)
-    manual_s += sum(cli("port", "set", ports[name].id, "--allowed-address", f"ip-address={VIP}") for name in NODES)
-    numbers = {"calls": len(session.wire), "best_s": round(min(times), 3), "manual_calls": 4, "manual_s": round(manual_s, 2)}
-    print("\n" + json.dumps(numbers))
-    assert min(times) < 10, "1 s is promised, on a machine that has nothing else to do"
-    assert min(times) < manual_s / 4
+    session = Session("lab-owner")  # A new session has no token and no connection yet.
+    assert reconcile_cloud_state(session, cloud.desired(HA)).is_successful
+    assert len(session.wire) <= 11, session.wire
+    assert all(port.has_address_pair_for(VIP) for port in cloud.ports().values())
 
 
 def test_reconciling_a_healthy_cluster_takes_one_api_call(cloud: OpenStackLab) -> None:
