@@ -9,7 +9,7 @@ from standfast.base.ids import NodeId
 from standfast.cib.data_copies import DECLARED_SOURCE_ATTRIBUTE
 from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
 from tests.sim.databases.database_cluster import DATABASE, DatabaseCluster
-from tests.sim.databases.days import play_day
+from tests.sim.databases.days import LINK_PATIENCE_MS, play_day
 from tests.sim.databases.planted import BUGS, planted
 
 pytestmark = pytest.mark.slow
@@ -272,6 +272,13 @@ def test_pair_that_is_in_sync_changes_nothing_in_the_cib(kind: str) -> None:
     version = cib.version
     cluster.play(6000)
     assert cib.version == version
+
+
+def test_primary_that_is_cut_off_as_it_drops_its_replica_acknowledges_nothing_alone() -> None:
+    cluster = DatabaseCluster("pgsql")
+    primary, replica = cluster.primary, cluster.replica
+    cluster.play(f"server {replica} cut", LINK_PATIENCE_MS, f"isolate {primary}", 1000, f"server {replica} mend")
+    served_by(cluster, replica, 5000)
 
 
 @pytest.mark.thorough

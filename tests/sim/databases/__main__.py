@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import argparse
 import gc
+import multiprocessing
 import sys
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Any
 
 from tests.sim.databases.database_cluster import WriteLost
 from tests.sim.databases.days import draw_day, play_day
@@ -29,6 +33,11 @@ def first_find(bug: str, seeds: range) -> str:
     return ""
 
 
+def on_all_cores(work: Callable[[Any], str], inputs: Iterable[Any]) -> Iterator[str]:
+    with multiprocessing.get_context("fork").Pool() as pool:
+        yield from pool.imap(work, inputs)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seeds")
@@ -40,14 +49,14 @@ def main() -> int:
     seeds, failures = range(int(first), int(last or first) + 1), 0
     gc.freeze()  # The collector would otherwise search all imported modules again and again.
     if arguments.planted is not None:
-        for name in (name for name in BUGS if arguments.planted in name):
-            found = first_find(name, seeds)
+        names = [name for name in BUGS if arguments.planted in name]
+        for name, found in zip(names, on_all_cores(partial(first_find, seeds=seeds), names), strict=True):
             failures += not found
             print(f"{name}: {found[:120] or 'NOT FOUND'}", flush=True)
     elif not last:
         play_day(seeds[0], tells=True)
     else:
-        for failure in filter(None, map(failure_of, seeds)):
+        for failure in filter(None, on_all_cores(failure_of, seeds)):
             failures += 1
             print(failure, flush=True)
         print(f"{len(seeds)} days, {failures} failed")

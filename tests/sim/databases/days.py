@@ -5,13 +5,16 @@ from __future__ import annotations
 from random import Random
 from typing import NamedTuple
 
+from standfast.agents.database.guard import LINK_PATIENCE_US
 from standfast.base.database_reports import State
-from standfast.base.ids import NodeId
+from standfast.base.ids import US_PER_MS, NodeId
 from tests.sim.databases.database_cluster import ALL_SETUPS, DATABASE, NEUTRON, SETUPS, DatabaseCluster, Pace
 
 PAUSES_MS = (0, 20, 60, 150, 400, 1000, 1700, 2500, 4000, 7000)
 PACES = (Pace(), Pace(), Pace(1, 2), Pace(6, 0), Pace(0, 50), Pace(4, 40))
 """A replica that is always a little behind exposes a wrong order of steps in any incident, and not just in a rare one."""
+LINK_PATIENCE_MS = LINK_PATIENCE_US // US_PER_MS
+"""A primary drops its replica this long after their link has failed. If it is cut off just then, nobody else gets that record."""
 RECOVERY_MS = 100_000
 """This covers a server that hangs without a replica, which gets a minute."""
 
@@ -75,6 +78,8 @@ UPSETS: tuple[tuple[str | int, ...], ...] = (
     ("ambush S", "server R lag", 500, "server R kill"),
     ("ambush S", "server P slow-link", "prefer X R INFINITY"),
     ("server R cut", 2500, "ambush S", "server R slow-link"),
+    ("ambush S", "server R cut", LINK_PATIENCE_MS - 50, "isolate P"),
+    ("ambush S", "server R cut", LINK_PATIENCE_MS + 50, "isolate P"),
 )
 """What may leave a replica behind the primary. The fault S strikes the primary if the replica's host has yet to learn that."""
 AFTERMATH: tuple[str | int, ...] = (3500, "ambush off", "rejoin R", "start R", "server R mend", 4000)
