@@ -73,6 +73,9 @@ def is_killed(mutant: Mutant, tests: list[tuple[float, str]]) -> bool:
         if done.returncode == TESTS_FAILED:
             return True
         if done.returncode:
+            # Some files run the product while they are imported. If they load without the mutant, they have noticed it.
+            if not subprocess.run([*PYTEST, "--collect-only", *batch], capture_output=True, check=False).returncode:
+                return True
             raise RuntimeError(f"pytest could not run the tests of {mutant.name}:\n{done.stdout}{done.stderr}")
     return False
 
