@@ -32,6 +32,7 @@ COROSYNC_CONF_BYTES_MAX = 1 << 20
 LINE_BYTES_MAX = 510  # Corosync reads lines into char[512], including the newline and NUL.
 SECTION_NESTING_MAX = 8
 PARSE_ERRORS_MAX = 50
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
 Place = tuple[int, int]
 """A position in the file, as (line, column)."""
@@ -112,10 +113,9 @@ class _CorosyncConfParser:
             return
 
         place = number, text.index(stripped[0]) + 1
-        junk = next((at for at, char in enumerate(text, 1) if (char < " " and char != "\t") or char == "\x7f"), 0)
-        if junk:
-            remedy = "is this the right file? `file` shows its type"
-            self.add_error((number, junk), "not-text", "a control character in the text", "corosync.conf is plain text", remedy)
+        if junk := _CONTROL_CHARACTER.search(text):
+            place, remedy = (number, junk.end()), "is this the right file? `file` shows its type"
+            self.add_error(place, "not-text", "a control character in the text", "corosync.conf is plain text", remedy)
         elif "{" in text:
             self._open_section(place, text)
         elif ":" in text:
