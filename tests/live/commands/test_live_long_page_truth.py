@@ -20,6 +20,7 @@ from tests.live.rigs.player import NAMES, Player
 
 pytestmark = [
     pytest.mark.live,
+    pytest.mark.slow,
     pytest.mark.skipif(not is_possible(), reason="network namespaces need root"),
     pytest.mark.skipif(not chromium.is_there(), reason=f"{chromium.PROGRAM} is not installed"),
     pytest.mark.timeout(300),

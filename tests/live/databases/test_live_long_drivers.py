@@ -27,7 +27,8 @@ ALL = [(kind, maker) for kind in ("pgsql", "mysql") for maker in ("model", "real
 
 def on(*wanted: str) -> pytest.MarkDecorator:
     chosen = [each for each in ALL if set(wanted) <= set(each)]
-    return pytest.mark.parametrize("pair", chosen, indirect=True, ids="-".join)
+    pairs = [pytest.param(each, marks=[pytest.mark.slow] if "real" in each else [], id="-".join(each)) for each in chosen]
+    return pytest.mark.parametrize("pair", pairs, indirect=True)
 
 
 @pytest.fixture(scope="module")
