@@ -44,7 +44,7 @@ ACCEPTED_SOCKETS = "sockets"
 NAMED_SOCKETS_MAX = 3
 _WEB_PORTS = ("80", "443")
 _SERVICE_PORTS = frozenset((53, 80, 389, 443, 445, 1883, 2049, 3128, 3306, 5432, 5672, 6379, 6443, 8080, 8443))
-"""The ports of common servers. Any other port that a check asks may be meant only for that check."""
+"""The ports of common servers. A health check on any other port may be probing a status page that no client uses."""
 _HOST_PORTS = ADMINISTRATION_PORTS | {25, 68, 111, 123, 161, 323, 546, 5353, 5355}
 """The ports of programs that run on every host. Unless it is tied to a failover IP, such a program is not its server."""
 _AGENTS_WITHOUT_SOCKETS = ("Filesystem", "LVM", "LVM-activate", "drbd")

@@ -76,7 +76,7 @@ def unpack_status(cluster: Cluster) -> None:
             determine_remote_node_online(node)
             # Pacemaker reads these modes only with the node's history, and so starts resources on such a node as it connects.
             node.standby = node.standby or is_true(node.attrs.get("standby"))
-            # The recorded flag stays as it is, because it says in which mode the node was last connected (left_running.py).
+            # If the two differed, the plan would overwrite node_in_maintenance, which left_running.py needs as it was.
             node.maintenance = node.remote_maintenance = is_true(node.attrs.get("maintenance"))
 
 
