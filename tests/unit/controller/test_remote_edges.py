@@ -234,6 +234,9 @@ def test_without_fencing_service_stays_on_a_remote_node_whose_unmanaged_connecti
     cluster, remote = unfenced_in_maintenance("resource maintenance far on")
     cluster.lose("n2")
     cluster.run(10)
+    advice = cluster.shell.force("doctor", succeeds=None)
+    assert "Type:    crm resource maintenance far off" in advice
+    assert "let the cluster manage far again; or, only if web has surely stopped there" in advice
     cluster.shell.force("resource maintenance far off")
     cluster.run(10)
     assert (starts_on_members(cluster), cluster.where()["web"], remote.far.running) == ([], "far", {"web"})
