@@ -2,12 +2,13 @@
 
 | group | tests | runs |
 |---|---|---|
-| system | unit tests that use real sockets, processes or clocks | first, one process for each core |
-| live hosts | real daemons and networks, which mostly wait | beside the system tests |
+| system | unit tests that use real sockets, processes or clocks | first and alone, one process for each core |
+| live hosts | real daemons and networks, which mostly wait | after the system tests, with only the logic beside them |
 | logic | tests that only compute, which no delay can fail | after the system tests, on the processor time that is left over |
 | timed | the tests marked `timed`, which assert how long something took | last, one at a time, with only the logic beside them |
 
-No test is repeated.
+No test is repeated. The system tests and the live hosts take turns, because both have deadlines on a real clock. Side by side
+on a slow machine, a system test would get as little as a twentieth of a core.
 
 `--all` adds the tests marked `slow` or `thorough`. Files and folders limit the run to their tests. All other options are
 passed to pytest.
@@ -253,8 +254,8 @@ def groups_for(paths: list[str], marks: str, ignored: Collection[str] = ()) -> l
     # pytest needs 30 s to rewrite the assertions. Running a failed test by itself shows the compared values.
     plain = ("--assert=plain", "--dist=worksteal")
     without_logic = tuple(f"--ignore={folder}" for folder in logic_below)
-    system = Group("system", system_paths, untimed, CORES, (*plain, *without_logic), niceness=10)
-    live = Group("live hosts", live_paths, untimed, LIVE_WORKERS, ("--maxschedchunk=1",))
+    system = Group("system", system_paths, untimed, CORES, (*plain, *without_logic))
+    live = Group("live hosts", live_paths, untimed, LIVE_WORKERS, ("--maxschedchunk=1",), after=(system,))
     logic = Group("logic", logic_paths, untimed, CORES, (*plain, f"--timeout={LOGIC_TIMEOUT_S}"), LOWEST_PRIORITY, (system,))
     timed = Group("timed", timed_paths, f"timed{also}", workers=1, after=(system, live))
     return [system, live, logic, timed]

@@ -96,6 +96,12 @@ def test_timed_tests_run_one_at_a_time_with_only_the_logic_beside_them() -> None
     assert timed.after == (system, live)
 
 
+def test_live_hosts_never_take_the_processor_from_the_system_tests() -> None:
+    system, live, logic, _ = groups_for(list(FOLDERS), "")
+
+    assert (system.after, live.after, logic.after) == ((), (system,), (system,))
+
+
 def test_each_folder_of_tests_is_in_exactly_one_group() -> None:
     system, live, logic, _ = groups_for(list(FOLDERS), "")
 

@@ -131,7 +131,7 @@ def test_practice_prompt_regains_the_terminal_after_running_a_shell(tmp_path: Pa
         os.write(terminal, line.encode() + b"\n")
         end_s, said = time.monotonic() + within_s, b""
         while answer not in said:
-            assert select.select([terminal], [], [], max(0.0, end_s - time.monotonic()))[0], said.decode()
+            assert select.select([terminal], [], [], max(0.0, end_s - time.monotonic()))[0], repr(said[-180:])
             said += os.read(terminal, 65536)
 
     try:
