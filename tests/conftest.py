@@ -16,6 +16,7 @@ import pytest
 from hypothesis import settings
 
 from tests import skips
+from tests.drawn_cases import cases_left_out
 from tests.parallel_run import QUICK
 
 settings.register_profile("same", deadline=None, derandomize=True, max_examples=40)
@@ -37,6 +38,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if item.nodeid not in listed]
     if folders := tuple(config.getoption("--except-thorough")):
         items[:] = [item for item in items if not (item.nodeid.startswith(folders) and is_thorough_logic(item))]
+    if draw := config.getoption("--draw-cases"):
+        left_out = cases_left_out((item.nodeid for item in items if is_slow_logic(item)), draw)
+        items[:] = [item for item in items if item.nodeid not in left_out]
+
+
+def is_slow_logic(item: pytest.Item) -> bool:
+    return bool(item.get_closest_marker("slow")) and not any(map(item.get_closest_marker, ("live", "timed")))
 
 
 def is_thorough_logic(item: pytest.Item) -> bool:
@@ -109,6 +117,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--outcome-file", help="write what passed, failed and was skipped to this file, as JSON")
     parser.addoption("--except-listed", help="leave out the tests that this file lists, one id on each line")
     parser.addoption("--except-thorough", action="append", default=[], help="leave out this folder's thorough logic tests")
+    parser.addoption("--draw-cases", metavar="WORD", help="run only the cases that this word draws (tests/drawn_cases.py)")
 
 
 @pytest.fixture(scope="module")
