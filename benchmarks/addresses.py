@@ -15,6 +15,8 @@ With a thousand addresses, these costs stand between Standfast and the goals:
 - IPv6, idle: the kernel takes 6 % of a core, because it visits every multicast group of the interface for each renewal.
 - IPv4, power cut: after the timeout, the decisions take 105 ms, and system calls and frames 115 ms.
 - IPv6, power cut: each address is announced only when the kernel no longer reports it as tentative.
+- IPv6, early_takeover: on a slow machine, a round of probes takes longer than its interval, so the keeper never pauses. No
+  address is then added ahead of its start operation, probably because the manager's list of them comes too late.
 """
 
 from __future__ import annotations
