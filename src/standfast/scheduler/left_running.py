@@ -56,7 +56,10 @@ def _left_on(cluster: Cluster, node: Node) -> Iterator[tuple[str, str]]:
 
 
 def _is_left_in_maintenance(cluster: Cluster, node: Node) -> bool:
-    """Return True if a remote node went offline in maintenance, and that still lasts or its connection is stopped."""
+    """Return True if a remote node was in maintenance when it went offline, and its services may therefore still run.
+
+    That holds while the node stays in maintenance, and while its connection resource is stopped or unmanaged.
+    """
     is_kept_off = node.remote is not None and (not node.remote.managed or is_disabled_by_target_role(node.remote))
     was_in_maintenance = cluster.root.xpath(f"status/node_state[@id=$id][@{IN_MAINTENANCE_FLAG}='1']", id=node.id)
     return bool(was_in_maintenance) and (node.maintenance or is_kept_off)

@@ -76,7 +76,8 @@ def unpack_status(cluster: Cluster) -> None:
             determine_remote_node_online(node)
             # Pacemaker reads these modes only with the node's history, and so starts resources on such a node as it connects.
             node.standby = node.standby or is_true(node.attrs.get("standby"))
-            # If the two differed, the plan would overwrite node_in_maintenance, which left_running.py needs as it was.
+            # Both fields get the same value, because a difference makes the plan rewrite the node's node_in_maintenance flag.
+            # That flag must keep saying whether the node was in maintenance when it was last connected (left_running.py).
             node.maintenance = node.remote_maintenance = is_true(node.attrs.get("maintenance"))
 
 
