@@ -241,3 +241,13 @@ def test_dead_peer_is_no_witness_on_a_network_that_only_the_nodes_share() -> Non
 def test_long_token_covers_the_restart_of_a_daemon(faults: str) -> None:
     trace = trace_without_findings(f"nodes=3 token_ms=10000; at 6s cast vip; {faults}; safety 16s")
     assert len(trace.entries(Seen.ADDRESS)) == 1
+
+
+ROUTED_PAIR = "nodes=2 qnetd=yes addresses=0 clients=0 parts=routing-provider"
+
+
+@pytest.mark.parametrize("fault", ["power A", "isolate A"])
+def test_winner_of_the_third_vote_waits_only_for_the_short_patience_of_a_routed_address(fault: str) -> None:
+    """From seed 29600412. A cluster forgets the full patience with which its engines have started after two leases."""
+    trace = trace_without_findings(f"{ROUTED_PAIR}; at 16s cast vip; at 16s {fault}; safety 24s")
+    assert 20.1 in trace.times(Seen.ADDRESS, node="n2")

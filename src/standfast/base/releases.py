@@ -27,6 +27,7 @@ CHANGE_RULES_LEVEL = 7  # A change obeys the document's limits, and matches by `
 ROLL_LEVEL = 8  # A manager takes its host's turn in `crm cluster roll`.
 EXACT_RECORD_LEVEL = 8  # The servers of a built-in database say who is current (`WriterFacts` in base/data_record.py).
 DEVICE_NOTE_LEVEL = 8  # Neutron keeps a note. An older node would serve alone, and leave that note in place.
+PATIENCE_LENGTH_LEVEL = 8  # A heartbeat says how long its sender's patience is. An older node would drop that heartbeat.
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0 or 0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0 or 0.8.0"}
 """The releases of each protocol level that is no longer supported, for the messages that refuse such a peer."""

@@ -29,6 +29,9 @@ from standfast.engine.serving_state import SERVING_RANK_MAX
 NO_VIEW = ViewId(0, NodeId(0))
 """The view id that a node reports before it has joined its first view (agreed list of members)."""
 
+FULL_PATIENCE_S = 7
+"""Stands in a heartbeat for the patience of a cluster with services or fencing, however long corosync.conf makes that."""
+
 
 class Incarnation(NamedTuple):
     """One run of a node's engine, identified by the node id and the random boot id that the engine chose at startup."""
@@ -53,7 +56,7 @@ class Heartbeat(Struct, frozen=True):
     - `view` is the sender's current view, and `promised` the latest view that it has agreed to join.
     - `digest` is the checksum of the sender's table of which node hears which.
     - `wants_answer` marks a poll, which must be answered immediately.
-    - `may_be_patient` is the flag of embedded/patience.py.
+    - `patience_s` is the longest patience that the sender may have (embedded/patience.py), from 0 to FULL_PATIENCE_S.
     """
 
     wants_answer: bool
@@ -63,7 +66,7 @@ class Heartbeat(Struct, frozen=True):
     view: ViewId
     promised: ViewId
     digest: int
-    may_be_patient: bool = False
+    patience_s: int = 0
 
 
 class ReachabilityRow(Struct, frozen=True):
@@ -308,7 +311,9 @@ A correct cluster never reaches it: that would take one view per microsecond for
 # ---- frequent records, encoded with precompiled structs -------------------------------------------------------------
 
 _HEARTBEAT_STRUCT = struct.Struct("!BQQIQIQII")
-_WANTS_ANSWER_BIT, _MAY_BE_PATIENT_BIT = 1, 2
+_WANTS_ANSWER_BIT, _PATIENT_BIT = 1, 2
+_PATIENCE_BITS = (0, *(_PATIENT_BIT | seconds << 2 for seconds in range(1, FULL_PATIENCE_S)), _PATIENT_BIT)
+"""The bits of a heartbeat's first byte for each `patience_s`. The bit alone means full patience."""
 _SUBMIT_STRUCT = struct.Struct("!QIQBB")
 _ENTRY_STRUCT = struct.Struct("!QIQIQBB")
 _ACK_STRUCT = struct.Struct("!QIQB")
@@ -332,7 +337,7 @@ def _write_heartbeat(heartbeat: Heartbeat) -> bytes:
     v = heartbeat.view
     p = heartbeat.promised
     return _HEARTBEAT_STRUCT.pack(
-        heartbeat.wants_answer * _WANTS_ANSWER_BIT | heartbeat.may_be_patient * _MAY_BE_PATIENT_BIT,
+        heartbeat.wants_answer * _WANTS_ANSWER_BIT | _PATIENCE_BITS[heartbeat.patience_s],
         heartbeat.sent_us,
         heartbeat.echo_us,
         held_us,
@@ -350,8 +355,10 @@ def _read_heartbeat(body: bytes) -> Heartbeat:
     flags, sent_us, echo_us, held_us, vs, vc, ps, pc, digest = _HEARTBEAT_STRUCT.unpack(body)
     view = _validated_view_id(vs, vc)
     promised = view if ps == vs and pc == vc else _validated_view_id(ps, pc)
-    wants_answer = _parse_flag("beat.answer", flags & ~_MAY_BE_PATIENT_BIT)
-    return Heartbeat(wants_answer, sent_us, echo_us, held_us, view, promised, digest, bool(flags & _MAY_BE_PATIENT_BIT))
+    if flags & ~_WANTS_ANSWER_BIT not in _PATIENCE_BITS:
+        raise Malformed("beat.flags", f"{flags} is unknown")
+    patience_s = _PATIENCE_BITS.index(flags & ~_WANTS_ANSWER_BIT)
+    return Heartbeat(bool(flags & _WANTS_ANSWER_BIT), sent_us, echo_us, held_us, view, promised, digest, patience_s)
 
 
 def _write_submit(record: SubmitSegment) -> bytes:

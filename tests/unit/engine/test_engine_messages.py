@@ -12,6 +12,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.packet_format import (
+    FULL_PATIENCE_S,
     AcceptView,
     Ack,
     EntryKind,
@@ -42,6 +43,7 @@ A, B, C = Incarnation(NodeId(1), 11), Incarnation(NodeId(2), 22), Incarnation(No
 
 RECORDS: tuple[Record, ...] = (
     Heartbeat(True, 1, 2, 3, V, W, 0xFFFF_FFFF),
+    *(Heartbeat(False, 1, 2, 3, V, W, 0, patience_s) for patience_s in (1, FULL_PATIENCE_S - 1, FULL_PATIENCE_S)),
     Gossip(
         (
             ReachabilityRow(A, 3, (B, C), ViewId(7, NodeId(1)), (A, C)),

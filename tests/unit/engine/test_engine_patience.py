@@ -2,70 +2,124 @@
 
 from __future__ import annotations
 
+import random
+
+import pytest
+
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import FailureDetector, Peer
 from standfast.engine.embedded.patience import Patience
+from standfast.engine.packet_format import FULL_PATIENCE_S
 
-LEASE_US = EngineTimeouts().with_patience().lease_us
+FAST, FULL = EngineTimeouts(), EngineTimeouts().with_patience()
+SHORT = FAST.with_patience(2000)
+LEASE_US = FULL.lease_us
 PEER = NodeId(2)
 
 
-def patience_with(*, is_needed: bool | None, is_peer_flagged: bool = False, is_possible: bool = True) -> Patience:
-    patience = Patience(EngineTimeouts())
-    patience.is_needed = is_needed
-    patience.advance(100, [Peer(PEER, EngineTimeouts(), may_be_patient=is_peer_flagged)], 100, is_possible=is_possible)
+def peers(patience_s: int) -> list[Peer]:
+    return [Peer(PEER, FAST, patience_s=patience_s)]
+
+
+def patience_with(*, is_needed: bool | None, timeout_ms: int = 0, peer_s: int = 0, configured: EngineTimeouts = FAST) -> Patience:
+    """Return a node's patience at the time LEASE_US, before anybody has acknowledged what it announces."""
+    patience = Patience(configured)
+    patience.is_needed, patience.timeout_ms = is_needed, timeout_ms
+    patience.advance(LEASE_US, peers(peer_s), 0)
     return patience
 
 
-def test_node_becomes_patient_only_after_all_members_have_acknowledged_its_flag() -> None:
+def test_node_becomes_patient_only_after_all_members_have_acknowledged_its_announcement() -> None:
     patience = patience_with(is_needed=True)
-    patience.advance(200, [], 100, is_possible=True)
-    assert (patience.is_flag_raised, patience.is_patient) == (True, False)
+    patience.advance(LEASE_US + 200, [], LEASE_US)
+    assert (patience.announced_s, patience.own_timeouts) == (FULL_PATIENCE_S, FAST)
 
-    assert patience.advance(300, [], 101, is_possible=True)
-    assert patience.is_patient
+    assert patience.advance(LEASE_US + 300, [], LEASE_US + 1)
+    assert patience.own_timeouts == FULL
 
 
-def test_flag_stays_raised_until_the_last_long_lease_has_ended() -> None:
+def test_short_patience_grows_only_after_all_members_have_acknowledged_the_longer_one() -> None:
+    patience = patience_with(is_needed=True, timeout_ms=2000)
+    patience.advance(LEASE_US + 100, peers(2), LEASE_US + 1)
+    assert (patience.announced_s, patience.own_timeouts, patience.longest_timeouts) == (2, SHORT, SHORT)
+
+    patience.timeout_ms = 0
+    patience.advance(LEASE_US + 200, peers(2), LEASE_US + 200)
+    assert (patience.announced_s, patience.own_timeouts, patience.longest_timeouts) == (FULL_PATIENCE_S, SHORT, FULL)
+
+    patience.advance(LEASE_US + 300, peers(2), LEASE_US + 201)
+    assert patience.own_timeouts == FULL
+
+
+@pytest.mark.parametrize(("is_needed", "timeouts", "announced_s"), [(False, FAST, 0), (True, SHORT, 2)])
+def test_long_patience_stays_announced_until_the_last_long_lease_has_ended(is_needed, timeouts, announced_s) -> None:
     patience = patience_with(is_needed=True)
-    patience.advance(200, [], None, is_possible=True)
-    patience.is_needed = False
-    for now_us in (300, 299 + LEASE_US):
-        patience.advance(now_us, [], None, is_possible=True)
-        assert (patience.is_flag_raised, patience.is_patient) == (True, False)
+    patience.advance(LEASE_US + 200, [], None)
+    patience.is_needed, patience.timeout_ms = is_needed, 2000
+    for now_us in (LEASE_US + 300, 2 * LEASE_US + 299):
+        patience.advance(now_us, [], None)
+        assert (patience.announced_s, patience.own_timeouts, patience.longest_timeouts) == (FULL_PATIENCE_S, timeouts, FULL)
 
-    patience.advance(300 + LEASE_US, [], None, is_possible=True)
-    assert not patience.may_any_node_be_patient
+    patience.advance(2 * LEASE_US + 300, [], None)
+    assert patience.announced_s == announced_s
 
 
-def test_fast_node_keeps_the_long_waits_for_a_peer_whose_flag_was_raised() -> None:
-    patience = patience_with(is_needed=False, is_peer_flagged=True)
-    assert (patience.is_flag_raised, patience.may_any_node_be_patient) == (False, True)
+def test_waits_cover_the_longest_patience_of_any_peer() -> None:
+    assert patience_with(is_needed=False).longest_timeouts == FAST
+    assert patience_with(is_needed=False, peer_s=FULL_PATIENCE_S).longest_timeouts == FULL
+    assert patience_with(is_needed=True, timeout_ms=2000, peer_s=4).longest_timeouts == FAST.with_patience(4000)
+
+
+def test_waits_cover_the_lease_of_a_peers_previous_engine() -> None:
+    patience = patience_with(is_needed=True, timeout_ms=2000, peer_s=FULL_PATIENCE_S)
+    patience.advance(2 * LEASE_US - 1, peers(0), None)
+    assert patience.longest_timeouts == FULL
+
+    patience.advance(2 * LEASE_US, peers(0), None)
+    assert patience.longest_timeouts == SHORT
 
 
 def test_new_engine_follows_its_peers_and_assumes_the_long_waits() -> None:
-    assert patience_with(is_needed=None, is_peer_flagged=True).is_flag_raised
+    assert patience_with(is_needed=None, peer_s=2).announced_s == FULL_PATIENCE_S
     patience = patience_with(is_needed=None)
-    assert (patience.is_flag_raised, patience.may_any_node_be_patient) == (False, True)
+    assert (patience.announced_s, patience.longest_timeouts) == (0, FULL)
 
 
-def test_configured_timeout_or_older_peer_rules_patience_out() -> None:
-    assert not patience_with(is_needed=True, is_possible=False).may_any_node_be_patient
+def test_long_configured_timeout_rules_patience_out() -> None:
+    configured = EngineTimeouts(promised_ms=9000)
+    patience = patience_with(is_needed=True, configured=configured)
+    assert (patience.announced_s, patience.longest_timeouts) == (0, configured)
 
 
 def test_waits_follow_a_short_token_once_every_patient_peer_has_been_heard_since_the_reload() -> None:
-    short = EngineTimeouts(promised_ms=1000, corosync_timeout_ms=1875)
-    peer = Peer(PEER, short, may_be_patient=True)
+    (peer,) = peers(FULL_PATIENCE_S)
     patience = patience_with(is_needed=True)
-    patience.on_config_changed(200, short)
+    patience.on_config_changed(LEASE_US + 200, EngineTimeouts(promised_ms=1000, corosync_timeout_ms=1875))
 
-    patience.advance(300 + LEASE_US, [peer], None, is_possible=True)
-    assert patience.waits.promised_ms == 5375
+    patience.advance(2 * LEASE_US + 300, [peer], None)
+    assert patience.longest_timeouts.promised_ms == 5375
 
-    peer.heard_us = 300 + LEASE_US
-    assert patience.advance(400 + LEASE_US, [peer], None, is_possible=True)
-    assert patience.waits.promised_ms == 1875
+    peer.heard_us = 2 * LEASE_US + 300
+    assert patience.advance(2 * LEASE_US + 400, [peer], None)
+    assert patience.longest_timeouts.promised_ms == 1875
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_node_ever_uses_more_patience_than_its_peer_waits_for(seed: int) -> None:
+    chance = random.Random(seed)
+    node, peer = patience_with(is_needed=False), patience_with(is_needed=False)
+    now_us, heard_s, acknowledged_us = LEASE_US, 0, 0
+    for _ in range(300):
+        now_us += chance.choice((1_000, 125_000, 3 * US_PER_S))
+        if chance.random() < 0.2:
+            node.is_needed, node.timeout_ms = chance.random() < 0.8, chance.choice((0, 1000, 2000, 3609))
+        node.advance(now_us, [], acknowledged_us)
+        if chance.random() < 0.5:  # Otherwise the heartbeat is lost.
+            heard_s, acknowledged_us = node.announced_s, now_us
+        peer.advance(now_us, peers(heard_s), None)
+        node.check()
+        assert node.own_timeouts.step_down_us <= peer.longest_timeouts.step_down_us
 
 
 def test_silence_that_was_ridden_out_is_logged() -> None:

@@ -188,7 +188,7 @@ class FailureDetector:
         if heartbeat.sent_us > p.echo_us:
             p.echo_us = heartbeat.sent_us
             p.echo_at_us = now_us
-            p.may_be_patient = heartbeat.may_be_patient
+            p.patience_s = heartbeat.patience_s
         if heartbeat.echo_us:
             p.acknowledged_us = heartbeat.echo_us
             rtt_us = now_us - heartbeat.echo_us - heartbeat.held_us
@@ -538,8 +538,8 @@ class Peer:
     poll_us: int | None = None
     echo_us: int = 0
     echo_at_us: int = 0
-    may_be_patient: bool = False
-    """The flag in the peer's latest heartbeat (patience.py)."""
+    patience_s: int = 0
+    """The patience that the peer's latest heartbeat announces (patience.py)."""
     blip_logged_us: int = -BLIP_LOG_INTERVAL_US
     acknowledged_us: int = 0
     """The send time of this node's heartbeat that the peer acknowledged most recently."""
