@@ -72,6 +72,11 @@ DAYS = {
     "hung engine of the last routed node": f"{ROUTED_PAIR}; {LAST_ENGINE_HANGS}",
     "routed address that returns as its peer boots": """nodes=2 two_node=yes clients=1 parts=routing-provider
         ; at 6s stop 2 until 14490ms start 2; at 10s pause 1 engine until 14500ms resume 1; safety 22s""",
+    "dark link that only the holder's next manager finds": f"""{PAIR} setup=import resources=vip+check+notify+nopreempt
+        ; at 10s cast vip; at 10s pause A manager; at 20s replug A 60000; safety 28s""",
+    "failure that is forgotten when a fenced peer returns": f"""{PAIR} fencing=yes delay=base resources=vip+app
+        ; at 0s slow app stop 8500; at 10s cast vip; at 10s wedge-keeper A until 17900ms resume A; at 16300ms freeze B
+        ; safety 34s""",
     "order to stop that never arrives": f"""{PAIR} fencing=yes delay=base resources=vip
         ; at 4s move 1 2; at 8s filter 1 2; at 8500ms move 1 1; safety 17s""",
     "holder that is back before the route moves": """nodes=2 two_node=yes clients=0 parts=routing-provider

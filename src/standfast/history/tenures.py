@@ -278,6 +278,8 @@ class TenureReader:
         if holder.view_at(at_us).may_have(start.node) and holder.view_at(near_us).may_have(start.node):
             return False  # The holder has not noticed the split, so it was dead or paused.
         if tenure.release:
+            if holder.boots.between(max(at_us, tenure.release.at_us - RANGE_US_MIN), tenure.release.at_us):
+                return False  # What a new manager finds at once may have been so since long before it started.
             # A stop just after a takeover belongs to it, unless the successor's claim shows that it knew nothing of this holder.
             return tenure.release.at_us > (at_us if tenure.is_lapsed or (claim and claim.node != tenure.node) else near_us)
         parted_us = max(tenure.began_us, holder.partings.last_until(near_us))
@@ -303,7 +305,9 @@ class TenureReader:
         # An engine that resumes after a hang dates its peers' last heartbeats by that moment, when they were no members.
         sides = (successor.node, tenure.node), (tenure.node, successor.node)
         is_misdated = not all(self._nodes[node].view_at(claim.earliest_us).may_have(peer) for node, peer in sides)
-        may_be_late = is_misdated or tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
+        has_missed_failure = claim.cause == MOVED and release.cause != MOVED  # A merge makes a node forget the outages it saw.
+        was_held_up = tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
+        may_be_late = is_misdated or has_missed_failure or was_held_up
         if not (tenure.is_lapsed or (may_be_late and release.earliest_us + RANGE_US_MIN < claim.earliest_us)):
             return claim
         blamed = claim if release.cause == MOVED or (release.cause, claim.cause) in _SAME_FAULTS else release
