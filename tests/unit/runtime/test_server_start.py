@@ -45,8 +45,20 @@ def test_postgresql_with_a_typo_fails_with_the_new_lines_of_its_log(tmp_path: Pa
 def test_postgresql_without_a_log_says_how_to_get_one(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     environment = environment_of() | {"OCF_RESOURCE_INSTANCE": "db:0"}
     assert server_start.start_postgresql(program(tmp_path / "pgsql", "exit 1"), environment) == 1
-    (line,) = output_in_reason(exit_reason(capfd.readouterr().err.encode()))
+    outcome = outcome_of_exit(AgentClass.OCF, "start", AgentExited(1, 1, b"", capfd.readouterr().err.encode()))
+    (line,) = output_in_reason(outcome.reason)
     assert "crm resource param db set logfile /" in line
+
+
+def test_postgresql_without_a_log_keeps_the_reason_of_its_agent(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    agent = program(tmp_path / "pgsql", f'echo "{EXIT_REASON_PREFIX}cannot create recovery.conf" >&2; exit 1')
+    assert server_start.start_postgresql(agent, environment_of()) == 1
+    assert exit_reason(capfd.readouterr().err.encode()) == "cannot create recovery.conf"
+
+
+def test_agent_of_postgresql_sees_that_pg_ctl_is_missing(tmp_path: Path) -> None:
+    agent = program(tmp_path / "pgsql", 'command -v "${OCF_RESKEY_pgctl%% -*}" || exit 5')
+    assert server_start.start_postgresql(agent, environment_of(pgctl=tmp_path / "missing")) == 5
 
 
 @pytest.mark.parametrize(("servers", "code"), [((), 1), (("redis-server",), 0)])

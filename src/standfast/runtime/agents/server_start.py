@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -48,13 +49,15 @@ def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     """Run the agent's start, and return its exit code. A pg_ctl that waits fails as soon as the server has ended."""
     parameters = PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
     path = parameters.get("logfile") or os.devnull
-    # A log of our own choice would grow for as long as the server runs, and nothing would rotate it.
-    command = f"crm resource param {quoted(resource_id(environment))} set logfile /var/log/postgresql/cluster.log"
-    discarded = [f"Its agent discards all that it says. To see why, keep a log and try again: {command}"]
-    log = NewLines(path)
-    code = _run_start([agent], {**environment, PARAMETER_PREFIX + "pgctl": _waiting_pg_ctl(parameters["pgctl"])})
-    if path == os.devnull:  # With a specific code, the agent has not even tried to start the server.
-        return _explained(code, "PostgreSQL", lambda: discarded if code in (FAILED, NOT_RUNNING) else [], environment)
+    log, pg_ctl = NewLines(path), parameters["pgctl"]
+    # The agent reports a missing pg_ctl by name, but behind the wrapper it would only look for sh.
+    if shutil.which(pg_ctl.partition(" ")[0], path=environment.get("PATH")):
+        pg_ctl = _waiting_pg_ctl(pg_ctl)
+    code = _run_start([agent], {**environment, PARAMETER_PREFIX + "pgctl": pg_ctl})
+    if path == os.devnull and code in (FAILED, NOT_RUNNING):  # With a specific code, the agent has not tried to start the server.
+        # A log of our own choice would grow for as long as the server runs, and nothing would rotate it.
+        command = f"crm resource param {quoted(resource_id(environment))} set logfile /var/log/postgresql/cluster.log"
+        sys.stderr.write(f"The agent discards all that PostgreSQL says. To see that, keep a log and try again: {command}\n")
     return _explained(code, "PostgreSQL", log.read, environment)
 
 
