@@ -11,7 +11,7 @@ import pytest
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX
 from standfast.runtime.manager import service_logs
-from standfast.runtime.manager.failed_outputs import FailedOutputs, read_outputs
+from standfast.runtime.manager.failed_outputs import FailedOutputs, FailedRun, read_outputs
 
 
 def kept_after(*runs: tuple[str, int, bytes]) -> dict[str, tuple[str, ...]]:
@@ -75,3 +75,18 @@ def test_logs_are_also_found_by_the_agents_parameters(tmp_path: Path, monkeypatc
     outputs.on_exit(now_s + 1, AgentExited(1, 1, b"", b""))
     (output,) = read_outputs(outputs.last_failures({"web"}), [])
     assert output.logs == {str(tmp_path / "stderr"): ("no such user",), str(tmp_path / "shopd.log"): (dated,)}
+
+
+def test_errors_that_an_agent_has_only_sent_to_syslog_are_shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    journal = """1.0 pgsql(db)[7]: INFO: PostgreSQL is down
+1.1 pgsql(db)[8]: ERROR: touch: cannot touch '/tmp/gone/file'
+1.2 pgsql(db2)[9]: ERROR: of another resource
+1.3 pgsql(db)[10]: ERROR: Can't create it.
+1.4 postgres[11]: shutting down"""
+    (tmp_path / "journalctl").write_text(f"#!/bin/sh\n/bin/cat <<'END'\n{journal}\nEND\n")
+    (tmp_path / "journalctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(service_logs, "JOURNAL_TIMEOUT_S", 60)
+    monkeypatch.setattr(service_logs, "LOG_FOLDER", tmp_path)
+    (output,) = read_outputs([FailedRun("db", "start", 1, ended_s=2, text="ocf-exit-reason:Can't create it.", agent="pgsql")], [])
+    assert output.logs == {"the journal": ("shutting down",), "the agent's log": ("touch: cannot touch '/tmp/gone/file'",)}

@@ -128,7 +128,10 @@ def _read_output(run: FailedRun, secrets: Sequence[str]) -> OperationOutput:
     printed = last_printable_lines((_unit_log(run) if run.unit else run.text).splitlines(), secrets)
     since_s = run.began_s - MONITOR_LOOKBACK_S * (run.operation == "monitor")
     names = (run.unit or run.agent, *run.log_hints)
-    logs = lines_in_log_files(names, since_s, run.ended_s) | lines_in_journal(() if run.unit else names, since_s, run.ended_s)
+    journal = {} if run.unit else lines_in_journal(run.resource.partition(":")[0], names, since_s, run.ended_s)
+    logs = lines_in_log_files(names, since_s, run.ended_s)
+    # An agent also logs its exit reason.
+    logs |= {name: new for name, lines in journal.items() if (new := [line for line in lines if line not in run.text])}
     telling = {name: tuple(lines_within_limit(last_printable_lines(errors_or_all(logs[name]), secrets))) for name in logs}
     return OperationOutput(run.resource, run.operation, int(run.ended_s), printed, telling)
 

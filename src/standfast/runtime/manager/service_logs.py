@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 LOG_FOLDER = Path("/var/log")
-JOURNAL = "the journal"
+JOURNAL, AGENT_LOG = "the journal", "the agent's log"
 LOG_FILES_MAX = 3
 TAIL_BYTES_MAX = 256 * 1024
 JOURNAL_LINES_MAX = 2000
@@ -64,16 +64,22 @@ def lines_in_log_files(names: Sequence[str], since_s: float, until_s: float) -> 
     return found
 
 
-def lines_in_journal(names: Sequence[str], since_s: float, until_s: float) -> dict[str, list[str]]:
-    """Return what the programs with one of the service's names have sent to syslog in that period, under the key JOURNAL."""
+def lines_in_journal(resource: str, names: Sequence[str], since_s: float, until_s: float) -> dict[str, list[str]]:
+    """Return what the programs with one of the service's names have sent to syslog in that period, under the key JOURNAL.
+
+    The errors of the resource's agent are under AGENT_LOG. Unless corosync.conf names a log file, they are nowhere else.
+    """
     period = (f"--since=@{math.floor(since_s)}", f"--until=@{math.ceil(until_s)}", f"--lines={JOURNAL_LINES_MAX}")
     command = ("journalctl", "--no-pager", "--quiet", "--no-hostname", "--output=short-unix", *period)
     if stems := "|".join(_stems(names)):
         with contextlib.suppress(OSError, subprocess.SubprocessError):
             done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=JOURNAL_TIMEOUT_S, check=True)
-            # The agent itself logs as `AGENT(RESOURCE)`, which does not match.
-            if lines := re.findall(rf"(?m)^\S+ (?:{stems})[\w/.-]*(?:\[\d+\])?: (.+)", done.stdout.decode(errors="replace")):
-                return {JOURNAL: lines}
+            text = done.stdout.decode(errors="replace")
+            found = {
+                JOURNAL: re.findall(rf"(?m)^\S+ (?:{stems})[\w/.-]*(?:\[\d+\])?: (.+)", text),
+                AGENT_LOG: re.findall(rf"(?m)^\S+ [\w.-]+\({re.escape(resource)}(?::\d+)?\)\[\d+\]: ERROR: (.+)", text),
+            }
+            return {name: lines for name, lines in found.items() if lines}
     return {}
 
 
