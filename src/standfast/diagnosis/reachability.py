@@ -163,7 +163,7 @@ class _HolderSockets:
     def _address_without_server(
         self, parts: Collection[str], servers: Collection[Listener], all_services: Collection[Service]
     ) -> Iterator[Lapse]:
-        """Yield a lapse if no server at all takes clients at the address, although clients or a check expect one.
+        """Yield a lapse if no server takes clients at the address, although clients or a check expect one.
 
         `servers` are the holder's sockets that clients have used, or that are bound to the address.
         """
@@ -174,26 +174,37 @@ class _HolderSockets:
         tied = {*servers, *checked, *(each for part in parts for each in results[part].listeners)}
         if offered := [each for each in present if (each in tied or each.port not in _HOST_PORTS) and self._takes_clients(each)]:
             yield from _closed_sockets(name, offered, address.closed_ports) if any(each in servers for each in offered) else ()
+            # A server that only the holder has may have replaced the missing one, so compare only with nodes that have them all.
+            own = {each[:2] for each in offered}
+            for node in (node for node, report in self._others.items() if own <= {each[:2] for each in report.listeners}):
+                yield from self._servers_left_behind(node, all_services)
             return
         hidden = [each for each in servers if not ip_address(each.address).is_loopback]
         hidden += [each for each in present if each in checked and each.port in _SERVICE_PORTS and not parts]
         if hidden and not any(_is_bound_to(each, service) for service in all_services for each in hidden):
             yield Lapse(LapseKind.LISTENS_ELSEWHERE, name, f"the server listens only on {_name_sockets(hidden)}")
-        for node, report in self._others.items():
-            for each in (each for each in report.listeners if _is_used(each, address) and self._takes_clients(each)):
-                text = f"nothing listens on port {each.port}, and {name} does not follow"
-                owners = (owner for owner, result in report.results.items() if each in result.listeners)
-                owner = next(owners, "")
-                if any(part.resource == owner for service in all_services for part in service.parts):
-                    continue  # That server has its own failover IP.
-                if owner in self._primitives:
-                    yield Lapse(LapseKind.STRAY, owner, f"{text} {owner}, which runs on {node}")
-                elif ip_address(each.address).is_unspecified:
-                    yield Lapse(LapseKind.UNFOLLOWED, str(each.port), f"{text} the server that listens on {node}")
-                else:
-                    yield Lapse(LapseKind.NOT_LISTENING, name, f"{text} the server that listens on {node}")
+        for node in self._others:
+            yield from self._servers_left_behind(node, all_services)
         if ports := self._deserted_ports(Listener(port, "tcp", "::") for port in address.client_ports):
             yield Lapse(LapseKind.NOT_LISTENING, name, f"nothing listens on {ports} any more, and no resource starts that server")
+
+    def _servers_left_behind(self, node: str, all_services: Collection[Service]) -> Iterator[Lapse]:
+        """Yield a lapse for each port that clients have used, and at which `node` has a server, but the holder has none."""
+        name, report = self._service.resource, self._others[node]
+        for each in (
+            each for each in report.listeners if _is_used(each, self._own.results[name]) and self._deserted_ports([each])
+        ):
+            text = f"nothing listens on port {each.port}, and {name} does not follow"
+            owners = (owner for owner, result in report.results.items() if each in result.listeners)
+            owner = next(owners, "")
+            if any(part.resource == owner for service in all_services for part in service.parts):
+                continue  # That server has its own failover IP.
+            if owner in self._primitives:
+                yield Lapse(LapseKind.STRAY, owner, f"{text} {owner}, which runs on {node}")
+            elif ip_address(each.address).is_unspecified:
+                yield Lapse(LapseKind.UNFOLLOWED, str(each.port), f"{text} the server that listens on {node}")
+            else:
+                yield Lapse(LapseKind.NOT_LISTENING, name, f"{text} the server that listens on {node}")
 
     def _is_judged(self, name: str) -> bool:
         """Return True if the resource ran during the holder's tests, and the user has not exempted its sockets."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 from lxml.etree import _Element as Element
 from msgspec.structs import replace
@@ -13,6 +15,7 @@ from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.unanswered_addresses import unanswered_address_findings
 from standfast.diagnosis.firewall_rules import may_redirect
 from standfast.diagnosis.reachability import unreachable_services
+from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import (
     Delivery,
     Listener,
@@ -25,7 +28,7 @@ from standfast.diagnosis.readiness_report import (
 from standfast.diagnosis.served_services import configured_services
 from standfast.runtime.readiness import delivery_test
 from standfast.runtime.readiness.host_network import HostNetworkSnapshot
-from standfast.runtime.readiness.resource_tests import remembered_client_ports
+from standfast.runtime.readiness.resource_tests import ResourceReadinessTests, remembered_client_ports
 from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
 
 LOOPBACK = (Listener(5432, "tcp", "127.0.0.1"),)
@@ -310,3 +313,23 @@ def test_checked_server_that_listens_only_on_loopback_is_unreachable() -> None:
     assert lapses(CHECKED.format(""), alpha=holder) == ["the server listens only on 127.0.0.1 port 5432"]
     holder = report(AT_SECOND, two={}, ok={"checked_listeners": {"haproxy": (AT_SECOND,)}})
     assert not lapses(CHECKED.format("") + SECOND, alpha=holder), "it serves another failover IP"
+
+
+def test_one_of_several_servers_that_clients_use_is_missed_if_the_standby_has_them_all() -> None:
+    used = {"client_ports": (80, 8080)}
+    holder, standby = report(*EVERYWHERE, vip=used), report(*EVERYWHERE, TOOL, vip=used)
+    assert lapses(BARE, alpha=holder, beta=standby) == [
+        "nothing listens on port 8080, and vip does not follow the server that listens on beta"
+    ]
+    assert not lapses(BARE, alpha=standby, beta=holder)
+    assert not lapses(BARE, alpha=holder, beta=holder), "that server has been retired"
+    assert not lapses(BARE, alpha=report(*EVERYWHERE, vip=USED), beta=standby), "no client has used it"
+    assert not lapses(BARE, alpha=report(*EVERYWHERE, MARIADB, vip=used), beta=standby), "it may have moved to that port"
+
+
+def test_port_of_clients_is_remembered_while_a_standby_has_its_server() -> None:
+    busy, before = (ResourceResult("a", was_running=True, client_ports=ports) for ports in ((80,), (80, 8080)))
+    reports = {"beta": ReadinessReport({"vip": before}, listeners=(TOOL,))}
+    tests = ResourceReadinessTests(Mock(), b"", Mock(), (), reports)
+    address = ResourceUnderTest("vip", ("ocf", "heartbeat", "IPaddr2"), {})
+    assert 8080 in tests.with_expected_listeners(busy, address, None).client_ports

@@ -274,7 +274,8 @@ class ResourceReadinessTests:
         if resource.agent[2] in ADDRESS_AGENTS:
             has_clients = result.has_clients or (result.was_running and earlier.has_clients)
             reported = (each.results[resource.id] for each in self._reports.values() if resource.id in each.results)
-            present = (*self.listeners_of_host(), *self.listeners_of_systemd()) if result.client_ports else ()
+            elsewhere = (each for node, report in self._reports.items() if node != self._node for each in report.listeners)
+            present = (*self.listeners_of_host(), *self.listeners_of_systemd(), *elsewhere) if result.client_ports else ()
             ports = remembered_client_ports(result, reported, present) if resource.is_enabled else ()
             return replace(result, has_clients=has_clients, client_ports=ports)
         if result.was_running and not result.listeners and result.loaded_s == earlier.loaded_s:
@@ -355,7 +356,8 @@ def remembered_client_ports(
 ) -> tuple[int, ...]:
     """Return the `client_ports` of a failover IP's new `result`, with those that its last holder has `reported`.
 
-    Every node keeps them, so they outlast the holder. A port without a `present` socket is forgotten once clients use another.
+    Every node keeps them, so they outlast the holder. `present` has the sockets of all nodes. A port without one is forgotten
+    once clients use another.
     """
     known = [each for each in reported if each.tested == result.tested]
     ports = {port for each in [each for each in known if each.was_running] or known for port in each.client_ports}
