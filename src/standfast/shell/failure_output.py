@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from standfast.base.agent_output import EXIT_REASON_PREFIX, GAP, lines_within_limit
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus
+from standfast.base.primitive_settings import agent_of, parameters_of
+from standfast.base.quoting import quoted
 from standfast.base.report import Refused
-from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.explain.missing_order import is_named
+from standfast.diagnosis.findings.finding import Finding, with_advice_replaced
 from standfast.diagnosis.findings.operations import FAILED_OPERATION_CODE
+from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.why_and_what_if import time_formatter
 
@@ -48,6 +54,7 @@ def with_output(session: CommandContext, findings: Sequence[Finding], situation:
     """Add the service's own words to the findings about a failure: its logs, and its output if the exit reason has none."""
     kept: dict[OperationStatus, dict[str, Any]] = {}
     completed = []
+    better: dict[Advice, Advice] = {}
     for finding in findings:
         failure = _failure_behind(finding, situation)
         if failure is not None and failure not in kept and len(kept) < FETCHED_OUTPUTS_MAX:
@@ -55,8 +62,27 @@ def with_output(session: CommandContext, findings: Sequence[Finding], situation:
         if failure is not None and (output := kept.get(failure)):
             lines = finding.output or _telling_lines(output["lines"], failure)
             finding = finding._replace(output=(*lines, *log_excerpts(output, lines)))  # noqa: PLW2901
+        if failure is not None and (repair := _repair_of_default_paths(session, failure, finding.output)):
+            rest = f". Otherwise {finding.advice.first}" if finding.advice.first else ""
+            better.setdefault(finding.advice, finding.advice._replace(first=repair + rest))
         completed.append(finding)
-    return completed
+    return with_advice_replaced(completed, better)
+
+
+def _repair_of_default_paths(session: CommandContext, failure: OperationStatus, output: Sequence[str]) -> str:
+    """Return advice if the failure names a missing path that nobody has configured. Agents have Red Hat's paths as defaults."""
+    name, said = failure.resource.partition(":")[0], " ".join((failure.exit_reason or "", *output))
+    found = session.cluster.cib().xpath("configuration/resources//primitive[@id=$name]", name=name) if "/" in said else []
+    if not found or (metadata := cached_metadata(*agent_of(found[0]))) is None:
+        return ""
+    given = parameters_of(found[0])
+    defaults = {each.name: each.default for each in metadata.parameters if each.default and each.name not in given}
+    return ". ".join(
+        f"{path} is only the agent's default, and this host lacks it: create it on every node, or name the right one with"
+        f" crm resource param {quoted(name)} set {quoted(parameter)} PATH"
+        for parameter, path in defaults.items()
+        if path.startswith("/") and is_named(path, said) and not os.path.lexists(path)
+    )
 
 
 def log_excerpts(output: Mapping[str, Any], shown: Sequence[str] = ()) -> Iterator[str]:

@@ -11,15 +11,18 @@ from typing import Any
 import pytest
 
 from standfast.agents.user_commands import COMMAND_VARIABLE
+from standfast.base.node_attributes import READINESS_ATTRIBUTE
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import error
 from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.controller import node_effects as fx
 from standfast.diagnosis.findings.past_failures import REPETITION_S
 from standfast.diagnosis.findings.under_way import QUIET_S_MAX, STEP_S_MAX
+from standfast.diagnosis.readiness_report import Listener, ReadinessReport, ResourceResult, encode_report
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
-from standfast.shell import health_checks, status_command, why_and_what_if
+from standfast.executor.agent_metadata import AgentMetadata, Parameter
+from standfast.shell import failure_output, health_checks, status_command, why_and_what_if
 from standfast.shell.hosts import dead_units, node_services
 from standfast.tools import import_keepalived
 from standfast.tools.exporter import services_under_way_metric, unavailable_services_metric
@@ -115,6 +118,18 @@ def test_check_that_needs_the_address_that_it_keeps_down_is_told_so(host: str, a
     cluster = crm_cluster(PAIR, check, "clone all alive", address, rule, nodes=2, parts=[FailingChecks()])
     cluster.run(15)
     assert first_problem(cluster)[1]["first"].startswith(advice)
+
+
+@pytest.mark.parametrize("has_scripts", [False, True])
+def test_check_that_fails_on_every_node_is_said_to_have_to_pass_without_the_address(has_scripts: bool) -> None:
+    check = 'primitive alive ocf:standfast:check params check="/usr/bin/pidof nginx" op monitor interval=1s'
+    scripts = ["primitive state ocf:standfast:notify params resource=vip notify=/bin/true meta target-role=Stopped"]
+    rule = "location by-check vip rule -inf: not_defined alive or alive eq 0"
+    cluster = crm_cluster(PAIR, check, "clone all alive", ADDRESS, rule, *scripts * has_scripts, nodes=2, parts=[FailingChecks()])
+    cluster.run(15)
+    advice = first_problem(cluster)[1]["first"]
+    assert "must pass before a node gets vip" in advice
+    assert ("notify script" in advice) is has_scripts
 
 
 def test_output_that_several_findings_share_is_printed_once() -> None:
@@ -549,3 +564,68 @@ def test_service_that_starts_before_the_address_that_it_needs_is_given_an_order(
     cluster.shell.type(*problem["commands"])
     cluster.run(2)
     assert cluster.shell.doctor("n1")["problems"] == []
+
+
+@pytest.mark.parametrize(
+    ("complaint", "advice"),
+    [
+        ("bind() to 0.0.0.0:80 failed", "do not stop proxy, which has 10.0.0.9 port 80 on n1"),
+        ("cannot listen on [::]:80", "do not stop proxy"),
+        ("at 12:00:80, bind() to 0.0.0.0:8080 failed", "stop the program that has the port"),
+    ],
+)
+def test_resource_that_has_the_port_of_another_one_is_named_and_not_to_be_stopped(complaint: str, advice: str) -> None:
+    binds = BindsToTheAddress(f"{complaint} (98: Address already in use)")
+    cluster = crm_cluster(PAIR, service("proxy"), "clone proxies proxy", service("web"), nodes=2, parts=[binds])
+    proxy = ResourceResult("", was_running=True, listeners=(Listener(80, "tcp", "10.0.0.9"),))
+    cluster.shell.force(f"node status-attr n1 set '{READINESS_ATTRIBUTE}' {encode_report(ReadinessReport({'proxy': proxy}))}")
+    cluster.run(2)
+    assert first_problem(cluster)[1]["first"].startswith(advice)
+
+
+@pytest.mark.parametrize(
+    ("default", "given", "is_named"),
+    [("/no/such/folder", "", True), ("/no/such/folder", "params data=/no/such/folder", False), ("/usr", "", False)],
+)
+def test_missing_path_that_is_only_the_default_of_the_agent_is_traced_to_its_parameter(
+    monkeypatch: pytest.MonkeyPatch, default: str, given: str, is_named: bool
+) -> None:
+    metadata = AgentMetadata("Service", parameters=(Parameter("data", default=default), Parameter("log", default="/no/log")))
+    monkeypatch.setattr(failure_output, "cached_metadata", lambda *_: metadata, raising=False)
+    web = f"primitive web ocf:site:Service {given} op monitor interval=10s"
+    cluster = crm_cluster(PAIR, web, nodes=2, parts=[BindsToTheAddress(f"cannot read {default}/settings")])
+    cluster.run(2)
+    (problem,) = cluster.shell.doctor("n1")["problems"]
+    assert ("crm resource param web set data PATH" in problem["first"]) is is_named
+    assert "/no/log" not in problem["first"]
+
+
+def test_outage_without_quorum_names_the_lost_third_vote_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    device = {"model": "net", "host": "10.0.0.3", "port": 5403, "state": "Connect failed", "fault": "No route to host"}
+    monkeypatch.setattr(
+        health_checks, "HOST_CHECKS", (lambda host: health_checks._lost_quorum_device(host._replace(engine={"device": device})),)
+    )
+    cluster = crm_cluster(ADDRESS)
+    cluster.lose("n2")
+    cluster.lose("n3")
+    cluster.run(10)
+    what, problem = first_problem(cluster)
+    assert "corosync-qnetd at 10.0.0.3: connect failed (No route to host)" in what
+    assert "no firewall closes its TCP port 5403" in problem["first"]
+    assert problem["commands"] == ["crm cluster start n2"]
+
+
+@pytest.mark.parametrize("verb", ["attribute", "status-attr"])
+def test_distrusted_replica_has_a_way_out_if_the_primary_never_returns(verb: str) -> None:
+    cluster = crm_cluster(PAIR, BOTH_ROLES, *WITH_PRIMARY, nodes=2)
+    cluster.shell.force("node attribute n2 set master-db 1001")
+    cluster.shell.force(f"node {verb} n1 set master-db -1000")
+    cluster.run(2)
+    cluster.lose("n2")
+    cluster.run(STEP_S_MAX + 2)
+    _, problem = first_problem(cluster)
+    assert problem["commands"] == ["crm cluster start n2"]
+    assert "lose for good" in problem["first"]
+    cluster.shell.type(problem["first"].rpartition(": ")[2])
+    cluster.run(2)
+    assert cluster.holders() == ["n1"]

@@ -154,8 +154,25 @@ def _promotion_score_causes(context: ExplainContext, rsc: Resource, places: list
         what = (
             f"the agent of {clone.id} does not trust the data on {english_list(refused)} (its promotion score there is negative)"
         )
-        found.append(Cause(UNPROMOTED_CAUSE_CODE, what, remedy=f"see what the agent says: crm history resource {clone.xml_id}"))
+        remedy = f"see what the agent says: crm history resource {clone.xml_id}"
+        found.append(
+            Cause(
+                UNPROMOTED_CAUSE_CODE,
+                what,
+                remedy=remedy,
+                last_resort=_forced_promotion(context, next(iter(primitives(clone))), refused[0]),
+            )
+        )
     return found
+
+
+def _forced_promotion(context: ExplainContext, rsc: Resource, node: str) -> str:
+    """Return how to overrule a negative score. A transient score would hide all later changes of one that is permanent."""
+    score = f"master-{rsc.xml_id}"
+    path = "status/node_state[@uname=$node]/transient_attributes//nvpair[@name=$name]"
+    verb = "status-attr" if context.cluster.root.xpath(path, node=node, name=score) else "attribute"
+    command = f"crm node {quoted(verb)} {quoted(node)} set {quoted(score)} 1"
+    return f"promote {node}, and lose for good whatever was written without it: {command}"
 
 
 def _unmonitored_replicas_cause(rsc: Resource) -> Cause | None:

@@ -136,6 +136,7 @@ class Cause:
     - `brief` is a short wording for the one-line summary of an outage. Node names replace its NODE_NAMES_PLACEHOLDER.
     - `failure` is the failed operation that `brief` mentions.
     - `is_usual_in_start` means that the cause is also there for a while during a normal start.
+    - `last_resort` is a way out that loses data. It is offered only beside the advice to start a node that may never return.
     """
 
     code: str
@@ -151,6 +152,7 @@ class Cause:
     failure: ShortFailureReason | None = None
     without_details: str = ""
     is_usual_in_start: bool = False
+    last_resort: str = ""
 
 
 @dataclass(frozen=True, slots=True)

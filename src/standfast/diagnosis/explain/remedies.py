@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from lxml import etree
 
+from standfast.base.agent_names import NOTIFY_AGENT
 from standfast.base.cib_values import INFINITY
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.node_attributes import failing_checks_by_node
@@ -56,9 +57,10 @@ from standfast.diagnosis.explain.explanation import (
 )
 from standfast.diagnosis.explain.missing_order import ADDRESS_NOT_UP_ERROR, is_named, remedy_for_missing_order
 from standfast.diagnosis.explain.obstacles import PINNED_CAUSE_CODE, obstacle_text, obstacles_to_moving
+from standfast.diagnosis.explain.port_conflicts import ADDRESS_IN_USE_ERROR, repair_of_port_conflict
 from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast_with_final_cib
 from standfast.diagnosis.readiness_plan import path_provided_by_resource
-from standfast.diagnosis.served_services import Serving, configured_services, present_nodes
+from standfast.diagnosis.served_services import Service, Serving, configured_services, present_nodes
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_op_config
 from standfast.scheduler.cluster_model import FailedOperation, Node, Resource, primitives, walk_resources
@@ -83,7 +85,7 @@ SUGGESTED_TIMEOUT_S_MIN = 60
 _REPAIR_BY_SYSTEM_ERROR = {
     ADDRESS_NOT_UP_ERROR: "{resource} listens on an address that is not up on {nodes}: let it listen on all addresses, or set the"
     " sysctl net.ipv4.ip_nonlocal_bind=1 (or net.ipv6.…) on every node",
-    "address already in use": "stop the program that has the port of {resource} on {nodes}, and keep it from starting at boot;"
+    ADDRESS_IN_USE_ERROR: "stop the program that has the port of {resource} on {nodes}, and keep it from starting at boot;"
     " ss -ltnup names it",
     "no space left on device": "free space on {nodes}; df -h and df -i show the full file system",
 }
@@ -185,6 +187,10 @@ class Advisor:
         tied_away = [each.node for place in part.places for each in place.causes if each.code == "why.together" and each.node]
         obstacles = obstacles_to_moving(self._ask, rsc, tied_away) if tied_away else []
         elsewhere, advice = self._weigh([*self._remedy_steps(part, {resource_id})], obstacles, is_restored)
+        last_resorts = (each.last_resort for each in self._own_and_blamed_causes(part) if each.last_resort)
+        if advice.absent_nodes and (last_resort := next(last_resorts, "")):
+            absent = english_list(sorted(advice.absent_nodes))
+            advice = advice._replace(first=f"{advice.first}. Only if {absent} cannot return, {last_resort}")
         planned = "is starting" if self._awaits_choice_of_primary(part) else ""
         return OutageAnalysis(cause.followed_by(elsewhere), details, advice, planned, involves)
 
@@ -266,8 +272,11 @@ class Advisor:
 
     def _awaits_choice_of_primary(self, explanation: Explanation) -> bool:
         """Return True if the resource, or the one that it has to be with, may only wait for its agent to choose a primary."""
+        return any(cause.is_usual_in_start for cause in self._own_and_blamed_causes(explanation))
+
+    def _own_and_blamed_causes(self, explanation: Explanation) -> Iterator[Cause]:
         blamed = (self._explain_unavailable_primitive(each.blames) for each in explanation.causes if each.blames)
-        return any(cause.is_usual_in_start for each in (explanation, *blamed) for cause in each.causes)
+        return (cause for each in (explanation, *blamed) for cause in each.causes)
 
     def _ids_of_service(self, rsc: Resource) -> frozenset[str]:
         """Return the ids of the resource, of those that move with it, and of all that clients need besides."""
@@ -422,12 +431,24 @@ class Advisor:
         checks = [(each, check) for each in self._services.values() for check in each.checks if check.attribute in attributes]
         if not checks:
             return repair_of_attributes(self._cluster, attributes)
-        for service, check in (pair for pair in checks if pair[0].address):
+        repair = f"repair what {english_list([*dict.fromkeys(check.resource for _, check in checks)])} checks"
+        for service, check in (pair for pair in checks if pair[0].address and not self._resource(pair[0].resource).active_nodes):
             failures = failing_checks_by_node(self._question.root, service.resource).values()
-            if not self._resource(service.resource).active_nodes and any(is_named(service.address, each) for each in failures):
+            if any(is_named(service.address, each) for each in failures):
                 circle = f"{check.resource} asks {service.address}, which no node gets while that check fails"
                 return f"{circle}: let it ask the host itself, as at 127.0.0.1"
-        return f"repair what {english_list([*dict.fromkeys(check.resource for _, check in checks)])} checks"
+            if failures:
+                return f"{repair}. {self._ways_to_pass_without_address(service)}"
+        return repair
+
+    def _ways_to_pass_without_address(self, service: Service) -> str:
+        """Return how a checked server must run, because one that waits for the address keeps that address down for ever."""
+        ways = f"That must pass before a node gets {service.resource}, so its server must listen on all addresses"
+        ways += f", and not on {service.address}"
+        notifiers = (each for each in walk_resources(self._cluster.resources) if not each.children and each.agent == NOTIFY_AGENT)
+        if any(parameters_of(each.xml).get("resource") == service.resource for each in notifiers):
+            ways += ". If a notify script starts and stops that server, take that out, and run the server on every node"
+        return ways
 
     def _remedy_by_confirming_power_off(self, disable_fencing: CibEditFunction | None) -> _RemedyStep:
         """Return the remedy in which an administrator confirms that the lost nodes are powered off.
@@ -530,7 +551,8 @@ class Advisor:
             origin = _where_to_get_agent(rsc) if entry.status == NOT_INSTALLED else ""
             advice = Advice(f"install what {rsc.xml_id} needs on {nodes}{origin}", (cleanup,))
         elif repair := next((text for error, text in _REPAIR_BY_SYSTEM_ERROR.items() if error in reason.lower()), ""):
-            advice = Advice(repair.format(nodes=nodes, resource=rsc.xml_id), (cleanup,))
+            conflict = repair_of_port_conflict(self._question.root, failures)
+            advice = Advice(conflict or repair.format(nodes=nodes, resource=rsc.xml_id), (cleanup,))
         elif entry.interval_ms and entry.rc == RC_NOT_CONFIGURED and self._could_run_elsewhere(rsc, failures):
             # These parameters have worked, so the fault is probably the host's. A cleanup alone would start it there again.
             top, node = rsc.outermost_parent().xml_id, failures[-1].node.name

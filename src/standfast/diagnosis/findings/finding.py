@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -92,3 +93,14 @@ class Finding(NamedTuple):
         causes = [f"  cause: {cause}" for cause in self.causes[:1]]
         output = [f"       | {line}" for line in self.output]
         return "\n".join([self.state, *causes, *output, f"  fix:   {self.advice.sentence()}"])
+
+
+def with_advice_replaced(findings: Iterable[Finding], replacements: Mapping[Advice, Advice]) -> list[Finding]:
+    """Replace advice wherever it occurs, so that the findings of one problem stay together."""
+    return [
+        each._replace(
+            advice=replacements.get(each.advice, each.advice),
+            part_of=each.part_of and replacements.get(each.part_of, each.part_of),
+        )
+        for each in findings
+    ]

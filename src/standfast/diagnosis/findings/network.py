@@ -13,13 +13,14 @@ from standfast.diagnosis.fault_reports import (
     partition_causes,
 )
 from standfast.diagnosis.findings.facts import Facts
-from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.finding import Finding, Impact, with_advice_replaced
 from standfast.diagnosis.findings.links import advice_for_isolation
 from standfast.diagnosis.findings.nodes import ABSENCE_CODES
 from standfast.diagnosis.findings.witness import is_witness_with_others
 
 PARTITION_CODE = "links.partition"
 NO_QUORUM_CODE = "quorum.none"
+LOST_DEVICE_CODE = "quorum.device-lost"
 CUT_OFF_CODE = "links.cut-off"
 SILENT_LINK_CODE = "links.link-down"
 
@@ -78,6 +79,22 @@ def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Fi
     symptoms = [each._replace(advice=fault.advice, part_of=None) for each in findings if is_symptom(each)]
     impact = Impact.OUTAGE if any(each.is_outage for each in symptoms) else fault.impact
     return [fault._replace(impact=impact), *symptoms, *(each for each in findings if not is_symptom(each))]
+
+
+def with_lost_device_as_cause(findings: Sequence[Finding]) -> list[Finding]:
+    """Add a lost quorum device to the outages of a node without quorum. Its vote is meant to stand in for the absent nodes."""
+    device = next((each for each in findings if each.code == LOST_DEVICE_CODE), None)
+    waiting = [each for each in findings if each.is_outage and each.advice.absent_nodes]
+    if device is None or not waiting:
+        return list(findings)
+    found = [
+        each._replace(cause=f"{each.cause}; the third vote is missing: {device.state}") if each in waiting else each
+        for each in findings
+    ]
+    way = f"{device.advice.first}; its vote may be enough. Otherwise"
+    return with_advice_replaced(
+        found, {each.advice: each.advice._replace(first=f"{way} {each.advice.first}") for each in waiting}
+    )
 
 
 def with_partition_cause_first(facts: Facts, cause: PartitionCause, findings: Sequence[Finding]) -> list[Finding]:
