@@ -76,8 +76,8 @@ class OpenStackGate:
     There is no bypass. While the OpenStack API is unreachable the address stays down, which is the purpose of
     these modes. A node does not count as lost if a device fenced it, if it left cleanly, or after `crm node clearstate`.
 
-    Limits: a wait outlives its transition, but is kept for only one node per address. The wait for an address that is no
-    longer configured is dropped after the next wait has begun.
+    Limits: a wait outlives its transition, but not the coordinator's role. It is kept for only one node per address. The wait
+    for an address that is no longer configured is dropped after the next wait has begun.
     """
 
     def __init__(self, local_name: str, boot: str) -> None:
@@ -90,6 +90,7 @@ class OpenStackGate:
         self._newest_addresses: set[str] = set()
         """The addresses for which a start was held since the last call of `drop_outdated_state`."""
         self._has_new_wait = False
+        self._is_coordinator = False
 
     def on_cloud_report(self, event: ReportBlockedPorts | ReportAddressOwners | AddressesInUseElsewhere) -> None:
         """Store OpenStack's latest report of blocked ports, address owners or addresses that are in use elsewhere."""
@@ -117,6 +118,9 @@ class OpenStackGate:
         return _openstack_mode(root) == "fenced"
 
     def review(self, now_us: int, cluster: ClusterFacts) -> tuple[CloudConfigChanged | SetClusterProperty, ...]:
+        was_coordinator, self._is_coordinator = self._is_coordinator, cluster.is_acting_coordinator
+        if was_coordinator and not self._is_coordinator:
+            self._waits = {}  # If this node coordinates again, its starts are new ones, and have not waited yet.
         effects = self._desired_state.refresh(now_us, cluster, self.starts_awaiting_openstack)
         self.drop_outdated_state(cluster.cib.root)
         return effects

@@ -63,6 +63,17 @@ def test_newer_start_of_an_ip_replaces_the_older_one_that_waits_for_openstack() 
     assert wait.starts_awaiting_openstack == (("192.0.2.100", "n2"),)
 
 
+def test_start_waits_afresh_if_another_node_has_coordinated_since_its_last_wait() -> None:
+    gate, cib = OpenStackGate("n1", "1"), Cib.parse_trusted(CIB.format("member").encode())
+    assert hold(gate, cib.root, "n1")
+    gate.review(0, cluster(cib, is_coordinator=True))
+    assert gate.starts_awaiting_openstack
+
+    gate.review(1, cluster(cib, is_coordinator=False))
+    assert not gate.starts_awaiting_openstack
+    assert not hold(gate, cib.root, "n1", now_us=INDEFINITE_WAIT_US).is_indefinite
+
+
 def test_cluster_id_is_written_again_if_the_first_write_was_lost() -> None:
     updates = DesiredCloudStateTracker("n1", "0123456789")
     facts = cluster(Cib.parse_trusted(CIB.format("member").encode()), is_coordinator=True)
