@@ -77,6 +77,11 @@ DAYS = {
     "failure that is forgotten when a fenced peer returns": f"""{PAIR} fencing=yes delay=base resources=vip+app
         ; at 0s slow app stop 8500; at 10s cast vip; at 10s wedge-keeper A until 17900ms resume A; at 16300ms freeze B
         ; safety 34s""",
+    "hung engine of a holder whose manager does not return": f"""{PAIR} resources=vip; at 10s cast vip
+        ; at 10s pause A engine until 11650ms resume A; at 10500ms restart-manager A 55000; safety 45s""",
+    "reboot of a lone holder beside a peer that keeps the address unmanaged": f"""{ROUTED_PAIR.replace("container", "init")}
+        ; at 6s port 1 blocks until 22s port 1 forwards; at 17s maintenance 1 n1 true; at 19s stop 1 until 30s start 1
+        ; at 26s power 2 until 40s start 2; safety 60s""",
     "order to stop that never arrives": f"""{PAIR} fencing=yes delay=base resources=vip
         ; at 4s move 1 2; at 8s filter 1 2; at 8500ms move 1 1; safety 17s""",
     "holder that is back before the route moves": """nodes=2 two_node=yes clients=0 parts=routing-provider

@@ -55,11 +55,13 @@ class View(NamedTuple):
 class NodePresence:
     """The facts about one node.
 
-    A boot is the start of a manager, whether or not its host has started too.
+    A boot is the start of a manager, whether or not its host has started too. `reboots` are the boots that surely followed one
+    of the host. Entries of releases before 0.10.0 show none.
     """
 
     entries: Times = field(default_factory=Times)
     boots: Times = field(default_factory=Times)
+    reboots: Times = field(default_factory=Times)
     shutdowns: Times = field(default_factory=Times)
     carrier_losses: Times = field(default_factory=Times)
     partings: Times = field(default_factory=Times)
@@ -97,12 +99,16 @@ Nodes = defaultdict[str, NodePresence]
 def presence_of_nodes(entries: Iterable[Entry]) -> Nodes:
     """Decode `entries`, oldest first."""
     nodes: Nodes = defaultdict(NodePresence)
+    boot_ids: dict[str, object] = {}
     for entry in entries:
         node = nodes[entry.node]
         node.entries.append(entry.at_us)
         if entry.kind == "view":
             _add_view(nodes, entry)
         elif entry.kind == "begun":
+            before, boot_ids[entry.node] = boot_ids.get(entry.node), entry.facts.get("boot_id")
+            if before and boot_ids[entry.node] and before != boot_ids[entry.node]:
+                node.reboots.append(entry.at_us)
             node.boots.append(entry.at_us)
             node.view_changes.append(entry.at_us)
         elif entry.kind == "ended":

@@ -19,7 +19,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode
+from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import (
     CHECKED,
@@ -174,7 +174,8 @@ class TenureReader:
                 self._on_fault_or_stop(entry)
         self.tenures.sort(key=lambda tenure: tenure.began_us)
         for tenure in self.tenures:
-            tenure.end = self._with_lost_carrier(tenure, self._end_of(tenure)).not_before(tenure.began_us)
+            end = self._before_reboot(tenure, self._end_of(tenure))
+            tenure.end = self._with_lost_carrier(tenure, end).not_before(tenure.began_us)
 
     # ---- which entries belong to a tenure ----
 
@@ -301,7 +302,7 @@ class TenureReader:
         ):
             return self._served_behind_split(tenure, claim, over_us)
         if release is None or tenure.release is None:
-            return self._with_earlier_reboots(tenure, claim)
+            return self._with_loss_without_manager(self._with_earlier_reboots(tenure, claim))
         # An engine that resumes after a hang dates its peers' last heartbeats by that moment, when they were no members.
         sides = (successor.node, tenure.node), (tenure.node, successor.node)
         is_misdated = not all(self._nodes[node].view_at(claim.earliest_us).may_have(peer) for node, peer in sides)
@@ -321,6 +322,14 @@ class TenureReader:
         if first and claim.cause == LOST and first.earliest_us + RANGE_US_MIN < claim.earliest_us:
             return claim._replace(earliest_us=first.earliest_us, basis=first.basis)
         return claim
+
+    def _with_loss_without_manager(self, claim: End) -> End:
+        """Let a holder without a manager count from when its engine was lost, if it was. Its keeper may have let go then."""
+        holder = self._nodes[claim.node]
+        lost_us = holder.losses.first_after(holder.entries.last_until(claim.earliest_us))
+        if not self._is_address or claim.reason != MANAGER_UNRESPONSIVE_REASON or lost_us + RANGE_US_MIN >= claim.earliest_us:
+            return claim
+        return claim._replace(earliest_us=holder.last_heartbeats[lost_us][0], basis=Basis.LAPSE)
 
     def _has_run_on(self, tenure: Tenure, heard_us: int, over_us: int) -> bool:
         """Return True if the holder was only cut off from its peers after its last heartbeat at `heard_us`."""
@@ -393,6 +402,18 @@ class TenureReader:
         recent_us = max(seen_us, start.at_us - START_AFTER_BOOT_US_MAX)
         firsts_us = (*(own[0] for own in boots), *(node.boots.first_after(recent_us) for node in self._nodes.values()))
         return End(min(firsts_us), min(own[-1] for own in boots), tenure.node, LOST, "", Basis.BOOT)
+
+    def _before_reboot(self, tenure: Tenure, end: End) -> End:
+        """Return `end`, limited by the next reboot of the holder. No address outlasts that, whatever the witnesses say."""
+        holder = self._nodes[tenure.node]
+        reboot_us = holder.reboots.first_after(tenure.began_us)
+        if not self._is_address or "on" in tenure.start.facts or end.latest_us <= reboot_us:
+            return end
+        if end.earliest_us <= reboot_us:
+            return end._replace(latest_us=reboot_us)
+        alive_us = holder.entries.last_until(reboot_us - 1)
+        first_boot_us = min(node.boots.first_after(alive_us) for node in self._nodes.values())
+        return End(first_boot_us, reboot_us, tenure.node, LOST, "", Basis.BOOT)
 
     def _with_lost_carrier(self, tenure: Tenure, end: End) -> End:
         """Let the end of an address count from a loss of the carrier that the cluster was still riding out."""

@@ -73,6 +73,7 @@ class SimulatedKernel:
         self.refused: set[str] = set()
         """The addresses that the kernel refuses to add, for fault injection."""
         self.held: dict[str, HeldAddress] = {}
+        self.boot_count = 0
         self.routes = self.routes_after_boot()
         self.lost_routes: tuple[ip.RouteWithSourceAddress, ...] = ()
         """The routes that the kernel has deleted because their source address was removed. `report` returns and clears them."""
@@ -207,6 +208,7 @@ class SimulatedKernel:
 
     def boot(self) -> None:
         """Reset the network state as a reboot does, leaving only the host's permanent addresses and routes."""
+        self.boot_count += 1
         self.held.clear()
         self._foreign_deletions.clear()
         self.routes, self.lost_routes = self.routes_after_boot(), ()

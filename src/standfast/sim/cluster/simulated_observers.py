@@ -35,7 +35,7 @@ class SimulatedObservers:
         self._host = host
         self._node = host.node
         self._timer: SetTimer | None = None
-        self.feed(fx.ManagerStarted())
+        self.feed(fx.ManagerStarted(boot_id=str(host.kernel.boot_count)))
 
     def after_step(self) -> None:
         for event in self._node.observations:
