@@ -583,6 +583,12 @@ def test_resource_that_has_the_port_of_another_one_is_named_and_not_to_be_stoppe
     assert first_problem(cluster)[1]["first"].startswith(advice)
 
 
+def test_unknown_owner_of_a_port_is_to_be_stopped_only_if_it_is_no_resource() -> None:
+    cluster = crm_cluster(PAIR, service("web"), nodes=2, parts=[BindsToTheAddress("bind: Address already in use")])
+    cluster.run(2)
+    assert "If the cluster runs that program too, give" in first_problem(cluster)[1]["first"]
+
+
 @pytest.mark.parametrize(
     ("default", "given", "is_named"),
     [("/no/such/folder", "", True), ("/no/such/folder", "params data=/no/such/folder", False), ("/usr", "", False)],

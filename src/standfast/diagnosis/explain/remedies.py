@@ -86,7 +86,7 @@ _REPAIR_BY_SYSTEM_ERROR = {
     ADDRESS_NOT_UP_ERROR: "{resource} listens on an address that is not up on {nodes}: let it listen on all addresses, or set the"
     " sysctl net.ipv4.ip_nonlocal_bind=1 (or net.ipv6.…) on every node",
     ADDRESS_IN_USE_ERROR: "stop the program that has the port of {resource} on {nodes}, and keep it from starting at boot;"
-    " ss -ltnup names it",
+    " ss -ltnup names it. If the cluster runs that program too, give the two different ports or addresses instead",
     "no space left on device": "free space on {nodes}; df -h and df -i show the full file system",
 }
 """What to do about the errors whose text (strerror(3)) means the same in the output of any program."""
@@ -443,7 +443,7 @@ class Advisor:
 
     def _ways_to_pass_without_address(self, service: Service) -> str:
         """Return how a checked server must run, because one that waits for the address keeps that address down for ever."""
-        ways = f"That must pass before a node gets {service.resource}, so its server must listen on all addresses"
+        ways = f"That must pass before a node gets {service.resource}. If it is a server, let it listen on all addresses"
         ways += f", and not on {service.address}"
         notifiers = (each for each in walk_resources(self._cluster.resources) if not each.children and each.agent == NOTIFY_AGENT)
         if any(parameters_of(each.xml).get("resource") == service.resource for each in notifiers):
