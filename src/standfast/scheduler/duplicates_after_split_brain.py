@@ -54,6 +54,8 @@ SINGLE_NODE_RESOURCE_TYPES = (Variant.PRIMITIVE, Variant.GROUP)
 OPERATIONS_ALLOWED_IN_STOP_ONLY_PLAN = frozenset({"stop", "demote", "notify"})
 """The only operations, besides probes, that a plan for stopping duplicates may contain."""
 
+RESOURCES_PER_LOG_LINE_MAX = 10
+
 FUTURE_TIMESTAMP_TOLERANCE_S = 10
 """How far in the future an operation's time may lie because small offsets between the nodes' clocks are not corrected."""
 
@@ -129,16 +131,18 @@ def plan_to_stop_duplicates(
     graph = _keep_only_stops_of_duplicates(plan.graph, surplus.copies)
     if not any(action.operation in ("stop", "demote") and action.kind is ActionKind.RSC_OP for action in graph.actions):
         return None
-    names = ", ".join(surplus.resources)
+    unnamed = len(surplus.resources) - RESOURCES_PER_LOG_LINE_MAX
+    names = ", ".join(surplus.resources[:RESOURCES_PER_LOG_LINE_MAX]) + (f" and {unnamed} more" if unnamed > 0 else "")
     what = f"{names}: active on {surplus.winning_node} and {surplus.losing_node}, which were apart"
     said = notice("scheduler.surplus", what, "", f"it ends on {surplus.losing_node}, and keeps running on {surplus.winning_node}")
     return replace(plan.without_explanations(), graph=graph, notices=(said,), changes=(), is_first_part=True)
 
 
 def find_duplicates_to_stop(cluster: Cluster, partitions: FormerPartitions, clocks: NodeClocks) -> DuplicatesToStop | None:
-    """Return the duplicate resources to stop on one node, or None. Other nodes may have further duplicates."""
+    """Return all duplicate resources that one node loses to one other, or None. Other nodes may have further duplicates."""
     set_variant_methods(cluster)
     unpack_constraints(cluster)
+    by_loser_and_winner: dict[tuple[Node, Node], list[Resource]] = {}
     for together in _sets_of_colocated_resources(cluster):
         twice = [rsc for rsc in together if any(len(_nodes_running_resource(one)) > 1 for one in _parts_limited_to_one_node(rsc))]
         if not twice or any(
@@ -148,13 +152,15 @@ def find_duplicates_to_stop(cluster: Cluster, partitions: FormerPartitions, cloc
         nodes = {node: None for rsc in twice for one in _parts_limited_to_one_node(rsc) for node in _nodes_running_resource(one)}
         kept, *others = sorted(nodes, key=lambda node: _surviving_copy_sort_key(cluster, together, node, partitions, clocks))
         too_many = others[-1]
-        surplus = [
+        by_loser_and_winner.setdefault((too_many, kept), []).extend(
             rsc
             for rsc in twice
             if too_many in {node for one in _parts_limited_to_one_node(rsc) for node in _nodes_running_resource(one)}
-        ]
-        return _duplicates_to_stop(cluster, surplus, too_many, kept)
-    return _find_demoted_old_primary(cluster, clocks)
+        )
+    if not by_loser_and_winner:
+        return _find_demoted_old_primary(cluster, clocks)
+    (loser, winner), surplus = next(iter(by_loser_and_winner.items()))
+    return _duplicates_to_stop(cluster, surplus, loser, winner)
 
 
 def _duplicates_to_stop(cluster: Cluster, resources: list[Resource], losing_node: Node, surviving_node: Node) -> DuplicatesToStop:

@@ -1,4 +1,4 @@
-"""The log names the copies that a merge stops once, however often the plan is made again."""
+"""A merge stops the second copies at once, and logs them once, however often the plan is made again."""
 
 from __future__ import annotations
 
@@ -24,3 +24,20 @@ def test_each_merge_logs_its_duplicates_once_although_attributes_change_during_t
         cluster.run(20)
         assert len(services.nodes_of("fs").split()) == 1
         assert cluster.told("which were apart") == merges
+
+
+@pytest.mark.slow
+def test_unrelated_duplicates_of_one_node_stop_side_by_side() -> None:
+    """From seed 30300319. One after the other, the last of them would run twice until all the others have stopped."""
+    names = ("mail", "dns", "web")
+    on_n1 = (f"location {name}-on-n1 {name} 100: n1" for name in names)
+    cluster = crm_cluster("property no-quorum-policy=ignore", *map(service, names), *on_n1, nodes=2)
+    services = cluster.part(Services)
+    services.takes_s.update({f"{name} stop": 5 for name in names})
+    cluster.install(1)
+    cluster.install(2)
+    cluster.run(20)
+    assert {services.nodes_of(name) for name in names} == {"n1 n2"}
+    cluster.install(1, 2)
+    cluster.run(7)
+    assert [len(services.nodes_of(name).split()) for name in names] == [1, 1, 1]
