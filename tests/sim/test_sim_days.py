@@ -251,3 +251,10 @@ def test_winner_of_the_third_vote_waits_only_for_the_short_patience_of_a_routed_
     """From seed 29600412. A cluster forgets the full patience with which its engines have started after two leases."""
     trace = trace_without_findings(f"{ROUTED_PAIR}; at 16s cast vip; at 16s {fault}; safety 24s")
     assert 20.1 in trace.times(Seen.ADDRESS, node="n2")
+
+
+def test_standby_of_a_paused_host_stays_undone_when_that_host_resumes() -> None:
+    """From seed 30300368. The first command waits in the socket of the paused host, which orders the messages of both."""
+    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+app clients=1 setup=init; at 3s standby 2 1 off
+        at 6s freeze 1 until 20s thaw 1; at 10s standby 2 1 on until 18s standby 2 1 off; at 30s power 2; safety 40s""")
+    assert 39 in trace.times(Seen.ADDRESS, node="n1")

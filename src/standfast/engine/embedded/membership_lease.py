@@ -187,6 +187,10 @@ class StallRecovery:
         """Return True while this node must not act because it is waiting to hear from its peers after a stall."""
         return self.until_us is not None
 
+    def is_waiting_for(self, node: NodeId) -> bool:
+        """Return True if `node` has not answered since this node's stall, so that its packets may be as old as that."""
+        return node in self._waiting
+
     @property
     def earliest_step_down_us(self) -> int:
         """Return the time before which this node does not step down, because it must first hear the peers after its stall.
