@@ -258,3 +258,11 @@ def test_standby_of_a_paused_host_stays_undone_when_that_host_resumes() -> None:
     trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+app clients=1 setup=init; at 3s standby 2 1 off
         at 6s freeze 1 until 20s thaw 1; at 10s standby 2 1 on until 18s standby 2 1 off; at 30s power 2; safety 40s""")
     assert 39 in trace.times(Seen.ADDRESS, node="n1")
+
+
+def test_address_that_was_handed_over_is_given_up_when_a_new_plan_starts_it_elsewhere() -> None:
+    """From seed 30300425. The second standby arrives between the order to stop on n1 and the start on n2."""
+    trace = trace_without_findings("""nodes=3 resources=vip fencing=yes clients=1 delay_us=20000; at 8s standby 1 1 on
+        at 8030ms standby 1 2 on; safety 10s""")
+    assert trace.times(Seen.ADDRESS, node="n2")
+    assert 8.5 in trace.times(Seen.ADDRESS, node="n3")

@@ -96,6 +96,11 @@ class AddAddressAheadOfStart:
 
 
 @dataclass(frozen=True, slots=True)
+class StartedElsewhere:
+    """Tells a failover IP that was to be handed to this node that the cluster starts it on another one instead."""
+
+
+@dataclass(frozen=True, slots=True)
 class Stop:
     """A request to stop a failover IP.
 

@@ -25,6 +25,7 @@ from standfast.agents.ip.address_inputs import (
     LostHostsReturned,
     MonitorOperation,
     Recover,
+    StartedElsewhere,
     StartOperation,
     Stop,
     UnwatchDeletedAddress,
@@ -220,6 +221,7 @@ HANDLERS: tuple[tuple[Any, type, Handler], ...] = (
     (Assigned,   AddressesRevoked,            assigned.on_addresses_revoked),
     (Assigned,   CheckLeaseExpiry,            assigned.on_check_expiry),
     (Assigned,   MajorityChanged,             assigned.on_majority_changed),
+    (Assigned,   StartedElsewhere,            assigned.on_started_elsewhere),
 
     (Stopped,    AddAddressAheadOfStart,      stopped.on_prepared_start),
     (Stopped,    MonitorOperation,            stopped.on_monitor),

@@ -21,6 +21,7 @@ from standfast.agents.ip.address_inputs import (
     LostHostsReturned,
     MonitorOperation,
     Recover,
+    StartedElsewhere,
     StartOperation,
     Stop,
     UnwatchDeletedAddress,
@@ -716,6 +717,8 @@ class FailoverIps:
                     self._stop(operation, parameters.ip_text)
             case "expect-handover":
                 self._expect_handover(operation, parameters)
+            case "cancel-handover":
+                self._deliver_to_resource(operation.resource, StartedElsewhere())
             case "monitor" | "status":
                 self._monitor(operation, parameters)
             case "validate-all":

@@ -151,10 +151,11 @@ class Neighbour:
 class RunIpOperation:
     """A request to the address keeper to run an operation on a failover IP.
 
-    `action` is start, stop, monitor, validate-all, remove-copy, watch, unwatch, learn, expect-handover or no-host-lost. The
-    manager sends remove-copy in response to `ReasonCode.COPY_FOUND`, if the address runs on another node. It sends watch,
-    unwatch and learn for an address without other operations (controller/node/unwatched_addresses.py). With no-host-lost, it
-    sets `is_no_host_lost` for a start that is still open, or lets a suspended address come back.
+    `action` is start, stop, monitor, validate-all, remove-copy, watch, unwatch, learn, expect-handover, cancel-handover or
+    no-host-lost. The manager sends remove-copy in response to `ReasonCode.COPY_FOUND`, if the address runs on another node. It
+    sends watch, unwatch and learn for an address without other operations (controller/node/unwatched_addresses.py). It sends
+    cancel-handover if an address that this node expects is started on another one. With no-host-lost, it sets
+    `is_no_host_lost` for a start that is still open, or lets a suspended address come back.
 
     * `handover`: the previous holder has confirmed its stop, so a start need not check that the address is free.
     * `probe`: the monitor only finds out whether the resource is running, and changes nothing.

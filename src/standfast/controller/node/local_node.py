@@ -133,6 +133,8 @@ class LocalNode:
         """
         self._keys_of_old_configuration: frozenset[str] = frozenset()
         """The transition keys of the operations that were pending when the configuration last changed."""
+        self._expected_handovers: set[str] = set()
+        """The failover IPs that were to be handed to this node, and that no node has been told to start since."""
 
         self._phase = _Phase.RUNNING
         self._asked_to_stop_s = 0
@@ -301,6 +303,8 @@ class LocalNode:
                     self.orders.submit(request)
                 elif request.successor == local:
                     self._prepare_to_take_over_ip(request)
+                if request.action == "start":
+                    self._end_expected_handover(request, is_started_here=target == local)
                 self._out.publish_command(target, request)
             case CancelRecurringOperation(target, resource, action, interval_ms, key) if target == local:
                 self._out.add(CancelRecurring(resource, action, interval_ms, key))
@@ -321,6 +325,13 @@ class LocalNode:
         this node adds the address only after a signal from the holder.
         """
         self._out.add(RunIpOperation(0, stop.resource, "expect-handover", stop.parameters, 0, handover_key=stop.transition_key))
+        self._expected_handovers.add(stop.resource)
+
+    def _end_expected_handover(self, start: OperationRequest, *, is_started_here: bool) -> None:
+        """Make the keeper give up an address that it has added for a move, if a new plan starts that address elsewhere."""
+        if start.resource in self._expected_handovers and not is_started_here:
+            self._out.add(RunIpOperation(0, start.resource, "cancel-handover", start.parameters, 0))
+        self._expected_handovers.discard(start.resource)
 
     def _reject_command(self, command: NodeCommand) -> None:
         """Reject a command from a node that is no longer the coordinator.

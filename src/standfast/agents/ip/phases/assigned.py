@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from standfast.agents.ip.address_inputs import CheckLeaseExpiry
+from standfast.agents.ip.address_inputs import CheckLeaseExpiry, StartedElsewhere
 from standfast.agents.ip.admission import must_let_go
 from standfast.agents.ip.duplicate_holders import HolderPrecedence
 from standfast.agents.ip.ip_effects import (
@@ -39,10 +39,18 @@ def on_check_expiry(step: Step, phase: Assigned, check: CheckLeaseExpiry) -> Pha
     if assignment.orphan_us is not None and step.now_us >= assignment.orphan_us:
         return transitions.give_up(step, after, ExitReason("it was still up and was kept, but the cluster did not ask for it"))
     if assignment.start_awaited_until_us is not None and step.now_us >= assignment.start_awaited_until_us:
-        what = f"{assignment.place.ip} was added for a move that the cluster did not carry out, and is removed"
-        step.log(notice("ip.takeover-undone", what, where=step.resource))
-        return transitions.await_removal(step, transitions.remove_everywhere(step, after), None)
+        return _undo_takeover(step, after)
     return after
+
+
+def on_started_elsewhere(step: Step, phase: Assigned, _event: StartedElsewhere) -> Phase:
+    return phase if phase.assignment.start_awaited_until_us is None else _undo_takeover(step, phase)
+
+
+def _undo_takeover(step: Step, phase: Assigned) -> Phase:
+    what = f"{phase.assignment.place.ip} was added for a move that the cluster did not carry out, and is removed"
+    step.log(notice("ip.takeover-undone", what, where=step.resource))
+    return transitions.await_removal(step, transitions.remove_everywhere(step, phase), None)
 
 
 def _end_expired_lease(step: Step, phase: Assigned, overslept_us: int) -> Phase:
