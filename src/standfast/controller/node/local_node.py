@@ -303,8 +303,7 @@ class LocalNode:
                     self.orders.submit(request)
                 elif request.successor == local:
                     self._prepare_to_take_over_ip(request)
-                if request.action == "start":
-                    self._end_expected_handover(request, is_started_here=target == local)
+                self._end_expected_handover(target, request)
                 self._out.publish_command(target, request)
             case CancelRecurringOperation(target, resource, action, interval_ms, key) if target == local:
                 self._out.add(CancelRecurring(resource, action, interval_ms, key))
@@ -327,11 +326,13 @@ class LocalNode:
         self._out.add(RunIpOperation(0, stop.resource, "expect-handover", stop.parameters, 0, handover_key=stop.transition_key))
         self._expected_handovers.add(stop.resource)
 
-    def _end_expected_handover(self, start: OperationRequest, *, is_started_here: bool) -> None:
-        """Make the keeper give up an address that it has added for a move, if a new plan starts that address elsewhere."""
-        if start.resource in self._expected_handovers and not is_started_here:
-            self._out.add(RunIpOperation(0, start.resource, "cancel-handover", start.parameters, 0))
-        self._expected_handovers.discard(start.resource)
+    def _end_expected_handover(self, target: NodeId, request: OperationRequest) -> None:
+        """Make the keeper give up an address that it has added for a move, if `request` starts that address elsewhere."""
+        if request.action != "start" or request.resource not in self._expected_handovers:
+            return
+        self._expected_handovers.remove(request.resource)
+        if target != self.identity.id:
+            self._out.add(RunIpOperation(0, request.resource, "cancel-handover", request.parameters, 0))
 
     def _reject_command(self, command: NodeCommand) -> None:
         """Reject a command from a node that is no longer the coordinator.
