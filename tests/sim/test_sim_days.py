@@ -266,3 +266,11 @@ def test_address_that_was_handed_over_is_given_up_when_a_new_plan_starts_it_else
         at 8030ms standby 1 2 on; safety 10s""")
     assert trace.times(Seen.ADDRESS, node="n2")
     assert 8.5 in trace.times(Seen.ADDRESS, node="n3")
+
+
+def test_quorum_cannot_be_forced_on_a_node_that_hears_a_member_of_another_view() -> None:
+    """From seed 30300297."""
+    trace = trace_without_findings("""nodes=3 resources=vip+app; at 4s stop 2 until 9s start 2; at 6s stop 3 until 9s start 3
+        at 8s cut 1 2; at 8s cut 1 3 until 11s mend 1 3; at 12s votes 1 1; safety 24s""")
+    starts = [call for call in trace.entries(Seen.CALL, subject="app") if call.action == "start" and call.begin_s > 9]
+    assert [call.node for call in starts] == ["n2"]

@@ -66,6 +66,9 @@ class OperatorCommandCallbacks(Protocol):
     def members(self) -> tuple[NodeId, ...]:
         """Return the members of the current membership view, who all execute the same operator commands."""
 
+    def running_outsiders(self) -> tuple[str, ...]:
+        """Return the names of the nodes that this engine hears, although they are not members. A witness does not count."""
+
     def on_quorum_changed(self, quorum: Quorum | None) -> None:
         """Store `quorum` and report it to the manager. None means that quorum has not changed."""
 
@@ -184,6 +187,10 @@ class OperatorRequestHandler:
                 raise Refused(error("engine.no-member", f"node {node} is not a member", why, "stop the cluster on that node"))
         elif refusal := self._quorum.validate_command(verb, node, value):
             raise Refused(refusal)
+        elif not self._quorum.current_quorum.quorate and (running := ", ".join(self._engine.running_outsiders())):
+            what, why = f"the cluster is running on {running}", "if this node got quorum by force, services could run twice"
+            remedy = "repair the network between the nodes, or stop the cluster there first: crm cluster stop"
+            raise Refused(error("quorum.outsider-runs", what, why, remedy))
         try:
             self._broadcast(now_us, Writer().u8(OPERATOR_COMMAND_NAMES.index(verb)).u32(node).u32(value).done())
         except QueueFull as full:
