@@ -139,6 +139,8 @@ class PresentManagers:
     """
     fenced: dict[str, None] = field(default_factory=dict)
     """The ids of the manager processes that were fenced. They may never take part again, even if their host is still running."""
+    _fenced_unmet: set[str] = field(default_factory=set)
+    """The names of the nodes that were fenced before this manager had met one of theirs, and that it has not met since."""
     _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
     _present_since_merge: set[NodeId] = field(default_factory=set)
@@ -207,6 +209,7 @@ class PresentManagers:
         incarnation_id: str = "",
     ) -> None:
         self.incarnations[node] = incarnation_id
+        self._fenced_unmet.discard(node_name)
         if node in self.members and not self.is_fenced(node):
             self._present[node] = release
             self._present_since_merge.add(node)
@@ -236,12 +239,22 @@ class PresentManagers:
         for node in [node for node in self._present if self.is_fenced(node)]:
             self.mark_absent(node)
 
+    def on_node_fenced(self, node_name: str) -> None:
+        """Remember the fencing of a configured node for which `mark_fenced` gets no id, because no manager of it is known."""
+        if node_name in self.configured_names.values() and not self.manager_process_id_of(node_name):
+            self._fenced_unmet.add(node_name)
+
     def is_fenced(self, node: NodeId) -> bool:
         """Return True if the latest known manager process of `node` was fenced.
 
         A manager that has restarted since does not count as fenced.
         """
         return self.incarnations.get(node, "") in self.fenced
+
+    @property
+    def fenced_node_names(self) -> list[str]:
+        """Return the names of the nodes that have not rejoined since they were fenced."""
+        return sorted({*(self.name(node) for node in self.incarnations if self.is_fenced(node)), *self._fenced_unmet})
 
     def manager_process_id_of(self, node_name: str) -> str:
         """Return the id of the latest manager process on the node called `node_name`, or "" if it is unknown.

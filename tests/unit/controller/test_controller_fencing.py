@@ -475,6 +475,12 @@ def test_never_seen_node_is_fenced_only_after_the_startup_grace_period(propertie
     rig.run(10)
     assert "n2 reboot n1" in rig.part(Fencing).asked
     assert rig.where("n2")["dummy"] == "n2"
+    assert rig.ask("n2", "status")["fenced"] == ["n1"]
+
+    rig.start_again("n1")
+    rig.install(1, 2)
+    rig.run(3)
+    assert rig.ask("n2", "status")["fenced"] == []
 
 
 def test_have_watchdog_property_reflects_only_the_watchdog_of_the_coordinator() -> None:

@@ -363,6 +363,8 @@ class FencingActions:
             # A plan from before the result was recorded would fence the node again.
             self._feedback.append(PlanAgain("a fencing action that blocked another has finished"))
         self._managers.mark_fenced(self.history.last_fenced_manager_ids())
+        if record.phase is FencingPhase.SUCCESS and record.action != "on":
+            self._managers.on_node_fenced(record.target)
         self._out.publish(
             FencingChanged(record.target, record.action, record.phase.value, record.client, record.delegate, record.reason)
         )

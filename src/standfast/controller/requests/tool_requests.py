@@ -325,7 +325,7 @@ class ApiRequest:
             "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
             "without_engine": quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags,
             "without_manager": [managers.name(node) for node in self._tools.replica.members_without_manager],
-            "fenced": [managers.name(node) for node in managers.incarnations if managers.is_fenced(node)],
+            "fenced": managers.fenced_node_names,
             "in_grace_period": list(self._tools.role.fencing.nodes_in_grace_period),
             "held": [] if self.is_restricted else [asdict(action) for action in self._tools.role.holds.shown],
             "routes": [] if self.is_restricted else self._routes(),
