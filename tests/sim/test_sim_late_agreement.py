@@ -49,15 +49,16 @@ class LateAgreement:
                 self.world.at(2 * US_PER_MS, lambda: self._commands.do("freeze 1"))
 
 
-@pytest.mark.parametrize("thaw", ["thaw 1", "thaw 1 stood"])
-def test_thawed_node_confirms_no_change_in_its_old_view_and_later_gets_the_missed_change(thaw: str) -> None:
+@pytest.mark.parametrize(("thaw", "agrees_late"), [("thaw 1", False), ("thaw 1 stood", True)])
+def test_thawed_node_confirms_no_change_in_its_old_view_and_later_gets_the_missed_change(thaw: str, *, agrees_late: bool) -> None:
+    """A node whose clock shows the pause drops the messages that have waited for it, so that it cannot finish the agreement."""
     cluster = LateAgreement()
     cluster.do("power 2 3")  # No node is left in a newer view.
     cluster.do("mark 1")
 
     cluster.do(thaw, seconds=3)
 
-    assert any(line.endswith("agreed with n1, n2") for line in cluster.log_of_n1)
+    assert any(line.endswith("agreed with n1, n2") for line in cluster.log_of_n1) is agrees_late
     assert [report["code"] for report in cluster.answers["mark-2"]["reports"]] == ["cib.one-side"]
 
     cluster.do("start 2", seconds=3)
@@ -68,4 +69,4 @@ def test_invariant_checker_demands_changes_from_earlier_views_of_a_late_agreemen
     cluster = LateAgreement()
     cluster.world.invariants._acknowledged["mark-1"] = (ViewId(1, N1), 1)  # Pretend that it was confirmed in the first view.
     with pytest.raises(InvariantViolated, match=r"n1 .* S5: acknowledged, and not in .*: mark-1"):
-        cluster.do("thaw 1", seconds=1)
+        cluster.do("thaw 1 stood", seconds=1)
