@@ -258,7 +258,7 @@ class TenureReader:
         if release and tenure.has_never_served:
             return release._replace(earliest_us=tenure.began_us, latest_us=tenure.began_us)
         if successor and (claim := tenure.claim_in(successor)):
-            return self._corrected_claim(tenure, successor, claim, release, over_us)
+            return self._with_loss_without_manager(self._corrected_claim(tenure, successor, claim, release, over_us))
         if release and release.latest_us <= over_us:
             return release
         end = self._fell_silent(tenure, successor, over_us)
@@ -302,7 +302,7 @@ class TenureReader:
         ):
             return self._served_behind_split(tenure, claim, over_us)
         if release is None or tenure.release is None:
-            return self._with_loss_without_manager(self._with_earlier_reboots(tenure, claim))
+            return self._with_earlier_reboots(tenure, claim)
         # An engine that resumes after a hang dates its peers' last heartbeats by that moment, when they were no members.
         sides = (successor.node, tenure.node), (tenure.node, successor.node)
         is_misdated = not all(self._nodes[node].view_at(claim.earliest_us).may_have(peer) for node, peer in sides)
