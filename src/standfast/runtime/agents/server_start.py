@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -47,6 +46,8 @@ def _waiting_pg_ctl(pg_ctl: str) -> str:
 
 def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     """Run the agent's start, and return its exit code. A pg_ctl that waits fails as soon as the server has ended."""
+    import shutil  # Imported late, because it loads compression modules that no daemon needs.
+
     parameters = PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
     path = parameters.get("logfile") or os.devnull
     log, pg_ctl = NewLines(path), parameters["pgctl"]
