@@ -140,7 +140,7 @@ class PresentManagers:
     fenced: dict[str, None] = field(default_factory=dict)
     """The ids of the manager processes that were fenced. They may never take part again, even if their host is still running."""
     _fenced_unmet: set[str] = field(default_factory=set)
-    """The names of the nodes that were fenced before this manager had met one of theirs, and that it has not met since."""
+    """The names of the fenced nodes that have never announced themselves to this manager, as after a fencing at start-up."""
     _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
     _present_since_merge: set[NodeId] = field(default_factory=set)
@@ -240,7 +240,7 @@ class PresentManagers:
             self.mark_absent(node)
 
     def on_node_fenced(self, node_name: str) -> None:
-        """Remember the fencing of a configured node for which `mark_fenced` gets no id, because no manager of it is known."""
+        """Remember a fenced node that this manager has never met. `mark_fenced` covers only nodes with a known manager id."""
         if node_name in self.configured_names.values() and not self.manager_process_id_of(node_name):
             self._fenced_unmet.add(node_name)
 

@@ -30,7 +30,7 @@ NO_VIEW = ViewId(0, NodeId(0))
 """The view id that a node reports before it has joined its first view (agreed list of members)."""
 
 FULL_PATIENCE_S = 7
-"""Stands in a heartbeat for the patience of a cluster with services or fencing, however long corosync.conf makes that."""
+"""The value of `Heartbeat.patience_s` in a cluster with services or fencing. It is a marker, and not a number of seconds."""
 
 
 class Incarnation(NamedTuple):
@@ -313,7 +313,7 @@ A correct cluster never reaches it: that would take one view per microsecond for
 _HEARTBEAT_STRUCT = struct.Struct("!BQQIQIQII")
 _WANTS_ANSWER_BIT, _PATIENT_BIT = 1, 2
 _PATIENCE_BITS = (0, *(_PATIENT_BIT | seconds << 2 for seconds in range(1, FULL_PATIENCE_S)), _PATIENT_BIT)
-"""The bits of a heartbeat's first byte for each `patience_s`. The bit alone means full patience."""
+"""The bits of a heartbeat's first byte for each `patience_s`. _PATIENT_BIT without seconds means full patience."""
 _SUBMIT_STRUCT = struct.Struct("!QIQBB")
 _ENTRY_STRUCT = struct.Struct("!QIQIQBB")
 _ACK_STRUCT = struct.Struct("!QIQB")

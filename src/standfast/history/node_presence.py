@@ -55,8 +55,8 @@ class View(NamedTuple):
 class NodePresence:
     """The facts about one node.
 
-    A boot is the start of a manager, whether or not its host has started too. `reboots` are the boots that surely followed one
-    of the host. Entries of releases before 0.10.0 show none.
+    A boot is the start of a manager, whether or not its host has started too. `reboots` are those boots at which the kernel's
+    boot id had changed, so that the host had restarted. Releases before 0.10.0 did not record that id.
     """
 
     entries: Times = field(default_factory=Times)

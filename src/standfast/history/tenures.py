@@ -280,7 +280,7 @@ class TenureReader:
             return False  # The holder has not noticed the split, so it was dead or paused.
         if tenure.release:
             if holder.boots.between(max(at_us, tenure.release.at_us - RANGE_US_MIN), tenure.release.at_us):
-                return False  # What a new manager finds at once may have been so since long before it started.
+                return False  # A fault that a manager records at its start may be much older than that entry.
             # A stop just after a takeover belongs to it, unless the successor's claim shows that it knew nothing of this holder.
             return tenure.release.at_us > (at_us if tenure.is_lapsed or (claim and claim.node != tenure.node) else near_us)
         parted_us = max(tenure.began_us, holder.partings.last_until(near_us))
@@ -324,7 +324,10 @@ class TenureReader:
         return claim
 
     def _with_loss_without_manager(self, claim: End) -> End:
-        """Let a holder without a manager count from when its engine was lost, if it was. Its keeper may have let go then."""
+        """Return `claim` with an earlier beginning if the peers had lost the holder for a moment while its manager was away.
+
+        The holder may have dropped the address in that moment, and had no manager to record that.
+        """
         holder = self._nodes[claim.node]
         lost_us = holder.losses.first_after(holder.entries.last_until(claim.earliest_us))
         if not self._is_address or claim.reason != MANAGER_UNRESPONSIVE_REASON or lost_us + RANGE_US_MIN >= claim.earliest_us:

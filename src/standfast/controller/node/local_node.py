@@ -134,7 +134,7 @@ class LocalNode:
         self._keys_of_old_configuration: frozenset[str] = frozenset()
         """The transition keys of the operations that were pending when the configuration last changed."""
         self._expected_handovers: set[str] = set()
-        """The failover IPs that were to be handed to this node, and that no node has been told to start since."""
+        """The failover IPs that a planned move is bringing to this node. Each stays listed until any node is to start it."""
 
         self._phase = _Phase.RUNNING
         self._asked_to_stop_s = 0

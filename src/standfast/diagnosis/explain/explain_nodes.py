@@ -167,7 +167,10 @@ def _promotion_score_causes(context: ExplainContext, rsc: Resource, places: list
 
 
 def _forced_promotion(context: ExplainContext, rsc: Resource, node: str) -> str:
-    """Return how to overrule a negative score. A transient score would hide all later changes of one that is permanent."""
+    """Return the advice to promote `node` although its agent has set a negative promotion score there.
+
+    The command overwrites the score where the agent keeps it. A transient attribute would mask a permanent one from then on.
+    """
     score = f"master-{rsc.xml_id}"
     path = "status/node_state[@uname=$node]/transient_attributes//nvpair[@name=$name]"
     verb = "status-attr" if context.cluster.root.xpath(path, node=node, name=score) else "attribute"

@@ -1,4 +1,7 @@
-"""Finds the resource of the cluster that has the port of a failed one. To stop it would only move the outage."""
+"""Advises on a resource that has failed because another resource of the cluster listens on its port.
+
+The usual advice, to stop the program that has the port, would take that other service down.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ _PORT = re.compile(r"(?:\.\d+:|[]*:]:|port )(\d+)\b")
 
 
 def repair_of_port_conflict(root: Element, failures: Sequence[FailedOperation]) -> str:
-    """Return how to separate the failed resource from the one that listens on its port. Return "" if none is known to."""
+    """Return advice if one of the `failures` names a port on which another resource listens. Otherwise return ""."""
     reports = readiness_reports(root)
     for failure in failures:
         said, name, node = (failure.entry.exit_reason or "").lower(), failure.rsc.xml_id, failure.node.name

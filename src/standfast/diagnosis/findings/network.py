@@ -82,7 +82,7 @@ def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Fi
 
 
 def with_lost_device_as_cause(findings: Sequence[Finding]) -> list[Finding]:
-    """Add a lost quorum device to the outages of a node without quorum. Its vote is meant to stand in for the absent nodes."""
+    """Name a lost quorum device in each outage that waits for absent nodes, because its vote could restore quorum too."""
     device = next((each for each in findings if each.code == LOST_DEVICE_CODE), None)
     waiting = [each for each in findings if each.is_outage and each.advice.absent_nodes]
     if device is None or not waiting:

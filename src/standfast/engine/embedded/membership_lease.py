@@ -188,7 +188,7 @@ class StallRecovery:
         return self.until_us is not None
 
     def is_waiting_for(self, node: NodeId) -> bool:
-        """Return True if `node` has not answered since this node's stall, so that its packets may be as old as that."""
+        """Return True if `node` has not answered since this node resumed. Its packets may then date from during the stall."""
         return node in self._waiting
 
     @property

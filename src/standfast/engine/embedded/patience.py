@@ -38,7 +38,7 @@ class Patience:
         self.is_needed: bool | None = None
         """The manager's latest answer to whether the configuration needs patience. It is None before the first answer."""
         self.timeout_ms = 0
-        """The timeout that the manager asks for, or 0 for the full one."""
+        """The silence that the manager wants tolerated. 0 asks for the long timeout of a cluster with services or fencing."""
         self._wanted_s = 0
         self._wanted_since_us = 0
         self.announced_s = 0
@@ -83,7 +83,7 @@ class Patience:
             self._former_until_us = now_us + self._former_full_waits.lease_us
 
     def advance(self, now_us: int, peers: Collection[Peer], acknowledged_us: int | None) -> bool:
-        """Make the changes that are due, and return True if there were any.
+        """Update the patience that this node announces, uses and expects of its peers. Return True if timeouts may change.
 
         `acknowledged_us` is when this node sent the latest heartbeat that all other members have acknowledged, or None if there
         are no other members.
@@ -129,8 +129,8 @@ class Patience:
     def _follow_longest(self, now_us: int, longest_s: int) -> None:
         """Take note of the longest patience that is announced now.
 
-        A peer's new engine does not know its predecessor's patience, although the lease of that engine may still run. So in a
-        patient cluster, the waits get shorter only after a lease.
+        A peer whose engine has restarted may announce less than before, while its host still holds addresses under the old,
+        longer lease. So a shorter patience counts only once such a lease has ended.
         """
         is_shorter = 0 < longest_s < self._longest_s
         if not is_shorter or now_us >= self._longest_seen_us + self._longest_full_waits.lease_us:

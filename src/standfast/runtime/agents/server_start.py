@@ -51,7 +51,7 @@ def start_postgresql(agent: str, environment: Mapping[str, str]) -> int:
     parameters = PGSQL_PARAMETER_DEFAULTS | agent_parameters(environment)
     path = parameters.get("logfile") or os.devnull
     log, pg_ctl = NewLines(path), parameters["pgctl"]
-    # The agent reports a missing pg_ctl by name, but behind the wrapper it would only look for sh.
+    # Leave a missing pg_ctl unwrapped, so that the agent reports it. The agent checks only the wrapper's first word, which is sh.
     if shutil.which(pg_ctl.partition(" ")[0], path=environment.get("PATH")):
         pg_ctl = _waiting_pg_ctl(pg_ctl)
     code = _run_start([agent], {**environment, PARAMETER_PREFIX + "pgctl": pg_ctl})
