@@ -201,10 +201,12 @@ CASES: dict[str, list[Callable[[], object]]] = {
     ],
     "line of keepalived.conf, with its variables": [
         lambda: import_conf("$A=" + "${A}" * 8 + "\nx ${A}\n"),
-        lambda: import_conf("$A=\\\n" + "x\\\n" * 100_000),
+        lambda: import_conf("$A=\\\n" + "x\\\n" * 40_000),
     ],
     "keepalived.conf with includes and variables": [
         lambda: import_conf("\n" * 110_000),
+        lambda: import_conf("a b c d\n" * 110_000),
+        lambda: import_conf("~SEQ(i, 1, 110000) a b ${i}\n"),
         lambda: import_conf(f"$A={'a' * 60_000}\n" + "${A}\n" * 1000),
     ],
     "nesting of keepalived's variables, includes or braces": [

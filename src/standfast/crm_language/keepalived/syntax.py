@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
 
 from standfast.agents.notify.parameters import SCRIPT_NAMES
 from standfast.base.dataclass import dataclass
@@ -95,7 +96,8 @@ def parse(text: str, path: str, host: str, include: IncludeReader, reports: list
     A line with the prefix `@NAME` applies only to the host of that name, so `host` decides which such lines count.
     """
     preprocessor = _Preprocessor(host, path, include, reports)
-    statements = _parse_statements(preprocessor.expand_file(text, path))
+    lines = list(preprocessor.expand_file(text, path))  # Input past a limit is refused before the slower parsing begins.
+    statements = _parse_statements(lines)
     preprocessor.report_unmatched_host()
     return Statement(path, ("",), "", statements)
 
@@ -132,14 +134,17 @@ class _Preprocessor:
         if depth > NESTING_DEPTH_MAX:
             why = f"the includes are nested deeper than the limit of {NESTING_DEPTH_MAX}"
             raise Refused(error("keepalived.include", f"{path} includes itself", why, "", path))
-        lines = enumerate(text.splitlines(), start=1)
+        written = text.splitlines()
+        self._count_against_limits(len(written), len(text), path)
+        folder = self._folder_on_host(path)
+        lines = enumerate(written, start=1)
         for number, line in lines:
             where = f"{path}:{number}"
-            self._count_line_against_limits(len(line), where)
+            _refuse_overlong_line(len(line), where)
             if commented := _COMMENTED_NOTIFY_PATTERN.match(line):
                 what = f"a line for {commented[1]} is commented out, and so is left out"
                 self._reports.append(notice(COMMENTED_NOTIFY_CODE, what, where=where))
-            self._names["_PWD"] = self._folder_on_host(path)
+            self._names["_PWD"] = folder  # An included file may have changed it.
             line = _without_comment(line)  # noqa: PLW2901
             if UNREADABLE in line:
                 self._reports.append(unreadable_text_error(where)._replace(severity=Severity.NOTICE))
@@ -194,7 +199,7 @@ class _Preprocessor:
             yield line
             return
         for part in meant.split("\n"):
-            self._count_line_against_limits(len(part), where)
+            self._count_against_limits(1, len(part), where)
             yield from self._expand_line(part, where, depth + 1)
 
     def _substitute(self, text: str, where: str) -> str:
@@ -213,15 +218,15 @@ class _Preprocessor:
             rounds = variables_of_rounds(repetition["kind"], self._substitute(repetition["arguments"], where))
         except ValueError as bad:
             raise Refused(error("keepalived.syntax", f"this ~{repetition['kind']} is invalid", str(bad), "", where)) from bad
+        rounds = list(islice(rounds, EXPANDED_LINES_MAX + 1))
+        self._count_against_limits(len(rounds), len(rounds) * len(repetition["rest"]), where)
         for variables in rounds:
             self._names |= variables
-            self._count_line_against_limits(len(repetition["rest"]), where)
             yield from self._expand_line(repetition["rest"], where, depth + 1)
 
-    def _count_line_against_limits(self, chars: int, position: str) -> None:
-        """Count one input line towards the limits on the size of the input. Raise Refused if a limit is exceeded."""
-        _refuse_overlong_line(chars, position)
-        self._count += 1
+    def _count_against_limits(self, lines: int, chars: int, position: str) -> None:
+        """Add to the size of the input so far. Raise Refused if that exceeds a limit."""
+        self._count += lines
         self._chars += chars
         if self._count > EXPANDED_LINES_MAX or self._chars > EXPANDED_CHARS_MAX:
             what = (
@@ -245,7 +250,7 @@ def _refuse_overlong_line(chars: int, position: str) -> None:
         raise Refused(error("keepalived.names", what, "", _RECURSIVE_VARIABLE_HINT, position))
 
 
-def _parse_statements(lines: Iterator[tuple[str, str]]) -> tuple[Statement, ...]:
+def _parse_statements(lines: Iterable[tuple[str, str]]) -> tuple[Statement, ...]:
     """Parse preprocessed lines into nested statements. A brace may stand on a line of its own."""
     blocks: list[list[Statement]] = [[]]
     heads: list[Statement] = []
