@@ -274,3 +274,11 @@ def test_quorum_cannot_be_forced_on_a_node_that_hears_a_member_of_another_view()
         at 8s cut 1 2; at 8s cut 1 3 until 11s mend 1 3; at 12s votes 1 1; safety 24s""")
     starts = [call for call in trace.entries(Seen.CALL, subject="app") if call.action == "start" and call.begin_s > 9]
     assert [call.node for call in starts] == ["n2"]
+
+
+@pytest.mark.parametrize("fault", ["freeze 1 until 20s thaw 1 stood", "cut 1 -> 2 until 20s mend 1 2"])
+def test_standby_that_both_sides_of_a_split_have_applied_stays_undone(fault: str) -> None:
+    """n1 orders the first command, but n2 never learns that, and sends it again in its next view."""
+    trace = trace_without_findings(f"""nodes=2 two_node=yes resources=vip+app clients=1 setup=init; at 3s standby 2 1 off
+        at 6s {fault}; at 6100ms standby 2 1 on until 18s standby 2 1 off; at 30s power 2; safety 40s""")
+    assert 39 in trace.times(Seen.ADDRESS, node="n1")

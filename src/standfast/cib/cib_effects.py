@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from typing import TypeVar
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.data_record import DataRecord
@@ -212,6 +212,7 @@ ReplicaEffect = Broadcast | AppendToJournal | Rewrite | BackUpDroppedCib | Unsyn
 
 
 KEPT_CONFIGURATION_STATES_MAX = 256
+KEPT_RESENT_CHANGES_MAX = 16
 KEPT_MERGE_BASES_MAX = 4
 KEPT_MERGE_BASES_BYTES_MAX = 2 * 1024 * 1024
 """The maximum total size of the earlier configurations that are kept as common ancestors for a merge after a split brain.
@@ -244,6 +245,21 @@ class MergeBase(Struct, frozen=True, array_like=True):
     configuration: bytes
 
 
+class ResentChange(Struct, frozen=True, array_like=True):
+    """A change that was sent before a synchronization of the members' CIBs, but applied here only after it.
+
+    A node that left may have applied the same change in the old membership, whose synchronization had the id `agreement`.
+    `digest` identifies the configuration that the change produced.
+    """
+
+    agreement: int
+    digest: bytes
+
+    @classmethod
+    def producing(cls, agreement: int, configuration: bytes) -> ResentChange:
+        return cls(agreement, hashlib.sha256(configuration).digest()[:16])
+
+
 EMPTY_STATE = ConfigurationStateId(0, (0, 0, 0))
 """The state of a node that has never been configured. Every other state descends from it."""
 
@@ -259,12 +275,16 @@ class ConfigurationAncestry(Struct, frozen=True):
 
     The XML of a state is kept if the next state has another id, because other nodes can have diverged only at such a point.
 
-    Invariants (`check`): the last state is the current one, each id is listed once, and both lists are bounded. When the lists
+    A change that is under way when the members split may be applied on both sides, under different ids. `resent` lists the
+    newest such changes, so that a merge does not take the other side's copy for a change of its own.
+
+    Invariants (`check`): the last state is the current one, each id is listed once, and all lists are bounded. When the lists
     are full, a common ancestor looks older than it is. A merge then reports more conflicts, but loses nothing.
     """
 
     states: tuple[ConfigurationStateId, ...] = (EMPTY_STATE,)
     forks: tuple[MergeBase, ...] = ()
+    resent: tuple[ResentChange, ...] = ()
 
     @property
     def current_state(self) -> ConfigurationStateId:
@@ -278,11 +298,18 @@ class ConfigurationAncestry(Struct, frozen=True):
         forks = self.forks
         if self.current_state.agreement != state.agreement:
             forks = _trim_kept_merge_bases((*forks, MergeBase(self.current_state, previous_xml)))
-        return ConfigurationAncestry(_history_with_newer_states(self.states, [state]), forks)
+        return structs.replace(self, states=_history_with_newer_states(self.states, [state]), forks=forks)
 
     def with_current_state(self, state: ConfigurationStateId) -> ConfigurationAncestry:
         """Return a copy of this history of configuration states in which `state` is the current state."""
-        return ConfigurationAncestry(_history_with_newer_states(self.states, [state]), self.forks)
+        return structs.replace(self, states=_history_with_newer_states(self.states, [state]))
+
+    def with_resent_change(self, change: ResentChange) -> ConfigurationAncestry:
+        return structs.replace(self, resent=(*self.resent, change)[-KEPT_RESENT_CHANGES_MAX:])
+
+    def has_repeated(self, base: MergeBase) -> bool:
+        """Return True if a resent change has led this configuration through `base`, which is a state of another CIB."""
+        return bool(self.resent) and ResentChange.producing(base.state.agreement, base.configuration) in self.resent
 
     def union(self, other: ConfigurationAncestry) -> ConfigurationAncestry:
         """Return the union of two CIBs' histories of earlier states, for a merge of those CIBs.
@@ -290,7 +317,9 @@ class ConfigurationAncestry(Struct, frozen=True):
         The caller must still add the state that results from the merge.
         """
         forks = sorted(dict.fromkeys((*self.forks, *other.forks)), key=lambda fork: (fork.state.version, fork.state.agreement))
-        return ConfigurationAncestry(_history_with_newer_states(self.states, other.states), _trim_kept_merge_bases(tuple(forks)))
+        resent = tuple(dict.fromkeys((*self.resent, *other.resent)))[-KEPT_RESENT_CHANGES_MAX:]
+        states = _history_with_newer_states(self.states, other.states)
+        return ConfigurationAncestry(states, _trim_kept_merge_bases(tuple(forks)), resent)
 
     def with_states_known_to_peers(
         self, peer_histories: Iterable[tuple[ConfigurationStateId, ...]], current_state: ConfigurationStateId
@@ -305,7 +334,7 @@ class ConfigurationAncestry(Struct, frozen=True):
         for states in peer_histories:
             if states[-1:] != (self.current_state,):
                 others += states
-        return ConfigurationAncestry(_history_with_newer_states(self.states, [*others, current_state]), self.forks)
+        return structs.replace(self, states=_history_with_newer_states(self.states, [*others, current_state]))
 
     def without_saved_configurations(self, current_states: Iterable[ConfigurationStateId]) -> ConfigurationAncestry:
         """Return a copy of this history of configuration states without the saved XML of earlier configurations.
@@ -329,6 +358,7 @@ class ConfigurationAncestry(Struct, frozen=True):
     def check(self) -> None:
         assert len(self.states) <= KEPT_CONFIGURATION_STATES_MAX
         assert len(self.forks) <= KEPT_MERGE_BASES_MAX
+        assert len(self.resent) <= KEPT_RESENT_CHANGES_MAX
         assert len({state.agreement for state in self.states}) == len(self.states)
 
 
@@ -360,10 +390,21 @@ def may_share_ancestor(first_states: Iterable[ConfigurationStateId], second_stat
     return EMPTY_STATE.agreement not in ours | theirs
 
 
-def common_ancestor(first_history: ConfigurationAncestry, second_history: ConfigurationAncestry) -> bytes | None:
-    """Return the XML of the newest known common ancestor of two configurations, or None."""
-    common = [fork for fork in (*first_history.forks, *second_history.forks) if includes_state(first_history.states, fork.state)]
-    common = [fork for fork in common if includes_state(second_history.states, fork.state)]
+def common_ancestor(
+    first_history: ConfigurationAncestry, second_history: ConfigurationAncestry, current: Iterable[MergeBase] = ()
+) -> bytes | None:
+    """Return the XML of the newest known common ancestor of two configurations, or None.
+
+    `current` holds the configurations themselves. One of them is the ancestor if the other has repeated its last change.
+    """
+    histories = (first_history, second_history)
+    candidates = [*first_history.forks, *second_history.forks]
+    candidates += (base for base in current if any(history.has_repeated(base) for history in histories))
+    common = [
+        base
+        for base in candidates
+        if all(includes_state(history.states, base.state) or history.has_repeated(base) for history in histories)
+    ]
     if not common:
         return None
     return max(common, key=lambda fork: (fork.state.version, fork.configuration)).configuration
@@ -466,6 +507,7 @@ class Snapshot(Struct, frozen=True):
 
     xml: bytes
     forks: tuple[MergeBase, ...] = ()
+    resent: tuple[ResentChange, ...] = ()
 
 
 class SnapshotPart(Struct, frozen=True, tag="part"):
@@ -540,6 +582,7 @@ def decode_snapshot(data: bytes) -> Snapshot:
     except DECODE_ERRORS as bad:
         raise Malformed("snapshot", str(bad)[:200]) from None
     _check_range("forks", len(snapshot.forks), KEPT_MERGE_BASES_MAX)
+    _check_range("resent", len(snapshot.resent), KEPT_RESENT_CHANGES_MAX)
     return snapshot
 
 

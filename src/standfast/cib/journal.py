@@ -205,7 +205,8 @@ class JournalPayload(msgspec.Struct, frozen=True):
 
     - `xml`: the CIB. Its status section holds only `Cib.lasting_status`, and is empty in records of 0.7.0 and earlier.
     - `lineage` and `agreed`: the values that rank this CIB against other nodes' CIBs (see cib_effects.Hello).
-    - `past`: the configuration's earlier states. It is None in records written before 0.3.0.
+    - `past`: the configuration's earlier states. It is None in records written before 0.3.0. Releases up to 0.9.0 ignore
+      its list of resent changes.
     - `shared`: the last configuration that this node had in common with each peer. It too is None in those records.
     - `overwritten`: former local CIBs whose changes must still be reapplied. Releases up to 0.3.0 ignore this field.
     - `data_record`: who has missed nothing. Releases up to 0.8.0 ignore this field, and drop it with their first record.

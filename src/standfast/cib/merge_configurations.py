@@ -41,12 +41,13 @@ from standfast.base.cib_values import is_true
 from standfast.cib.element_lookup import tag_name
 from standfast.cib.merge_conflicts import DELETED_VALUE_LABEL
 
-MERGE_RULES_VERSION = 3
+MERGE_RULES_VERSION = 4
 """The version of the rules for merging CIB configurations that have diverged, which each member announces.
 
 Each cluster member computes the merge on its own and must get the same result. Any code change that alters the result for the
 same input therefore needs a new version, which may be used only if every member has announced it.
 """
+MERGE_RULES_WITH_RESENT_CHANGES = 4
 
 RESOURCE_TAGS = frozenset(("primitive", "group", "clone", "master", "bundle"))
 REFERENCE_TAGS = frozenset(("obj_ref", "resource_ref"))

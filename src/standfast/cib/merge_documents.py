@@ -23,7 +23,7 @@ from lxml.etree import _Element as Element
 
 from standfast.cib.cib_diff import make_patchset_between_elements
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
-from standfast.cib.cib_effects import ConfigurationAncestry, common_ancestor, includes_state, may_share_ancestor
+from standfast.cib.cib_effects import ConfigurationAncestry, MergeBase, common_ancestor, includes_state, may_share_ancestor
 from standfast.cib.element_lookup import children_with_id
 from standfast.cib.merge_configurations import (
     Conflict,
@@ -76,8 +76,9 @@ def merge_source_cibs(sources: list[MergeSource]) -> MergedCib:
     cib = first.cib.copy()
     past = first.past
     conflicts: list[ConflictRecord] = []
+    current = [MergeBase(source.past.current_state, compact_xml(source.cib.configuration)) for source in sources]
     for other in sources[1:]:
-        text = common_ancestor(past, other.past)
+        text = common_ancestor(past, other.past, current)
         if other.majority and past is first.past and includes_state(other.past.states, past.current_state):
             # Only `other` has changed since the split, so the first source's configuration is the common ancestor.
             text = compact_xml(cib.configuration)

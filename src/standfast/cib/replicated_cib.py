@@ -63,6 +63,7 @@ from standfast.cib.cib_effects import (
     QuorumChanged,
     ReplicaEffect,
     ReplicaInput,
+    ResentChange,
     Rewrite,
     Snapshot,
     SnapshotPart,
@@ -86,7 +87,7 @@ from standfast.cib.journal import (
     RecoveredRecord,
     num_updates_block_index,
 )
-from standfast.cib.merge_configurations import MERGE_RULES_VERSION
+from standfast.cib.merge_configurations import MERGE_RULES_VERSION, MERGE_RULES_WITH_RESENT_CHANGES
 from standfast.cib.merge_conflicts import KEEP_WINNING_VALUE_COMMAND, ConflictRecord
 from standfast.cib.merge_documents import MergedCib, MergeSource, merge_source_cibs
 from standfast.cib.refusal import CibExitCode
@@ -497,7 +498,9 @@ class ReplicatedCib:
 
     def _broadcast_local_cib(self) -> Effects:
         is_whole = document_choice.all_members_sent_cib_ancestry(self._hellos)
-        packed = encode_snapshot(Snapshot(self.cib.to_compact_xml(), self._past.forks), is_whole=is_whole)
+        rules = min(hello.merge_rules for hello in self._hellos.values())
+        resent = self._past.resent if rules >= MERGE_RULES_WITH_RESENT_CHANGES else ()
+        packed = encode_snapshot(Snapshot(self.cib.to_compact_xml(), self._past.forks, resent), is_whole=is_whole)
         pieces = [packed[at : at + SNAPSHOT_PART_BYTES_MAX] for at in range(0, len(packed), SNAPSHOT_PART_BYTES_MAX)]
         digest = self._hellos[self._local].digest
         return tuple(Broadcast(SnapshotPart(self._view, digest, i, len(pieces), piece)) for i, piece in enumerate(pieces))
@@ -526,7 +529,7 @@ class ReplicatedCib:
         states = self._hellos[sender].past
         names = nodes(document.root)
         past = (
-            ConfigurationAncestry(states, snapshot.forks)
+            ConfigurationAncestry(states, snapshot.forks, snapshot.resent)
             if states
             else initial_history_for_legacy_config(compact_xml(document.configuration))
         )
@@ -588,6 +591,7 @@ class ReplicatedCib:
             self.cib.invalidate_caches(configuration=False)
 
         self._lineage, self._agreed = document_choice.conflict_priority_of_merged_cib(included)
+        previous_agreement = self._agreement
         self._record_sync_in_config_history(included, is_merged=is_merged)
         self._is_live = True
         self.members_without_data_record = tuple(node for node, hello in hellos.items() if hello.data_record is None)
@@ -613,7 +617,7 @@ class ReplicatedCib:
         self._queue.clear()
         self._queue_bytes = 0
         for change in waiting:
-            effects.extend(self._apply_change(change))
+            effects.extend(self._apply_change(change, sent_in_agreement=previous_agreement))
         return tuple(effects)
 
     def _record_sync_in_config_history(self, included_hellos: tuple[Hello, ...], *, is_merged: bool) -> None:
@@ -702,8 +706,11 @@ class ReplicatedCib:
         self._queue_bytes += len(event.data)
         return ()
 
-    def _apply_change(self, change: ChangeDelivered) -> Effects:
-        """Apply the next change in the total order, unless it is a duplicate."""
+    def _apply_change(self, change: ChangeDelivered, sent_in_agreement: int | None = None) -> Effects:
+        """Apply the next change in the total order, unless it is a duplicate.
+
+        For a change that has waited for a synchronization, `sent_in_agreement` is the id of the synchronization before that.
+        """
         before = self._taken.get(change.sender)
         session = self._hellos[change.sender].session if change.sender in self._hellos else 0
         if before is not None and before.session == session and change.number <= before.number:
@@ -728,6 +735,9 @@ class ReplicatedCib:
             self._past = self._past.extended_with_change(
                 ConfigurationStateId(self._agreement, _version_numbers(outcome.after)), text
             )
+            if sent_in_agreement is not None:
+                resent = ResentChange.producing(sent_in_agreement, compact_xml(self.cib.configuration))
+                self._past = self._past.with_resent_change(resent)
         is_due = (
             outcome.has_configuration_changes
             or num_updates_block_index(outcome.before) != num_updates_block_index(outcome.after)
