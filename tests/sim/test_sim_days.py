@@ -282,3 +282,9 @@ def test_standby_that_both_sides_of_a_split_have_applied_stays_undone(fault: str
     trace = trace_without_findings(f"""nodes=2 two_node=yes resources=vip+app clients=1 setup=init; at 3s standby 2 1 off
         at 6s {fault}; at 6100ms standby 2 1 on until 18s standby 2 1 off; at 30s power 2; safety 40s""")
     assert 39 in trace.times(Seen.ADDRESS, node="n1")
+
+
+def test_killed_node_is_fenced_as_soon_as_its_new_manager_refuses_to_start() -> None:
+    """From seed 30300287. The supervisor then stops the node, so no manager will ever say what still runs there."""
+    trace = trace_without_findings("nodes=3 fencing=yes; at 4s disk 3 eio; at 5s kill 3 until 5800ms start 3; safety 9s")
+    assert [(each.node, each.begin_s < 7) for each in trace.entries(Seen.FENCING)] == [("n3", True)]

@@ -9,6 +9,7 @@ from functools import partial
 from typing import cast
 
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.controller import node_effects as fx
 from standfast.engine.embedded.engine_settings import EngineConfig, EngineTimeouts
@@ -350,6 +351,11 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         if machine.is_wanted and machine.node is None and self.hosts[node].is_up:
             self.recorder.event(Seen.STOP_WITHOUT_MANAGER, node)
         super().stop(node)
+
+    def on_manager_exit(self, node: NodeId, exit_code: int) -> None:
+        if exit_code == EXIT_CONFIG:  # The manager refuses to start, so the supervisor stops the node.
+            self.recorder.event(Seen.STOP_WITHOUT_MANAGER, node)
+        super().on_manager_exit(node, exit_code)
 
     def kill_manager(self, node: NodeId) -> None:
         self._record_interrupted_shutdown(node)
