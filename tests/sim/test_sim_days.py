@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.cib import replicated_cib
 from tests.checker.trace import Seen
 from tests.sim.runs.__main__ import plan_of
 from tests.sim.runs.choose_day import choose_day
@@ -276,12 +277,26 @@ def test_quorum_cannot_be_forced_on_a_node_that_hears_a_member_of_another_view()
     assert [call.node for call in starts] == ["n2"]
 
 
-@pytest.mark.parametrize("fault", ["freeze 1 until 20s thaw 1 stood", "cut 1 -> 2 until 20s mend 1 2"])
-def test_standby_that_both_sides_of_a_split_have_applied_stays_undone(fault: str) -> None:
-    """n1 orders the first command, but n2 never learns that, and sends it again in its next view."""
-    trace = trace_without_findings(f"""nodes=2 two_node=yes resources=vip+app clients=1 setup=init; at 3s standby 2 1 off
-        at 6s {fault}; at 6100ms standby 2 1 on until 18s standby 2 1 off; at 30s power 2; safety 40s""")
+STANDBY_AT_A_SPLIT = """nodes=2 two_node=yes resources=vip+app clients=1 setup=init; at 3s standby 2 1 off
+    at 6100ms standby 2 1 on until 14s standby 2 1 off; at 30s power 2; safety 40s"""
+"""With a fault at 6 s, n1 orders the standby, but n2 never learns that, and sends it again in its next view."""
+ONE_WAY_CUT = "at 6s cut 1 -> 2 until 20s mend 1 2"
+
+
+@pytest.mark.parametrize(
+    "faults",
+    ["at 6s freeze 1 until 20s thaw 1 stood", ONE_WAY_CUT, f"{ONE_WAY_CUT}; at 16s kill-manager 1; at 16s kill-manager 2"],
+)
+def test_standby_that_both_sides_of_a_split_have_applied_stays_undone(faults: str) -> None:
+    trace = trace_without_findings(f"{STANDBY_AT_A_SPLIT}; {faults}")
     assert 39 in trace.times(Seen.ADDRESS, node="n1")
+
+
+def test_merge_beside_the_last_release_follows_the_rules_of_that_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every member computes the merge itself, so a better rule on one of them would leave them with different CIBs."""
+    monkeypatch.setattr(replicated_cib, "MERGE_RULES_VERSION", 3)
+    trace = trace_without_findings(f"{STANDBY_AT_A_SPLIT}; {ONE_WAY_CUT}")
+    assert 39 not in trace.times(Seen.ADDRESS, node="n1")
 
 
 def test_killed_node_is_fenced_as_soon_as_its_new_manager_refuses_to_start() -> None:
