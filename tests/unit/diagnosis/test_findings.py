@@ -168,3 +168,16 @@ def test_silent_node_is_not_taken_to_be_off(votes_needed: int, may_run_twice: bo
     (offline,) = find_problems(Facts(status_reply_for_cib(root), {"quorum": {"votes_needed": votes_needed}}, lambda: root))
     assert "the network between the hosts is cut" in offline.advice.first
     assert ("split brain" in offline.advice.first) is may_run_twice
+
+
+REFUSED_PROBE = f"""<lrm_resource {WEB}><lrm_rsc_op id="web_last_0" operation_key="web_monitor_0" operation="monitor"
+ transition-key="1:1:7:x" transition-magic="0:5;1:1:7:x" call-id="2" rc-code="5" op-status="0" interval="0"
+ last-rc-change="1700000000" exit-reason="{{reason}}"/></lrm_resource>"""
+
+
+@pytest.mark.parametrize("reason", ["You must set meta parameter notify=true", ""])
+def test_probe_that_returns_not_installed_is_blamed_on_a_missing_program_only_if_it_gives_no_reason(reason: str) -> None:
+    root = etree.fromstring(CIB.format(resources=f"<primitive {WEB}/>", history=REFUSED_PROBE.format(reason=reason)))
+    said = " ".join(each.as_one_line() for each in find_problems(Facts(status_reply_for_cib(root), None, lambda: root)))
+    assert reason in said
+    assert ("install" in said) is not bool(reason)

@@ -306,7 +306,7 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
         bound = "a failed start counts as INFINITY" if count >= INFINITY else f"migration-threshold {limit}"
         what = f"is banned because {rsc.id} failed there {format_fail_count(count)} ({bound})"
     elif source == "masked-probe-failure":
-        what = f"is banned because {rsc.id} is not installed or not configured there"
+        what = f"is banned because the probe of {rsc.id} has found that it cannot run there"
     elif source == "fatal-error":
         what = f"every node is banned because {rsc.id} failed on {node.name} in a way that no node can cure{said}"
         return cause_for_cleanup("why.failed", what, rsc, last)

@@ -547,7 +547,7 @@ class Advisor:
             advice = Advice(first, (f"crm resource param {rsc.xml_id} delete nic", cleanup))
         elif nic and nic in reason:
             advice = Advice(f"create {nic} on {nodes}", (cleanup,))
-        elif entry.status == NOT_INSTALLED or (entry.rc == RC_NOT_INSTALLED and entry.task == "monitor"):
+        elif entry.status == NOT_INSTALLED or (entry.rc == RC_NOT_INSTALLED and entry.task == "monitor" and not reason):
             origin = _where_to_get_agent(rsc) if entry.status == NOT_INSTALLED else ""
             advice = Advice(f"install what {rsc.xml_id} needs on {nodes}{origin}", (cleanup,))
         elif repair := next((text for error, text in _REPAIR_BY_SYSTEM_ERROR.items() if error in reason.lower()), ""):
@@ -562,7 +562,7 @@ class Advisor:
             )
             edit = suggested_changes.combine_edits(suggested_changes.ban(top, node), edit)
         # Any other failure gets general advice.
-        # That includes a start that returned "not installed", because a bad configuration file can cause that code too.
+        # That includes the code "not installed" from a start or with a reason, because agents also return it for a bad setting.
         else:
             advice = Advice(f"repair what made {rsc.xml_id} fail on {nodes}{log}", (cleanup,))
         return _RemedyStep(RemedyInvasiveness.BY_HAND, advice, edit, is_retry=True)
@@ -659,7 +659,7 @@ def _where_to_read_more(rsc: Resource, exit_reason: str) -> str:
     if rsc.agent[0] == "systemd":
         return f" (journalctl -u {quoted(rsc.agent[2])} there shows its log)"
     if exit_reason:
-        return " (an agent sees only symptoms: the service's own log there, or its start by hand, may show more)"
+        return " (its message may say how; otherwise the service's own log there, or its start by hand, may show more)"
     if rsc.agent[0] == "ocf":
         return f" (its agent gave no reason; crm resource trace {rsc.xml_id} records the steps of its next attempt)"
     return f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"

@@ -158,6 +158,8 @@ def monitor_results(facts: Facts) -> Iterator[Finding]:
             elif op.rc == NOT_INSTALLED_RC or op.status == NOT_INSTALLED_STATUS:
                 if facts.advisor and not facts.advisor.is_banned_from_node(name, node):
                     cause = f"the agent {agents[name]}, or a program that it needs, is not installed on {node}"
+                    if op.exit_reason and op.status != NOT_INSTALLED_STATUS:  # Agents also return this code for a bad setting.
+                        cause = f"the probe of {name} failed on {node}"
                     state, advice = f"{name} cannot run there", facts.advisor.advise_on_failure(name)
                     yield Finding("resource.not-installed", state, advice, cause, op.exit_reason or "", name, node)
             elif op.resource in started_at_boot and _may_start_at_boot(facts, agents[name], node):
