@@ -1,6 +1,7 @@
 """Finds services that run away from the only failover IP, with no group or colocation to tie them to it.
 
-That is a common mistake in a first configuration, but it may be intended. `crm doctor` therefore only gives a hint.
+That is a common mistake in a first configuration, but it may be intended. `crm doctor` therefore only gives a hint, unless
+the address leads to a replica and nothing else uses the primary.
 """
 
 from __future__ import annotations
@@ -11,8 +12,11 @@ from typing import NamedTuple
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.quoting import shell_quote_and_join
-from standfast.compat.status_text_resources import all_primitives
+from standfast.compat.status_text_resources import all_primitives, is_promotable
 from standfast.crm_language.configuration import Configuration, referenced_resource_ids
+from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.findings.under_way import PROMOTED_ROLE_NAMES
 
 _AGENTS_WITHOUT_CLIENTS = ("remote", "ping", "ClusterMon", "MailTo", "SysInfo", "VirtualDomain", "check")
 """The agents whose resources nobody reaches through a failover IP."""
@@ -34,10 +38,9 @@ class StrayService(NamedTuple):
 
 
 def stray_services(configuration: Configuration, situation: ObservedClusterState) -> Iterator[StrayService]:
-    addresses = [each for each in all_primitives(situation.resources) if each.agent.rpartition(":")[2] in ADDRESS_AGENTS]
-    if len(addresses) != 1 or len(addresses[0].nodes) != 1:
+    if (only := _only_address(situation)) is None:
         return
-    address, (holder,) = addresses[0].id, addresses[0].nodes
+    address, holder = only
     tied = tied_resource_ids(configuration, address)
     members = {node.name for node in situation.nodes if node.kind == "member"}
     for resource in situation.resources:
@@ -46,6 +49,40 @@ def stray_services(configuration: Configuration, situation: ObservedClusterState
         nodes = [node for each in all_primitives([resource]) if _has_clients(each) for node in each.nodes]
         if nodes and holder not in nodes and nodes[0] in members:
             yield StrayService(resource.id, nodes[0], address, holder)
+
+
+def stray_primaries(configuration: Configuration, situation: ObservedClusterState) -> Iterator[Finding]:
+    """Yield a finding if the only failover IP is on a replica, and neither it nor the primary is tied to anything."""
+    if (only := _only_address(situation)) is None:
+        return
+    address, holder = only
+    for clone in filter(is_promotable, situation.resources):
+        instances = all_primitives([clone])
+        primaries = [node for each in instances if each.role in PROMOTED_ROLE_NAMES for node in each.nodes]
+        if not primaries or holder in primaries or all(holder not in each.nodes for each in instances):
+            continue
+        if tied_resource_ids(configuration, address) != {address} or _is_colocated(configuration, clone.id):
+            continue
+        words = (f"{address}-with-{clone.id}", "inf:", address, f"{clone.id}:Promoted")
+        advice = Advice(
+            f"keep {address} with the primary. If it is not meant for that, write 0: instead of inf:, which moves nothing",
+            (f"crm configure colocation {shell_quote_and_join(words)}",),
+            f"{address} follows the primary from now on",
+            interrupts=(address,),
+        )
+        state = f"{address} leads to the replica on {holder}, but the primary of {clone.id} is on {primaries[0]}"
+        yield Finding("address.away-from-primary", state, advice, f"no colocation ties {address} to {clone.id}", resource=address)
+
+
+def _only_address(situation: ObservedClusterState) -> tuple[str, str] | None:
+    """Return the id and the holder of the failover IP, or None unless there is exactly one, and it runs once."""
+    addresses = [each for each in all_primitives(situation.resources) if each.agent.rpartition(":")[2] in ADDRESS_AGENTS]
+    return (addresses[0].id, addresses[0].nodes[0]) if len(addresses) == 1 and len(addresses[0].nodes) == 1 else None
+
+
+def _is_colocated(configuration: Configuration, resource: str) -> bool:
+    colocations = configuration.configuration.iterfind("constraints/rsc_colocation")
+    return any(resource in referenced_resource_ids(each) for each in colocations)
 
 
 def _has_clients(primitive: ResourceStatus) -> bool:

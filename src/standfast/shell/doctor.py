@@ -40,7 +40,7 @@ from standfast.diagnosis.findings.unanswered_addresses import UNANSWERED_CODE
 from standfast.diagnosis.findings.units import BOOT_CODE, UNSUPERVISED_CODE
 from standfast.diagnosis.findings.witness import describe_own_vote, nodes_without_vote
 from standfast.diagnosis.lone_boot_advice import LONE_BOOT_CODE, OLD_DATA_CODE
-from standfast.diagnosis.stray_services import StrayService, stray_services
+from standfast.diagnosis.stray_services import StrayService, stray_primaries, stray_services
 from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
 from standfast.host.address_networks import OFF_LINK_CODE, RENTED_CODE
 from standfast.host.host_interfaces import local_link_problems
@@ -153,6 +153,11 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     errors = [each for each in reports if each.severity is Severity.ERROR or each.code == NO_FENCING_CODE]
     under_way = changes_under_way(found, situation)
     found = with_output(session, [each for each in found if not each.under_way], situation)
+    strays: list[StrayService] = []
+    if not session.cluster.is_cib_partial:  # ACLs may hide the constraint that ties a service to the address.
+        strays = list(stray_services(configuration, situation))
+        # A replica that connects to the address cannot replicate either, so this cause comes before its findings.
+        found = [*stray_primaries(configuration, situation), *found]
     for fault in map(finding_of, errors):
         if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE:
             found = with_own_fault_first(fault._replace(advice=Advice(f"{fault.advice.first}. {RESTART_AFTER_EDIT}")), found)
@@ -167,8 +172,6 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         summary = _summarize_findings(found)
     else:
         summary = under_way[0] if under_way else _summarize_calm_cluster(situation, stopped, notes)
-    # ACLs may hide the constraint that ties a service to the address.
-    strays = [] if session.cluster.is_cib_partial else list(stray_services(configuration, situation))
     engine = engine_status()
     silence = describe_tolerated_silence(engine, session.cluster.cib()) if engine else ""
     return Diagnosis(

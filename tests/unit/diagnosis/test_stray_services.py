@@ -66,3 +66,39 @@ def test_hint_leaves_the_exit_code_alone_and_its_command_ends_it(cib: Path, caps
 def test_only_an_untied_service_gets_a_hint(cib: Path, capsys: pytest.CaptureFixture[str], text: str, hinted: list[str]) -> None:
     configure(cib, APART + text)
     assert [hint["resource"] for hint in diagnose(cib, capsys)["hints"]] == hinted
+
+
+PRIMARY_APART = """primitive db ocf:pacemaker:Stateful
+clone dbs db meta promotable=true
+location here ha-vip 500: test-node-1
+location there dbs rule $role=Promoted 100: #uname eq test-node-2
+"""
+
+
+def untied_primaries(cib: Path, capsys: pytest.CaptureFixture[str]) -> list[dict]:
+    problems = diagnose(cib, capsys)["problems"]
+    return [each for each in problems if each["findings"][0]["code"] == "address.away-from-primary"]
+
+
+@pytest.mark.parametrize("score", ["inf:", "0:"])
+def test_untied_address_on_a_replica_is_a_problem_that_either_colocation_ends(
+    cib: Path, capsys: pytest.CaptureFixture[str], score: str
+) -> None:
+    configure(cib, PRIMARY_APART)
+    (problem,) = untied_primaries(cib, capsys)
+    assert problem["commands"] == ["crm configure colocation ha-vip-with-dbs inf: ha-vip dbs:Promoted"]
+    assert crm(shlex.split(problem["commands"][0].replace("inf:", score))[1:]) == 0
+    assert untied_primaries(cib, capsys) == []
+
+
+@pytest.mark.parametrize(
+    "tie",
+    [
+        "colocation reads inf: ha-vip dbs:Unpromoted",
+        "primitive web Dummy\ngroup shop ha-vip web",
+        "primitive disk Dummy\ncolocation mounted inf: disk dbs:Promoted",
+    ],
+)
+def test_address_on_a_replica_is_no_problem_if_either_has_a_tie(cib: Path, capsys: pytest.CaptureFixture[str], tie: str) -> None:
+    configure(cib, PRIMARY_APART + tie)
+    assert untied_primaries(cib, capsys) == []
