@@ -7,7 +7,7 @@ corosync.conf has no name for it, so this module substitutes the cluster's node 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus
@@ -107,7 +107,7 @@ def partition_causes(status: StatusReply, engine: EngineFacts) -> Iterator[Parti
         ids, nodes = tuple(hosts.values()), tuple(sorted(names.get(node) or host for host, node in hosts.items()))
         who = english_list(nodes)
         if kind == "links.other-key":
-            advice = _advice_to_copy_file(engine.key_file, hosts, is_quorate=status["quorate"])
+            advice = _advice_to_copy_file(engine.key_file, hosts, engine, is_quorate=status["quorate"])
             cause = f"the authkey of {who} differs from that of {here}"
             yield PartitionCause(ids, nodes, cause, "", advice)
         elif kind == "route":
@@ -120,7 +120,8 @@ def partition_causes(status: StatusReply, engine: EngineFacts) -> Iterator[Parti
         elif kind == "port":
             cause = f"the port (mcastport) in corosync.conf of {who} differs from that of {here}"
             why = f"it is {english_list(sorted({str(sent_to[host]) for host in hosts}))} there and {port} here"
-            yield PartitionCause(ids, nodes, cause, why, _advice_to_copy_file(CONF_FILE, hosts, is_quorate=status["quorate"]))
+            advice = _advice_to_copy_file(CONF_FILE, hosts, engine, is_quorate=status["quorate"])
+            yield PartitionCause(ids, nodes, cause, why, advice)
         elif kind == "firewall":
             cause = f"the firewall of {here} drops UDP port {port} ({english_list(wire.dropped)})"
             yield PartitionCause(ids, nodes, cause, "", _advice_to_open_firewall_port(wire.openings, port))
@@ -149,23 +150,29 @@ def _advice_to_open_firewall_port(commands: Sequence[str], port: object) -> Advi
     return Advice(commands=tuple(commands), outcome=outcome)
 
 
-def _advice_to_copy_file(file: str, hosts: Collection[str], *, is_quorate: bool) -> Advice:
+def _advice_to_copy_file(file: str, hosts: Mapping[str, str], engine: EngineFacts, *, is_quorate: bool) -> Advice:
     """Return the advice to copy `file` from the partition with quorum to the nodes without quorum.
 
-    `hosts` are the addresses of the nodes whose file differs from the local one.
+    `hosts` has the ids of the nodes whose file differs from the local one, by address.
+
+    Both sides may have quorum, or neither, and then they advise opposite directions. This node cannot see that. So the larger
+    side, or else the one with the lowest id, is the source in case of doubt, and advice to the contrary defers to the other side.
     """
+    own, others = {engine.local, *(peer.node for peer in engine.peers if peer.member)}, {*map(int, hosts.values())}
+    is_source_in_doubt = (-len(own), min(own)) < (-len(others), min(others))
+    first = ""
+    if is_source_in_doubt != is_quorate:
+        first = f"run crm doctor on {next(iter(hosts))} too. If it advises copying in the other direction, follow only that"
     outcome = "the nodes meet again; services that run on a restarted node stop there"
     places = {host: f"[{host}]:{file}" if ":" in host else f"{host}:{file}" for host in hosts}
     if not is_quorate:
-        return Advice(
-            commands=(f"scp -p {quoted(next(iter(places.values())))} {quoted(file)}", "crm cluster restart"), outcome=outcome
-        )
+        return Advice(first, (f"scp -p {quoted(next(iter(places.values())))} {quoted(file)}", "crm cluster restart"), outcome)
     commands = [
         each
         for host, place in places.items()
         for each in (f"scp -p {quoted(file)} {quoted(place)}", f"ssh {quoted(host)} crm cluster restart")
     ]
-    return Advice(commands=tuple(commands), outcome=outcome)
+    return Advice(first, tuple(commands), outcome)
 
 
 def failed_fencings(status: StatusReply, *, is_unfencing: bool = False) -> dict[str, str]:

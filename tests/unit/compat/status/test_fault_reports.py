@@ -92,3 +92,18 @@ def test_missing_route_is_not_blamed_on_a_firewall() -> None:
     (found,) = partition_causes(status, EngineFacts.from_json({"local": 7, "peers": peers, "faults": faults, "wire": wire}))
     assert found.cause == "one has no route to two"
     assert not found.advice.commands
+
+
+@pytest.mark.parametrize("code", ["links.left", "links.other-key"])
+@pytest.mark.parametrize("is_quorate", [True, False])
+def test_pair_that_quorum_does_not_decide_is_told_to_keep_the_file_of_the_first_node(code: str, is_quorate: bool) -> None:
+    sources = set()
+    for local, other in ((1, 2), (2, 1)):
+        status = {"local_node": f"n{local}", "quorate": is_quorate, "situation": {"nodes": []}}
+        peers = [{"node": local, "member": True}, {"node": other, "links": [[f"192.0.2.{other}", False]]}]
+        wire = {"port": 5400 + local, "sent_to": {f"192.0.2.{other}": 5400 + other}}
+        engine = {"local": local, "peers": peers, "faults": [{"node": other, "code": code}], "wire": wire}
+        (found,) = partition_causes(status, EngineFacts.from_json(engine))
+        if "follow only that" not in found.advice.first:
+            sources.add(other if found.advice.commands[0].startswith("scp -p 192") else local)
+    assert sources == {1}
