@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -24,6 +25,7 @@ REPEATED_END_CHARS = 24
 """Two lines count as one message if their endings match for this length. A log and the terminal give it different prefixes."""
 FETCHED_OUTPUTS_MAX = 4
 """Doctor asks for the output of this many findings. Each request may wait seconds for a node that hangs."""
+_SAYS_MISSING = re.compile(r"no such|not found|n.t exist|n.t find|missing", re.IGNORECASE)
 
 
 def show_failure_output(session: CommandContext, resource: str, nodes: Sequence[str]) -> bool:
@@ -62,14 +64,16 @@ def with_output(session: CommandContext, findings: Sequence[Finding], situation:
         if failure is not None and (output := kept.get(failure)):
             lines = finding.output or _telling_lines(output["lines"], failure)
             finding = finding._replace(output=(*lines, *log_excerpts(output, lines)))  # noqa: PLW2901
-        if failure is not None and (repair := _repair_of_default_paths(session, failure, finding.output)):
+        if failure is not None and (repair := _repair_of_default_paths(session, failure, finding.output, situation)):
             rest = f". Otherwise {finding.advice.first}" if finding.advice.first else ""
             better.setdefault(finding.advice, finding.advice._replace(first=repair + rest))
         completed.append(finding)
     return with_advice_replaced(completed, better)
 
 
-def _repair_of_default_paths(session: CommandContext, failure: OperationStatus, output: Sequence[str]) -> str:
+def _repair_of_default_paths(
+    session: CommandContext, failure: OperationStatus, output: Sequence[str], situation: ObservedClusterState
+) -> str:
     """Return advice if the failure names a missing path that nobody has configured. Agents have Red Hat's paths as defaults."""
     name, said = failure.resource.partition(":")[0], " ".join((failure.exit_reason or "", *output))
     found = session.cluster.cib().xpath("configuration/resources//primitive[@id=$name]", name=name) if "/" in said else []
@@ -77,11 +81,21 @@ def _repair_of_default_paths(session: CommandContext, failure: OperationStatus, 
         return ""
     given = parameters_of(found[0])
     defaults = {each.name: each.default for each in metadata.parameters if each.default and each.name not in given}
+    here = session.cluster.status()["local_node"]
+    has_failed_here = any((each.resource.partition(":")[0], each.node) == (name, here) for each in situation.failures)
+
+    def is_missing(path: str) -> bool:
+        if has_failed_here:
+            return not os.path.lexists(path)
+        # This host's files say nothing about the host that failed, so only the service's own words count.
+        return any(is_named(path, line) and _SAYS_MISSING.search(line) for line in (failure.exit_reason or "", *output))
+
+    lacks = "this host lacks it" if has_failed_here else f"{failure.node} seems to lack it"
     return ". ".join(
-        f"{path} is only the agent's default, and this host lacks it: create it on every node, or name the right one with"
+        f"{path} is only the agent's default, and {lacks}: create it on every node, or name the right one with"
         f" crm resource param {quoted(name)} set {quoted(parameter)} PATH"
         for parameter, path in defaults.items()
-        if path.startswith("/") and is_named(path, said) and not os.path.lexists(path)
+        if path.startswith("/") and is_named(path, said) and is_missing(path)
     )
 
 

@@ -606,6 +606,19 @@ def test_missing_path_that_is_only_the_default_of_the_agent_is_traced_to_its_par
     assert "/no/log" not in problem["first"]
 
 
+@pytest.mark.parametrize(
+    ("complaint", "is_named"), [("/usr: No such file or directory", True), ("syntax error in /no/such/file", False)]
+)
+def test_default_path_on_another_host_is_judged_by_the_complaint_and_not_by_this_host(
+    monkeypatch: pytest.MonkeyPatch, complaint: str, is_named: bool
+) -> None:
+    defaults = (Parameter("data", default="/usr"), Parameter("settings", default="/no/such/file"))
+    monkeypatch.setattr(failure_output, "cached_metadata", lambda *_: AgentMetadata("Service", parameters=defaults))
+    cluster = crm_cluster(PAIR, service("web"), "location away web -inf: n1", nodes=2, parts=[BindsToTheAddress(complaint)])
+    cluster.run(2)
+    assert ("only the agent's default" in cluster.shell.crm("n1", "doctor")[2]) is is_named
+
+
 def test_outage_without_quorum_names_the_lost_third_vote_first(monkeypatch: pytest.MonkeyPatch) -> None:
     device = {"model": "net", "host": "10.0.0.3", "port": 5403, "state": "Connect failed", "fault": "No route to host"}
     monkeypatch.setattr(
