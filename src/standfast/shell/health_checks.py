@@ -35,7 +35,7 @@ from standfast.diagnosis.fault_reports import absent_node_ids_by_address
 from standfast.diagnosis.findings.checks import without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
-from standfast.diagnosis.findings.network import LOST_DEVICE_CODE, with_lost_device_as_cause
+from standfast.diagnosis.findings.network import LOST_DEVICE_CODE, advice_for_lost_qnetd, with_lost_third_vote_as_cause
 from standfast.diagnosis.findings.nodes import members_to_ping
 from standfast.diagnosis.findings.roll import stopped_roll
 from standfast.diagnosis.findings.unanswered_addresses import unanswered_address_findings
@@ -98,10 +98,7 @@ def _lost_quorum_device(host: HostFacts) -> Iterator[Finding | Report]:
 
         yield from connection_problems(host.session, host.engine)
     elif device.get("fault"):
-        # A firewall that rejects looks like a server that does not run, or like a host that is off.
-        advice = Advice(
-            f"make sure that corosync-qnetd runs on {device['host']}, and that no firewall closes its TCP port {device['port']}"
-        )
+        advice = advice_for_lost_qnetd(device["host"], device["port"], device["fault"])
         yield Finding(LOST_DEVICE_CODE, qdevice_summary_line(device), advice)
 
 
@@ -222,7 +219,7 @@ def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) ->
     results = [result for host_check in HOST_CHECKS for result in host_check(host)]
     findings += [each for each in results if isinstance(each, Finding)]
     if not status["quorate"]:
-        findings = with_lost_device_as_cause(findings)
+        findings = with_lost_third_vote_as_cause(findings, EngineFacts.from_json(engine))
     for disk in database_disk_faults(host.configuration.root, status["local_node"]):
         findings = with_full_disk_first(disk, findings)
     reports = [

@@ -12,8 +12,10 @@ import pytest
 from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.cluster_events import OperationFinished, TransitionChanged
 from standfast.base.cluster_status import OperationStatus
-from standfast.diagnosis.findings import operations, witness
+from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.findings import network, operations, witness
 from standfast.diagnosis.findings.facts import Facts
+from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.diagnosis.readiness_faults import listener_faults, unbindable_port_faults
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import Listener, PortResult, ResourceResult
@@ -63,6 +65,34 @@ def test_loser_of_a_split_does_not_call_the_witness_offline(is_heard: bool) -> N
     assert "does not vote for this node" in said
     assert "offline" not in said
     assert "remove" not in said
+
+
+@pytest.mark.parametrize("is_heard", [True, False])
+def test_outage_without_quorum_names_the_witness_and_advises_starting_a_silent_one(is_heard: bool) -> None:
+    third = {"node": 3, "name": "third", "is_witness": True, "links": [("192.0.2.3", is_heard)]}
+    facts = Facts({}, {"local": 1, "peers": [{"node": 1, "member": True}, {"node": 2}, third], "quorum": {"quorate": False}})
+    advice = Advice("make sure that n2 is up", absent_nodes=frozenset({"n2"}))
+    outage = Finding("service.down", "web is not running", advice, "this partition has no quorum", impact=Impact.OUTAGE)
+    first, _ = network.with_lost_third_vote_as_cause([outage, *witness.lost_witness(facts)], facts.engine)
+    assert "the witness third" in first.cause
+    assert first.advice.first.startswith("make sure that the cluster runs on third") is not is_heard
+
+
+@pytest.mark.parametrize(
+    ("fault", "advice"),
+    [
+        ("Connection refused", "no firewall closes its TCP port 5403"),
+        ("it cannot be reached", "no firewall closes its TCP port 5403"),
+        ("TLS: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed", "create the certificates"),
+        ("no certificate in /etc/corosync/qdevice/net/nssdb: there is no certificate database", "create the certificates"),
+        ("it does not encrypt, and TLS is required or this node has a certificate", "quorum.device.net.tls"),
+        ("it refuses: other tie breaker", "journalctl"),
+    ],
+)
+def test_firewall_is_blamed_only_if_qnetd_does_not_answer(fault: str, advice: str) -> None:
+    said = network.advice_for_lost_qnetd("192.0.2.3", 5403, fault).first
+    assert advice in said
+    assert ("firewall" in said) is ("firewall" in advice)
 
 
 @pytest.mark.parametrize(("last_change_s", "blamed"), [(50, {"web"}), (100, set()), (110, set())])

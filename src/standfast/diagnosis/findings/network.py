@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 
+from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.explanation import NON_CLUSTER_HOST_NOTE, Advice
 from standfast.diagnosis.fault_reports import (
     RUNS_WITHOUT_QUORUM_TEXT,
@@ -16,7 +18,7 @@ from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact, with_advice_replaced
 from standfast.diagnosis.findings.links import advice_for_isolation
 from standfast.diagnosis.findings.nodes import ABSENCE_CODES
-from standfast.diagnosis.findings.witness import is_witness_with_others
+from standfast.diagnosis.findings.witness import LOST_WITNESS_CODE, is_witness_with_others
 
 PARTITION_CODE = "links.partition"
 NO_QUORUM_CODE = "quorum.none"
@@ -81,9 +83,22 @@ def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Fi
     return [fault._replace(impact=impact), *symptoms, *(each for each in findings if not is_symptom(each))]
 
 
-def with_lost_device_as_cause(findings: Sequence[Finding]) -> list[Finding]:
-    """Name a lost quorum device in each outage that waits for absent nodes, because its vote could restore quorum too."""
-    device = next((each for each in findings if each.code == LOST_DEVICE_CODE), None)
+def advice_for_lost_qnetd(host: str, port: int, fault: str) -> Advice:
+    """Return the advice for the engine's `fault` with corosync-qnetd. A server that has answered is behind no firewall."""
+    if re.search("TLS|certificate", fault):
+        return Advice(
+            "create the certificates with corosync-qdevice-net-certutil (docs/third-vote.md), and make sure that"
+            f" quorum.device.net.tls matches the option -s of corosync-qnetd on {host}"
+        )
+    if fault.startswith("it refuses"):
+        return Advice("correct the setting that the server refuses, which journalctl -u standfast-engine names")
+    # A firewall that rejects looks like a server that does not run, or like a host that is off.
+    return Advice(f"make sure that corosync-qnetd runs on {host}, and that no firewall closes its TCP port {port}")
+
+
+def with_lost_third_vote_as_cause(findings: Sequence[Finding], engine: EngineFacts) -> list[Finding]:
+    """Name a lost witness or quorum device in each outage that waits for absent nodes. Its vote could restore quorum too."""
+    device = next((each for each in findings if each.code in (LOST_DEVICE_CODE, LOST_WITNESS_CODE)), None)
     waiting = [each for each in findings if each.is_outage and each.advice.absent_nodes]
     if device is None or not waiting:
         return list(findings)
@@ -91,7 +106,12 @@ def with_lost_device_as_cause(findings: Sequence[Finding]) -> list[Finding]:
         each._replace(cause=f"{each.cause}; the third vote is missing: {device.state}") if each in waiting else each
         for each in findings
     ]
-    way = f"{device.advice.first}; its vote may be enough. Otherwise"
+    if any(witness.is_heard for witness in engine.witnesses):
+        return found  # The witness runs and withholds its vote, so there is nothing to repair there.
+    repair = device.advice.first
+    if device.code == LOST_WITNESS_CODE:
+        repair = f"make sure that the cluster runs on {device.node}, and that this node reaches it"
+    way = f"{repair}; its vote may be enough. Otherwise"
     return with_advice_replaced(
         found, {each.advice: each.advice._replace(first=f"{way} {each.advice.first}") for each in waiting}
     )
