@@ -15,6 +15,7 @@ from standfast.cli import manager_client
 from standfast.client.daemon_connection import refusal
 from standfast.controller.exchange.resource_log import unreadable_log_error
 from standfast.shell.command_files import run_commands_in_text
+from standfast.shell.hosts import unit_checks
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
@@ -51,7 +52,9 @@ class Shell:
         """Run a crm command on `node`. Return whether it succeeded, its custom exit code, and all its output."""
         said = io.StringIO()
         session = self._session(node, said, is_forced=is_forced)
-        return session.run_command_line(words), session.custom_exit_code, said.getvalue()
+        # No simulated host runs readiness tests, so doctor must not wait for the first ones.
+        with mock.patch.object(unit_checks, "untested_members", return_value=[]):
+            return session.run_command_line(words), session.custom_exit_code, said.getvalue()
 
     def force(self, line: str, *, succeeds: bool | None = True) -> str:
         """Run `crm --force LINE`, wait a second, and return the output. With `succeeds=None`, it may succeed or fail."""

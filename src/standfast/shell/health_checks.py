@@ -207,7 +207,7 @@ def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) ->
     silent_managers = _silent_managers(session)
     members = (peer for peer in EngineFacts.from_json(engine_status()).peers if peer.member and peer.links)
     if not silent_managers and all(peer.is_heard for peer in members):  # Otherwise the request would only wait.
-        refresh_readiness_reports(session)
+        refresh_readiness_reports(session, is_for_drill=is_for_drill)
     status = session.cluster.status()
     engine = engine_status_with_peer_traffic(session)
     if silent_managers:

@@ -7,6 +7,8 @@ import time
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
+from lxml.etree import _Element as Element
+
 from standfast.base.node_attributes import READINESS_ATTRIBUTE
 from standfast.base.report import Refused, error
 from standfast.client.local_files import selected_cib_file
@@ -45,22 +47,30 @@ def unit_state_by_node(session: CommandContext, unit: str, nodes: Collection[str
     return {node: report.units[unit] for node, report in reports.items() if unit in report.units}
 
 
-def rerun_readiness_tests_if_cheap(session: CommandContext, limit_s: int = READINESS_RERUN_TIMEOUT_S) -> None:
+def rerun_readiness_tests_if_cheap(
+    session: CommandContext, limit_s: int = READINESS_RERUN_TIMEOUT_S, *, includes_untested: bool = False
+) -> None:
     """Make the nodes repeat the readiness tests that only read, if the cluster is small and idle.
 
-    Do nothing if the user lacks permission to request these tests. Only a person at a terminal also waits for the first tests
-    of a node that has just started.
+    Do nothing if the user lacks permission to request these tests. A node that has just started, and has no report yet, is asked
+    only at a terminal or with `includes_untested`.
     """
     if selected_cib_file():
         return
     root = session.cluster.cib()
     nodes = [*attribute_of_online_nodes(root, READINESS_ATTRIBUTE)]
-    if session.output.is_interactive:
-        nodes = root.xpath("status/node_state[@crmd='online' and not(@remote_node)]/@uname")
+    if session.output.is_interactive or includes_untested:
+        nodes += untested_members(root)
     if nodes and len(root.findall("configuration/resources//primitive")) <= RESOURCES_FOR_READINESS_RERUN_MAX:
         with contextlib.suppress(Refused):
             if session.cluster.wait(READINESS_POLL_INTERVAL_S):
                 ReadinessRequester(session.cluster.call).read(nodes, limit_s)
+
+
+def untested_members(root: Element) -> list[str]:
+    """Return the online members that have no readiness report in the CIB `root`."""
+    tested = attribute_of_online_nodes(root, READINESS_ATTRIBUTE)
+    return [name for name in root.xpath("status/node_state[@crmd='online' and not(@remote_node)]/@uname") if name not in tested]
 
 
 def problems_and_risks(

@@ -16,7 +16,7 @@ from standfast.diagnosis.reachability import unanswered_addresses, unreachable_s
 from standfast.diagnosis.readiness_report import reported_units
 from standfast.diagnosis.served_services import configured_services
 from standfast.shell.command_context import CommandContext
-from standfast.shell.readiness_command import rerun_readiness_tests_if_cheap
+from standfast.shell.readiness_command import rerun_readiness_tests_if_cheap, untested_members
 
 ROUTINE_REFRESH_TIMEOUT_S = 5
 """How long a diagnosis waits for new reports if the old ones show no fault. Nagios gives many plugins only 10 s."""
@@ -24,10 +24,11 @@ INTERACTIVE_REFRESH_TIMEOUT_S = 30
 """How long it waits at a terminal. On an overloaded host, a person is better served by a late answer than by an old one."""
 
 
-def refresh_readiness_reports(session: CommandContext) -> None:
+def refresh_readiness_reports(session: CommandContext, *, is_for_drill: bool) -> None:
     """Ask the nodes again if their reports, which may be minutes old, matter for a diagnosis.
 
     They do if they show a fault that may have been mended since, or if there is a failover IP, whose server may have gone.
+    Without a report such an outage would pass as OK, so a diagnosis also asks the nodes that have just started.
     """
     root = session.cluster.cib()
     services = configured_services(root).values()
@@ -36,6 +37,8 @@ def refresh_readiness_reports(session: CommandContext) -> None:
     has_unit_fault = any(each.code != UNSUPERVISED_CODE for each in configured_unit_findings(root))
     if services and session.output.is_interactive:
         rerun_readiness_tests_if_cheap(session, INTERACTIVE_REFRESH_TIMEOUT_S)
+    elif services and not is_for_drill and untested_members(root):
+        rerun_readiness_tests_if_cheap(session, includes_untested=True)
     elif has_unit_fault or any(unreachable_services(root, services)) or any(unanswered_addresses(root, services)):
         rerun_readiness_tests_if_cheap(session)
     elif services:
