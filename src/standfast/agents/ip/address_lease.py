@@ -58,6 +58,9 @@ The kernel may end a lifetime up to 20 ms early (ADDRCONF_TIMER_FUZZ_MINUS in in
 EXPIRY_LATENESS_IMPLYING_STALL_US = 300 * US_PER_MS
 """If the end of a lease, or an earlier timer, is noticed more than this late, the process or the host has been paused."""
 
+EXPIRY_AFTER_PAUSE_US_MAX = US_PER_S
+"""A lease that ends within this time after a pause has been used up by that pause."""
+
 
 class LeaseTerms(NamedTuple):
     """The cluster-wide values from which an address's lifetime is computed, together with the address's parameters.
@@ -170,8 +173,21 @@ class Lease:
         late_us = now_us - self.valid_until_us(member_until_us)
         if late_us < 0:
             return None
-        since_s = (now_us - self.renewed_us) / US_PER_S
+        since_s = max(now_us - self.renewed_us, overslept_us) / US_PER_S
         return lease_expiry_reason(since_s, was_paused=max(late_us, overslept_us) > EXPIRY_LATENESS_IMPLYING_STALL_US)
+
+
+class LastPause:
+    """Remembers the keeper's last pause. A lease can outlast the pause by a moment, and its end must still name that cause."""
+
+    def __init__(self) -> None:
+        self._began_us = self._blamed_until_us = 0
+
+    def overslept_us(self, now_us: int, timer_us: int) -> int:
+        """Return how long ago a timer was due that the keeper has missed just now. `timer_us` is when the current one is due."""
+        if now_us - timer_us > EXPIRY_LATENESS_IMPLYING_STALL_US:
+            self._began_us, self._blamed_until_us = timer_us, now_us + EXPIRY_AFTER_PAUSE_US_MAX
+        return now_us - self._began_us if now_us < self._blamed_until_us else 0
 
 
 class Renewals:

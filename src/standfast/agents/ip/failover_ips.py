@@ -28,7 +28,7 @@ from standfast.agents.ip.address_inputs import (
     ValidateAllOperation,
     WatchUnmanagedAddress,
 )
-from standfast.agents.ip.address_lease import NEVER_US, LeaseTerms
+from standfast.agents.ip.address_lease import NEVER_US, LastPause, LeaseTerms
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.address_table import AddressTable
 from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
@@ -157,12 +157,13 @@ class FailoverIps:
         self._strays_reported_us = -STRAY_ADDRESS_REPORT_INTERVAL_US
         self._early_requests: BoundedQueue[RunIpOperation | AdoptAddress] = BoundedQueue(DEFERRED_REQUESTS_MAX)
         self._timer_us = NEVER_US
+        self._last_pause = LastPause()
         self._effects: list[IpEffect] = []
 
     def step(self, now_us: int, event: IpInput) -> tuple[IpEffect, ...]:
         """Apply one event and return its effects. Input from a user, a peer or the kernel never raises an exception."""
         self._now_us = now_us
-        overslept_us = max(0, now_us - self._timer_us)
+        overslept_us = self._last_pause.overslept_us(now_us, self._timer_us)
         if isinstance(event, TimerFired):
             # Clear the recorded deadline, so that `_set_timer` arms the timer again even for the same deadline.
             # This is needed because a timer can fire a microsecond before anything is due.

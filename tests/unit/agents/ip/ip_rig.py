@@ -99,6 +99,7 @@ class FailoverIpRig:
         self.done: dict[int, NativeOperationDone] = {}
         self.changed: list[NativeResourceStateChanged] = []
         self.told: list[str] = []
+        self.paused_ms = 0  # the sum of the pauses that the log has named
         self.remembered: dict[str, tuple[tuple[str, str], ...]] = {}
         self.announced: list[int] = []
         self.signals: list[bytes] = []
@@ -243,6 +244,7 @@ class FailoverIpRig:
                 self.note(f"changed {effect.rc} {effect.reason}")
             case LogReport():
                 self.told.append(effect.report.code)
+                self.paused_ms += effect.reason.paused_ms if effect.reason else 0
             case PersistHeldAddress():
                 if effect.parameters is None:
                     self.remembered.pop(effect.resource, None)

@@ -60,6 +60,18 @@ def test_address_lasts_exactly_as_long_as_the_last_confirmation(grace_s: int, co
     assert not rig.is_up
 
 
+@pytest.mark.parametrize(("left_ms", "is_blamed"), [(50, True), (1500, False)])
+def test_lease_that_ends_just_after_a_pause_names_that_pause(left_ms: int, *, is_blamed: bool) -> None:
+    rig = holder()
+    confirm(rig, 5)
+    rig.frozen = True
+    rig.run(rig.until - rig.now - left_ms * MS)
+    rig.frozen = False
+    rig.run(2 * S)
+    assert "ip.suspended" in rig.told
+    assert (rig.paused_ms > 3000) == is_blamed
+
+
 def test_long_membership_lease_does_not_renew_the_address_without_confirmations() -> None:
     rig = holder()
     confirm(rig, 0, membership_us=20 * S)
