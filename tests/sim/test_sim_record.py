@@ -27,6 +27,7 @@ ANNOUNCING_PAIR = "nodes=2 witness=yes setup=init addresses=1 clients=0 resource
 SLOW_MOVE = f"{PAIR} resources=vip+app; at 0s slow app start 8000; at 14s standby 2 1 on; safety 26s"
 BESIDE_A_STANDBY = "nodes=2 qnetd=yes addresses=1 clients=1 resources=vip+db; at 4s standby 2 2 on"
 LAST_ENGINE_HANGS = "at 6s stop 2; at 10s pause 1 engine until 24s resume 1; safety 27s"
+MOVE_IN_TRIO = "nodes=3 resources=vip+db clients=1 fencing=yes addresses=2; at 6s move 1 2"
 DAYS = {
     "slow start after a move": SLOW_MOVE,
     "lost holder": f"{PAIR} resources=vip+app; at 6s power 1 until 16s start 1; safety 18s",
@@ -189,6 +190,10 @@ DAYS = {
         ; safety 62s""",
     "successor that is unplugged before its route arrives": """nodes=2 two_node=yes clients=0 parts=routing-provider
         ; at 6s cast vip; at 6s restart-engine A 2266; at 8150ms carrier B off until 15s carrier B on; safety 17s""",
+    "handover whose start waits for the paused old holder": f"{MOVE_IN_TRIO}; at 6035ms freeze 1 until 9s thaw 1; safety 10s",
+    "start whose result waits for the paused old holder": f"{MOVE_IN_TRIO}; at 6037ms freeze 1 until 9s thaw 1; safety 10s",
+    "dead manager of the holder beside a peer that has just booted": f"""{ANNOUNCING_PAIR}
+        ; at 4s cast vip; at 4s power B until 12s start B; at 11900ms crash-manager A 30000; safety 26s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

@@ -243,6 +243,8 @@ class NativeOperationDone:
     """The conditions that `reason` reports about a failover IP."""
     ipaddr2_rc: int | None = None
     """The exit code that IPaddr2 has for this failure, if it differs from `rc`."""
+    ahead_ms: int = 0
+    """How long before this start the keeper had added the failover IP, in a direct handover or a prepared takeover."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,11 @@ Both kinds of a drill's entries may have `outage {resource, unserved_ms}`, the l
 `unserved_ms` counts from the last sign of health. The outage may have begun up to `uncertain_ms` later, which a `taken` entry
 can have too. An `unserved` entry is made that long after the last sign of health.
 
+A `taken` entry has `late_ms` if the cluster held back the result of an address's start for that long. The entry has the time
+at which the address came up.
+
+The report of a lost manager has `without_manager` [node]. The keepers of those members have given up their addresses.
+
 A `paused_ms` of 0 says that the lease has ended although the host was running.
 
 A `taken` entry has `runs_elsewhere` if it is the start of one more instance of a clone.
@@ -42,8 +47,8 @@ joined again without having been lost, as after a quick reboot.
 
 `on` names the remote node on which the event happened. Such an entry is recorded by the member that holds its connection.
 
-A `taken` entry has `unrouted_ms` if its address or its manager ended before the provider had confirmed the route. The entry is
-made at that end, and the address had then been up for that long.
+A `taken` entry has `has_route` if the provider has confirmed the route of its address. It has `unrouted_ms` if the address or
+its manager ended before that. The entry is then made at that end, and the address had been up for that long.
 
 An entry that stands for several like ones also has `repeats`, `repeats_from_us` and `repeats_unserved_ms?` (repeats.py).
 """
@@ -108,6 +113,7 @@ OUTAGE_MEASUREMENT_TEXT_BY_CAUSE = {
     CHECKED: "from the order to stop on {node} to the service here; the checked service may have failed earlier",
 }
 
+NO_MANAGER_BASIS = "from the moment when the manager of {node} was declared lost to the service here"
 UNSEEN_LOSS_BASIS = "from when {node} was last known to run; the time of its last heartbeat was lost in a restart"
 
 SIMULTANEOUS_EVENTS_GAP_US_MAX = 5 * US_PER_S
@@ -312,17 +318,20 @@ class NodeLossTimestamps:
     """When the cluster layer last heard from a lost node, and when it declared the node down. 0 means unknown.
 
     With `is_earliest`, the last heartbeat may also have come at any time after `heard_us`. `is_host_up` is True if the
-    node's host has answered a ping since that heartbeat.
+    node's host has answered a ping since that heartbeat. With `is_back`, the node is heard again, so both times are unknown.
     """
 
     heard_us: int = 0
     lost_us: int = 0
     is_earliest: bool = False
     is_host_up: bool = False
+    is_back: bool = False
 
     @classmethod
-    def from_ages(cls, now_us: int, silent_ms: int, lost_ms: int, *, is_host_up: bool) -> NodeLossTimestamps:
+    def from_ages(cls, now_us: int, silent_ms: int, lost_ms: int, *, is_host_up: bool, is_reachable: bool) -> NodeLossTimestamps:
         """Return the times of a node that was last heard `silent_ms` ago, and declared down `lost_ms` ago. 0 means unknown."""
+        if is_reachable:
+            return cls(is_back=True)
         heard_us, lost_us = (now_us - age_ms * US_PER_MS if age_ms else 0 for age_ms in (silent_ms, lost_ms))
         return cls(heard_us, lost_us, is_host_up=is_host_up)
 
@@ -333,8 +342,8 @@ class TakeoverTimeline:
 
     All times are from the monotonic clock, and 0 means unknown.
 
-    `served_us` is when the start was reported to the cluster as complete. By then the agent had finished or, for a failover
-    IP, the kernel had that IP. If a provider routes the IP, the outage lasts until `routed_us`. If that route never arrived,
+    `served_us` is when the start was reported to the cluster as complete. If that report of a failover IP was held back, it
+    is when the IP came up. If a provider routes the IP, the outage lasts until `routed_us`. If that route never arrived,
     `unrouted_until_us` is when this node stopped waiting for it.
     """
 
@@ -371,7 +380,7 @@ class TakeoverTimeline:
         if self.outage.reason == MANAGER_UNRESPONSIVE_REASON and not self.address:
             return facts | {"unserved_ms": 0.0, "basis": f"assuming that it kept running on {self.outage.node} without a manager"}
         if self.outage.reason == MANAGER_UNRESPONSIVE_REASON:
-            basis = f"from the moment when the manager of {self.outage.node} was declared lost to the service here"
+            basis = NO_MANAGER_BASIS.format(node=self.outage.node)
         elif self.outage.unnoticed_us:
             basis = f"from the last sign of health on {self.outage.node} to the service here"
             facts["uncertain_ms"] = rounded_ms(self.outage.unnoticed_us)
@@ -387,13 +396,14 @@ class TakeoverTimeline:
         facts |= {"unserved_ms": rounded_ms(ended_us - began_us), "basis": basis}
         # The engine keeps no time for a peer whose port has closed. The view without that peer follows within milliseconds.
         lost_us = (known.lost_us or self.outage.began_us) if is_known or self.outage.unnoticed_us else 0
-        facts["phases"] = [[name, rounded_ms(us)] for name, us in self._phase_durations(began_us, lost_us)]
+        facts["phases"] = [[name, rounded_ms(us)] for name, us in self._phase_durations(began_us, lost_us, ended_us)]
         return facts
 
-    def _phase_durations(self, began_us: int, lost_us: int) -> Iterator[tuple[str, int]]:
+    def _phase_durations(self, began_us: int, lost_us: int, ended_us: int) -> Iterator[tuple[str, int]]:
         """Yield the name and duration of each phase of the takeover.
 
-        If the end of a phase is unknown, or precedes the outage, the phase is merged into the next one.
+        If the end of a phase is unknown, or precedes the outage, the phase is merged into the next one. No phase lasts
+        beyond `ended_us`, although an address can be up before the cluster has asked for it.
         """
         assert self.outage is not None
         asked = "released" if self.outage.cause in (MOVED, CHECKED) else "asked"
@@ -407,7 +417,8 @@ class TakeoverTimeline:
             ("unrouted", self.unrouted_until_us),
         )
         last_us = began_us
-        for name, at_us in marks:
+        for name, mark_us in marks:
+            at_us = min(mark_us, ended_us)
             if at_us >= last_us and at_us:
                 yield name, at_us - last_us
                 last_us = at_us

@@ -38,6 +38,7 @@ from standfast.history.history_entries import (
     NodeLossTimestamps,
     OutageOnset,
     TakeoverTimeline,
+    rounded_ms,
     truncate_for_entry,
     without_numbers,
 )
@@ -63,12 +64,15 @@ For example, the stop of a crashed database's failover IP is then recorded as a 
 """
 EARLY_ROUTE_US_MAX = 5 * US_PER_S
 """A route can arrive before the cluster has recorded the start of its address, but not by more than this."""
+HELD_BACK_RESULT_US_MIN = 100 * US_PER_MS
+"""A result that takes this long to come back through the cluster was held back, as by a silent member or a change of the view."""
 HEALTHY_EXIT_CODES = {"monitor": (0, 8, 190, 191)}
 """The exit codes of a recurring monitor that are not failures: running, promoted, and their degraded variants."""
 RECORDED_SEVERITIES = (Severity.WARNING, Severity.ERROR, Severity.CRITICAL)
 RECORDED_NOTICE_CODES = (
     "config.changed",
     "config.confirmed",
+    "controller.manager-awaited",
     "controller.stopped",
     "engine.blip",
     "engine.unsteady",
@@ -78,6 +82,8 @@ RECORDED_NOTICE_CODES = (
     "route.calls-work",
 )
 """The codes of the notices that are recorded in the history. Warnings and errors are always recorded."""
+MANAGER_LOST_REPORT_CODES = ("controller.manager-absent", "controller.manager-awaited")
+"""The codes of the reports that a member's manager was declared lost. That member's keeper gives up its addresses then."""
 UNRECORDED_REPORT_CODES = ("executor.unwatched",)
 """The codes of log messages that are left out of the history, because a more detailed message covers the same event."""
 CODES_LOGGED_BY_ALL_MEMBERS = (
@@ -188,7 +194,8 @@ class PendingHistoryEntry:
 
     `known` holds the fields that are already known. `about` names the lost nodes that the entry concerns. The method `facts`
     returns the complete fields, including how long each lost node had been silent. `loss_times` are readings that the entry has
-    kept while it was held back. They count before later ones, which may be of another loss.
+    kept while it was held back. They count before later ones, which may be of another loss. `late_us` is how long
+    ago the event happened.
     """
 
     kind: str
@@ -197,6 +204,7 @@ class PendingHistoryEntry:
     takeover: TakeoverTimeline | None = None
     seen_us: int = 0
     loss_times: Mapping[str, NodeLossTimestamps] = field(default_factory=dict)
+    late_us: int = 0
 
     def facts(self, loss_times: Mapping[str, NodeLossTimestamps]) -> dict[str, Any]:
         """Return all fields to store for this history entry.
@@ -218,7 +226,7 @@ class HistoryObserver:
     """Decides which of a manager's events become history entries. `local` is this node's name.
 
     Each method takes the monotonic time and returns the entries to store. Invariants: all state is bounded, and a repeated
-    report is recorded at most once a minute, except for a loss of the carrier and for a pause.
+    report is recorded at most once a minute, except for a loss of the carrier or of a manager, and for a pause.
     """
 
     def __init__(self, local: str) -> None:
@@ -232,6 +240,8 @@ class HistoryObserver:
         self._suspensions: dict[str, OutageOnset] = {}
         """When this node's keeper last let go of each address, for whatever reason."""
         self._asked: dict[str, int] = {}
+        self._up_since_us: dict[str, int] = {}
+        """When each resource came up on this node, until the cluster has reported that result."""
         self._suspended: dict[str, str] = {}
         """Maps each suspended failover IP to its node. Only a monitor or a probe will report that it has come up."""
         self._unanswered_starts: dict[str, str] = {}
@@ -306,10 +316,17 @@ class HistoryObserver:
                 return (PendingHistoryEntry("fencing", asdict(event)),)
         return ()
 
-    def on_report(self, now_us: int, report: Report, reason: ExitReason = NO_EXIT_REASON) -> tuple[PendingHistoryEntry, ...]:
-        """Return the entry, if any, that records a report from this node's log. `reason` is that of its LogReport."""
-        if report.code in ("controller.manager-absent", "controller.manager-awaited"):
+    def on_report(
+        self, now_us: int, report: Report, reason: ExitReason = NO_EXIT_REASON, *, without_manager: tuple[str, ...] = ()
+    ) -> tuple[PendingHistoryEntry, ...]:
+        """Return the entry, if any, that records a report from this node's log. `reason` is that of its LogReport.
+
+        For the report of a lost manager, `without_manager` names the members that have none.
+        """
+        if report.code in MANAGER_LOST_REPORT_CODES:
             self._manager_lost_us = now_us
+            for node in without_manager:
+                store_in_bounded_cache(self._unmanaged_us, node, now_us)
         elif report.code in ADDRESS_RELEASED_REPORT_CODES:
             self._on_address_released(now_us, report, reason)
         elif report.code == "route.arrived":
@@ -332,7 +349,7 @@ class HistoryObserver:
             pattern += f" {report.where}"  # An outage counts from this entry, so that of vip2 is no repeat of vip1's.
         last_us = self._last_recorded_us.get(pattern)
         suppress_us = REPEATED_CARRIER_LOSS_SUPPRESS_US if report.code == "ip.blip" else REPEATED_REPORT_SUPPRESS_US
-        if last_us is not None and now_us - last_us < suppress_us and not reason.paused_ms:
+        if last_us is not None and now_us - last_us < suppress_us and not (reason.paused_ms or without_manager):
             return ()
         store_in_bounded_cache(self._last_recorded_us, pattern, now_us)
         about = {"resource": report.where} if report.code in ADDRESS_RELEASED_REPORT_CODES else {}
@@ -341,18 +358,20 @@ class HistoryObserver:
             "severity": report.severity.value,
             "text": truncate_for_entry(report.as_one_line()),
             **about,
+            **({"without_manager": without_manager} if without_manager else {}),
         }
         return (PendingHistoryEntry("report", facts | ({"paused_ms": reason.paused_ms} if reason.has_lease_ended else {})),)
 
-    def on_managers_lost(self, now_us: int, nodes: Iterable[str]) -> None:
-        for node in nodes:
-            store_in_bounded_cache(self._unmanaged_us, node, now_us)
+    def on_started_here(self, up_us: int, resource: str) -> None:
+        """Note that the keeper or an agent has brought `resource` up at `up_us`. The cluster may report that much later."""
+        store_in_bounded_cache(self._up_since_us, resource, up_us)
 
     def on_address_resumed(self, now_us: int, resource: str, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         """Return the entry for a suspended address that is back, unless a monitor has reported the suspension.
 
         That monitor reports the return too. None has if the suspension was brief, or if the address is unmanaged.
         """
+        self.on_started_here(now_us, resource)
         suspension = self._suspensions.pop(resource, None)
         outage = self._ended_leases.pop(resource, None) or (None if self._suspended.get(resource) == self.local else suspension)
         if outage is None or self._is_down_after_failure_on(resource, self.local):
@@ -363,6 +382,7 @@ class HistoryObserver:
 
     def _on_address_released(self, now_us: int, report: Report, reason: ExitReason) -> None:
         self._ended_leases.pop(report.where, None)
+        self._up_since_us.pop(report.where, None)
         outage = OutageOnset(now_us, FAILED, self.local, report.why, unnoticed_us=reason.paused_ms * US_PER_MS)
         store_in_bounded_cache(self._suspensions, report.where, outage)
         if reason.has_lease_ended:
@@ -395,11 +415,10 @@ class HistoryObserver:
         That takeover is recorded when the route arrives, or when the address or the manager ends without it.
         """
         for entry in entries:
-            if (
-                entry.takeover is None
-                or now_us - self._routed_us.pop(entry.takeover.resource, -EARLY_ROUTE_US_MAX) < EARLY_ROUTE_US_MAX
-            ):
+            if entry.takeover is None:
                 yield entry
+            elif now_us - self._routed_us.pop(entry.takeover.resource, -EARLY_ROUTE_US_MAX) < EARLY_ROUTE_US_MAX:
+                yield _with_route(entry)
             else:
                 store_in_bounded_cache(self._awaiting_route, entry.takeover.resource, entry)
 
@@ -409,7 +428,7 @@ class HistoryObserver:
         if entry is None or entry.takeover is None:
             store_in_bounded_cache(self._routed_us, resource, now_us)
             return ()
-        return (replace(entry, takeover=replace(entry.takeover, routed_us=now_us)),)
+        return (_with_route(replace(entry, takeover=replace(entry.takeover, routed_us=now_us))),)
 
     def _stop_awaiting_route(self, now_us: int, resource: str) -> tuple[PendingHistoryEntry, ...]:
         entry = self._awaiting_route.pop(resource, None)
@@ -436,6 +455,7 @@ class HistoryObserver:
         self._extend_recovery_window(now_us, resource, node)
         if event.operation == "start" and self._is_local_event(event):
             store_in_bounded_cache(self._asked, resource, now_us)
+            self._up_since_us.pop(resource, None)
             store_in_bounded_cache(self._unanswered_starts, resource, node)
         elif event.operation == "migrate_to":
             store_in_bounded_cache(self._sources, resource, node)
@@ -482,6 +502,7 @@ class HistoryObserver:
         if event.interval_ms and operation == "monitor" and rc == 0 and self._is_down_after_failure_on(resource, node):
             return self._on_resource_started(now_us, event, ResourceFacts(resource_facts.address))
         if operation == "stop" and self._is_local_event(event):
+            self._up_since_us.pop(resource, None)
             self._routed_us.pop(resource, None)
             self._routed_since_stop.pop(resource, None)
         if operation == "stop" and self._sources.get(resource) == node:
@@ -558,17 +579,21 @@ class HistoryObserver:
             outage = OutageOnset(self._manager_lost_us, LOST, unmanaged[0], MANAGER_UNRESPONSIVE_REASON)
         elif outage is not None and outage.cause == MOVED:
             outage = _attribute_outage_to_health_check(outage, node, resource_facts)
-        if outage is not None and outage.cause != LOST:
-            # A change of the view holds back or loses the result of a start, which may have ended right after its order.
-            ordered_us = max(asked_us, outage.began_us)
-            if event.is_probe or (resource_facts.address and ordered_us < self._view_us):
-                late_us = now_us - ordered_us
-                outage = replace(outage, began_us=outage.began_us + late_us, unnoticed_us=outage.unnoticed_us + late_us)
-        takeover = TakeoverTimeline(resource, resource_facts.address, outage, self._view_us, self._decided_us, asked_us, now_us)
+        up_us, late_us = self._up_since_us.pop(resource, 0), 0
+        if up_us and resource_facts.address and not resource_facts.is_routed:
+            late_us = now_us - max(up_us, outage.began_us if outage else 0)
+            late_us = late_us if late_us >= HELD_BACK_RESULT_US_MIN else 0
+        elif outage is not None and outage.cause != LOST and event.is_probe:
+            # The result of the start was lost, so the start may have ended right after its order.
+            unsure_us = now_us - max(asked_us, outage.began_us)
+            outage = replace(outage, began_us=outage.began_us + unsure_us, unnoticed_us=outage.unnoticed_us + unsure_us)
+        steps_us = self._view_us, self._decided_us, asked_us, now_us - late_us
+        takeover = TakeoverTimeline(resource, resource_facts.address, outage, *steps_us)
         about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
         known = {**_remote_node_field(event), **({"runs_elsewhere": True} if beside and not resource_facts.address else {})}
         known |= {"as_replica": True} if resource_facts.is_promotable else {}
-        return (PendingHistoryEntry("taken", known, about, takeover),)
+        known |= {"late_ms": rounded_ms(late_us)} if late_us else {}
+        return (PendingHistoryEntry("taken", known, about, takeover, late_us=late_us),)
 
     def _onset_of_loss(self, resource: str, node: str, *, is_address: bool) -> OutageOnset:
         """Return the onset on a lost node. An address has ended earlier if the node was without its manager before."""
@@ -615,6 +640,10 @@ class HistoryObserver:
                 {**facts, **_failure_reason(event), **_remote_node_field(event), **({"output": output} if output else {})},
             ),
         )
+
+
+def _with_route(takeover: PendingHistoryEntry) -> PendingHistoryEntry:
+    return replace(takeover, known={**takeover.known, "has_route": True})
 
 
 def _is_outdated_by_loss(outage: OutageOnset, lost_us: int, resource_facts: ResourceFacts) -> bool:

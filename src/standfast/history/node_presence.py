@@ -19,6 +19,8 @@ NEVER = 2**62
 """The time of an event that has not happened. No entry can have it."""
 CONSEQUENCE_US_MAX = 10 * US_PER_S
 """One step follows from another within this time: a stop from a loss of quorum, or a manager's start from that of its engine."""
+REBOOT_US_MIN = US_PER_S
+"""No host loses its resources and joins again within this time."""
 ROUNDING_US = 10 * US_PER_MS
 """A time that is computed from a rounded duration can seem to precede its cause by this much."""
 
@@ -73,6 +75,7 @@ class NodePresence:
     # The other nodes have recorded these.
     sightings: Times = field(default_factory=Times)
     fencings: Times = field(default_factory=Times)
+    manager_losses: Times = field(default_factory=Times)
     losses: Times = field(default_factory=Times)
     last_heartbeats: dict[int, tuple[int, int]] = field(default_factory=dict)
     """For each of the `losses`, the earliest and the latest possible time of the node's last heartbeat."""
@@ -83,6 +86,14 @@ class NodePresence:
     def has_outlived(self, at_us: int, *, since_us: int = 0, until_us: int = NEVER) -> bool:
         """Return True if the manager that ran at `at_us` has recorded something later, between `since_us` and `until_us`."""
         return self.entries.first_after(max(at_us, since_us)) < min(self.boots.first_after(at_us), until_us)
+
+    def surely_held_until_us(self, at_us: int) -> int:
+        """Return until when a node whose manager was away at `at_us` has surely kept its addresses.
+
+        Its keeper may have given them up when the peers lost the node for a moment, and no manager has recorded that.
+        """
+        lost_us = self.losses.first_after(self.entries.last_until(at_us))
+        return self.last_heartbeats[lost_us][0] if lost_us <= at_us else at_us
 
     def is_shutting_down(self, at_us: int) -> bool:
         return bool(self.shutdowns.between(at_us, at_us + CONSEQUENCE_US_MAX))
@@ -115,6 +126,9 @@ def presence_of_nodes(entries: Iterable[Entry]) -> Nodes:
             node.shutdowns.append(entry.at_us)
         elif entry.facts.get("code") == "ip.blip":
             node.carrier_losses.append(entry.at_us)
+        elif absent := entry.names("without_manager"):
+            for name in absent:
+                nodes[name].manager_losses.append(entry.at_us)
         elif fenced := host_stopped_by_fencing(entry):
             nodes[fenced].fencings.append(entry.at_us)
     return nodes
@@ -133,5 +147,7 @@ def _add_view(nodes: Nodes, entry: Entry) -> None:
         nodes[peer].sightings.append(at_us)
     exact_ms = dict.fromkeys(left, 0) | entry.ms_by_node("silent_ms")
     for peer, longest_ms in (exact_ms | entry.ms_by_node("silent_ms_max")).items():
+        if peer in members and not node.view_at(at_us - REBOOT_US_MIN).may_have(peer):
+            continue  # The peer has only just joined, so this view tells nothing about when it was last heard before.
         nodes[peer].losses.append(at_us)
         nodes[peer].last_heartbeats[at_us] = at_us - longest_ms * US_PER_MS, at_us - exact_ms.get(peer, 0) * US_PER_MS

@@ -6,7 +6,7 @@ A tenure begins with an entry of its node: a start, a promotion, or the end of a
 |---|---|---|
 | the holder | when it stopped, failed or ceased to serve | a dead host records nothing, and its clock may be wrong |
 | its successor | how long the outage was, by one clock: a *claim* | it takes a holder that is only cut off for dead |
-| its peers | when it fell silent, and when it was fenced | they do not know what it ran |
+| its peers | when it fell silent, lost its manager or was fenced | they do not know what it ran |
 
 A claim counts unless the holder's own entries contradict it. Without a claim, the holder is believed. The peers come last.
 """
@@ -27,6 +27,7 @@ from standfast.history.history_entries import (
     FAILED,
     LOST,
     MOVED,
+    NO_MANAGER_BASIS,
     OUTAGE_MEASUREMENT_TEXT_BY_CAUSE,
     SIMULTANEOUS_EVENTS_GAP_US_MAX,
     UNROUTED,
@@ -67,7 +68,9 @@ class Basis(StrEnum):
     HEARTBEAT = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST]
     UNSEEN_LOSS = UNSEEN_LOSS_BASIS
     VIEW = "from the view without {node} to the service here"
+    NO_MANAGER = NO_MANAGER_BASIS
     SPLIT = "from the last sign of health on {node}, which was out of contact and may have served for longer"
+    UNKNOWN_ROUTE = "for as long as {node} could not ask the provider; its route may have been there all the time"
     KEPT = "{node} kept serving it"
     SHARED = "both nodes had served it while they could not reach each other"
     STRANDED = "clients of {node} may have waited for the next announcement of {successor}, which served too"
@@ -93,7 +96,8 @@ class Tenure:
     """`node` served from `began_us` until `end`. That is later than its entry `start` if the service came after the address.
 
     `release` is the first entry in which the holder stopped serving. `successors` are the later starts that may have ended
-    the tenure: those before the release, and those with a claim about the holder.
+    the tenure: those before the release, and those with a claim about the holder. With `is_route_unknown`, a new manager of the
+    holder could not ask the provider whether the route is still there.
     """
 
     node: str
@@ -102,6 +106,7 @@ class Tenure:
     end: End
     release: Entry | None = None
     successors: list[Entry] = field(default_factory=list)
+    is_route_unknown: bool = False
 
     @property
     def is_lapsed(self) -> bool:
@@ -110,8 +115,8 @@ class Tenure:
 
     @property
     def has_never_served(self) -> bool:
-        lapse = self.release
-        return lapse is not None and "from_start" in lapse.facts and lapse.at_us < self.began_us + LAPSE_AFTER_START_US_MAX
+        lapse, reported_us = self.release, self.began_us + self.start.figure("late_ms") * US_PER_MS
+        return lapse is not None and "from_start" in lapse.facts and lapse.at_us < reported_us + LAPSE_AFTER_START_US_MAX
 
     def overlaps(self, later: Tenure) -> bool:
         """Return True if this tenure surely lasted beyond the beginning of a `later` one on another node."""
@@ -167,6 +172,8 @@ class TenureReader:
         self._last: dict[str, Tenure] = {}
         self._lapses: dict[str, Entry] = {}
         """For each node that has the address and does not serve, the entry that said so first."""
+        self._routed_us = 0
+        """When the provider last confirmed the route to a new holder."""
         for entry in self._with_implied_starts(entries):
             if entry.kind in STARTS:
                 self._on_start(entry)
@@ -174,7 +181,7 @@ class TenureReader:
                 self._on_fault_or_stop(entry)
         self.tenures.sort(key=lambda tenure: tenure.began_us)
         for tenure in self.tenures:
-            end = self._before_reboot(tenure, self._end_of(tenure))
+            end = self._before_reboot(tenure, self._with_lost_manager(tenure, self._end_of(tenure)))
             tenure.end = self._with_lost_carrier(tenure, end).not_before(tenure.began_us)
 
     # ---- which entries belong to a tenure ----
@@ -201,6 +208,11 @@ class TenureReader:
 
     def _on_start(self, start: Entry) -> None:
         own, lapse = self._last.get(start.node), self._lapses.pop(start.node, None)
+        if "has_route" in start.facts:
+            self._routed_us = start.at_us
+        if own and start.kind == "served" and self._has_lost_route_unseen(own, start):
+            own.successors.append(start)  # It begins no tenure, but may be the only word of when the lapse began.
+            return
         # The wait for the service is a part of the outage before the start. A very first start has none, so a fault begins one.
         is_wait = lapse and start.kind == "served" and (len(self.tenures) > 1 or lapse.facts.get("cause") == MOVED)
         if is_wait and own and own.has_never_served and own.start.kind == "taken":
@@ -216,6 +228,15 @@ class TenureReader:
         if lapse and start.kind == "taken" and lapse.at_us >= self._nodes[start.node].boots.last_until(start.at_us):
             tenure.release = self._lapses[start.node] = lapse  # A routed address records its start only with its route.
 
+    def _has_lost_route_unseen(self, own: Tenure, served: Entry) -> bool:
+        """Return True if another node has taken the route since `own` began, and `served` does not say that it is back.
+
+        A holder that cannot reach the provider takes the last answer for true.
+        """
+        if served.facts.get("cause") in (UNROUTED, MOVED):
+            return False
+        return self._routed_us > max(own.began_us, self._nodes[own.node].boots.last_until(served.at_us))
+
     def _on_fault_or_stop(self, entry: Entry) -> None:
         own, boot_us = self._last.get(entry.node), self._nodes[entry.node].boots.last_until(entry.at_us)
         is_end = entry.kind in ("unserved", "demoted") or shows_resource_stopped(entry)
@@ -227,9 +248,11 @@ class TenureReader:
             return
         # The stop of an address has a reason only if it has found nothing to remove.
         has_found_none = self._is_address and entry.kind == "released" and "reason" in entry.facts
-        if entry.facts.get("operation") == "start" or (
-            ("from_start" in entry.facts or has_found_none) and boot_us > own.began_us
-        ):
+        is_first_word = ("from_start" in entry.facts or has_found_none) and boot_us > own.began_us
+        has_rebooted = self._nodes[entry.node].reboots.between(own.began_us, entry.at_us)
+        if is_first_word and entry.facts.get("cause") == UNROUTED and not (has_rebooted or own.successors):
+            own.is_route_unknown = True  # A route outlasts the manager that has set it.
+        elif is_first_word or entry.facts.get("operation") == "start":
             self._last.pop(entry.node).successors.append(entry)  # The node tries to start it anew.
         elif is_end:
             own.release = entry
@@ -258,7 +281,9 @@ class TenureReader:
         if release and tenure.has_never_served:
             return release._replace(earliest_us=tenure.began_us, latest_us=tenure.began_us)
         if successor and (claim := tenure.claim_in(successor)):
-            return self._with_loss_without_manager(self._corrected_claim(tenure, successor, claim, release, over_us))
+            if tenure.is_route_unknown and successor.kind == "served":
+                return claim._replace(latest_us=successor.at_us, basis=Basis.UNKNOWN_ROUTE)
+            return self._corrected_claim(tenure, successor, claim, release, over_us)
         if release and release.latest_us <= over_us:
             return release
         end = self._fell_silent(tenure, successor, over_us)
@@ -309,7 +334,11 @@ class TenureReader:
         has_missed_failure = claim.cause == MOVED and release.cause != MOVED  # A merge makes a node forget the outages it saw.
         was_held_up = tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
         may_be_late = is_misdated or has_missed_failure or was_held_up
-        if not (tenure.is_lapsed or (may_be_late and release.earliest_us + RANGE_US_MIN < claim.earliest_us)):
+        # A successor learns of a failure only through the cluster, so never before the holder's keeper has reported it.
+        has_keeper_spoken = claim.cause == FAILED and tenure.release.kind == "report"
+        if not (
+            tenure.is_lapsed or has_keeper_spoken or (may_be_late and release.earliest_us + RANGE_US_MIN < claim.earliest_us)
+        ):
             return claim
         blamed = claim if release.cause == MOVED or (release.cause, claim.cause) in _SAME_FAULTS else release
         earliest_us, latest_us = min(release.earliest_us, claim.earliest_us), min(release.latest_us, claim.latest_us)
@@ -322,17 +351,6 @@ class TenureReader:
         if first and claim.cause == LOST and first.earliest_us + RANGE_US_MIN < claim.earliest_us:
             return claim._replace(earliest_us=first.earliest_us, basis=first.basis)
         return claim
-
-    def _with_loss_without_manager(self, claim: End) -> End:
-        """Return `claim` with an earlier beginning if the peers had lost the holder for a moment while its manager was away.
-
-        The holder may have dropped the address in that moment, and had no manager to record that.
-        """
-        holder = self._nodes[claim.node]
-        lost_us = holder.losses.first_after(holder.entries.last_until(claim.earliest_us))
-        if not self._is_address or claim.reason != MANAGER_UNRESPONSIVE_REASON or lost_us + RANGE_US_MIN >= claim.earliest_us:
-            return claim
-        return claim._replace(earliest_us=holder.last_heartbeats[lost_us][0], basis=Basis.LAPSE)
 
     def _has_run_on(self, tenure: Tenure, heard_us: int, over_us: int) -> bool:
         """Return True if the holder was only cut off from its peers after its last heartbeat at `heard_us`."""
@@ -399,12 +417,25 @@ class TenureReader:
             return None
         if len(boots) < len(members):
             # A member that has run all the time would have missed the host. So only its manager was away when the address ended.
-            end = End(max(seen_us, boot_us - UNMANAGED_US_MAX), boot_us, tenure.node, LOST, "", Basis.UNSEEN_LOSS)
+            held_us = self._nodes[tenure.node].surely_held_until_us(max(seen_us, boot_us - UNMANAGED_US_MAX))
+            end = End(held_us, boot_us, tenure.node, LOST, "", Basis.UNSEEN_LOSS)
             return end if start.kind == "taken" and boot_us > tenure.began_us else None
         # A node that has left again may have been the first to find the holder gone.
         recent_us = max(seen_us, start.at_us - START_AFTER_BOOT_US_MAX)
         firsts_us = (*(own[0] for own in boots), *(node.boots.first_after(recent_us) for node in self._nodes.values()))
         return End(min(firsts_us), min(own[-1] for own in boots), tenure.node, LOST, "", Basis.BOOT)
+
+    def _with_lost_manager(self, tenure: Tenure, end: End) -> End:
+        """Return `end`, limited by when the peers declared the holder's manager lost. Its keeper gave the address up then."""
+        holder = self._nodes[tenure.node]
+        lost_us = holder.manager_losses.first_after(max(tenure.began_us, holder.entries.last_until(end.earliest_us)))
+        # An address that has lasted much longer was unmanaged, so the keeper has spared it.
+        if not self._is_address or lost_us == NEVER or not -RANGE_US_MIN < end.earliest_us - lost_us < UNMANAGED_US_MAX:
+            return end
+        if lost_us + RANGE_US_MIN < end.earliest_us:
+            end = End(lost_us, lost_us, tenure.node, LOST, MANAGER_UNRESPONSIVE_REASON, Basis.NO_MANAGER)
+        held_us = holder.surely_held_until_us(end.earliest_us)
+        return end._replace(earliest_us=held_us, basis=Basis.LAPSE) if held_us + RANGE_US_MIN < end.earliest_us else end
 
     def _before_reboot(self, tenure: Tenure, end: End) -> End:
         """Return `end`, limited by the next reboot of the holder. No address outlasts that, whatever the witnesses say."""

@@ -173,7 +173,8 @@ _INTERNAL_EFFECTS = (
 )
 """The effect types that are routed to another part of the manager instead of to the runtime."""
 
-_OBSERVED_EFFECTS = LogReport | RunAgent | ExitManager
+_OBSERVED_INPUTS = AgentExited | NativeOperationDone
+_OBSERVED_EFFECTS = LogReport | RunAgent | ToKeeper | ExitManager
 _Output = NodeEffect | Observation
 _ADDRESS_KEEPER_EFFECTS = RunNativeOperation | KeeperRequest
 
@@ -287,7 +288,7 @@ class ManagerEventRouter:
 
     def step(self, now: Now, event: NodeInput) -> tuple[NodeEffect, ...]:
         """Handle one event and all internal events that it causes. Return the effects for the runtime."""
-        return self._keep_observations((event,) if isinstance(event, AgentExited) else (), self._handle(now, event))
+        return self._keep_observations((event,) if isinstance(event, _OBSERVED_INPUTS) else (), self._handle(now, event))
 
     def _keep_observations(self, inputs: tuple[Observation, ...], outputs: Iterable[_Output]) -> tuple[NodeEffect, ...]:
         """Set `observations` from the inputs and outputs of a step, and return the outputs that are effects for the runtime."""

@@ -56,7 +56,7 @@ class PassiveObservers(SimulatedObservers):
             return {}
         return {
             names.get(str(peer.node), peer.name): NodeLossTimestamps.from_ages(
-                now_us, peer.silent_ms, peer.lost_ms, is_host_up=peer.has_answered_ping
+                now_us, peer.silent_ms, peer.lost_ms, is_host_up=peer.has_answered_ping, is_reachable=peer.reachable
             )
             for peer in host.engine.status(now_us).peers
         }

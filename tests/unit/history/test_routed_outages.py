@@ -35,6 +35,14 @@ def test_route_that_arrives_before_the_start_is_recorded_adds_nothing() -> None:
     assert entry.facts({})["unserved_ms"] == 20
 
 
+def test_takeover_says_whether_its_route_has_arrived() -> None:
+    late, early, never = (HistoryObserver("b") for _ in range(3))
+    early.on_report(10_010 * MS, ARRIVED)
+    moved_here(late, 10_000), moved_here(never, 10_000)
+    entries = *late.on_report(10_520 * MS, ARRIVED), *moved_here(early, 10_000), *never.on_manager_ending(20_000 * MS)
+    assert ["has_route" in entry.facts({}) for entry in entries] == [True, True, False]
+
+
 def test_corrected_route_is_an_outage_of_its_own() -> None:
     observer = HistoryObserver("b")
     observer.on_report(10_000 * MS, warning("route.lost", "it is routed elsewhere", where="vip"))

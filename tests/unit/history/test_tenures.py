@@ -170,3 +170,56 @@ def test_any_order_of_entries_opens_and_gives_outages_that_add_up() -> None:
         assert all(earlier.at_us <= later.at_us for earlier, later in pairwise(shown))
         for each in outages(entries):
             assert 0 <= each.entry.uncertain_ms <= each.unserved_ms < 300_000, describe_entry(each.entry)
+
+
+def test_address_ends_when_the_peers_give_up_the_manager_of_its_holder() -> None:
+    absent = 20, "b", "report", {"code": "controller.manager-awaited", "without_manager": ["a"]}
+    assert last_outage(absent, (26, "b", "taken", STARTED)) == ("a", "node-lost", "6.00 s")
+
+
+def test_unmanaged_address_that_outlasts_its_manager_counts_from_the_loss_of_its_host() -> None:
+    absent = 20, "b", "report", {"code": "controller.manager-absent", "without_manager": ["a"]}
+    assert last_outage(absent, loss(905, "b", "a"), (906, "b", "taken", STARTED)) == ("a", "node-lost", "6.00 s")
+
+
+def test_address_may_have_ended_when_its_holder_was_lost_for_a_moment_without_a_manager() -> None:
+    together = rejoining(40, "b", "a"), (54, "a", "begun", {}), (54, "a", "view", view("a", "b"))
+    assert last_outage(*together, (55, "a", "taken", STARTED)) == ("a", "node-lost", "1.00 s to 20 s")
+
+
+def test_peer_that_leaves_in_the_moment_of_its_return_was_not_heard_before_that() -> None:
+    back = (99.9, "b", "view", view("a", "b")), rejoining(99.9, "b", "a"), (100, "a", "begun", {})
+    assert last_outage(*boot(60, "b"), *back, (101, "a", "taken", STARTED)) == ("a", "node-lost", "at least 1.00 s to 41 s")
+
+
+def test_failure_counts_from_the_report_of_the_keeper_and_not_from_its_arrival_at_the_successor() -> None:
+    report = 20, "a", "report", {"resource": "vip", "code": "ip.suspended", "paused_ms": 0}
+    taken = 21, "b", "taken", VIP | {"from": "a", "cause": "failed", "unserved_ms": 100}
+    assert last_outage(report, taken) == ("a", "failed", "1.00 s")
+
+
+def test_holder_whose_service_waits_has_not_served_while_the_result_of_its_start_was_held_back() -> None:
+    wait = VIP | {"cause": "moved", "reason": "web is not running"}
+    taken = 10.1, "b", "taken", VIP | {"from": "a", "cause": "moved", "unserved_ms": 100, "late_ms": 4900}
+    slow = (15, "b", "unserved", wait | {"from_start": True}), (18, "b", "served", wait | {"from": "b", "unserved_ms": 3000})
+    assert last_outage((10, "a", "released", VIP), taken, *slow) == ("a", "moved", "8.00 s")
+
+
+def test_new_manager_that_cannot_ask_the_provider_may_have_served_all_the_time() -> None:
+    lapse = VIP | {"cause": "unrouted", "reason": "the calls to AWS fail"}
+    restart = (20, "a", "begun", {}), (21, "a", "unserved", lapse | {"from_start": True})
+    assert OutageRecord(record(*BEGINNING, *restart)).current_outage("vip") == (0, "")
+    (outage,) = outages(record(*BEGINNING, *restart, (51, "a", "served", lapse | {"from": "a", "unserved_ms": 30_000})))
+    assert format_downtime(outage) == "0 ms to 30 s"
+
+
+def test_holder_whose_link_returns_does_not_serve_if_another_node_has_taken_the_route() -> None:
+    dark = VIP | {"cause": "dark-link", "reason": "no host answers"}
+    split = (100, "a", "unserved", dark), loss(105, "b", "a"), loss(105, "a", "b")
+    taken = 106, "b", "taken", VIP | LOST | {"from": "a", "unserved_ms": 6000, "has_route": True}
+    ends = [
+        (at_s, node, "served", dark | {"from": node, "unserved_ms": ms})
+        for at_s, node, ms in ((130, "a", 30_000), (140, "b", 20_000))
+    ]
+    last = outages(record(*BEGINNING, *split, taken, (120, "b", "unserved", dark), *ends))[-1]
+    assert format_downtime(last) == "20 s"

@@ -11,11 +11,11 @@ from msgspec import Struct
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.cluster_events import ClusterEvent
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import AgentExited, RunAgent
+from standfast.base.operations import AgentExited, NativeOperationDone, RunAgent
 from standfast.base.report import LogReport
 from standfast.cib.change_format import Operation
 from standfast.compat.alert_calls import AlertAgent, AlertEvent
-from standfast.controller.node_effects import AnswerFromHost, ExitManager, FailureProofUpdated, ReplyToClient
+from standfast.controller.node_effects import AnswerFromHost, ExitManager, FailureProofUpdated, ReplyToClient, ToKeeper
 from standfast.controller.requests.pending_answers import Requester
 from standfast.diagnosis.readiness_report import ReadinessRequest
 from standfast.executor.executor_effects import PostponeFenceMonitors
@@ -145,7 +145,7 @@ class ServiceResumed(Struct, frozen=True):
     unserved_us: int
 
 
-Observation = ClusterEvent | AdminEvent | RunAgent | AgentExited | ExitManager | AnswerFromHost
+Observation = ClusterEvent | AdminEvent | RunAgent | AgentExited | ToKeeper | NativeOperationDone | ExitManager | AnswerFromHost
 """What the observers learn of a step of the manager."""
 ObserverEvent = (
     Observation

@@ -11,17 +11,18 @@ from lxml import etree
 from msgspec.structs import asdict
 
 from standfast import __version__
+from standfast.agents.ip.ip_effects import RunIpOperation
 from standfast.agents.ip.link_states import FAST_TIMEOUT_US
 from standfast.base.cluster_events import CibChanged, ClusterEvent, FencingChanged, OperationEvent, OperationFinished, ViewChanged
 from standfast.base.effects import TimerFired
-from standfast.base.exit_reasons import NO_EXIT_REASON
+from standfast.base.exit_reasons import NO_EXIT_REASON, ReasonCode
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import AgentExited, RunAgent, RunId
+from standfast.base.operations import AgentExited, NativeOperationDone, RunAgent, RunId
 from standfast.base.report import LogReport, Report, warning
 from standfast.base.secret_values import masked_text
 from standfast.cib.cib_document import Cib, Version
 from standfast.controller.controller import Controller
-from standfast.controller.node_effects import AnswerFromHost, ExitManager, Now
+from standfast.controller.node_effects import AnswerFromHost, ExitManager, Now, ToKeeper
 from standfast.controller.observers import observer_effects as fx
 from standfast.controller.observers.service_watch import link_patience_us
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
@@ -35,6 +36,7 @@ from standfast.history.history_entries import (
     truncate_for_entry,
 )
 from standfast.history.history_observer import (
+    MANAGER_LOST_REPORT_CODES,
     HistoryObserver,
     PendingHistoryEntry,
     ResourceFacts,
@@ -87,7 +89,7 @@ class Recorder:
     An entry about a lost node needs the time of that node's last heartbeat, which only the cluster layer knows. A view right
     after the start needs the names of its nodes. Such entries wait for LOSS_TIMES_DELAY_US.
 
-    Invariants: entries are stored and logged in the order of their events. A query of the history waits for the next
+    Invariants: entries are stored and logged in the order in which their events arrive. A query of the history waits for the next
     LossTimesRead, and is answered after the entries that this answer covers. The waiting entries are bounded (`check`).
     """
 
@@ -105,6 +107,8 @@ class Recorder:
         self._loss_times: dict[str, NodeLossTimestamps] = {}
         """The first reading after each node's last loss. The engine forgets it if either restarts before the takeover ends."""
         self._runs: dict[RunId, tuple[str, str]] = {}
+        self._address_starts: dict[int, str] = {}
+        """The resource of each start that the keeper has yet to answer, by the number of its run."""
         self._requested_changes: dict[int, tuple[dict[str, Any], frozenset[str]]] = {}
         """For each change that this node has requested, the facts of its entry, and the ids of the primitives before it."""
         self._primitives: tuple[Cib | None, int, frozenset[str]] = None, 0, frozenset()
@@ -127,10 +131,10 @@ class Recorder:
 
     def step(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
         match event:
-            case RunAgent(run, argv, resource=resource) if resource:
-                store_in_bounded_cache(self._runs, run, (resource, argv[-1]))
             case AgentExited(run) if run in self._runs:
                 yield from self._on_agent_exited(now.us, event)
+            case RunAgent() | ToKeeper() | NativeOperationDone():
+                self._follow_operations(now.us, event)
             case AnswerFromHost() if self._waiting:
                 self._waiting_queries.append(event)
                 yield from self._ask_for_loss_times()
@@ -178,6 +182,17 @@ class Recorder:
         (draft,) = self._drafts_for(now_us, view)
         return replace(draft, known={**draft.known, "silent_ms_max": silences_ms}) if silences_ms else draft
 
+    def _follow_operations(self, now_us: int, event: RunAgent | ToKeeper | NativeOperationDone) -> None:
+        match event:
+            case RunAgent(run, argv, resource=resource) if resource:
+                store_in_bounded_cache(self._runs, run, (resource, argv[-1]))
+            case ToKeeper(RunIpOperation(number, resource, "start")):
+                store_in_bounded_cache(self._address_starts, number, resource)
+            case NativeOperationDone(number) if number in self._address_starts:
+                resource = self._address_starts.pop(number)
+                if not event.rc and ReasonCode.SUSPENDED not in event.reason_codes:
+                    self._observer.on_started_here(now_us - event.ahead_ms * US_PER_MS, resource)
+
     def _follow_services(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
         match event:
             case fx.ServiceLapsed():
@@ -201,11 +216,10 @@ class Recorder:
             case LogReport(report):
                 if report.code == "controller.engine-lost":
                     self._unseen_losses.on_engine_lost(now_us, self._timeout_us)
-                elif report.code == "controller.manager-absent":
-                    managers = self._controller.managers
-                    self._observer.on_managers_lost(now_us, map(managers.name, managers.unannounced_members))
-                reason = event.reason or NO_EXIT_REASON
-                return self._observer.on_report(now_us, self._with_names_and_masked_secrets(report), reason)
+                managers, reason = self._controller.managers, event.reason or NO_EXIT_REASON
+                absent = managers.unannounced_members if report.code in MANAGER_LOST_REPORT_CODES else ()
+                named = self._with_names_and_masked_secrets(report)
+                return self._observer.on_report(now_us, named, reason, without_manager=tuple(map(managers.name, absent)))
             case fx.ChangeRequested():
                 self._on_change_requested(event)
             case fx.ChangeApplied(number, version) if number in self._requested_changes:
@@ -292,6 +306,8 @@ class Recorder:
 
     def _on_agent_exited(self, now_us: int, exited: AgentExited) -> Iterator[LogReport]:
         resource, operation = self._runs.pop(exited.run)
+        if exited.rc == 0 and operation == "start":
+            self._observer.on_started_here(now_us, resource)
         if not exited.rc:
             return
         output = (exited.stderr or exited.stdout)[-AGENT_OUTPUT_CHARS_MAX:].decode(errors="replace")
@@ -311,7 +327,7 @@ class Recorder:
         """Store and log `draft`. If another `node` stores it, it only tells the log when the outage before a takeover began."""
         node = node or self._observer.local
         cause = self._causes.cause_of(now.us, draft.kind, draft.known.get("resource"), draft.known.get("on", node))
-        entry = _WaitingEntry(now.wall_us, draft, cause, node)
+        entry = _WaitingEntry(now.wall_us - draft.late_us, draft, cause, node)
         if not self._waiting and not draft.about and draft.kind != "view":
             yield from self._finish_entry(now.us, entry, {})
             return
@@ -350,7 +366,8 @@ class Recorder:
             names = self._controller.node_names_by_id()
             # The engine has forgotten the last heartbeat of a node that is back already. It came within one timeout.
             timed = {*facts.get("silent_ms", ()), *facts.get("silent_ms_max", ())}
-            if back := {*waiting.draft.about} - self._lost_nodes - timed:
+            unheard = self._lost_nodes - {node for node, times in loss_times.items() if times.is_back}
+            if back := {*waiting.draft.about} - unheard - timed:
                 facts["silent_ms_max"] = facts.get("silent_ms_max", {}) | dict.fromkeys(
                     sorted(back), self._timeout_us // US_PER_MS
                 )

@@ -282,7 +282,8 @@ def _history_query_reply(
 
 def _peer_last_seen_times(peer: Mapping[str, Any], now_us: int) -> NodeLossTimestamps:
     heard_ms, lost_ms = int(peer.get("silent_ms") or 0), int(peer.get("lost_ms") or 0)
-    return NodeLossTimestamps.from_ages(now_us, heard_ms, lost_ms, is_host_up=bool(peer.get("has_answered_ping")))
+    is_host_up, is_reachable = bool(peer.get("has_answered_ping")), bool(peer.get("reachable"))
+    return NodeLossTimestamps.from_ages(now_us, heard_ms, lost_ms, is_host_up=is_host_up, is_reachable=is_reachable)
 
 
 def _now_us() -> int:

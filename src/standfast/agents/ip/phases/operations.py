@@ -24,6 +24,7 @@ from standfast.agents.ip.phases.phase_types import (
 )
 from standfast.agents.ip.phases.step import Step
 from standfast.base.exit_reasons import NO_EXIT_REASON, ExitReason
+from standfast.base.ids import US_PER_MS
 from standfast.base.operations import CancelNativeOperation, Rc
 
 
@@ -56,7 +57,8 @@ def _adopt_start(step: Step, phase: Assigned, start: StartOperation) -> bool:
     assignment.parameters = start.parameters
     if isinstance(phase, Held):
         held.renew_if_outdated(step, phase)
-    step.answer(start.operation.run, Rc.OK)
+    ahead_ms = (step.now_us - assignment.added_ahead_us) // US_PER_MS if was_prepared else 0
+    step.answer(start.operation.run, Rc.OK, ahead_ms=ahead_ms)
     return True
 
 

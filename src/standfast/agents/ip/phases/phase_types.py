@@ -38,6 +38,8 @@ class Assignment:
     """When the address is removed, unless the cluster has asked for it by then."""
     start_awaited_until_us: int | None = None
     """If the address was added ahead of the cluster's start operation, the deadline for that operation."""
+    added_ahead_us: int = 0
+    """When the address was added ahead of that operation."""
     restores_us: tuple[int, ...] = ()
     """When the address was recently added again, because another program had deleted it."""
     preferred_until_us: int = NEVER_US

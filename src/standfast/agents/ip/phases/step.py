@@ -47,8 +47,8 @@ class Step:
     def log(self, report: Report, reason: ExitReason | None = None) -> None:
         self.effects.append(LogReport(report, reason))
 
-    def answer(self, run: int, rc: int, reason: ExitReason = NO_EXIT_REASON) -> None:
-        self.effects.append(NativeOperationDone(run, rc, reason.text, reason_codes=reason.codes))
+    def answer(self, run: int, rc: int, reason: ExitReason = NO_EXIT_REASON, *, ahead_ms: int = 0) -> None:
+        self.effects.append(NativeOperationDone(run, rc, reason.text, reason_codes=reason.codes, ahead_ms=ahead_ms))
 
     def report_state(self, rc: int, reason: ExitReason = NO_EXIT_REASON) -> None:
         """Tell the manager what a monitor would find now."""

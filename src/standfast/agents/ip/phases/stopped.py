@@ -36,6 +36,7 @@ def on_prepared_start(step: Step, phase: Stopped, start: AddAddressAheadOfStart)
     assignment = transitions.assign(step, start.raw_parameters, start.parameters, start.place)
     assignment.precedence = assigned.precedence_of_new_holder(step)
     assignment.start_awaited_until_us = step.now_us + wait_us
+    assignment.added_ahead_us = step.now_us
     return transitions.add(step, assignment, None, is_handover=is_handover)
 
 
