@@ -194,6 +194,8 @@ DAYS = {
     "start whose result waits for the paused old holder": f"{MOVE_IN_TRIO}; at 6037ms freeze 1 until 9s thaw 1; safety 10s",
     "dead manager of the holder beside a peer that has just booted": f"""{ANNOUNCING_PAIR}
         ; at 4s cast vip; at 4s power B until 12s start B; at 11900ms crash-manager A 30000; safety 26s""",
+    "holder whose manager is replaced as a split ends": f"""{PAIR} resources=vip; at 4s cast vip; at 4s standby B B on
+        ; at 5s isolate B until 12s rejoin B; at 10s standby B B off; at 11500ms crash-manager A 2000; safety 18s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 
@@ -228,6 +230,14 @@ def test_outage_after_a_loss_of_quorum_is_not_called_planned(resources: str) -> 
     assert [each.cause for each in failover_list.failovers(record.entries) if each.resource == "vip"] == ["no-quorum"]
     meanwhile = [entry for entry in record.entries if entry.at_us < run.world.wall_us + 19 * US_PER_S]
     assert OutageRecord(meanwhile).current_outage("vip")[1] == "no-quorum"
+
+
+@pytest.mark.slow
+def test_node_that_waits_for_the_manager_of_a_peer_names_only_that_peer() -> None:
+    run = run_of(f"{ANNOUNCING_PAIR}; at 3s power 2 until 6s start 2; at 5900ms crash-manager 1 30000; safety 12s")
+    record = RecordedDay(run.world, run.plan)
+    run.safety()
+    assert {entry.names("without_manager") for entry in record.entries} == {(), ("n1",)}
 
 
 @pytest.mark.slow

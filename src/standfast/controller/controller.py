@@ -119,6 +119,10 @@ class Controller:
         return self._replica.cib
 
     @property
+    def members_without_manager(self) -> tuple[NodeId, ...]:
+        return self._replica.members_without_manager
+
+    @property
     def is_cib_synced(self) -> bool:
         return self._replica.is_synced
 

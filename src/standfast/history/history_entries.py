@@ -13,6 +13,7 @@ kinds from later releases.
 | taken | resource, on?, address?, from?, cause, reason?, after_failure_of?, unserved_ms?, basis?, phases [[name, ms]] |
 | unserved | resource, address, cause, reason, uncertain_ms?, from_start?: the node has the address, but does not serve |
 | served | resource, address, from, cause, reason, unserved_ms, uncertain_ms?: it serves again |
+| found | resource: the first probe of a new manager has found the address up |
 | released | resource, on?, reason? |
 | promoted, demoted | resource, on? |
 | failed | resource, on?, operation, interval_ms, rc, reason?, output? |

@@ -41,7 +41,7 @@ STOP_AFTER_REMOVAL_US_MAX = 60 * US_PER_S
 
 _KINDS_BY_ROLE = {
     "promoted": ("promoted", "demoted", "released", "failed"),
-    "started": ("taken", "served", "unserved", "released", "failed", "report"),
+    "started": ("taken", "found", "served", "unserved", "released", "failed", "report"),
 }
 """The kinds of entries that tell of each role. A resource that has a primary counts as down without one."""
 _FACTS_OF_OUTAGE = ("from", "cause", "reason", "unserved_ms", "uncertain_ms", "basis", "phases")
@@ -88,8 +88,8 @@ class OutageRecord:
 
 
 def _is_news(entry: Entry) -> bool:
-    """Return False for a planned lapse, and for the end of any lapse. That is shown only if it turns out to end an outage."""
-    return entry.kind != "served" and (entry.kind, entry.facts.get("cause")) != ("unserved", MOVED)
+    """Return False for a found address, a planned lapse, and the end of any lapse. That end is shown if it ends an outage."""
+    return entry.kind not in ("found", "served") and (entry.kind, entry.facts.get("cause")) != ("unserved", MOVED)
 
 
 def _with_cause_of_stop(entry: Entry, nodes: Nodes) -> Entry:
@@ -123,9 +123,11 @@ class _RoleRecord:
         reader = TenureReader(entries, nodes, is_address=bool(self._address))
         self.tenures, self._retries = reader.tenures, reader.retries
         latest: list[Tenure] = []  # Only the tenures that end last can bound a gap, or overlap a later one.
+        self._previous: dict[str, Tenure] = {}
         for tenure in self.tenures:
             if start := self._start_of(tenure, latest):
                 shown[id(tenure.start)] = start
+            self._previous[tenure.node] = tenure
             latest = [tenure, *(each for each in latest if each.end.latest_us > tenure.began_us)]
         self.last_gap = self._gap([each.end for each in latest], None, NEVER)
 
@@ -143,7 +145,10 @@ class _RoleRecord:
             self._shown |= {id(each): each for each in self._end_of_split_brain(tenure, rival)}
         if rival and start.kind == "taken" and (claim or self._address):
             return self._beside_rival(tenure, rival)
-        gap = self._gap([each.end for each in earlier], claim, tenure.began_us)
+        # A holder that has recorded a lapse and not its end has not served since, whatever later fault its claim counts from.
+        own = self._previous.get(tenure.node)
+        is_in_lapse = claim and claim.node == tenure.node and own and own.is_lapsed
+        gap = self._gap([each.end for each in earlier], None if is_in_lapse else claim, tenure.began_us)
         is_one_of_several = rival or (claim is None and (self._is_clone or "runs_elsewhere" in start.facts))
         if gap is None or is_one_of_several or "as_replica" in start.facts:
             return None if start.kind == "served" else start

@@ -107,6 +107,8 @@ class Tenure:
     release: Entry | None = None
     successors: list[Entry] = field(default_factory=list)
     is_route_unknown: bool = False
+    found_us: int = 0
+    """When a later manager of the holder last found the address still up. No witness can date the end before that."""
 
     @property
     def is_lapsed(self) -> bool:
@@ -177,12 +179,14 @@ class TenureReader:
         for entry in self._with_implied_starts(entries):
             if entry.kind in STARTS:
                 self._on_start(entry)
+            elif entry.kind == "found":
+                self._on_found(entry)
             else:
                 self._on_fault_or_stop(entry)
         self.tenures.sort(key=lambda tenure: tenure.began_us)
         for tenure in self.tenures:
             end = self._before_reboot(tenure, self._with_lost_manager(tenure, self._end_of(tenure)))
-            tenure.end = self._with_lost_carrier(tenure, end).not_before(tenure.began_us)
+            tenure.end = self._with_lost_carrier(tenure, end).not_before(max(tenure.began_us, tenure.found_us))
 
     # ---- which entries belong to a tenure ----
 
@@ -227,6 +231,13 @@ class TenureReader:
         self.tenures.append(tenure)
         if lapse and start.kind == "taken" and lapse.at_us >= self._nodes[start.node].boots.last_until(start.at_us):
             tenure.release = self._lapses[start.node] = lapse  # A routed address records its start only with its route.
+
+    def _on_found(self, found: Entry) -> None:
+        own = self._last.get(found.node)
+        if own is None or own.release or self._nodes[found.node].reboots.between(own.began_us, found.at_us):
+            return
+        if not any("has_route" in each.facts for each in own.successors):  # Without its route, an address serves nobody.
+            own.found_us = found.at_us
 
     def _has_lost_route_unseen(self, own: Tenure, served: Entry) -> bool:
         """Return True if another node has taken the route since `own` began, and `served` does not say that it is back.
@@ -294,8 +305,8 @@ class TenureReader:
     def _outlasts(self, tenure: Tenure, start: Entry) -> bool:
         """Return True if the holder has kept the resource beyond `start`, as an instance of a clone or behind a split."""
         holder, at_us, claim = self._nodes[tenure.node], start.started_us, claim_of(start)
-        if start.node == tenure.node:
-            return False
+        if start.node == tenure.node or at_us < tenure.found_us:
+            return start.node != tenure.node
         near_us = at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX
         if self._nodes[start.node].view_at(at_us).may_have(tenure.node) and not (claim and claim.cause == LOST):
             # A node that resumes after a pause decides alone, from a stale view. The members start a second copy only of a clone.
@@ -375,7 +386,7 @@ class TenureReader:
         first_us = tenure.began_us if is_alone else holder.losses.last_until(tenure.began_us)
         hosts = (holder, self._nodes[successor.node]) if successor else (holder,)
         last_boot_us = max(host.boots.last_until(over_us) for host in hosts)
-        for lost_us in holder.losses.between(first_us, over_us + SIMULTANEOUS_EVENTS_GAP_US_MAX):
+        for lost_us in holder.losses.between(max(first_us, tenure.found_us), over_us + SIMULTANEOUS_EVENTS_GAP_US_MAX):
             heard_us, latest_us = holder.last_heartbeats[lost_us]
             back_us = holder.sightings.first_after(lost_us - 1)
             has_booted = holder.boots.between(max(tenure.began_us, heard_us - RANGE_US_MIN), back_us + CONSEQUENCE_US_MAX)

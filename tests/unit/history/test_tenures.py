@@ -223,3 +223,18 @@ def test_holder_whose_link_returns_does_not_serve_if_another_node_has_taken_the_
     ]
     last = outages(record(*BEGINNING, *split, taken, (120, "b", "unserved", dark), *ends))[-1]
     assert format_downtime(last) == "20 s"
+
+
+def test_address_that_a_new_manager_finds_has_outlasted_the_split() -> None:
+    split = loss(105, "b", "a"), loss(105, "a", "b"), (110, "b", "taken", VIP | LOST | {"from": "a", "unserved_ms": 10_000})
+    yielded = 112, "b", "report", {"resource": "vip", "code": "ip.suspended"}
+    found = OutageRecord(record(*BEGINNING, *split, yielded, (115, "a", "begun", {}), (116, "a", "found", {"resource": "vip"})))
+    assert (found.current_outage("vip"), found.holders()) == ((0, ""), {"vip": ["a"]})
+    assert "found" not in {each.kind for each in found.entries}
+
+
+def test_holder_that_has_left_the_route_alone_has_not_served_until_it_takes_the_route_back() -> None:
+    lapse = 107, "a", "unserved", VIP | {"cause": "unrouted", "reason": "AWS routes it elsewhere"}
+    split = loss(105, "b", "a"), loss(105, "a", "b"), (106, "b", "taken", VIP | LOST | {"from": "a", "unserved_ms": 6000})
+    back = 120, "a", "taken", VIP | {"from": "a", "cause": "failed", "unserved_ms": 500}
+    assert last_outage(*split, lapse, (110, "b", "released", VIP), back)[2] == "10 s"

@@ -107,8 +107,9 @@ class Recorder:
         self._loss_times: dict[str, NodeLossTimestamps] = {}
         """The first reading after each node's last loss. The engine forgets it if either restarts before the takeover ends."""
         self._runs: dict[RunId, tuple[str, str]] = {}
-        self._address_starts: dict[int, str] = {}
-        """The resource of each start that the keeper has yet to answer, by the number of its run."""
+        self._address_runs: dict[int, RunIpOperation] = {}
+        """The starts and first probes that the keeper has yet to answer."""
+        self._probed_addresses: dict[str, None] = {}
         self._requested_changes: dict[int, tuple[dict[str, Any], frozenset[str]]] = {}
         """For each change that this node has requested, the facts of its entry, and the ids of the primitives before it."""
         self._primitives: tuple[Cib | None, int, frozenset[str]] = None, 0, frozenset()
@@ -134,7 +135,7 @@ class Recorder:
             case AgentExited(run) if run in self._runs:
                 yield from self._on_agent_exited(now.us, event)
             case RunAgent() | ToKeeper() | NativeOperationDone():
-                self._follow_operations(now.us, event)
+                yield from self._follow_operations(now, event)
             case AnswerFromHost() if self._waiting:
                 self._waiting_queries.append(event)
                 yield from self._ask_for_loss_times()
@@ -182,16 +183,22 @@ class Recorder:
         (draft,) = self._drafts_for(now_us, view)
         return replace(draft, known={**draft.known, "silent_ms_max": silences_ms}) if silences_ms else draft
 
-    def _follow_operations(self, now_us: int, event: RunAgent | ToKeeper | NativeOperationDone) -> None:
+    def _follow_operations(self, now: Now, event: RunAgent | ToKeeper | NativeOperationDone) -> Iterator[fx.ObserverEffect]:
         match event:
             case RunAgent(run, argv, resource=resource) if resource:
                 store_in_bounded_cache(self._runs, run, (resource, argv[-1]))
-            case ToKeeper(RunIpOperation(number, resource, "start")):
-                store_in_bounded_cache(self._address_starts, number, resource)
-            case NativeOperationDone(number) if number in self._address_starts:
-                resource = self._address_starts.pop(number)
-                if not event.rc and ReasonCode.SUSPENDED not in event.reason_codes:
-                    self._observer.on_started_here(now_us - event.ahead_ms * US_PER_MS, resource)
+            case ToKeeper(RunIpOperation(number, resource, action) as asked):
+                if action == "start" or (asked.probe and resource not in self._probed_addresses):
+                    store_in_bounded_cache(self._probed_addresses, resource, None)
+                    store_in_bounded_cache(self._address_runs, number, asked)
+            case NativeOperationDone(number) if number in self._address_runs:
+                asked = self._address_runs.pop(number)
+                if event.rc or ReasonCode.SUSPENDED in event.reason_codes:
+                    return
+                if asked.probe:
+                    yield from self._record(now, PendingHistoryEntry("found", {"resource": asked.resource}))
+                else:
+                    self._observer.on_started_here(now.us - event.ahead_ms * US_PER_MS, asked.resource)
 
     def _follow_services(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
         match event:
@@ -217,7 +224,7 @@ class Recorder:
                 if report.code == "controller.engine-lost":
                     self._unseen_losses.on_engine_lost(now_us, self._timeout_us)
                 managers, reason = self._controller.managers, event.reason or NO_EXIT_REASON
-                absent = managers.unannounced_members if report.code in MANAGER_LOST_REPORT_CODES else ()
+                absent = self._controller.members_without_manager if report.code in MANAGER_LOST_REPORT_CODES else ()
                 named = self._with_names_and_masked_secrets(report)
                 return self._observer.on_report(now_us, named, reason, without_manager=tuple(map(managers.name, absent)))
             case fx.ChangeRequested():
