@@ -108,7 +108,7 @@ class Tenure:
     successors: list[Entry] = field(default_factory=list)
     is_route_unknown: bool = False
     found_us: int = 0
-    """When a later manager of the holder last found the address still up. No witness can date the end before that."""
+    """When a later manager of the holder last found the address still up. No earlier loss or takeover has ended the tenure."""
 
     @property
     def is_lapsed(self) -> bool:
@@ -186,7 +186,7 @@ class TenureReader:
         self.tenures.sort(key=lambda tenure: tenure.began_us)
         for tenure in self.tenures:
             end = self._before_reboot(tenure, self._with_lost_manager(tenure, self._end_of(tenure)))
-            tenure.end = self._with_lost_carrier(tenure, end).not_before(max(tenure.began_us, tenure.found_us))
+            tenure.end = self._with_lost_carrier(tenure, end).not_before(tenure.began_us)
 
     # ---- which entries belong to a tenure ----
 
@@ -257,6 +257,8 @@ class TenureReader:
             self._lapses.pop(entry.node, None)
         if own is None or (own.release and not _says_more(entry, own.release)) or self._was_replaced(own, entry.at_us):
             return
+        if entry.kind == "unserved" and entry.at_us < own.found_us + CONSEQUENCE_US_MAX:
+            own.found_us = 0  # The address was up, but this fault may be older than the manager that has noticed it.
         # The stop of an address has a reason only if it has found nothing to remove.
         has_found_none = self._is_address and entry.kind == "released" and "reason" in entry.facts
         is_first_word = ("from_start" in entry.facts or has_found_none) and boot_us > own.began_us
