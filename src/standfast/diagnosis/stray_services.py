@@ -1,7 +1,7 @@
 """Finds services that run away from the only failover IP, with no group or colocation to tie them to it.
 
 That is a common mistake in a first configuration, but it may be intended. `crm doctor` therefore only gives a hint, unless
-the address leads to a replica and nothing else uses the primary.
+the address leads to a replica or a failed instance of a clone that nothing else uses.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from standfast.base.agent_names import ADDRESS_AGENTS
+from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.quoting import shell_quote_and_join
 from standfast.compat.status_text_resources import all_primitives, is_promotable
@@ -51,27 +52,42 @@ def stray_services(configuration: Configuration, situation: ObservedClusterState
             yield StrayService(resource.id, nodes[0], address, holder)
 
 
-def stray_primaries(configuration: Configuration, situation: ObservedClusterState) -> Iterator[Finding]:
-    """Yield a finding if the only failover IP is on a replica, and neither it nor the primary is tied to anything."""
+def stray_clones(configuration: Configuration, situation: ObservedClusterState) -> Iterator[Finding]:
+    """Yield a finding if the only failover IP leads to a clone's instance that cannot serve, and no colocation ties either."""
     if (only := _only_address(situation)) is None:
         return
     address, holder = only
-    for clone in filter(is_promotable, situation.resources):
-        instances = all_primitives([clone])
-        primaries = [node for each in instances if each.role in PROMOTED_ROLE_NAMES for node in each.nodes]
-        if not primaries or holder in primaries or all(holder not in each.nodes for each in instances):
+    for clone in (each for each in situation.resources if each.kind == "clone" or is_promotable(each)):
+        state = _why_holder_does_not_serve(clone, holder, situation)
+        if not state or tied_resource_ids(configuration, address) != {address} or _is_colocated(configuration, clone.id):
             continue
-        if tied_resource_ids(configuration, address) != {address} or _is_colocated(configuration, clone.id):
-            continue
-        words = (f"{address}-with-{clone.id}", "inf:", address, f"{clone.id}:Promoted")
+        server, role = ("the primary", ":Promoted") if is_promotable(clone) else (f"a running instance of {clone.id}", "")
+        words = (f"{address}-with-{clone.id}", "inf:", address, clone.id + role)
         advice = Advice(
-            f"keep {address} with the primary. If it is not meant for that, write 0: instead of inf:, which moves nothing",
+            f"keep {address} with {server}. If it is not meant for that, write 0: instead of inf:, which moves nothing",
             (f"crm configure colocation {shell_quote_and_join(words)}",),
-            f"{address} follows the primary from now on",
+            f"{address} follows {server} from now on",
             interrupts=(address,),
         )
-        state = f"{address} leads to the replica on {holder}, but the primary of {clone.id} is on {primaries[0]}"
-        yield Finding("address.away-from-primary", state, advice, f"no colocation ties {address} to {clone.id}", resource=address)
+        code = "address.away-from-primary" if role else "address.away-from-clone"
+        yield Finding(
+            code, f"{address} leads to {state}", advice, f"no colocation ties {address} to {clone.id}", resource=address
+        )
+
+
+def _why_holder_does_not_serve(clone: ResourceStatus, holder: str, situation: ObservedClusterState) -> str:
+    """Return what clients meet on `holder` if the clone serves only on other nodes, and otherwise ""."""
+    instances = all_primitives([clone])
+    serving = [node for each in instances if each.role in PROMOTED_ROLE_NAMES or not is_promotable(clone) for node in each.nodes]
+    if not serving or holder in serving:
+        return ""
+    if any(holder in each.nodes for each in instances):
+        return f"the replica on {holder}, but the primary of {clone.id} is on {serving[0]}"
+    names = {each.id.partition(":")[0] for each in instances if _has_clients(each)}
+    final = (each for each in situation.fail_counts if each.node == holder and each.count >= (each.threshold or INFINITY))
+    if failed := names.intersection(each.resource.partition(":")[0] for each in final):
+        return f"{holder}, where {min(failed)} has failed, but {clone.id} serves on {serving[0]}"
+    return ""
 
 
 def _only_address(situation: ObservedClusterState) -> tuple[str, str] | None:

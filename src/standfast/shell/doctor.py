@@ -40,7 +40,7 @@ from standfast.diagnosis.findings.unanswered_addresses import UNANSWERED_CODE
 from standfast.diagnosis.findings.units import BOOT_CODE, UNSUPERVISED_CODE
 from standfast.diagnosis.findings.witness import describe_own_vote, nodes_without_vote
 from standfast.diagnosis.lone_boot_advice import LONE_BOOT_CODE, OLD_DATA_CODE
-from standfast.diagnosis.stray_services import StrayService, stray_primaries, stray_services
+from standfast.diagnosis.stray_services import StrayService, stray_clones, stray_services
 from standfast.diagnosis.tolerated_silence import describe_tolerated_silence
 from standfast.host.address_networks import OFF_LINK_CODE, RENTED_CODE
 from standfast.host.host_interfaces import local_link_problems
@@ -157,7 +157,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     if not session.cluster.is_cib_partial:  # ACLs may hide the constraint that ties a service to the address.
         strays = list(stray_services(configuration, situation))
         # A replica that connects to the address cannot replicate either, so this cause comes before its findings.
-        found = [*stray_primaries(configuration, situation), *found]
+        found = [*stray_clones(configuration, situation), *found]
     for fault in map(finding_of, errors):
         if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE:
             found = with_own_fault_first(fault._replace(advice=Advice(f"{fault.advice.first}. {RESTART_AFTER_EDIT}")), found)

@@ -102,3 +102,16 @@ def test_untied_address_on_a_replica_is_a_problem_that_either_colocation_ends(
 def test_address_on_a_replica_is_no_problem_if_either_has_a_tie(cib: Path, capsys: pytest.CaptureFixture[str], tie: str) -> None:
     configure(cib, PRIMARY_APART + tie)
     assert untied_primaries(cib, capsys) == []
+
+
+@pytest.mark.parametrize(
+    ("agent", "tie", "is_reported"),
+    [("Dummy", "", True), ("Dummy", "colocation weak 0: ha-vip webs", False), ("ocf:pacemaker:ClusterMon", "", False)],
+)
+def test_untied_address_is_reported_where_the_instance_of_a_clone_has_failed_for_good(
+    cib: Path, capsys: pytest.CaptureFixture[str], agent: str, tie: str, is_reported: bool
+) -> None:
+    configure(cib, f"primitive web {agent}\nclone webs web\nlocation here ha-vip 500: test-node-1\n{tie}")
+    assert crm_simulate.main(["-x", str(cib), "-S", "-O", str(cib), "--op-fail", "web_start_0@test-node-1=1"]) == 0
+    commands = [command for problem in diagnose(cib, capsys)["problems"][:1] for command in problem["commands"]]
+    assert (commands == ["crm configure colocation ha-vip-with-webs inf: ha-vip webs"]) is is_reported
