@@ -70,6 +70,7 @@ _NAGIOS_STATE_NAMES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 LINE_WIDTH = 110
 _PROGRAMS = (
     r"crm\w*|corosync-\w+|cib\w+|standfast|\w+ctl|chronyc|firewall-cmd|mysql|redis-cli|sbd|ip|ss|ssh|scp|df|du|rm|chmod|chown"
+    r"|runuser"
 )
 _COMMAND = re.compile(rf"(?<![\w/.-])(?:{_PROGRAMS}) .*?(?=[,;.)`] |$)")
 """Matches a command within a sentence, up to the end of its clause."""
@@ -333,14 +334,16 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
 
 
 def _lines_of_findings(number: int, case: Sequence[Finding]) -> Iterator[str]:
-    """Yield the state, the causes and the output of each finding of one problem. No output is repeated."""
+    """Yield the state, the causes and the output of each finding of one problem. No cause or output is repeated."""
     outputs: set[tuple[str, ...]] = set()
+    root_causes: set[str] = set()
     for finding in case:
         if finding is not case[0] and _is_quoted_in(case[0], finding):
-            continue  # Skip this failed operation: the group's first finding already quotes it.
+            continue
         yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)
-        for place, cause in enumerate(finding.causes):
+        for place, cause in enumerate(() if finding.cause and finding.cause in root_causes else finding.causes):
             yield from _wrap_text_after_label("" if place else "   Cause:", cause)
+        root_causes.add(finding.cause)
         if finding.output not in outputs:
             yield from (f"{'' if place else '   Output:':<12}{line}" for place, line in enumerate(finding.output))
         outputs.add(finding.output)
@@ -351,7 +354,7 @@ def _is_quoted_in(first: Finding, finding: Finding) -> bool:
     failure = finding.resource.partition(":")[0], finding.detail
     shown = {*first.output, *(line for each in first.quoted_failures for line in each.output)}
     is_quoted = any(each[:2] == failure for each in first.quoted_failures) and shown.issuperset(finding.output)
-    return bool(finding.failed_at_s) and (is_quoted or finding.state in first.cause)
+    return is_quoted or (bool(finding.failed_at_s) and any(finding.state in cause for cause in first.causes))
 
 
 def _commands_for_details(findings: Sequence[Finding]) -> Iterator[str]:

@@ -12,13 +12,16 @@ from standfast.base.agent_output import reason_from_output
 from standfast.base.exit_reasons import address_also_claimed_reason
 from standfast.client.cib_file import status_reply_for_cib
 from standfast.diagnosis.engine_facts import EngineFault, EnginePeer
-from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, NO_FENCING_CODE, Advice
+from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, NO_FENCING_CODE, Advice, ShortFailureReason
+from standfast.diagnosis.explain.remedies import Advisor
+from standfast.diagnosis.explain.suggested_changes import set_node_attribute
 from standfast.diagnosis.findings.checks import find_problems, without_symptoms
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.engine.engine_contract import NetworkFault, PeerStatus
 from standfast.scheduler.injected_events import inject_operation
 from standfast.shell.crm_command import main as crm
+from standfast.shell.doctor import _lines_of_findings
 from tests.sim.readiness_rig import UNFENCED, cluster
 
 CIB = """<cib validate-with="pacemaker-3.9" epoch="1" num_updates="0" admin_epoch="0" have-quorum="1"><configuration>
@@ -181,3 +184,43 @@ def test_probe_that_returns_not_installed_is_blamed_on_a_missing_program_only_if
     said = " ".join(each.as_one_line() for each in find_problems(Facts(status_reply_for_cib(root), None, lambda: root)))
     assert reason in said
     assert ("install" in said) is not bool(reason)
+
+
+def test_cause_that_several_findings_of_a_problem_share_is_printed_once() -> None:
+    said, advice = "You must set meta parameter notify=true", Advice("repair it")
+    cause, quoted = f"the probe of db failed on every node ({said})", frozenset({ShortFailureReason("db", said)})
+    down = Finding("service.down", "dbs is not running", advice, cause, "n1 and n2 are banned", "dbs", quoted_failures=quoted)
+    follower = down._replace(state="vip is not running", detail="for db, n1 is banned", resource="vip")
+    probe = Finding("resource.not-installed", "db cannot run there", advice, "the probe of db failed on n1", said, "db", "n1")
+    other = Finding("resource.not-installed", "log cannot run there", advice, "its agent is missing", "", "log", "n1")
+    assert [" ".join(line.split()) for line in _lines_of_findings(1, [down, follower, probe, other])] == [
+        "1. dbs is not running",
+        f"Cause: {cause}",
+        "n1 and n2 are banned",
+        "vip is not running",
+        "log cannot run there",
+        "Cause: its agent is missing",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("parameters", "said", "unsaid"),
+    [
+        ('check="ss -ltn src 192.0.2.9"', ("take that address out of the check", "listen on all addresses"), "runs as"),
+        ('check="killall -0 haproxy" user=nobody', ("runs as the user nobody", "crm resource param alive delete user"), "asks"),
+    ],
+)
+def test_advice_for_a_check_that_fails_everywhere_covers_its_address_and_its_user(
+    parameters: str, said: tuple[str, ...], unsaid: str
+) -> None:
+    check = f"primitive alive ocf:standfast:check params {parameters}\nclone all alive\n"
+    address = "primitive vip IPaddr2 params ip=192.0.2.9\nlocation by-check vip rule -inf: not_defined alive or alive eq 0\n"
+    question = cluster(UNFENCED + check + address)
+    for state in question.root.iterfind("status/node_state"):
+        set_node_attribute(state.get("uname"), "alive", "0")(question.root)
+        for pair in question.root.xpath("//nvpair[@name='alive']"):
+            if pair.getparent().getparent().tag == "node":
+                etree.SubElement(state, "transient_attributes", id=state.get("id")).append(pair.getparent())
+    advice = Advisor(question).advise_on_outage("vip").advice.first
+    assert [each for each in said if each not in advice] == []
+    assert unsaid not in advice

@@ -435,11 +435,21 @@ class Advisor:
         for service, check in (pair for pair in checks if pair[0].address and not self._resource(pair[0].resource).active_nodes):
             failures = failing_checks_by_node(self._question.root, service.resource).values()
             if any(is_named(service.address, each) for each in failures):
-                circle = f"{check.resource} asks {service.address}, which no node gets while that check fails"
-                return f"{circle}: let it ask the host itself, as at 127.0.0.1"
+                repair = f"{check.resource} asks {service.address}, which no node gets while that check fails"
+                repair += ": take that address out of the check, or let it ask 127.0.0.1"
             if failures:
-                return f"{repair}. {self._ways_to_pass_without_address(service)}"
+                return f"{self._doubt_about_user(check.resource)}{repair}. {self._ways_to_pass_without_address(service)}"
         return repair
+
+    def _doubt_about_user(self, check: str) -> str:
+        """Return the opening of the advice for a check that runs without root's rights, which a trial by hand would not show."""
+        user = parameters_of(self._resource(check).xml).get("user", "")
+        if user.partition(":")[0] in ("", "root", "0"):
+            return ""
+        return (
+            f"{check} runs as the user {user}. If it passes as root, that user lacks a right: grant it, or, if only root can"
+            f" change the check's program, run crm resource param {quoted(check)} delete user. Otherwise "
+        )
 
     def _ways_to_pass_without_address(self, service: Service) -> str:
         """Return how a checked server must run, because one that waits for the address keeps that address down for ever."""
