@@ -72,3 +72,17 @@ def test_full_disk_of_a_standby_is_not_the_cause_of_an_outage_on_another_node() 
     first, outage, _ = with_full_disk_first(disk, [unserved, failed._replace(node="n1")])
     assert (first.is_outage, outage) == (False, unserved)
     assert with_full_disk_first(disk, [unserved._replace(node="n1")])[0].is_outage
+
+
+@pytest.mark.parametrize("link", ["pg_wal", "pg_tblspc/16384"])
+def test_full_disk_behind_a_link_in_the_data_folder_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, link: str) -> None:
+    data, full = tmp_path / "data", tmp_path / "full"
+    (data / "pg_tblspc").mkdir(parents=True)
+    full.mkdir()
+    (data / link).symlink_to(full)
+    monkeypatch.setattr(os, "statvfs", lambda path: SimpleNamespace(f_bavail=int(not full.samefile(path)), f_frsize=1 << 30))
+    folder = f"<instance_attributes><nvpair name='pgdata' value='{data}'/></instance_attributes>"
+    (disk,) = database_disk_faults(etree.fromstring(f"<cib><primitive id='pg' type='pgsqlms'>{folder}</primitive></cib>"), "n1")
+    assert disk.state == f"the disk under {data / link} is full"
+    assert "delete none of the database's files" in disk.advice.first
+    assert f"runuser -u postgres -- /usr/bin/postgres --single -D {data}" in disk.advice.first
