@@ -297,6 +297,25 @@ def partitions_from_json(entries: Sequence[Mapping[str, Any]]) -> tuple[Partitio
     return msgspec.convert(entries, tuple[PartitionsAfterFault, ...])
 
 
+def partitions_of_verdict(proof: Mapping[str, Any], engine_status: Mapping[str, Any]) -> tuple[PartitionsAfterFault, ...]:
+    """Return the partitions of the manager's last verdict.
+
+    If the third vote has returned since, it replaces the vote of any one lost host. The next verdict may take a while, because
+    it gets only idle processor time.
+    """
+    splits = partitions_from_json(proof.get("splits", ()))
+    if proof.get("has_third_vote", True) or not _has_third_vote(engine_status):
+        return splits
+    losses = (each for each in splits if each.kind == HOST)
+    return tuple(replace(each, sides=tuple(replace(side, is_quorate=True) for side in each.sides)) for each in losses)
+
+
+def _has_third_vote(engine_status: Mapping[str, Any]) -> bool:
+    """Return False if a quorum device or a witness is configured, but out of reach."""
+    is_connected = bool((engine_status.get("device") or {}).get("state", "Connected") == "Connected")
+    return is_connected and all(peer["member"] for peer in engine_status.get("peers", ()) if peer.get("is_witness"))
+
+
 def membership_simulation_input(scheduler_input: SchedulerInput, engine_status: Mapping[str, Any]) -> MembershipSimulationInput:
     """Collect the cluster state that is needed to simulate membership and quorum after a fault.
 
@@ -316,8 +335,7 @@ def membership_simulation_input(scheduler_input: SchedulerInput, engine_status: 
         members,
         option_value(scheduler_input.root, "no-quorum-policy", LocalTime(scheduler_input.now_s, scheduler_input.utc_offset_s)),
         tuple(sorted(pulled)),
-        has_third_vote=(engine_status.get("device") or {}).get("state", "Connected") == "Connected"
-        and all(peer["member"] for peer in engine_status.get("peers", ()) if peer.get("is_witness")),
+        has_third_vote=_has_third_vote(engine_status),
         bound_ms=max((peer["bound_ms"] for peer in peers), default=0)
         // DETECTION_TIMEOUT_ROUNDING_MS
         * DETECTION_TIMEOUT_ROUNDING_MS,

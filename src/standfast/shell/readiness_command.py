@@ -15,7 +15,7 @@ from standfast.client.local_files import selected_cib_file
 from standfast.client.readiness_requests import ReadinessRequester
 from standfast.diagnosis.evidence import TakeoverEvidence, doubt_text
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
-from standfast.diagnosis.failure_proof import HOST, partitions_from_json, simulate_single_faults
+from standfast.diagnosis.failure_proof import HOST, partitions_of_verdict, simulate_single_faults
 from standfast.diagnosis.findings.checks import find_problems
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
@@ -93,11 +93,11 @@ def problems_and_risks(
     # While a node is away or a service has failed, that is the cause to remove, and a forecast would only repeat it.
     # A forecast from a part of the CIB would be wrong.
     if not (is_for_drill or session.cluster.is_cib_partial) and all(each.is_forecast and not each.under_way for each in found):
-        found += _host_findings(scheduler_input, status)
+        found += _host_findings(scheduler_input, status, engine)
     return found
 
 
-def _host_findings(scheduler_input: SchedulerInput, status: StatusReply) -> list[Finding]:
+def _host_findings(scheduler_input: SchedulerInput, status: StatusReply, engine: Mapping[str, Any]) -> list[Finding]:
     """Return why the loss of a host would do harm. For the hosts that there is no time for, use the manager's last verdict."""
     proof = status.get("proof") or {}
     known = [forecast_from_json(each) for each in proof.get("host_findings", ())]
@@ -105,7 +105,7 @@ def _host_findings(scheduler_input: SchedulerInput, status: StatusReply) -> list
         return known
     until_s = time.process_time() + HOST_LOSS_ANALYSIS_CPU_S_MAX
     hosts = [(HOST, name) for name in online_members(status)]
-    splits = partitions_from_json(proof.get("splits", ()))
+    splits = partitions_of_verdict(proof, engine)
     analysis = simulate_single_faults(scheduler_input, splits, (), lambda: time.process_time() < until_s, hosts)
     return [*analysis.host_findings, *(each for each in known if (HOST, each.node) in analysis.left_out)]
 

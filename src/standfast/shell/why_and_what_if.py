@@ -290,16 +290,17 @@ def warn_if_change_reduces_fault_tolerance(session: CommandContext, configuratio
 
 def _network_splits_in_status(status: StatusReply) -> tuple[PartitionsAfterFault, ...]:
     """Return the partitions of the manager's last verdict, unless the loss of the witness has outdated them since."""
-    from standfast.diagnosis.failure_proof import HOST, Partition, PartitionsAfterFault, partitions_from_json
+    from standfast.diagnosis.failure_proof import HOST, Partition, PartitionsAfterFault, partitions_of_verdict
     from standfast.diagnosis.findings.witness import has_no_vote_to_spare
 
-    if not selected_cib_file() and has_no_vote_to_spare(EngineFacts.from_json(engine_status())):
+    engine = {} if selected_cib_file() else engine_status()
+    if has_no_vote_to_spare(EngineFacts.from_json(engine)):
         online = [node["name"] for node in status["situation"]["nodes"] if node["online"] and node["kind"] == "member"]
         rests = {lost: tuple(name for name in online if name != lost) for lost in online}
         return tuple(
             PartitionsAfterFault(HOST, lost, (Partition(rest, is_quorate=False),)) for lost, rest in rests.items() if rest
         )
-    return partitions_from_json((status.get("proof") or {}).get("splits", ()))
+    return partitions_of_verdict(status.get("proof") or {}, engine)
 
 
 def confirm_node_is_off(session: CommandContext, name: str) -> bool:

@@ -157,7 +157,8 @@ def _analyse_single_failures(corosync_conf_path: str) -> dict[str, Any]:
     )
     until_s = time.process_time() + FAULT_SIMULATION_CPU_S_MAX
     proof = failure_proof.simulate_single_faults(question, splits, fencings, lambda: time.process_time() < until_s)
-    return {**proof.summary(), "splits": [asdict(each) for each in splits], "basis": basis}
+    inputs = {"splits": [asdict(each) for each in splits], "basis": basis, "has_third_vote": state.has_third_vote}
+    return {**proof.summary(), **inputs}
 
 
 def _simulate_network_splits(corosync_conf_path: str, state: MembershipSimulationInput) -> tuple[PartitionsAfterFault, ...]:
