@@ -389,7 +389,7 @@ class QuorumDeviceStatus:
     """The status of a quorum device, as `corosync-qdevice-tool` shows it. With `model: openstack`, `host` names the cloud.
 
     `state` is Connected, Connecting or Connect failed. `vote` is the server's latest vote on the current view. `fault` is the
-    reason why there is no connection.
+    reason why there is no connection. `remedy` is set if that fault has a known fix, which implies that the server has answered.
     """
 
     host: str
@@ -400,6 +400,7 @@ class QuorumDeviceStatus:
     members: tuple[int, ...]
     fault: str
     model: str = "net"
+    remedy: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -98,8 +98,7 @@ def _lost_quorum_device(host: HostFacts) -> Iterator[Finding | Report]:
 
         yield from connection_problems(host.session, host.engine)
     elif device.get("fault"):
-        advice = advice_for_lost_qnetd(device["host"], device["port"], device["fault"])
-        yield Finding(LOST_DEVICE_CODE, qdevice_summary_line(device), advice)
+        yield Finding(LOST_DEVICE_CODE, qdevice_summary_line(device), advice_for_lost_qnetd(device))
 
 
 def _authkey_permissions(host: HostFacts) -> Iterator[Report]:
@@ -218,6 +217,8 @@ def run_health_checks(session: CommandContext, *, is_for_drill: bool = False) ->
     host = HostFacts(session, status, engine, verifiable_part(session, session.cluster.configuration()), is_for_drill)
     results = [result for host_check in HOST_CHECKS for result in host_check(host)]
     findings += [each for each in results if isinstance(each, Finding)]
+    if any(each.code == LOST_DEVICE_CODE for each in findings):  # It may be the cause of the forecasts.
+        findings.sort(key=lambda each: each.is_forecast)
     if not status["quorate"]:
         findings = with_lost_third_vote_as_cause(findings, EngineFacts.from_json(engine))
     for disk in database_disk_faults(host.configuration.root, status["local_node"]):

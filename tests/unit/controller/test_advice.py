@@ -16,6 +16,9 @@ from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import error
 from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.controller import node_effects as fx
+from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.findings.finding import Finding
+from standfast.diagnosis.findings.network import LOST_DEVICE_CODE
 from standfast.diagnosis.findings.past_failures import REPETITION_S
 from standfast.diagnosis.findings.under_way import QUIET_S_MAX, STEP_S_MAX
 from standfast.diagnosis.readiness_report import Listener, ReadinessReport, ResourceResult, encode_report
@@ -93,6 +96,14 @@ def test_preferences_that_hold_an_address_only_together_are_all_named() -> None:
     what, _ = first_problem(cluster)
     assert "constraint pin pins vip to n1" in what
     assert "the stickiness of vip holds it on n1" in what
+
+
+def test_lost_quorum_device_comes_before_the_forecasts(monkeypatch: pytest.MonkeyPatch) -> None:
+    lost = Finding(LOST_DEVICE_CODE, "qnetd is away", Advice("start it"))
+    monkeypatch.setattr(health_checks, "HOST_CHECKS", (lambda _host: [lost],))
+    cluster = crm_cluster(ADDRESS, "location never vip -inf: n2", nodes=2)
+    first, second = (each["findings"][0]["code"] for each in cluster.shell.doctor("n1")["problems"])
+    assert (first, second) == (LOST_DEVICE_CODE, "proof.host-loss")
 
 
 def test_host_that_lacks_its_address_is_the_cause_of_its_lost_peer(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,8 @@ import pytest
 from standfast.base.agent_output import output_in_reason, reason_without_output
 from standfast.base.cluster_events import OperationFinished, TransitionChanged
 from standfast.base.cluster_status import OperationStatus
-from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.explain.explanation import NO_QUORUM_REMEDY, Advice
+from standfast.diagnosis.failure_proof import HOST, Partition, partitions_of_verdict
 from standfast.diagnosis.findings import network, operations, witness
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
@@ -26,6 +27,7 @@ from standfast.runtime.agents.unit_failure import describe_end, reason_with_line
 from standfast.runtime.readiness import listening_sockets
 from standfast.runtime.readiness.listening_sockets import ListeningSockets
 
+REACH_QNETD = "make sure that corosync-qnetd runs on 192.0.2.3, and that no firewall closes its TCP port 5404"
 CONFIGURATION_TEST = ("/usr/sbin/nginx", ["nginx", "-t", "--password=MARK"], False, 0, 0, 0, 0, 77, os.CLD_EXITED, 1)
 
 
@@ -79,20 +81,39 @@ def test_outage_without_quorum_names_the_witness_and_advises_starting_a_silent_o
 
 
 @pytest.mark.parametrize(
-    ("fault", "advice"),
+    ("fields", "advice"),
     [
-        ("Connection refused", "no firewall closes its TCP port 5403"),
-        ("it cannot be reached", "no firewall closes its TCP port 5403"),
-        ("TLS: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed", "create the certificates"),
-        ("no certificate in /etc/corosync/qdevice/net/nssdb: there is no certificate database", "create the certificates"),
-        ("it does not encrypt, and TLS is required or this node has a certificate", "quorum.device.net.tls"),
-        ("it refuses: other tie breaker", "journalctl"),
+        ({"remedy": ""}, REACH_QNETD),
+        ({"remedy": "create the certificates"}, "create the certificates"),
+        ({}, f"{REACH_QNETD}. If it answers, journalctl -u standfast-engine names the remedy"),
     ],
+    ids=["no known remedy", "known remedy", "engine of 0.9.0"],
 )
-def test_firewall_is_blamed_only_if_qnetd_does_not_answer(fault: str, advice: str) -> None:
-    said = network.advice_for_lost_qnetd("192.0.2.3", 5403, fault).first
-    assert advice in said
-    assert ("firewall" in said) is ("firewall" in advice)
+def test_advice_for_qnetd_follows_the_engines_remedy_and_not_the_text_of_its_fault(fields: dict, advice: str) -> None:
+    device = {"host": "192.0.2.3", "port": 5404, "fault": "TLS: it refuses the certificate", **fields}
+    assert network.advice_for_lost_qnetd(device) == Advice(advice)
+
+
+@pytest.mark.parametrize(
+    "advice", [Advice(NO_QUORUM_REMEDY), Advice("make sure that n2 is up", ("start",), absent_nodes=frozenset({"n2"}))]
+)
+def test_outage_without_quorum_gets_the_engines_reason_and_its_way_out(advice: Advice) -> None:
+    outage = Finding("service.down", "web is not running", advice, impact=Impact.OUTAGE)
+    broken = outage._replace(advice=Advice("repair it"))
+    quorum = Finding(network.NO_QUORUM_CODE, "no quorum", Advice("if n2 is off: corosync-quorumtool -W"), detail="wait_for_all")
+    first, second, reason = network.with_way_to_quorum([outage, broken, quorum])
+    assert first.advice.first.endswith(f"{quorum.advice.first}. This host may lack data that a missing node has")
+    assert (first.advice.commands, second, reason.part_of) == (advice.commands, broken, first.advice)
+
+
+@pytest.mark.parametrize(
+    ("recorded", "state", "is_quorate"),
+    [({"has_third_vote": False}, "Connected", True), ({"has_third_vote": False}, "Connecting", False), ({}, "Connected", False)],
+)
+def test_return_of_the_third_vote_outdates_the_partitions_of_the_verdict(recorded: dict, state: str, is_quorate: bool) -> None:
+    proof = {"splits": [{"kind": HOST, "subject": "n1", "sides": [{"nodes": ["n2"], "is_quorate": False}]}], **recorded}
+    (split,) = partitions_of_verdict(proof, {"device": {"state": state}})
+    assert split.sides == (Partition(("n2",), is_quorate),)
 
 
 @pytest.mark.parametrize(("last_change_s", "blamed"), [(50, {"web"}), (100, set()), (110, set())])

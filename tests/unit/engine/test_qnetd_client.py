@@ -154,3 +154,12 @@ def test_client_reports_an_outdated_qnetd_version_only_once() -> None:
     old = [report for report in node.reports if report.code == "quorum.device-old"]
     assert len(old) == 1
     assert "3.0.1 or newer" in old[0].remedy
+
+
+def test_status_carries_the_remedy_of_the_last_fault_only() -> None:
+    node = Node()
+    node.step(TOGETHER)
+    node.step(qnetd.ConnectionLost("TLS: expired", "renew it"))
+    assert node.client.status("qnetd", 5403).remedy == "renew it"
+    node.wait(1_000)
+    assert node.client.status("qnetd", 5403).remedy == ""

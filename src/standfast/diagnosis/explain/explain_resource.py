@@ -28,6 +28,7 @@ from standfast.diagnosis.explain.explain_nodes import (
 )
 from standfast.diagnosis.explain.explanation import (
     BLOCKED_CAUSE_CODE,
+    NO_QUORUM_REMEDY,
     Cause,
     CibEditFunction,
     ExplainContext,
@@ -211,7 +212,7 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     """Return a cause if the lack of quorum affects this resource."""
     if is_outvoted(context.cluster, rsc):
         what = "this partition has no quorum, and a database needs it under every no-quorum-policy"
-        return [Cause("why.no-quorum", what, remedy="bring nodes back: crm corosync status shows votes")]
+        return [Cause("why.no-quorum", what, remedy=NO_QUORUM_REMEDY)]
     if context.cluster.quorate or context.cluster.policy == QuorumPolicy.IGNORE:
         return []
     start = _planned_start(rsc)
@@ -241,7 +242,7 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     # A majority of the CIB's nodes explains nothing: corosync.conf then lists more nodes, or has other rules.
     count = f"{up} of {len(voters)} nodes, " if 2 * up <= len(voters) else ""
     what = f"this partition has no quorum ({count}no-quorum-policy={policy})"
-    return [Cause("why.no-quorum", what, remedy="bring nodes back: crm corosync status shows votes")]
+    return [Cause("why.no-quorum", what, remedy=NO_QUORUM_REMEDY)]
 
 
 def _has_no_service(address: Resource) -> bool:

@@ -46,6 +46,7 @@ BLOCKED_CAUSE_CODE = "why.blocked"
 """The cause code of a resource that stays blocked until an administrator intervenes."""
 NON_CLUSTER_HOST_NOTE = "that host is not part of the cluster"
 """Tells the user why no cluster command can help when a foreign host uses one of the cluster's IP addresses."""
+NO_QUORUM_REMEDY = "bring back the missing nodes; crm corosync status quorum counts the votes"
 NEEDS_PHYSICAL_ACCESS_NOTE = "it takes a person at the host or the switch"
 
 CibEditFunction = Callable[["Element"], object]

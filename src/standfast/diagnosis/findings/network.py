@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from standfast.diagnosis.engine_facts import EngineFacts
-from standfast.diagnosis.explain.explanation import NON_CLUSTER_HOST_NOTE, Advice
+from standfast.diagnosis.explain.explanation import NO_QUORUM_REMEDY, NON_CLUSTER_HOST_NOTE, Advice
 from standfast.diagnosis.fault_reports import (
     RUNS_WITHOUT_QUORUM_TEXT,
     PartitionCause,
@@ -48,7 +48,7 @@ def _engine_faults(facts: Facts) -> Iterator[Finding]:
             advice = Advice("restore the contact with the missing nodes, which may be serving with the vote of the witness")
         yield Finding(report.code, report.what, advice, detail=report.why)
     if not facts.status["quorate"] and all(report.code != NO_QUORUM_CODE for report in reports):
-        advice = Advice("bring back the missing nodes; crm corosync status quorum counts the votes")
+        advice = Advice(NO_QUORUM_REMEDY)
         yield Finding(NO_QUORUM_CODE, RUNS_WITHOUT_QUORUM_TEXT if policy == "ignore" else "no quorum", advice)
 
 
@@ -83,17 +83,32 @@ def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Fi
     return [fault._replace(impact=impact), *symptoms, *(each for each in findings if not is_symptom(each))]
 
 
-def advice_for_lost_qnetd(host: str, port: int, fault: str) -> Advice:
-    """Return the advice for the engine's `fault` with corosync-qnetd. A server that has answered is behind no firewall."""
-    if re.search("TLS|certificate", fault):
-        return Advice(
-            "create the certificates with corosync-qdevice-net-certutil (docs/third-vote.md), and make sure that"
-            f" quorum.device.net.tls matches the option -s of corosync-qnetd on {host}"
-        )
-    if fault.startswith("it refuses"):
-        return Advice("correct the setting that the server refuses, which journalctl -u standfast-engine names")
+def advice_for_lost_qnetd(device: Mapping[str, Any]) -> Advice:
+    """Return the advice for a QuorumDeviceStatus, as JSON, that has a fault."""
     # A firewall that rejects looks like a server that does not run, or like a host that is off.
-    return Advice(f"make sure that corosync-qnetd runs on {host}, and that no firewall closes its TCP port {port}")
+    reach = f"make sure that corosync-qnetd runs on {device['host']}, and that no firewall closes its TCP port {device['port']}"
+    if "remedy" not in device:  # The engine of 0.9.0 only logs its remedy.
+        return Advice(f"{reach}. If it answers, journalctl -u standfast-engine names the remedy")
+    return Advice(device["remedy"] or reach)
+
+
+def with_way_to_quorum(findings: Sequence[Finding]) -> list[Finding]:
+    """Join the engine's finding about the lack of quorum to the outages that wait for more votes.
+
+    Only the engine knows which rule denies the quorum, and how to continue without a node that cannot return.
+    """
+    quorum = next((each for each in findings if each.code == NO_QUORUM_CODE and each.detail), None)
+    if quorum is None:
+        return list(findings)
+    way = f"{quorum.advice.first}. This host may lack data that a missing node has"
+    better: dict[Advice, Advice] = {}
+    for advice in (each.advice for each in findings if each.code == "service.down"):
+        if advice == Advice(NO_QUORUM_REMEDY):
+            better[advice] = Advice(way)
+        elif advice.absent_nodes:
+            better[advice] = advice._replace(first=f"{advice.first}. For quorum, {way}")
+    joined = quorum._replace(part_of=next(iter(better.values()), None))
+    return [joined if each == quorum else each for each in with_advice_replaced(findings, better)]
 
 
 def with_lost_third_vote_as_cause(findings: Sequence[Finding], engine: EngineFacts) -> list[Finding]:

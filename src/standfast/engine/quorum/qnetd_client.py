@@ -214,6 +214,7 @@ class QnetdClient:
 
         self._logged_outcome = ""
         self._fault = ""
+        self._remedy = ""
         self._is_old_version_logged = False
         self._faults: list[str] = []
         """The failure reasons already logged during the current outage of the server."""
@@ -480,7 +481,7 @@ class QnetdClient:
             self._is_first = False
         self._retry_at_us = self._now_us + self._retry_delay_us
         self._retry_delay_us = min(self._retry_delay_us * 2, RECONNECT_DELAY_US_MAX)
-        self._fault = reason
+        self._fault, self._remedy = reason, remedy
         if self._is_alone and not self._until_us:
             self._out.append(QuorumDeviceAnswer(0, 0, f"{self._server} does not answer: {reason}"))
         if reason not in self._faults and len(self._faults) < LOGGED_FAILURE_REASONS_MAX:
@@ -521,4 +522,5 @@ class QnetdClient:
             vote=self._last_vote.name if is_up else "",
             members=() if self._view is None else tuple(self._view.nodes),
             fault="" if is_up else self._fault,
+            remedy="" if is_up else self._remedy,
         )

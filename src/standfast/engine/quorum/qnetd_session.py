@@ -194,9 +194,8 @@ class Session:
 
     def _on_message(self, now_us: int, answer: ServerMessage, view: Membership, heuristics: HeuristicsResult) -> bool:
         if answer.error:
-            raise SessionFailed(
-                f"it refuses: {answer.error.name.lower().replace('_', ' ')}", SERVER_ERROR_REMEDIES.get(answer.error, "")
-            )
+            remedy = SERVER_ERROR_REMEDIES.get(answer.error, "read why in the log of corosync-qnetd, and correct that setting")
+            raise SessionFailed(f"it refuses: {answer.error.name.lower().replace('_', ' ')}", remedy)
         if answer.kind is MessageKind.VOTE_INFO:
             if answer.number is not None:
                 self._out.append(messages.encode_vote_info_reply(answer.number))

@@ -36,7 +36,10 @@ from standfast.host import system_calls
 
 UNSENT_BYTES_MAX = 1 << 16
 TCP_THIN_LINEAR_TIMEOUTS = 16  # From linux/tcp.h. Python has it only since 3.12.
-CERTIFICATE_REMEDY = "run corosync-qdevice-net-certutil on this node, or set quorum.device.net.tls: off"
+CERTIFICATE_REMEDY = (
+    "create this node's certificate with corosync-qdevice-net-certutil (docs/third-vote.md),"
+    " or set quorum.device.net.tls: off if corosync-qnetd does not require TLS"
+)
 
 
 @dataclass(frozen=True, slots=True)
