@@ -230,13 +230,18 @@ def _justified_stops(facts: Facts, role: Role, node: str) -> Times:
 
 
 def _handovers(facts: Facts, role: Role) -> Times:
-    """Return when the role, or one that is tied to it, left for a better host, or a host joined while a move was requested."""
+    """Return when the role, or one that is tied to it, left for a better host, or a requested move may have become possible.
+
+    Such a move waits for its target to join, and to pass its health check.
+    """
     roles = facts.related(role)
     places = product(filter(facts.is_address, roles), facts.workers)
     preferred = [facts.stops(each, node) & outranked(facts, address, node) for address, node in places for each in roles]
     requested = union(requested_move(facts, each, node) for each, node in product(roles, facts.workers))
     joins = union(instants(facts.together(*pair).begins) for pair in combinations(facts.workers, 2))
-    return union(preferred) | (requested & joins)
+    cures = instants(facts.times(Fault.SICK).ends).extended(MONITOR_S)
+    stops = union(facts.stops(each, node) for each, node in product(roles, facts.workers))
+    return union(preferred) | (requested & (joins | (stops & cures)))
 
 
 def wanted_services(facts: Facts) -> Iterator[Claim]:

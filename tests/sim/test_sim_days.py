@@ -303,3 +303,10 @@ def test_killed_node_is_fenced_as_soon_as_its_new_manager_refuses_to_start() -> 
     """From seed 30300287. The supervisor then stops the node, so no manager will ever say what still runs there."""
     trace = trace_without_findings("nodes=3 fencing=yes; at 4s disk 3 eio; at 5s kill 3 until 5800ms start 3; safety 9s")
     assert [(each.node, each.begin_s < 7) for each in trace.entries(Seen.FENCING)] == [("n3", True)]
+
+
+def test_pinned_address_returns_once_its_node_passes_the_check_again() -> None:
+    """From seeds 30600068 and 30600324. docs/failover-ip.md promises this second move."""
+    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+clone+check clients=1 setup=init; at 4s move 1 2
+        at 6s sick 2 until 31s cure 2; safety 36s""")
+    assert [each.node for each in trace.entries(Seen.ADDRESS)][-3:] == ["n2", "n1", "n2"]
