@@ -308,7 +308,10 @@ class ConfigurationAncestry(Struct, frozen=True):
         return structs.replace(self, resent=(*self.resent, change)[-KEPT_RESENT_CHANGES_MAX:])
 
     def has_repeated(self, base: MergeBase) -> bool:
-        """Return True if a resent change has led this configuration through `base`, which is a state of another CIB."""
+        """Return True if this configuration was once equal to `base`, because it got the same change a second time.
+
+        `base` is a state of another node's CIB. That node applied the change before the split, and this one after it.
+        """
         return bool(self.resent) and ResentChange.producing(base.state.agreement, base.configuration) in self.resent
 
     def union(self, other: ConfigurationAncestry) -> ConfigurationAncestry:
@@ -395,7 +398,8 @@ def common_ancestor(
 ) -> bytes | None:
     """Return the XML of the newest known common ancestor of two configurations, or None.
 
-    `current` holds the configurations themselves. One of them is the ancestor if the other has repeated its last change.
+    `current` holds the present state of each configuration. Such a state is itself the ancestor if the change that led to
+    it was resent on the other side.
     """
     histories = (first_history, second_history)
     candidates = [*first_history.forks, *second_history.forks]

@@ -83,7 +83,7 @@ RECORDED_NOTICE_CODES = (
 )
 """The codes of the notices that are recorded in the history. Warnings and errors are always recorded."""
 MANAGER_LOST_REPORT_CODES = ("controller.manager-absent", "controller.manager-awaited")
-"""The codes of the reports that a member's manager was declared lost. That member's keeper gives up its addresses then."""
+"""The codes of the log messages which say that a member has lost its manager. Its keeper then removes its addresses."""
 UNRECORDED_REPORT_CODES = ("executor.unwatched",)
 """The codes of log messages that are left out of the history, because a more detailed message covers the same event."""
 CODES_LOGGED_BY_ALL_MEMBERS = (

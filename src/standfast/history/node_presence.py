@@ -88,9 +88,10 @@ class NodePresence:
         return self.entries.first_after(max(at_us, since_us)) < min(self.boots.first_after(at_us), until_us)
 
     def surely_held_until_us(self, at_us: int) -> int:
-        """Return until when a node whose manager was away at `at_us` has surely kept its addresses.
+        """Return the last time, up to `at_us`, at which this node certainly had its addresses, given that it had no manager.
 
-        Its keeper may have given them up when the peers lost the node for a moment, and no manager has recorded that.
+        If the peers lost the node for a moment, its keeper may have removed the addresses, and no manager recorded that. The
+        result is then the node's last heartbeat before that loss.
         """
         lost_us = self.losses.first_after(self.entries.last_until(at_us))
         return self.last_heartbeats[lost_us][0] if lost_us <= at_us else at_us

@@ -215,7 +215,7 @@ class TenureReader:
         if "has_route" in start.facts:
             self._routed_us = start.at_us
         if own and start.kind == "served" and self._has_lost_route_unseen(own, start):
-            own.successors.append(start)  # It begins no tenure, but may be the only word of when the lapse began.
+            own.successors.append(start)  # It begins no tenure, but may be the only entry that dates the outage.
             return
         # The wait for the service is a part of the outage before the start. A very first start has none, so a fault begins one.
         is_wait = lapse and start.kind == "served" and (len(self.tenures) > 1 or lapse.facts.get("cause") == MOVED)
@@ -242,7 +242,7 @@ class TenureReader:
     def _has_lost_route_unseen(self, own: Tenure, served: Entry) -> bool:
         """Return True if another node has taken the route since `own` began, and `served` does not say that it is back.
 
-        A holder that cannot reach the provider takes the last answer for true.
+        A holder that cannot reach the provider still believes its last answer, and so records that it serves.
         """
         if served.facts.get("cause") in (UNROUTED, MOVED):
             return False
@@ -439,10 +439,13 @@ class TenureReader:
         return End(min(firsts_us), min(own[-1] for own in boots), tenure.node, LOST, "", Basis.BOOT)
 
     def _with_lost_manager(self, tenure: Tenure, end: End) -> End:
-        """Return `end`, limited by when the peers declared the holder's manager lost. Its keeper gave the address up then."""
+        """Return `end`, moved back to when the peers declared the holder's manager lost, if that came first.
+
+        The holder's keeper removes the address at that moment, but without a manager the holder cannot record it.
+        """
         holder = self._nodes[tenure.node]
         lost_us = holder.manager_losses.first_after(max(tenure.began_us, holder.entries.last_until(end.earliest_us)))
-        # An address that has lasted much longer was unmanaged, so the keeper has spared it.
+        # The keeper does not give up an unmanaged address. If the address long outlasted the manager, it must have been one.
         if not self._is_address or lost_us == NEVER or not -RANGE_US_MIN < end.earliest_us - lost_us < UNMANAGED_US_MAX:
             return end
         if lost_us + RANGE_US_MIN < end.earliest_us:

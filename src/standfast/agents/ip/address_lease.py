@@ -184,7 +184,10 @@ class LastPause:
         self._began_us = self._blamed_until_us = 0
 
     def overslept_us(self, now_us: int, timer_us: int) -> int:
-        """Return how long ago a timer was due that the keeper has missed just now. `timer_us` is when the current one is due."""
+        """Return the time since the keeper's last pause began, if that pause has only just ended, and otherwise 0.
+
+        `timer_us` is the deadline of the keeper's timer. The keeper was paused if that deadline is long past.
+        """
         if now_us - timer_us > EXPIRY_LATENESS_IMPLYING_STALL_US:
             self._began_us, self._blamed_until_us = timer_us, now_us + EXPIRY_AFTER_PAUSE_US_MAX
         return now_us - self._began_us if now_us < self._blamed_until_us else 0

@@ -225,7 +225,7 @@ class _Preprocessor:
             yield from self._expand_line(repetition["rest"], where, depth + 1)
 
     def _count_against_limits(self, lines: int, chars: int, position: str) -> None:
-        """Add to the size of the input so far. Raise Refused if that exceeds a limit."""
+        """Count `lines` more lines and `chars` more characters of input. Raise Refused if a total exceeds its limit."""
         self._count += lines
         self._chars += chars
         if self._count > EXPANDED_LINES_MAX or self._chars > EXPANDED_CHARS_MAX:

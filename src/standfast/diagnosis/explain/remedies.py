@@ -442,7 +442,10 @@ class Advisor:
         return repair
 
     def _doubt_about_user(self, check: str) -> str:
-        """Return the opening of the advice for a check that runs without root's rights, which a trial by hand would not show."""
+        """Return the first sentences of the advice for a check that does not run as root, or "" for any other check.
+
+        An administrator tries a failing check as root, and so would not see that its user lacks a right.
+        """
         user = parameters_of(self._resource(check).xml).get("user", "")
         if user.partition(":")[0] in ("", "root", "0"):
             return ""

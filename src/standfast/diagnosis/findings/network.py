@@ -85,7 +85,7 @@ def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Fi
 
 def advice_for_lost_qnetd(device: Mapping[str, Any]) -> Advice:
     """Return the advice for a QuorumDeviceStatus, as JSON, that has a fault."""
-    # A firewall that rejects looks like a server that does not run, or like a host that is off.
+    # The advice names both causes, because a failed connection does not show whether the server or a firewall is at fault.
     reach = f"make sure that corosync-qnetd runs on {device['host']}, and that no firewall closes its TCP port {device['port']}"
     if "remedy" not in device:  # The engine of 0.9.0 only logs its remedy.
         return Advice(f"{reach}. If it answers, journalctl -u standfast-engine names the remedy")

@@ -39,7 +39,7 @@ class Assignment:
     start_awaited_until_us: int | None = None
     """If the address was added ahead of the cluster's start operation, the deadline for that operation."""
     added_ahead_us: int = 0
-    """When the address was added ahead of that operation."""
+    """When the keeper added the address, if it did so before the cluster's start operation arrived."""
     restores_us: tuple[int, ...] = ()
     """When the address was recently added again, because another program had deleted it."""
     preferred_until_us: int = NEVER_US
