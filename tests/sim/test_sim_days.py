@@ -78,6 +78,17 @@ def test_survivor_of_a_pair_serves_although_its_engine_crashes(dead: str, surviv
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("crash", ["kill 2 until 6500ms start 2", "restart-engine 2 400"])
+@pytest.mark.parametrize("slow_peer", [1, 3])
+def test_restarted_holder_stays_a_member_while_one_peer_is_slow_to_hear_it(crash: str, slow_peer: int) -> None:
+    """From seed 30600415. Under `freeze`, the peers take over at once from a node that a view leaves out."""
+    trace = trace_without_findings(f"""nodes=4 policy=freeze resources=vip+vm
+        at 6s cut 2 {slow_peer} until 8s mend 2 {slow_peer}; at 6100ms {crash}; safety 14s""")
+    calls = [(call.node, call.action) for call in trace.entries(Seen.CALL, subject="vm") if call.action != "monitor"]
+    assert calls == [("n2", "start")]
+
+
+@pytest.mark.slow
 def test_join_does_not_take_the_two_ends_of_a_migration_for_two_copies() -> None:
     trace = trace_without_findings("""nodes=3 fencing=yes resources=vip+vm
         at 3s cast vm; at 3s ban B vm C on; at 3s slow vm migrate_to 6000

@@ -148,6 +148,7 @@ class FailureDetector:
         old_state = p.state
         old_boot = p.boot
         if old_boot != boot:
+            p.restart_until_us = p.heard_us + p.times.restart_us_max if p.is_reachable else 0
             p.on_event(now_us, PeerEvent.GONE)
             p.boot = boot
             p.has_left = False
@@ -527,6 +528,8 @@ class Peer:
     """True if the peer has left gracefully and has not been heard since."""
     heard_us: int = 0
     """When the last packet from the peer arrived, or 0 if none has arrived since this engine started."""
+    restart_until_us: int = 0
+    """Until when the peer's previous engine would have stayed a member, had the current one not replaced it."""
     admitted_us: int = 0
     lost_us: int | None = None
     peak_us: int = 0

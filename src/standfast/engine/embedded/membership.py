@@ -14,7 +14,8 @@ Every node computes the wanted members from the same reachability table (reachab
 node, the table may just be out of date, so the proposal waits until the table has been stable for
 MEMBERSHIP_SETTLE_DELAY_US, and until that node has the same table. A node that returns from a stall or partition is heard by
 its peers some time before they admit it. It waits for that admission, and does not form a view of its own meanwhile, unless it
-must step down (step_down.py).
+must step down (step_down.py). A member whose engine has restarted is not left out before its time for a restart is over
+(ADR 0027), although some members may hear the new engine much earlier than others.
 
 The best clique moves first. No node proposes or promises a view that leaves out a member of that clique, until that member has
 promised another view. The clique may contain a node that has died or left, which the others just have not noticed yet. It then
@@ -184,6 +185,8 @@ class Membership:
         self.is_suspended = False
         self.is_silent: Callable[[int, NodeId], bool] = lambda _now_us, _node: False
         """Says whether a node that is not yet declared down has been silent for long enough to count as a blip."""
+        self.restart_until_us: Callable[[NodeId], int] = lambda _node: 0
+        """Says until when a node whose engine has restarted may take to be heard by all members."""
         self.configured = tuple(configured)
         self.witnesses: frozenset[NodeId] = frozenset()
 
@@ -443,7 +446,10 @@ class Membership:
         # If the tables differ, our copy of a member's row may be outdated, and still list a node that has died.
         if any(life in self._best_clique or self._digests[life.node] != self.table.digest for life in self._left_out(members)):
             settled_us = max(settled_us, now_us + GOSSIP_INTERVAL_US_MIN)
-        if self._is_restarted_node_left_out(members) and any(self.is_silent(now_us, life.node) for life in members):
+        restarted = self._restarted_nodes_left_out(members)
+        # A new engine needs a handshake with each member, and lost packets can delay one of them.
+        settled_us = max([settled_us, *map(self.restart_until_us, restarted)])
+        if restarted and any(self.is_silent(now_us, life.node) for life in members):
             # The restarted node cannot hear the silent one, whose answer this view would need anyway. If the others promised
             # that view meanwhile, the restarted node would have to stop its services.
             settled_us = max(settled_us, now_us + RETRANSMIT_INTERVAL_US)
@@ -457,11 +463,11 @@ class Membership:
                 wait_us = max(wait_us, now_us + US_PER_S)
         return wait_us
 
-    def _is_restarted_node_left_out(self, members: tuple[Incarnation, ...]) -> bool:
-        """Return True if this node hears a new engine of a current member, and `members` lacks that engine."""
+    def _restarted_nodes_left_out(self, members: tuple[Incarnation, ...]) -> list[NodeId]:
+        """Return the current members of which this node hears a new engine that `members` lacks."""
         nodes = {life.node for life in self.members}
         newcomers = (life for life in self.table.reachable_peers if life not in self.members)
-        return any(life.node in nodes and life not in members for life in newcomers)
+        return [life.node for life in newcomers if life.node in nodes and life not in members]
 
     def _left_out(self, members: tuple[Incarnation, ...]) -> list[Incarnation]:
         """Return the current members that a view of `members` would leave out, and for which this node may have to wait.
