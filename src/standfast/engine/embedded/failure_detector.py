@@ -148,7 +148,8 @@ class FailureDetector:
         old_state = p.state
         old_boot = p.boot
         if old_boot != boot:
-            p.restart_until_us = p.heard_us + p.times.restart_us_max if p.is_reachable else 0
+            if p.is_reachable and not p.restart_until_us:
+                p.restart_until_us = p.heard_us + p.times.restart_us_max
             p.on_event(now_us, PeerEvent.GONE)
             p.boot = boot
             p.has_left = False
@@ -172,6 +173,10 @@ class FailureDetector:
         peer.blip_logged_us = now_us
         what = f"{node_name_or_id(peer.node, self._names)} was silent for {_format_duration(silent_us)}"
         self._log(notice("engine.blip", what, f"the cluster rode it out (limit: {_format_duration(peer.silence_timeout_us)})"))
+
+    def on_view_installed(self) -> None:
+        for p in self.peers.values():
+            p.restart_until_us = 0
 
     def poll_reachable_peers(self, at_us: int) -> None:
         for p in self.peers.values():
@@ -529,7 +534,10 @@ class Peer:
     heard_us: int = 0
     """When the last packet from the peer arrived, or 0 if none has arrived since this engine started."""
     restart_until_us: int = 0
-    """Until when the peer's previous engine would have stayed a member, had the current one not replaced it."""
+    """If the peer's engine was replaced during this view, until when the old one would have stayed a member. Otherwise 0.
+
+    Only the first replacement counts, so that a loop of crashes cannot put off the next view for ever.
+    """
     admitted_us: int = 0
     lost_us: int | None = None
     peak_us: int = 0

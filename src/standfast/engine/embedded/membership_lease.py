@@ -17,6 +17,9 @@ without X that has enough members of V to be quorate contains such a Y. With two
 If W is installed at T', all confirmations of X therefore expire before T' + lease. On a quiet network they expire one timeout
 (375 ms) earlier, because Y has not heard X for that long.
 
+A new engine has no view yet, but the members of V keep the node in it while it restarts. Their acknowledgements prove the
+same as before, so the new engine extends the lease of the previous one by the same rule, as long as that has not expired.
+
 What is not guaranteed: another view may exist before `until`, because views form within the timeout. A node that needs
 exclusive use of a resource must wait for `until`. Failover addresses do so, and ARP probes precede their takeover. Clocks
 of different hosts are never compared, and only need to run at the same rate during one lease. A node alone in its view
@@ -29,9 +32,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping, Sequence
 
+from msgspec import structs
+
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, error, warning
 from standfast.engine.embedded.engine_settings import PROCESS_STALL_THRESHOLD_US, RENEWALS_PER_LEASE, EngineTimeouts
+from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.packet_format import Heartbeat
 
 
@@ -84,6 +90,23 @@ class HeartbeatAckTracker:
         if since_us is None:
             return now_us
         return since_us
+
+
+def extend_inherited_lease(
+    now_us: int, former: ConfirmedMembership, acknowledged_us: int, times: EngineTimeouts
+) -> ConfirmedMembership | None:
+    """Return the previous engine's `former` confirmation with a later end, or None if it cannot or need not be extended yet.
+
+    `acknowledged_us` is when this engine, which has no view yet, sent the latest heartbeat that a majority has acknowledged.
+    """
+    has_majority = former.is_quorate and not former.is_split_possible
+    # With other timeouts than the previous engine's, the lease might outlast what the peers wait for.
+    if not has_majority or former.until_us <= now_us or former.timeout_us != times.bound_us_min:
+        return None
+    until_us = acknowledged_us + times.lease_us
+    if until_us - former.until_us < min(times.lease_us // RENEWALS_PER_LEASE, US_PER_S):
+        return None
+    return structs.replace(former, until_us=until_us, lost_memberships=None)
 
 
 def latest_time_acked_by_quorum(

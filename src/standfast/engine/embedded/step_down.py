@@ -135,11 +135,15 @@ class StepDownTimer:
 
         The result grows in steps, because each new value wakes the manager.
         """
-        acknowledged_us = {node: self._acknowledged_without_view_us.get(node, 0) for node in votes if node != self._local}
-        latest_us = latest_time_acked_by_quorum(self._local, acknowledged_us, votes, votes_needed)
+        latest_us = self.acknowledged_without_view_us(votes, votes_needed)
         if not latest_us:
             return 0
         return latest_us - latest_us % BLIP_US_MIN + times.step_down_us
+
+    def acknowledged_without_view_us(self, votes: Mapping[NodeId, int], votes_needed: int) -> int:
+        """Return when a new engine sent the latest heartbeat that a majority has acknowledged as a member's, or 0."""
+        acknowledged_us = {node: self._acknowledged_without_view_us.get(node, 0) for node in votes if node != self._local}
+        return latest_time_acked_by_quorum(self._local, acknowledged_us, votes, votes_needed) or 0
 
     def hang_deadline_us(self, now_us: int, times: EngineTimeouts, due_us: int) -> int:
         """Return when the manager must stop its services if the engine hangs from now on.
