@@ -310,10 +310,17 @@ def test_merge_beside_the_last_release_follows_the_rules_of_that_release(monkeyp
     assert 39 not in trace.times(Seen.ADDRESS, node="n1")
 
 
-def test_killed_node_is_fenced_as_soon_as_its_new_manager_refuses_to_start() -> None:
-    """From seed 30300287. The supervisor then stops the node, so no manager will ever say what still runs there."""
-    trace = trace_without_findings("nodes=3 fencing=yes; at 4s disk 3 eio; at 5s kill 3 until 5800ms start 3; safety 9s")
-    assert [(each.node, each.begin_s < 7) for each in trace.entries(Seen.FENCING)] == [("n3", True)]
+def test_killed_node_is_fenced_if_its_new_manager_cannot_read_the_disk() -> None:
+    """From seed 30300287. No manager says what still runs there."""
+    trace = trace_without_findings("nodes=3 fencing=yes; at 4s disk 3 eio; at 5s kill 3 until 5800ms start 3; safety 14s")
+    assert [each.node for each in trace.entries(Seen.FENCING)] == ["n3"]
+
+
+def test_manager_adopts_its_services_once_the_disk_can_be_read_again() -> None:
+    """From seed 30600267. Unlike a damaged journal, an I/O error may pass, so the manager is started again."""
+    trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+vm
+        at 6s cast vm; at 6s kill-manager A; at 6s disk A eio until 9s disk A none; safety 14s""")
+    assert [call.action for call in trace.entries(Seen.CALL, subject="vm") if call.action != "monitor"] == ["start"]
 
 
 def test_pinned_address_returns_once_its_node_passes_the_check_again() -> None:

@@ -65,7 +65,8 @@ def read_file(path: Path, limit_bytes: int) -> bytes | None:
         return None
     except OSError as fault:
         why = fault.strerror or str(fault)
-        raise Refused(error("runtime.unreadable", f"cannot read {path}", why, "check the file's owner and mode")) from None
+        remedy = "check the file's owner and mode" if isinstance(fault, PermissionError) else "check the file and its disk: dmesg"
+        raise Refused(error("runtime.unreadable", f"cannot read {path}", why, remedy)) from None
     if len(data) > limit_bytes:
         raise Refused(error("runtime.too-large", f"{path} is larger than {limit_bytes} bytes", "", "this is not our file"))
     return data

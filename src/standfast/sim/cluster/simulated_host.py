@@ -19,7 +19,6 @@ from standfast.agents.ip.keeper_stand_in import KeeperStandIn
 from standfast.base.api_message import ApiMessage
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired, TimerName
-from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
 from standfast.base.operations import AgentExited, KillAgent, NativeOperationDone, NativeResourceStateChanged, RunAgent
 from standfast.base.report import LogReport, Refused, Report, error
@@ -387,7 +386,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         return fx.Now(self.host.to_host_time_us(world_us), (self.world.wall_us + world_us + self.wall_us) // US_PER_S)
 
     def start(self) -> None:
-        """Start the manager from the journal on its disk. It exits with a configuration error if the journal is unreadable."""
+        """Start the manager from the journal on its disk. It exits at once if the journal is damaged or unreadable."""
         if self.is_running or self.is_engine_leaving or not self.host.is_powered:
             return
         self.life += 1
@@ -395,7 +394,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             recovered = self._read_journal()
         except Refused as refusal:
             self.refusal = str(refusal)
-            self.world.on_manager_exit(self.id, EXIT_CONFIG)
+            self.world.on_manager_exit(self.id, refusal.exit_code)
             return
 
         self.refusal = ""
