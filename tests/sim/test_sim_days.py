@@ -328,17 +328,3 @@ def test_pinned_address_returns_once_its_node_passes_the_check_again() -> None:
     trace = trace_without_findings("""nodes=2 two_node=yes resources=vip+clone+check clients=1 setup=init; at 4s move 1 2
         at 6s sick 2 until 31s cure 2; safety 36s""")
     assert [each.node for each in trace.entries(Seen.ADDRESS)][-3:] == ["n2", "n1", "n2"]
-
-
-def test_holder_keeps_its_address_while_its_new_engine_waits_for_a_silent_third_node() -> None:
-    """From seed 27205010. The first view needs the third node's timeout, which ends after the previous engine's lease."""
-    trace = trace_without_findings("""nodes=3 fencing=yes resources=vip+app
-        at 6s cast vip; at 6s restart-engine A 2000; at 7800ms freeze B; safety 18s""")
-    assert len(trace.entries(Seen.ADDRESS)) == 1
-
-
-def test_new_engine_that_no_peer_hears_does_not_extend_the_lease() -> None:
-    trace = trace_without_findings("""nodes=3 resources=vip+app
-        at 6s cast vip; at 6s restart-engine A 2000; at 7800ms freeze B; at 8500ms isolate A; safety 20s""")
-    (held,) = trace.entries(Seen.ADDRESS)
-    assert held.end_s < 8.5 + 6.8

@@ -58,15 +58,19 @@ def test_engine_that_crashes_before_a_dead_bystander_is_given_up_stops_nothing(q
     assert [call.action for call in trace.entries(Seen.CALL, subject="app") if call.action != "monitor"] == ["start"]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="known limit: crash during a loss")
-def test_engine_that_restarts_just_before_a_bystander_freezes_stops_nothing() -> None:
-    """The first view needs the timeout of the silent node, which ends later than the lease of the former engine.
+@pytest.mark.parametrize("faults", ["1700; at 6200ms freeze B", "4000; at 8900ms freeze B"])
+def test_engine_that_restarts_just_before_a_bystander_freezes_stops_nothing(faults: str) -> None:
+    """From seed 27205010. The first view needs the silent node's timeout, which ends after the previous engine's lease."""
+    trace = trace_without_findings(f"nodes=3 resources=vip+app; at 4s cast app; at 5s restart-engine A {faults}; safety 17s")
+    assert len(trace.entries(Seen.ADDRESS)) == 1
 
-    The new engine could prolong that lease. But the peers need not wait for a timeout before they leave it out, so a cut would
-    then give two holders for longer.
-    """
-    trace_without_findings("""nodes=3 resources=vip+app
-        at 4s cast app; at 5s restart-engine A 1700; at 6200ms freeze B; safety 14s""")
+
+def test_new_engine_that_is_cut_off_has_extended_the_lease_only_a_little() -> None:
+    """The peers may leave a new engine out at any time, so a whole lease would mean two holders for a timeout longer."""
+    trace = play_day("""nodes=3 resources=vip+app
+        at 4s cast app; at 5s restart-engine A 4000; at 8900ms freeze B; at 12s isolate A; safety 20s""").world.recorder.trace
+    (held,) = trace.entries(Seen.ADDRESS)
+    assert 12 < held.end_s < 12 + 1.4
 
 
 def test_cancellation_that_a_dead_manager_never_answers_holds_up_no_recovery() -> None:

@@ -107,13 +107,19 @@ Larger clusters send the table only when they retransmit the proposal. Members t
 
 
 class ViewChangeActions(Protocol):
-    """The callbacks through which the membership protocol drives the rest of the engine during a view change."""
+    """The callbacks through which the membership protocol asks and drives the rest of the engine around a view change."""
 
     def freeze_delivery(self, now_us: int) -> int:
         """Stop delivering messages because the view is about to change, and return the last delivered sequence number."""
 
     def held(self) -> int:
         """Return the sequence number up to which this node has delivered the messages of the current view."""
+
+    def is_silent(self, now_us: int, node: NodeId) -> bool:
+        """Return True if `node`, which is not yet declared down, has been silent for long enough to count as a blip."""
+
+    def restart_until_us(self, node: NodeId) -> int:
+        """Return until when a member whose engine has restarted may take to be heard by all other members."""
 
     def fetch_missing_entries(self, now_us: int, output: StepOutput, last_seq: int, source_node: NodeId) -> bool:
         """Request the ordered messages that this node lacks, up to sequence number `last_seq`, from the node `source_node`.
@@ -183,10 +189,6 @@ class Membership:
         self._reserved = highest_used_seq
         self.promised = ViewId(self._reserved, NodeId(0xFFFF_FFFF)) if self._reserved else NO_VIEW
         self.is_suspended = False
-        self.is_silent: Callable[[int, NodeId], bool] = lambda _now_us, _node: False
-        """Says whether a node that is not yet declared down has been silent for long enough to count as a blip."""
-        self.restart_until_us: Callable[[NodeId], int] = lambda _node: 0
-        """Says until when a node whose engine has restarted may take to be heard by all members."""
         self.configured = tuple(configured)
         self.witnesses: frozenset[NodeId] = frozenset()
 
@@ -448,8 +450,8 @@ class Membership:
             settled_us = max(settled_us, now_us + GOSSIP_INTERVAL_US_MIN)
         restarted = self._restarted_nodes_left_out(members)
         # A new engine needs a handshake with each member, and lost packets can delay one of them.
-        settled_us = max([settled_us, *map(self.restart_until_us, restarted)])
-        if restarted and any(self.is_silent(now_us, life.node) for life in members):
+        settled_us = max([settled_us, *(self._engine.restart_until_us(node) for node in restarted)])
+        if restarted and any(self._engine.is_silent(now_us, life.node) for life in members):
             # The restarted node cannot hear the silent one, whose answer this view would need anyway. If the others promised
             # that view meanwhile, the restarted node would have to stop its services.
             settled_us = max(settled_us, now_us + RETRANSMIT_INTERVAL_US)

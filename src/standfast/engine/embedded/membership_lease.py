@@ -18,7 +18,8 @@ If W is installed at T', all confirmations of X therefore expire before T' + lea
 (375 ms) earlier, because Y has not heard X for that long.
 
 A new engine has no view yet, but the members of V keep the node in it while it restarts. Their acknowledgements prove the
-same as before, so the new engine extends the lease of the previous one by the same rule, as long as that has not expired.
+same as before, so the new engine extends the lease of the previous one, as long as that has not expired. But they may leave
+the node out without first waiting for a timeout. Such an extension is therefore one timeout shorter than a lease.
 
 What is not guaranteed: another view may exist before `until`, because views form within the timeout. A node that needs
 exclusive use of a resource must wait for `until`. Failover addresses do so, and ARP probes precede their takeover. Clocks
@@ -103,8 +104,8 @@ def extend_inherited_lease(
     # With other timeouts than the previous engine's, the lease might outlast what the peers wait for.
     if not has_majority or former.until_us <= now_us or former.timeout_us != times.bound_us_min:
         return None
-    until_us = acknowledged_us + times.lease_us
-    if until_us - former.until_us < min(times.lease_us // RENEWALS_PER_LEASE, US_PER_S):
+    until_us = acknowledged_us + times.lease_us - times.bound_us_min
+    if until_us - former.until_us < times.heartbeat_us:
         return None
     return structs.replace(former, until_us=until_us, lost_memberships=None)
 
