@@ -199,16 +199,26 @@ class TenureReader:
         first = next((each for each in entries if each.kind in (*STARTS, "unserved") and "from_start" not in each.facts), None)
         if first and (first.has_outage or first.kind == "unserved"):
             yield Entry(first.facts["from"] if first.has_outage else first.node, 0, 0, "served", {})
-        for entry, later in zip(entries, [*entries[1:], None], strict=False):
+        for index, entry in enumerate(entries):
             yield entry
-            node = self._nodes[entry.node]
-            boot_us = node.boots.first_after(entry.at_us)
-            if entry.kind != "unserved" or boot_us >= (later.at_us if later else NEVER):
-                continue
-            is_restarted = later is not None and (later.facts.get("cause") == "started" or "from_start" in later.facts)
-            if not is_restarted and not node.losses.between(entry.at_us, boot_us):
+            if entry.kind == "unserved" and (boot_us := self._boot_that_ended(entry, entries, index + 1)):
                 facts = {"resource": entry.facts["resource"], "address": entry.facts.get("address"), "is_cut_short": True}
                 yield Entry(entry.node, -entry.number, boot_us, "served", facts)
+
+    def _boot_that_ended(self, lapse: Entry, entries: Sequence[Entry], next_index: int) -> int:
+        """Return the start of the next manager if that has kept the address and found the service well. Otherwise return 0."""
+        node, is_found, later = self._nodes[lapse.node], False, None
+        for entry in (entries[index] for index in range(next_index, len(entries))):
+            if entry.kind != "found":  # A probe of the address says nothing about the service.
+                later = entry
+                break
+            is_found |= entry.node == lapse.node
+        boot_us = node.boots.first_after(lapse.at_us)
+        if boot_us >= (later.at_us if later else NEVER) or node.reboots.between(boot_us, boot_us):
+            return 0
+        is_restarted = later is not None and (later.facts.get("cause") == "started" or "from_start" in later.facts)
+        may_be_gone = any(times.between(lapse.at_us, boot_us) for times in (node.losses, node.manager_losses))
+        return 0 if is_restarted or (may_be_gone and not is_found) else boot_us
 
     def _on_start(self, start: Entry) -> None:
         own, lapse = self._last.get(start.node), self._lapses.pop(start.node, None)

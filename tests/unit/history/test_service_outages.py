@@ -226,6 +226,32 @@ def test_lapse_does_not_outlive_the_manager_that_recorded_it() -> None:
     assert (downtime.unplanned_s, downtime.down_us) == (11, 0)
 
 
+FOUND = "a", 21, "found", {"resource": "vip"}
+MISSED = "b", 15, "view", {"members": ("b",), "left": ("a",)}
+GIVEN_UP = "b", 15, "report", {"code": "controller.manager-absent", "without_manager": ("a",)}
+
+
+@pytest.mark.parametrize(
+    ("boot_id", "others", "is_down"),
+    [
+        ("first", [FOUND], False),
+        ("first", [FOUND, ("a", 35, "unserved", REFUSED)], True),
+        ("second", [], True),
+        ("first", [MISSED], True),
+        ("first", [MISSED, FOUND], False),
+        ("first", [GIVEN_UP], True),
+        ("first", [GIVEN_UP, FOUND], False),
+    ],
+)
+def test_new_manager_ends_a_lapse_only_if_it_has_the_address_and_records_no_fault(
+    boot_id: str, others: list, *, is_down: bool
+) -> None:
+    start = ("a", 0, "begun", {"boot_id": "first"}), ("a", 1, "taken", VIP | {"cause": "started"})
+    rows = *start, ("a", 9, "unserved", REFUSED), ("a", 20, "begun", {"boot_id": boot_id}), *others
+    since_us, _ = OutageRecord(record(*sorted(rows, key=lambda row: row[1]))).current_outage("vip")
+    assert since_us == (9 * SECOND if is_down else 0)
+
+
 def test_node_that_reports_its_dark_link_before_it_is_lost_still_counts_as_lost() -> None:
     dark = VIP | {"cause": "dark-link", "reason": "eth0 has no carrier"}
     taken = VIP | {"from": "a", "cause": "node-lost", "unserved_ms": 1000}
