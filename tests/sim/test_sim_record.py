@@ -196,6 +196,10 @@ DAYS = {
         ; at 4s cast vip; at 4s power B until 12s start B; at 11900ms crash-manager A 30000; safety 26s""",
     "holder whose manager is replaced as a split ends": f"""{PAIR} resources=vip; at 4s cast vip; at 4s standby B B on
         ; at 5s isolate B until 12s rejoin B; at 10s standby B B off; at 11500ms crash-manager A 2000; safety 18s""",
+    "slow stop that a new manager must wait for before it can probe": f"""{PAIR} resources=vip+app
+        ; at 5s slow app stop 15000; at 6s standby 2 1 on; at 7s refresh 1; at 8s kill-manager 1; safety 24s""",
+    "brief suspension of an address whose service is still starting": f"""{PAIR} resources=vip+app
+        ; at 5s slow app start 19000; at 6s stop 2; at 7s crash-service 1 app; at 13s freeze 1 until 21s thaw 1; safety 32s""",
     "power cut of both": f"{PAIR} resources=vip; at 6s power 1 until 8s start 1; at 6s power 2 until 18s start 2; safety 22s",
 }
 

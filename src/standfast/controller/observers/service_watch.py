@@ -55,9 +55,9 @@ class _OpenLapse(NamedTuple):
 class ServiceWatch:
     """Turns changes of the CIB into ServiceLapsed and ServiceResumed, for the holders on all nodes.
 
-    Invariants: a lapse is announced once, and once more if a planned one turns into a fault. ServiceResumed follows a
-    ServiceLapsed of the same place, except after a short loss of the carrier. A lapse that ends with its address has no
-    ServiceResumed, because the outage goes on.
+    Invariants: a lapse is announced once, and again if a planned one turns into a fault or if its address returns.
+    ServiceResumed follows a ServiceLapsed of the same place, except after a short loss of the carrier. A lapse that ends with its
+    address has no ServiceResumed, because the outage goes on.
     """
 
     def __init__(self, controller: Controller) -> None:
@@ -85,7 +85,8 @@ class ServiceWatch:
         elif isinstance(event, OperationStarted) and (event.operation, event.node) == ("start", self._controller.identity.name):
             store_in_bounded_cache(self._local_starts, event.resource.partition(":")[0], None)
         elif isinstance(event, LogReport):
-            return [*self._follow_carrier(now_us, event.report), *self._follow_route(now_us, event.report)]
+            report = event.report
+            return [*self._follow_carrier(now_us, report), *self._follow_route(now_us, report), *self._follow_address(report)]
         is_due = isinstance(event, TimerFired) and self.due_us is not None and self.due_us <= now_us
         if not (is_due or isinstance(event, CibChanged)):
             return []
@@ -132,6 +133,11 @@ class ServiceWatch:
             self._unpublished_routes.add(place)
             self._served_since_us[place] = now_us
             yield self._lapses.pop(place).ended_at(now_us)
+
+    def _follow_address(self, report: Report) -> Iterator[ServiceLapsed]:
+        """Announce a lapse again when its suspended address returns. The CIB does not show a brief suspension."""
+        if report.code == "ip.resumed" and (known := self._lapses.get((report.where, self._controller.identity.name))):
+            yield replace(known.event, unnoticed_us=0, is_from_start=True)
 
     def _follow_configuration(self) -> None:
         root = self._controller.cib.root
