@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import field
 from enum import StrEnum
+from operator import attrgetter
 from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
@@ -199,26 +200,30 @@ class TenureReader:
         first = next((each for each in entries if each.kind in (*STARTS, "unserved") and "from_start" not in each.facts), None)
         if first and (first.has_outage or first.kind == "unserved"):
             yield Entry(first.facts["from"] if first.has_outage else first.node, 0, 0, "served", {})
-        for index, entry in enumerate(entries):
-            yield entry
-            if entry.kind == "unserved" and (boot_us := self._boot_that_ended(entry, entries, index + 1)):
-                facts = {"resource": entry.facts["resource"], "address": entry.facts.get("address"), "is_cut_short": True}
-                yield Entry(entry.node, -entry.number, boot_us, "served", facts)
+        cut_short = []
+        for index, lapse in enumerate(entries):
+            if lapse.kind == "unserved" and (boot_us := self._boot_that_ended(entries, index)):
+                facts = {"resource": lapse.facts["resource"], "address": lapse.facts.get("address"), "is_cut_short": True}
+                cut_short.append(Entry(lapse.node, -lapse.number, boot_us, "served", facts))
+        yield from sorted([*cut_short, *entries], key=attrgetter("at_us"))
 
-    def _boot_that_ended(self, lapse: Entry, entries: Sequence[Entry], next_index: int) -> int:
-        """Return the start of the next manager if that has kept the address and found the service well. Otherwise return 0."""
-        node, is_found, later = self._nodes[lapse.node], False, None
-        for entry in (entries[index] for index in range(next_index, len(entries))):
-            if entry.kind != "found":  # A probe of the address says nothing about the service.
-                later = entry
-                break
-            is_found |= entry.node == lapse.node
-        boot_us = node.boots.first_after(lapse.at_us)
-        if boot_us >= (later.at_us if later else NEVER) or node.reboots.between(boot_us, boot_us):
+    def _boot_that_ended(self, entries: Sequence[Entry], index: int) -> int:
+        """Return when a manager started that has served the address of the lapse at `index` without recording that, or 0."""
+        lapse, node = entries[index], self._nodes[entries[index].node]
+        if (boot_us := node.boots.first_after(lapse.at_us)) == NEVER:
             return 0
+        rest = (entries[each] for each in range(index + 1, len(entries)))
+        own = (each for each in rest if each.node == lapse.node and (each.kind != "found" or each.at_us >= boot_us))
+        if (found := next(own, None)) and found.kind == "found":
+            # The probes of the service can take much longer than that of the address.
+            verdict = next(own, None)
+            goes_on = verdict and "from_start" in verdict.facts and verdict.at_us < node.boots.first_after(found.at_us)
+            return 0 if goes_on else node.boots.last_until(found.at_us)
+        # Releases before 0.10.0 did not record a found address.
+        later = entries[index + 1] if index + 1 < len(entries) else None
         is_restarted = later is not None and (later.facts.get("cause") == "started" or "from_start" in later.facts)
-        may_be_gone = any(times.between(lapse.at_us, boot_us) for times in (node.losses, node.manager_losses))
-        return 0 if is_restarted or (may_be_gone and not is_found) else boot_us
+        is_gone = any(times.between(lapse.at_us, boot_us) for times in (node.losses, node.manager_losses, node.reboots))
+        return 0 if is_restarted or is_gone or boot_us >= (later.at_us if later else NEVER) else boot_us
 
     def _on_start(self, start: Entry) -> None:
         own, lapse = self._last.get(start.node), self._lapses.pop(start.node, None)

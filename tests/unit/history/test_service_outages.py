@@ -235,12 +235,14 @@ GIVEN_UP = "b", 15, "report", {"code": "controller.manager-absent", "without_man
     ("boot_id", "others", "is_down"),
     [
         ("first", [FOUND], False),
+        ("first", [("a", 10, *FOUND[2:]), FOUND], False),
         ("first", [FOUND, ("a", 35, "unserved", REFUSED)], True),
         ("second", [], True),
         ("first", [MISSED], True),
         ("first", [MISSED, FOUND], False),
         ("first", [GIVEN_UP], True),
         ("first", [GIVEN_UP, FOUND], False),
+        ("first", [("b", 12, "taken", VIP), FOUND, ("b", 30, "failed", VIP | {"operation": "monitor", "rc": 7})], False),
     ],
 )
 def test_new_manager_ends_a_lapse_only_if_it_has_the_address_and_records_no_fault(
@@ -250,6 +252,12 @@ def test_new_manager_ends_a_lapse_only_if_it_has_the_address_and_records_no_faul
     rows = *start, ("a", 9, "unserved", REFUSED), ("a", 20, "begun", {"boot_id": boot_id}), *others
     since_us, _ = OutageRecord(record(*sorted(rows, key=lambda row: row[1]))).current_outage("vip")
     assert since_us == (9 * SECOND if is_down else 0)
+
+
+def test_fault_that_a_third_manager_finds_does_not_continue_the_lapse_under_the_first() -> None:
+    first = ("a", 1, "taken", VIP | {"cause": "started"}), ("a", 9, "unserved", REFUSED), ("a", 20, "begun", {}), FOUND
+    third = ("a", 900, "begun", {}), ("a", 901, "found", {"resource": "vip"}), ("a", 902, "unserved", REFUSED)
+    assert [each.entry.at_us for each in outages(OutageRecord(record(*first, *third)))] == [20 * SECOND]
 
 
 def test_node_that_reports_its_dark_link_before_it_is_lost_still_counts_as_lost() -> None:
