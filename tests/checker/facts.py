@@ -93,7 +93,8 @@ class Facts:
         moments_s = self._ends(role, node, STARTS[role.is_primary], SUCCESS)
         for exit_code in (PROMOTED,) if role.is_primary else (PROMOTED, SUCCESS):
             moments_s += self._ends(role, node, ("monitor",), exit_code)
-        return moments_s
+        # A fault can strike at the very moment at which a call ends. The copy is then gone, whatever the call has said.
+        return sorted(set(moments_s) - set(self._deaths(role, node)))
 
     def starts(self, role: Role, node: str) -> Times:
         if self.is_address(role):

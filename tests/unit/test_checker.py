@@ -605,3 +605,11 @@ def test_watchdog_may_reset_a_host_that_was_paused_just_before_its_next_feeding(
     pauses = [Entry(Fault.FROZEN, 50, 50 + paused_s, node) for node in ("n1", "n2", "n3")]
     reset = Entry(Seen.WATCHDOG_RESET, 50 + paused_s, 50 + paused_s, "n3")
     assert (Harm.NEEDLESS_FENCING not in harms(*pauses, reset, has_watchdogs=True)) is is_excused
+
+
+@pytest.mark.parametrize(("off_s", "ready_s"), [(10, []), (10.5, [10.5])])
+def test_monitor_that_ends_with_the_power_shows_no_copy_that_outlives_it(off_s: float, ready_s: list[float]) -> None:
+    """From seed 30610011. `power-after` cuts the power at the very moment at which the manager gets a result."""
+    entries = [Entry(Seen.CALL, 9.9, 10, "n1", "db", "monitor", 8), Entry(Fault.POWER_OFF, off_s, 11, "n1")]
+    facts = Facts(Trace(Configuration(("n1",), 0, 1.5), entries))
+    assert facts.ready(Role("db", is_primary=True), "n1").ends == ready_s
