@@ -48,7 +48,11 @@ def lines_within_limit(lines: Sequence[str], chars_max: int = OUTPUT_CHARS_MAX) 
 
 def errors_or_all(lines: Sequence[str]) -> Sequence[str]:
     """Return the lines that read like errors, or all lines if none does."""
-    return [line for line in lines if _ERROR_PATTERN.search(line)] or lines
+    return error_lines(lines) or lines
+
+
+def error_lines(lines: Sequence[str]) -> list[str]:
+    return [line for line in lines if _ERROR_PATTERN.search(line)]
 
 
 def _without_middle(line: str, chars_max: int) -> str:

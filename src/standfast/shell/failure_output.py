@@ -8,11 +8,12 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from standfast.base.agent_output import EXIT_REASON_PREFIX, GAP, lines_within_limit
+from standfast.base.agent_output import EXIT_REASON_PREFIX, GAP, error_lines, lines_within_limit
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
+from standfast.diagnosis.explain.english_grammar import english_list, said_of
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.explain.missing_order import is_named
 from standfast.diagnosis.findings.finding import Finding, with_advice_replaced
@@ -64,11 +65,21 @@ def with_output(session: CommandContext, findings: Sequence[Finding], situation:
         if failure is not None and (output := kept.get(failure)):
             lines = finding.output or _telling_lines(output["lines"], failure)
             finding = finding._replace(output=(*lines, *log_excerpts(output, lines)))  # noqa: PLW2901
-        if failure is not None and (repair := _repair_of_default_paths(session, failure, finding.output, situation)):
+        repair = "" if failure is None else _repair_of_default_paths(session, failure, finding.output, situation)
+        if failure is not None and (disks := kept.get(failure, {}).get("full_disks")) and finding.part_of is None:
+            finding, repair = _with_full_disks(finding, failure, disks)  # noqa: PLW2901
+        if repair:
             rest = f". Otherwise {finding.advice.first}" if finding.advice.first else ""
             better.setdefault(finding.advice, finding.advice._replace(first=repair + rest))
         completed.append(finding)
     return with_advice_replaced(completed, better)
+
+
+def _with_full_disks(finding: Finding, failure: OperationStatus, disks: Sequence[str]) -> tuple[Finding, str]:
+    """Return the finding with the full disks of the failure's host, and the advice. Nothing shows that the service uses them."""
+    name, fact = failure.resource.partition(":")[0], f"{said_of(disks, 'is full', 'file systems')} on {failure.node}"
+    repair = f"if {name} writes to {english_list(disks, 'or')}, free space there on {failure.node} (df -h and df -i show it)"
+    return finding._replace(detail="; ".join(filter(None, (fact, finding.detail)))), repair
 
 
 def _repair_of_default_paths(
@@ -121,8 +132,12 @@ def _kept_output(session: CommandContext, failure: OperationStatus) -> dict[str,
     """Return the entry of `outputs` for the failure, or an empty one if it cannot be had."""
     with contextlib.suppress(Refused):
         for each in _outputs_on(session, failure.resource.partition(":")[0], failure.node):
-            if each["operation"] == failure.task:
-                return each
+            if each["operation"] != failure.task:
+                continue
+            if failure.task == "monitor" and not failure.interval_ms:
+                # A probe does nothing to the service, so the routine lines of that time say nothing about its failure.
+                return each | {"logs": {name: error_lines(lines) for name, lines in each.get("logs", {}).items()}}
+            return each
     return {}
 
 

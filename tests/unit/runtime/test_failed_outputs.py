@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import time
 from pathlib import Path
@@ -10,7 +11,7 @@ import pytest
 
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX
-from standfast.runtime.manager import service_logs
+from standfast.runtime.manager import full_disks, service_logs
 from standfast.runtime.manager.failed_outputs import FailedOutputs, FailedRun, read_outputs
 
 
@@ -90,3 +91,24 @@ def test_errors_that_an_agent_has_only_sent_to_syslog_are_shown(tmp_path: Path, 
     monkeypatch.setattr(service_logs, "LOG_FOLDER", tmp_path)
     (output,) = read_outputs([FailedRun("db", "start", 1, ended_s=2, text="ocf-exit-reason:Can't create it.", agent="pgsql")], [])
     assert output.logs == {"the journal": ("shutting down",), "the agent's log": ("touch: cannot touch '/tmp/gone/file'",)}
+
+
+@pytest.mark.parametrize(
+    ("mount", "free_blocks", "free_inodes", "is_full"),
+    [
+        ("ext4 rw", 0, 50, True),
+        ("xfs rw,noatime", 500_000, 0, True),
+        ("ext4 rw", 500_000, 50, False),
+        ("ext4 ro", 0, 50, False),
+        ("nfs4 rw", 0, 50, False),
+    ],
+)
+def test_full_local_disks_come_with_the_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mount: str, free_blocks: int, free_inodes: int, is_full: bool
+) -> None:
+    (tmp_path / "mounts").write_text(f"/dev/sdb /srv/my\\040data {mount} 0 0\n")
+    monkeypatch.setattr(full_disks, "MOUNTS_FILE", tmp_path / "mounts")
+    sizes = os.statvfs_result((4096, 4096, 1_000_000, free_blocks, free_blocks, 100, free_inodes, free_inodes, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: sizes)
+    (output,) = read_outputs([FailedRun("db", "start", 1, ended_s=2)], [])
+    assert output.full_disks == (("/srv/my data",) if is_full else ())

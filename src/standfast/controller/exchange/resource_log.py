@@ -53,7 +53,7 @@ class LogRequest(msgspec.Struct, frozen=True, tag="request"):
 class OperationOutput(msgspec.Struct, frozen=True):
     """What a failed operation has printed, and the telling lines that the service's own `logs` have gained meanwhile.
 
-    `ended_s` is a Unix time.
+    `ended_s` is a Unix time. `full_disks` are the mount points of the host's file systems that are full now.
     """
 
     resource: str
@@ -61,6 +61,7 @@ class OperationOutput(msgspec.Struct, frozen=True):
     ended_s: int
     lines: tuple[str, ...]
     logs: dict[str, tuple[str, ...]] = {}
+    full_disks: tuple[str, ...] = ()
 
 
 class LogReply(msgspec.Struct, frozen=True, tag="reply"):

@@ -19,10 +19,12 @@ from standfast.base.agent_output import errors_or_all, lines_within_limit
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.operations import AgentExited, Rc, RunAgent, RunId
 from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX, OperationOutput, last_printable_lines
+from standfast.executor.agent_metadata import printable_line
 from standfast.executor.executor_effects import RunSystemdJob
 from standfast.executor.exit_status import is_running_exit_code
 from standfast.host.atomic_file import write_file
 from standfast.runtime.agents.helper_environment import agent_parameters
+from standfast.runtime.manager.full_disks import full_mount_points
 from standfast.runtime.manager.service_logs import JOURNAL_TIMEOUT_S, lines_in_journal, lines_in_log_files, log_hints
 
 FAILED_OUTPUTS_FILE = "failed-outputs.json"
@@ -133,7 +135,8 @@ def _read_output(run: FailedRun, secrets: Sequence[str]) -> OperationOutput:
     # An agent also logs its exit reason.
     logs |= {name: new for name, lines in journal.items() if (new := [line for line in lines if line not in run.text])}
     telling = {name: tuple(lines_within_limit(last_printable_lines(errors_or_all(logs[name]), secrets))) for name in logs}
-    return OperationOutput(run.resource, run.operation, int(run.ended_s), printed, telling)
+    full_disks = tuple(map(printable_line, full_mount_points()))
+    return OperationOutput(run.resource, run.operation, int(run.ended_s), printed, telling, full_disks)
 
 
 def _unit_log(run: FailedRun) -> str:
