@@ -17,6 +17,7 @@ from standfast.base.report import error
 from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.controller import node_effects as fx
 from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.explain.remedies import journal_command
 from standfast.diagnosis.findings.finding import Finding
 from standfast.diagnosis.findings.network import LOST_DEVICE_CODE
 from standfast.diagnosis.findings.past_failures import REPETITION_S
@@ -592,6 +593,18 @@ def test_resource_that_has_the_port_of_another_one_is_named_and_not_to_be_stoppe
     cluster.shell.force(f"node status-attr n1 set '{READINESS_ATTRIBUTE}' {encode_report(ReadinessReport({'proxy': proxy}))}")
     cluster.run(2)
     assert first_problem(cluster)[1]["first"].startswith(advice)
+
+
+@pytest.mark.parametrize(
+    ("reason", "units"),
+    [
+        ("web.service exited with status 1; the unit's last lines: cannot reach db.service", "-u web.service"),
+        ("web.service requires srv.mount, and that has failed", "-u web.service -u srv.mount"),
+        ("", "-u web.service"),
+    ],
+)
+def test_journal_is_offered_for_the_units_that_the_failure_names(reason: str, units: str) -> None:
+    assert journal_command("web", reason) == f"journalctl {units}"
 
 
 def test_unknown_owner_of_a_port_is_to_be_stopped_only_if_it_is_no_resource() -> None:

@@ -16,7 +16,8 @@ from typing import NamedTuple
 
 from lxml import etree
 
-from standfast.base.agent_names import NOTIFY_AGENT
+from standfast.base.agent_names import NOTIFY_AGENT, UNIT_SUFFIXES, full_unit_name
+from standfast.base.agent_output import reason_without_output
 from standfast.base.cib_values import INFINITY
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.node_attributes import failing_checks_by_node
@@ -670,12 +671,19 @@ def _where_to_get_agent(rsc: Resource) -> str:
 def _where_to_read_more(rsc: Resource, exit_reason: str) -> str:
     """Return a parenthesis that names the log of a failed resource."""
     if rsc.agent[0] == "systemd":
-        return f" (journalctl -u {quoted(rsc.agent[2])} there shows its log)"
+        return f" ({journal_command(rsc.agent[2], exit_reason)} there shows its log)"
     if exit_reason:
         return " (its message may say how; otherwise the service's own log there, or its start by hand, may show more)"
     if rsc.agent[0] == "ocf":
         return f" (its agent gave no reason; crm resource trace {rsc.xml_id} records the steps of its next attempt)"
     return f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
+
+
+def journal_command(unit: str, exit_reason: str) -> str:
+    """Return the command that shows the log of `unit`, and of the units that its failure names, such as one that it requires."""
+    words = (word.rstrip(",:;") for word in reason_without_output(exit_reason).split())
+    units = dict.fromkeys((full_unit_name(unit), *(word for word in words if word.endswith(UNIT_SUFFIXES))))
+    return "journalctl " + " ".join(f"-u {quoted(each)}" for each in units)
 
 
 def _command_to_increase_timeout(rsc: Resource, failure: FailedOperation) -> str:

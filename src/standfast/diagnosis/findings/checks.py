@@ -26,12 +26,14 @@ from standfast.diagnosis.findings import (
     replicas,
     routes,
     silent_primary,
+    under_way,
     witness,
 )
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding
 
 CHECKS: tuple[Callable[[Facts], Iterable[Finding]], ...] = (
+    under_way.hanging_recoveries,
     outages.service_outages,
     routes.route_outages,
     outages.lapses,
@@ -97,7 +99,8 @@ def _as_part_of_an_outage(finding: Finding, outages: Iterable[Finding]) -> Findi
 
 def find_outages(facts: Facts) -> list[Finding]:
     """Return which services are down and why. `crm status` reports the engine's faults separately."""
-    found = [*outages.service_outages(facts), *routes.route_outages(facts), *outages.lapses(facts), *doubts.doubts(facts)]
+    found = [each for each in under_way.hanging_recoveries(facts) if each.is_outage]
+    found += [*outages.service_outages(facts), *routes.route_outages(facts), *outages.lapses(facts), *doubts.doubts(facts)]
     for cause in partition_causes(facts.status, EngineFacts()):
         found = network.with_partition_cause_first(facts, cause, found)
     return silent_primary.with_waiting_replicas_first(facts, found)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import NodeStatus, OperationStatus
@@ -12,6 +12,7 @@ from standfast.compat.status_text_resources import all_primitives, is_promotable
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.fault_reports import OP_STATUS_PENDING, failed_fencings, is_being_fenced, running_operations
 from standfast.diagnosis.findings.facts import Facts
+from standfast.diagnosis.findings.finding import Finding, Impact
 from standfast.fencing.failure_reasons import is_lack_of_device
 
 WAIT_ADVICE = Advice("wait, because the cluster is at work")
@@ -20,6 +21,8 @@ QUIET_S_MAX = 60
 """How long a service counts as worked on after its last operation, unless its monitors need longer to choose a primary."""
 STEP_S_MAX = 10
 """The longest pause between two steps of a change. A health check may also fail for this long after its service has started."""
+RECOVERY_STEP_S_MAX = 45
+"""How long one operation of a failed resource may run before its recovery counts as stuck. Timeouts may be hours."""
 CATCH_UP_S_MAX = 30
 """How long after a start or a promotion an agent may take to see that its replica is in sync."""
 _HOLDS_THAT_END_SOON = (HoldReason.LOST_HOST_MAY_RUN_IT, HoldReason.MEMBER_IS_LATE, HoldReason.NODE_IS_BEING_FENCED)
@@ -40,6 +43,31 @@ def why_plan_is_stuck(facts: Facts) -> tuple[str, Advice] | None:
         if action.reason in _HOLDS_WITHOUT_END:
             return action.sentence().removesuffix(".").replace("The", "the", 1), Advice("bring about what it waits for")
     return None
+
+
+def hanging_recoveries(facts: Facts) -> Iterator[Finding]:
+    """Yield a finding for each operation that has run for long on a node where its resource has failed."""
+    for operation in _hanging_steps(facts):
+        name, node = operation.resource.partition(":")[0], operation.node
+        leaves = [leaf for leaf in all_primitives(facts.situation.resources) if leaf.id.partition(":")[0] == name]
+        serving = [leaf for leaf in leaves if leaf.role in PROMOTED_ROLE_NAMES] or leaves
+        standard, _, unit = leaves[0].agent.partition(":") if leaves else ("", "", "")
+        look = f"systemctl list-jobs and systemctl status {quoted(unit)} show" if standard == "systemd" else "ps axf shows"
+        first = f"on {node}, find what the {operation.task} of {name} waits for, and repair or end that: {look} it"
+        advice = Advice(f"{first}. If it is only slow, wait. The cluster does nothing more for {name} before the timeout")
+        cause = f"the {operation.task} of {name} on {node} has not ended within {RECOVERY_STEP_S_MAX} s"
+        impact = Impact.FAULT if any({*leaf.nodes} - {node} for leaf in serving) else Impact.OUTAGE
+        state = f"{name} has not recovered from its failure"
+        yield Finding("resource.recovery-hangs", state, advice, cause, resource=name, impact=impact, involves=frozenset({name}))
+
+
+def _hanging_steps(facts: Facts) -> Iterator[OperationStatus]:
+    failed = {(each.resource.partition(":")[0], each.node) for each in facts.situation.failures}
+    for each in running_operations(facts.situation):
+        now_s = facts.status["now_s"] + (facts.status.get("clocks_ahead_s") or {}).get(each.node, 0)
+        is_long = 0 < each.last_rc_change_s < now_s - RECOVERY_STEP_S_MAX
+        if is_long and (each.resource.partition(":")[0], each.node) in failed:
+            yield each
 
 
 def why_not_fenced(facts: Facts, node: NodeStatus) -> tuple[str, Advice]:
@@ -100,13 +128,15 @@ def is_at_work(facts: Facts, resources: Collection[str]) -> bool:
     """Return True if the cluster is carrying out its plan, and `resources` do not fail again and again.
 
     That ends QUIET_S_MAX after the last operation of `resources`, or STEP_S_MAX after any other step. A running operation and a
-    fencing end with their timeouts.
+    fencing end with their timeouts, except in a recovery that hangs.
     """
     status, situation = facts.status, facts.situation
     # A resource that has reached its threshold is not tried on that node again, so its start elsewhere is no repetition.
     counts = (each for each in situation.fail_counts if each.count < (each.threshold or INFINITY))
     retried = {(each.resource.partition(":")[0], each.node): each.count for each in counts}  # A clone's instances share a count.
     if sum(count for (name, _), count in retried.items() if name in resources) > 1:
+        return False
+    if any(each.resource.partition(":")[0] in resources for each in _hanging_steps(facts)):
         return False
     if not status["dc"] or facts.engine.cut_off or why_plan_is_stuck(facts):
         return False

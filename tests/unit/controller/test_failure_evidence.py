@@ -1,0 +1,59 @@
+"""What `crm doctor` makes of the evidence about a failed operation: its host's disks, its logs, and a recovery that hangs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from standfast.diagnosis.findings.under_way import RECOVERY_STEP_S_MAX
+from standfast.shell import failure_output, health_checks, status_command, why_and_what_if
+from standfast.shell.hosts import node_services
+from tests.support.services import STOPPED, Services, crm_cluster, service
+
+pytestmark = pytest.mark.slow
+PAIR = "property no-quorum-policy=ignore"
+
+
+@pytest.fixture(autouse=True)
+def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (why_and_what_if, health_checks, node_services, status_command):
+        monkeypatch.setattr(module, "engine_status", dict)
+    monkeypatch.setattr(health_checks, "HOST_CHECKS", ())
+
+
+def let_nodes_keep(monkeypatch: pytest.MonkeyPatch, operation: str, **fields: Any) -> None:
+    monkeypatch.setattr(failure_output, "_outputs_on", lambda *_: [{"operation": operation, "lines": [], **fields}])
+
+
+def test_full_disk_of_the_host_that_failed_is_named_on_another_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    let_nodes_keep(monkeypatch, "start", full_disks=["/srv"])
+    cluster = crm_cluster(PAIR, nodes=2)
+    cluster.part(Services).fails["web start"] = 1
+    cluster.shell.define(service("web"), "location away web -inf: n1")
+    cluster.run(2)
+    (problem,) = cluster.shell.doctor("n1")["problems"]
+    assert "/srv is full on n2" in problem["findings"][0]["why"]
+    assert problem["first"].startswith("if web writes to /srv, free space there on n2")
+
+
+def test_routine_log_lines_are_not_shown_for_a_failed_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    let_nodes_keep(monkeypatch, "monitor", logs={"server.log": ["checkpoint complete"], "other.log": ["cannot read the key"]})
+    cluster = crm_cluster(PAIR, nodes=2)
+    cluster.part(Services).fails["web probe"] = 2
+    cluster.shell.define(service("web"), "rsc_defaults is-managed=false")
+    cluster.run(2)
+    said = cluster.shell.crm("n1", "doctor")[2]
+    assert ("checkpoint complete" in said, "cannot read the key" in said) == (False, True), said
+
+
+@pytest.mark.parametrize("task", ["stop", "start"])
+def test_recovery_that_hangs_is_an_outage_long_before_its_timeout(task: str) -> None:
+    cluster = crm_cluster(PAIR, service("web", f"op {task} interval=0 timeout=1h"), nodes=1)
+    cluster.part(Services).states["n1", "web"], cluster.part(Services).takes_s[f"web {task}"] = STOPPED, 1000
+    cluster.run(15)
+    assert cluster.shell.doctor("n1")["under_way"]
+    cluster.run(RECOVERY_STEP_S_MAX)
+    found = cluster.shell.doctor("n1")
+    assert (found["state"], found["under_way"]) == ("critical", [])
+    assert f"the {task} of web on n1 has not ended" in found["summary"] + str(found["problems"][0])
