@@ -14,6 +14,8 @@ EXIT_REASON_PREFIX = "ocf-exit-reason:"
 """The prefix of the stderr line in which an OCF agent gives its exit reason (ocf_exit_reason in ocf-shellfuncs)."""
 NO_REASON_TEXT = "its agent gave no reason"
 GAP = "[...]"
+AGENT_LOG = "the agent's log"
+"""The name under which the errors that an agent has sent to syslog are shown."""
 OUTPUT_LINES_MAX = 8
 OUTPUT_CHARS_MAX = 900
 """The most characters of output that are kept. With prefix and separators, they fit into an exit reason of 1024 characters."""

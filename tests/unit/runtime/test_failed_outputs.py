@@ -112,3 +112,23 @@ def test_full_local_disks_come_with_the_output(
     monkeypatch.setattr(os, "statvfs", lambda _: sizes)
     (output,) = read_outputs([FailedRun("db", "start", 1, ended_s=2)], [])
     assert output.full_disks == (("/srv/my data",) if is_full else ())
+
+
+def test_lines_of_a_log_that_does_not_pad_the_hour_stay_apart() -> None:
+    lines = ["270110 07:02:09 starting", "2027-01-10  7:02:10 0 [Note] version", "2027-01-10  7:02:10 0 [ERROR] Aborting"]
+    assert service_logs._last_lines_at({"07:02:09", "07:02:10"}, lines) == lines
+
+
+def test_errors_from_long_before_the_last_good_monitor_do_not_come_with_a_failed_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service_logs, "LOG_FOLDER", tmp_path)
+    now_s = int(time.time())
+    old, new = (time.strftime("%H:%M:%S fatal", time.localtime(now_s - age_s)) for age_s in (40, 8))
+    (tmp_path / "shop.log").write_text(f"{old}\n{new}\n")
+    outputs = FailedOutputs()
+    for number, (age_s, rc) in enumerate(((5, 0), (0, 7))):
+        outputs.on_run(now_s - age_s, RunAgent(number, ("/heartbeat/shop", "monitor"), (), resource="web"))
+        outputs.on_exit(now_s - age_s, AgentExited(number, rc, b"", b""))
+    (output,) = read_outputs(outputs.last_failures({"web"}), [])
+    assert output.logs == {str(tmp_path / "shop.log"): (new,)}

@@ -35,10 +35,15 @@ OUTPUTS_PER_REPLY_MAX = 2
 UNIT_LINES_MAX = 100
 MONITOR_LOOKBACK_S = 60
 """What a monitor finds has happened before it began, so a service's logs are read from this much earlier."""
+BEFORE_GOOD_RESULT_S = 10
+"""A service may take this long to die of an error. Older errors than that cannot matter if a later monitor has passed."""
 
 
 class FailedRun(NamedTuple):
-    """An operation that has ended badly. A systemd job has a `unit` instead of a `text`, because the journal has its lines."""
+    """An operation that has ended badly. A systemd job has a `unit` instead of a `text`, because the journal has its lines.
+
+    `began_s` is when the service's logs begin to matter. For a monitor, that is before the operation itself began.
+    """
 
     resource: str
     operation: str
@@ -74,7 +79,7 @@ class FailedOutputs:
 
     def __init__(self, earlier: Sequence[FailedRun] = ()) -> None:
         self._running: dict[RunId, FailedRun] = {}
-        self._active: set[str] = set()
+        self._last_good_s: dict[str, float] = {}  # Only active resources have an entry.
         self._failed = {(run.resource, run.operation): run for run in earlier}
 
     def on_run(self, now_s: float, effect: object) -> None:
@@ -91,12 +96,12 @@ class FailedOutputs:
         run = self._running.pop(exited.run, None)
         if run is None:
             return False
-        was_active = run.resource in self._active
+        was_active = run.resource in self._last_good_s
         is_good = exited.rc is not None and is_running_exit_code(exited.rc)
         if is_good and run.operation in ("start", "monitor"):
-            self._active.add(run.resource)
+            self._last_good_s[run.resource] = run.began_s
         elif run.operation == "stop":
-            self._active.discard(run.resource)
+            self._last_good_s.pop(run.resource, None)
         if is_good or (exited.rc == Rc.NOT_RUNNING and run.operation == "monitor" and not was_active):
             return False  # The second is a probe that finds the resource stopped.
         text = b"\n".join((exited.stdout, exited.stderr)).decode(errors="replace").strip()
@@ -105,6 +110,9 @@ class FailedOutputs:
         # Half of a secret would not be masked, so a cut line goes whole.
         if len(text) > OUTPUT_CHARS_PER_OPERATION_MAX:
             text = "[...]\n" + text[-OUTPUT_CHARS_PER_OPERATION_MAX:].partition("\n")[2]
+        if run.operation == "monitor":
+            good_s = self._last_good_s.get(run.resource, 0)
+            run = run._replace(began_s=max(run.began_s - MONITOR_LOOKBACK_S, good_s - BEFORE_GOOD_RESULT_S))
         self._failed[key] = run._replace(resource=key[0], ended_s=now_s, text=text)
         if len(self._failed) > KEPT_OUTPUTS_MAX:
             del self._failed[next(iter(self._failed))]
@@ -128,10 +136,9 @@ def read_outputs(runs: Sequence[FailedRun], secrets: Sequence[str]) -> tuple[Ope
 
 def _read_output(run: FailedRun, secrets: Sequence[str]) -> OperationOutput:
     printed = last_printable_lines((_unit_log(run) if run.unit else run.text).splitlines(), secrets)
-    since_s = run.began_s - MONITOR_LOOKBACK_S * (run.operation == "monitor")
     names = (run.unit or run.agent, *run.log_hints)
-    journal = {} if run.unit else lines_in_journal(run.resource.partition(":")[0], names, since_s, run.ended_s)
-    logs = lines_in_log_files(names, since_s, run.ended_s)
+    journal = {} if run.unit else lines_in_journal(run.resource.partition(":")[0], names, run.began_s, run.ended_s)
+    logs = lines_in_log_files(names, run.began_s, run.ended_s)
     # An agent also logs its exit reason.
     logs |= {name: new for name, lines in journal.items() if (new := [line for line in lines if line not in run.text])}
     telling = {name: tuple(lines_within_limit(last_printable_lines(errors_or_all(logs[name]), secrets))) for name in logs}

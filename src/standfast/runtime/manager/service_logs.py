@@ -17,8 +17,10 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from standfast.base.agent_output import AGENT_LOG
+
 LOG_FOLDER = Path("/var/log")
-JOURNAL, AGENT_LOG = "the journal", "the agent's log"
+JOURNAL = "the journal"
 LOG_FILES_MAX = 3
 TAIL_BYTES_MAX = 256 * 1024
 JOURNAL_LINES_MAX = 2000
@@ -34,7 +36,8 @@ _PLAIN_PATH = re.compile(r"/[\w./@+-]+")
 _LOG_PARAMETER = re.compile(r"(?i)log(?:_?file)?$")
 _FROM_THIS_HOST = re.compile(r"(?:\S+:\d+ )?(?:127\.0\.0\.1|::1) ")
 """Matches the beginning of such a request in the Common Log Format, with or without the name of a virtual host."""
-_TIME_OF_DAY = re.compile(r"(?<!\d)\d\d:\d\d:\d\d")
+_TIME_OF_DAY = re.compile(r"(?<!\d)\d?\d:\d\d:\d\d")
+"""MariaDB writes an early hour with one digit."""
 
 
 def log_hints(parameters: Mapping[str, str]) -> tuple[str, ...]:
@@ -123,7 +126,7 @@ def _last_lines_at(times: set[str], lines: list[str]) -> list[str]:
         if not (stamp := _TIME_OF_DAY.search(line)):
             continuation.append(line.strip())
             continue
-        if stamp[0] in times:
+        if stamp[0].zfill(len("00:00:00")) in times:
             found.append(" ".join((line, *reversed(continuation))).rstrip())
         elif found:
             break
