@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from standfast.base.agent_output import EXIT_REASON_PREFIX, GAP, error_lines, lines_within_limit
+from standfast.base.agent_output import AGENT_LOG, EXIT_REASON_PREFIX, GAP, error_lines, lines_within_limit
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.quoting import quoted
@@ -16,6 +16,7 @@ from standfast.base.report import Refused
 from standfast.diagnosis.explain.english_grammar import english_list, said_of
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.explain.missing_order import is_named
+from standfast.diagnosis.explain.remedies import with_repair_before_longer_timeout
 from standfast.diagnosis.findings.finding import Finding, with_advice_replaced
 from standfast.diagnosis.findings.operations import FAILED_OPERATION_CODE
 from standfast.shell.agent_lookup import cached_metadata
@@ -59,20 +60,33 @@ def with_output(session: CommandContext, findings: Sequence[Finding], situation:
     completed = []
     better: dict[Advice, Advice] = {}
     for finding in findings:
-        failure = _failure_behind(finding, situation)
-        if failure is not None and failure not in kept and len(kept) < FETCHED_OUTPUTS_MAX:
+        if (failure := _failure_behind(finding, situation)) is None:
+            completed.append(finding)
+            continue
+        if failure not in kept and len(kept) < FETCHED_OUTPUTS_MAX:
             kept[failure] = _kept_output(session, failure)
-        if failure is not None and (output := kept.get(failure)):
-            lines = finding.output or _telling_lines(output["lines"], failure)
-            finding = finding._replace(output=(*lines, *log_excerpts(output, lines)))  # noqa: PLW2901
-        repair = "" if failure is None else _repair_of_default_paths(session, failure, finding.output, situation)
-        if failure is not None and (disks := kept.get(failure, {}).get("full_disks")) and finding.part_of is None:
-            finding, repair = _with_full_disks(finding, failure, disks)  # noqa: PLW2901
-        if repair:
-            rest = f". Otherwise {finding.advice.first}" if finding.advice.first else ""
-            better.setdefault(finding.advice, finding.advice._replace(first=repair + rest))
-        completed.append(finding)
+        fuller = _with_evidence(session, finding, failure, kept.get(failure, {}), situation)
+        if fuller.advice != finding.advice:
+            better.setdefault(finding.advice, fuller.advice)
+        completed.append(fuller._replace(advice=finding.advice))  # The findings of one problem must all get the same advice.
     return with_advice_replaced(completed, better)
+
+
+def _with_evidence(
+    session: CommandContext, finding: Finding, failure: OperationStatus, kept: Mapping[str, Any], situation: ObservedClusterState
+) -> Finding:
+    """Return the finding with what its failure's node has `kept`, which may be nothing, and with the advice that follows."""
+    advice = finding.advice
+    if kept:
+        lines = finding.output or _telling_lines(kept["lines"], failure)
+        finding = finding._replace(output=(*lines, *log_excerpts(kept, lines)))
+        # The server's log does not count, because a server that starts slowly logs an error for each client that it refuses.
+        if any("warning" not in line.lower() for line in error_lines(kept["lines"])) or kept.get("logs", {}).get(AGENT_LOG):
+            advice = with_repair_before_longer_timeout(advice, failure.resource.partition(":")[0], failure.task)
+    repair = _repair_of_default_paths(session, failure, finding.output, situation)
+    if (disks := kept.get("full_disks")) and finding.part_of is None:
+        finding, repair = _with_full_disks(finding, failure, disks)
+    return finding._replace(advice=advice._replace(first=". Otherwise ".join(filter(None, (repair, advice.first)))))
 
 
 def _with_full_disks(finding: Finding, failure: OperationStatus, disks: Sequence[str]) -> tuple[Finding, str]:

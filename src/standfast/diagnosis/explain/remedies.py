@@ -7,6 +7,7 @@ that the agents succeed.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
@@ -83,6 +84,8 @@ RESOURCES_NAMED_IN_SUMMARY_MAX = 4
 SUGGESTED_TIMEOUT_S_MIN = 60
 """The shortest timeout to suggest after an operation has timed out, since its real duration is unknown."""
 
+_TIMEOUT_COMMAND = re.compile(r"crm configure (?:set \S+|op_defaults )timeout'?[ =]\w+")
+"""Matches what `_command_to_increase_timeout` returns."""
 _REPAIR_BY_SYSTEM_ERROR = {
     ADDRESS_NOT_UP_ERROR: "{resource} listens on an address that is not up on {nodes}: let it listen on all addresses, or set the"
     " sysctl net.ipv4.ip_nonlocal_bind=1 (or net.ipv6.…) on every node",
@@ -698,6 +701,15 @@ def _command_to_increase_timeout(rsc: Resource, failure: FailedOperation) -> str
     interval = "" if is_only else op.get("interval", "") + "."
     path = f"{owner}.{entry.task}.{interval}timeout"
     return f"crm configure set {quoted(path)} {quoted(timeout)}"
+
+
+def with_repair_before_longer_timeout(advice: Advice, resource: str, task: str) -> Advice:
+    """Return the advice for an agent that has reported an error before its timeout. More time seldom helps such an agent."""
+    longer = next(filter(_TIMEOUT_COMMAND.fullmatch, advice.commands), "")
+    if not longer:
+        return advice
+    first = f"repair what the output of {resource} complains of, on every node. Only if its {task} was making progress: {longer}"
+    return advice._replace(first=first, commands=tuple(each for each in advice.commands if each != longer))
 
 
 def _interrupts_service(change: ResourceForecast, lost_nodes: set[str]) -> bool:
