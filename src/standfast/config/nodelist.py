@@ -287,6 +287,7 @@ def local_node(config: ClusterConfig, host_addresses: Iterable[str], uname: str)
     raise Refused(error("config.local-node", what, why, remedy), exit_code=EXIT_CONFIG)
 
 
+BROKEN_LINK_REPORT_CODE = "engine.link-down"
 HOST_LACKS_ADDRESS_REPORT_CODE = "engine.no-address"
 """The report code for a host that cannot join the cluster because it has none of its configured addresses."""
 _WRONG_RING_ADDRESS_REMEDY = "correct ring0_addr on every node: crm corosync edit"
@@ -338,7 +339,7 @@ def broken_link_reports(
     ):
         faults = {link: _diagnose_broken_link(link, address, usable_addresses, interfaces) for link, address in node.addresses}
         return tuple(
-            warning("engine.link-down", f"link {link} does not work: {fault[0]}", *fault[1:])
+            warning(BROKEN_LINK_REPORT_CODE, f"link {link} does not work: {fault[0]}", *fault[1:])
             for link, fault in faults.items()
             if fault
         )

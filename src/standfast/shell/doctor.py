@@ -26,7 +26,7 @@ from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
 from standfast.client.local_files import CONFIG_FILE
 from standfast.compat.status_text_resources import all_primitives
-from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
+from standfast.config.nodelist import BROKEN_LINK_REPORT_CODE, HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.diagnosis.cluster_summary import changes_under_way, resources_with_restricting_target_role, services_in_maintenance
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.evidence import REACHED_ATTRIBUTE_PREFIX
@@ -34,7 +34,7 @@ from standfast.diagnosis.explain.english_grammar import said_of
 from standfast.diagnosis.explain.explanation import NO_FENCING_CODE, Advice
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
 from standfast.diagnosis.findings.finding import Finding, Impact
-from standfast.diagnosis.findings.network import with_own_fault_first
+from standfast.diagnosis.findings.network import with_own_fault_first, with_own_links_as_cause
 from standfast.diagnosis.findings.nodes import STANDBY_CODE
 from standfast.diagnosis.findings.unanswered_addresses import UNANSWERED_CODE
 from standfast.diagnosis.findings.units import BOOT_CODE, UNSUPERVISED_CODE
@@ -159,6 +159,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         strays = list(stray_services(configuration, situation))
         # A replica that connects to the address cannot replicate either, so this cause comes before its findings.
         found = [*stray_clones(configuration, situation), *found]
+    found = with_own_links_as_cause([each for each in reports if each.code == BROKEN_LINK_REPORT_CODE], found)
     for fault in map(finding_of, errors):
         if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE:
             found = with_own_fault_first(fault._replace(advice=Advice(f"{fault.advice.first}. {RESTART_AFTER_EDIT}")), found)

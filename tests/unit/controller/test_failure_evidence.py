@@ -1,4 +1,4 @@
-"""What `crm doctor` makes of the evidence about a failed operation: its host's disks, its logs, and a recovery that hangs."""
+"""What `crm doctor` makes of the evidence about a failed operation: its host's disks, its logs, and faults of the asking host."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ from typing import Any
 
 import pytest
 
+from standfast.base.report import warning
 from standfast.diagnosis.findings.under_way import RECOVERY_STEP_S_MAX
+from standfast.engine.engine_contract import Quorum
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.shell import failure_output, health_checks, status_command, why_and_what_if
 from standfast.shell.hosts import node_services
 from tests.support.services import STOPPED, Services, crm_cluster, service
@@ -57,3 +60,47 @@ def test_recovery_that_hangs_is_an_outage_long_before_its_timeout(task: str) -> 
     found = cluster.shell.doctor("n1")
     assert (found["state"], found["under_way"]) == ("critical", [])
     assert f"the {task} of web on n1 has not ended" in found["summary"] + str(found["problems"][0])
+
+
+@pytest.mark.parametrize(
+    ("kept", "is_repair_first"),
+    [
+        ({"lines": ["Syntax error on line 74"]}, True),
+        ({"logs": {"the agent's log": ["no role in the answer"]}}, True),
+        ({"lines": ["runuser: warning: cannot change directory to /nonexistent"]}, False),
+        ({"lines": ["waiting for the server"], "logs": {"server.log": ["FATAL: the server is starting up"]}}, False),
+    ],
+)
+def test_longer_timeout_is_not_the_command_for_an_agent_that_has_reported_an_error(
+    monkeypatch: pytest.MonkeyPatch, kept: dict[str, Any], is_repair_first: bool
+) -> None:
+    let_nodes_keep(monkeypatch, "start", **kept)
+    cluster = crm_cluster(nodes=1)
+    cluster.part(Services).takes_s["web start"] = 1000
+    cluster.shell.define(service("web", "op start interval=0 timeout=5s"))
+    cluster.run(10)
+    (problem,) = cluster.shell.doctor("n1")["problems"]
+    longer = "crm configure set web.start.timeout 60s"
+    assert problem["commands"] == [*[longer] * (not is_repair_first), "crm resource cleanup web"]
+    assert (problem["first"].startswith("repair"), longer in problem["first"]) == (is_repair_first, is_repair_first)
+
+
+def test_host_without_its_engine_does_not_blame_its_peer(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = crm_cluster(service("web"), nodes=2)
+    alone = Quorum(quorate=False, votes=1, votes_needed=2, expected_votes=2, reason="", flags=(NO_CLUSTER_LAYER_FLAG,))
+    monkeypatch.setattr(cluster, "quorum", lambda _members: alone)
+    cluster.lose("n2")
+    (problem,) = cluster.shell.doctor("n1")["problems"]
+    assert problem["findings"][0]["what"].startswith("the engine of n1 does not work")
+    assert problem["commands"] == ["crm cluster start"]
+
+
+def test_broken_link_of_this_host_is_named_for_a_peer_that_is_lost_without_a_known_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    broken = warning("engine.link-down", "link 0 does not work: eth0 has no carrier", "", "check its cable")
+    monkeypatch.setattr(health_checks, "HOST_CHECKS", (lambda _host: [broken],))
+    cluster = crm_cluster(PAIR, service("web"), nodes=2)
+    cluster.lose("n2")
+    cluster.run(5)
+    (problem,) = (each for each in cluster.shell.doctor("n1")["problems"] if each["findings"][0]["code"] == "node.offline")
+    assert "eth0 has no carrier" in problem["findings"][0]["why"]
+    assert problem["first"].startswith("on this host, check its cable. Otherwise check that the host is on")

@@ -83,6 +83,7 @@ def find_problems(facts: Facts) -> list[Finding]:
         found = network.with_partition_cause_first(facts, cause, found)
     found = without_symptoms(network.with_cut_off_first(facts, found), found)
     found = silent_primary.with_waiting_replicas_first(facts, network.with_way_to_quorum(found))
+    found = network.with_lost_engine_first(facts, found)
     lasting = [each for each in found if each.is_outage and not each.under_way]
     return [each if each.is_outage else _as_part_of_an_outage(each, lasting) for each in found]
 

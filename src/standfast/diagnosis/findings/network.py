@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from standfast.base.report import Report
 from standfast.diagnosis.engine_facts import EngineFacts
 from standfast.diagnosis.explain.explanation import NO_QUORUM_REMEDY, NON_CLUSTER_HOST_NOTE, Advice
 from standfast.diagnosis.fault_reports import (
@@ -17,7 +18,7 @@ from standfast.diagnosis.fault_reports import (
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact, with_advice_replaced
 from standfast.diagnosis.findings.links import advice_for_isolation
-from standfast.diagnosis.findings.nodes import ABSENCE_CODES
+from standfast.diagnosis.findings.nodes import ABSENCE_CODES, OFFLINE_CODE
 from standfast.diagnosis.findings.witness import LOST_WITNESS_CODE, is_witness_with_others
 
 PARTITION_CODE = "links.partition"
@@ -81,6 +82,30 @@ def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Fi
     symptoms = [each._replace(advice=fault.advice, part_of=None) for each in findings if is_symptom(each)]
     impact = Impact.OUTAGE if any(each.is_outage for each in symptoms) else fault.impact
     return [fault._replace(impact=impact), *symptoms, *(each for each in findings if not is_symptom(each))]
+
+
+def with_lost_engine_first(facts: Facts, findings: list[Finding]) -> list[Finding]:
+    """Put first that this host's manager runs without its engine. It then knows nothing of its peers, which may be serving."""
+    if not facts.status.get("without_engine"):
+        return findings
+    state = f"the engine of {facts.status['local_node']} does not work, so this host cannot see what the others run"
+    advice = Advice("if the cluster uses Corosync or etcd, bring that back", ("crm cluster start",), "this node rejoins")
+    detail = "journalctl -u standfast-engine shows why"
+    return with_own_fault_first(Finding("engine.lost", state, advice, detail=detail), findings)
+
+
+def with_own_links_as_cause(broken_links: Sequence[Report], findings: Sequence[Finding]) -> list[Finding]:
+    """Name this host's broken links for each node that is offline without a known cause.
+
+    They prove nothing, because a direct cable also goes dark with the host at its other end.
+    """
+    lost = [each for each in findings if each.code == OFFLINE_CODE and each.advice.first and not each.causes]
+    if not (broken_links and lost):
+        return list(findings)
+    detail = "on this host, " + "; ".join(each.what for each in broken_links)
+    repair = "on this host, " + "; ".join(dict.fromkeys(each.remedy for each in broken_links))
+    better = {each.advice: each.advice._replace(first=f"{repair}. Otherwise {each.advice.first}") for each in lost}
+    return with_advice_replaced((each._replace(detail=detail) if each in lost else each for each in findings), better)
 
 
 def advice_for_lost_qnetd(device: Mapping[str, Any]) -> Advice:
