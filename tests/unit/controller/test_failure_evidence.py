@@ -104,3 +104,15 @@ def test_broken_link_of_this_host_is_named_for_a_peer_that_is_lost_without_a_kno
     (problem,) = (each for each in cluster.shell.doctor("n1")["problems"] if each["findings"][0]["code"] == "node.offline")
     assert "eth0 has no carrier" in problem["findings"][0]["why"]
     assert problem["first"].startswith("on this host, check its cable. Otherwise check that the host is on")
+
+
+def test_failed_stop_is_cleared_before_a_host_without_its_engine_rejoins(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = crm_cluster(service("web"), service("app"), "group site web app", "location home site 10: n1", nodes=2)
+    cluster.part(Services).fails["web stop"] = 1
+    alone = Quorum(quorate=False, votes=1, votes_needed=2, expected_votes=2, reason="", flags=(NO_CLUSTER_LAYER_FLAG,))
+    monkeypatch.setattr(cluster, "quorum", lambda _members: alone)
+    cluster.lose("n2")
+    cluster.run(2)
+    problem = cluster.shell.doctor("n1")["problems"][0]
+    assert problem["first"].startswith("stop web by hand on n1")
+    assert problem["commands"] == ["crm resource cleanup web", "crm cluster start"]

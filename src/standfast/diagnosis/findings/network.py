@@ -89,7 +89,12 @@ def with_lost_engine_first(facts: Facts, findings: list[Finding]) -> list[Findin
     if not facts.status.get("without_engine"):
         return findings
     state = f"the engine of {facts.status['local_node']} does not work, so this host cannot see what the others run"
-    advice = Advice("if the cluster uses Corosync or etcd, bring that back", ("crm cluster start",), "this node rejoins")
+    # A failed stop that this node brings back would block the resource everywhere, also where it has been taken over.
+    stuck = {each.resource.partition(":")[0] for each in facts.situation.failures if each.task == "stop"}
+    repairs = [facts.advisor.advise_on_failure(name) for name in sorted(stuck) if facts.advisor]
+    first = "; ".join((*(each.first for each in repairs), "if the cluster uses Corosync or etcd, bring that back"))
+    commands = (*(command for each in repairs for command in each.commands), "crm cluster start")
+    advice = Advice(first, commands, "this node rejoins")
     detail = "journalctl -u standfast-engine shows why"
     return with_own_fault_first(Finding("engine.lost", state, advice, detail=detail), findings)
 
