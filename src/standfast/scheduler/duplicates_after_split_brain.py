@@ -16,12 +16,12 @@ All colocated resources keep their copy on the same node. The winner is the node
 runs more of these resources, then the node that was not cut off from the network, and then the node that has run them longer.
 A node on which one of their failover IPs is suspended comes last, because it serves no clients. Between two promoted instances
 a suspension does not count, and being cut off counts last, because the node that serves now may have the older data. A copy that
-is still starting, or already stopping, does not count as running.
+is still starting, has failed to start, or is already stopping, does not count as running.
 
 Whatever else holds, a primary that the data record lists as current wins against one that it does not list (old_data.py).
 
-A node that is only starting or stopping failover IPs also comes last, whatever the size of its partition. It has taken nothing
-over, and its start cannot succeed while the other node answers for the address.
+A node that has nothing but failover IPs that do not count as running also comes last, whatever the size of its partition. It
+has taken nothing over, and its start cannot succeed while the other node answers for the address.
 
 Owns: choosing the duplicates and planning their stops. Does not own: detecting a merge (controller/), or ordinary plans.
 """
@@ -45,7 +45,7 @@ from standfast.scheduler.plan import schedule, set_variant_methods, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph, Plan, dependent_action_ids
 from standfast.scheduler.suspended_addresses import is_address_suspended_on
 from standfast.scheduler.transition_graph import reachable_from
-from standfast.scheduler.unpack.history_entries import PENDING, HistoryEntry
+from standfast.scheduler.unpack.history_entries import PENDING, RC_DEGRADED, RC_OK, HistoryEntry
 
 FENCING_OPTION_NAMES = ("stonith-enabled", "fencing-enabled")
 
@@ -221,13 +221,13 @@ def _surviving_copy_sort_key(
     active = [one for rsc in resources for one in _parts_limited_to_one_node(rsc) if node in _nodes_running_resource(one)]
     # The age of a promoted instance is ignored, because it does not show which instance has the newer data.
     last_operations = {one: [] if one.promotable else _last_nonrecurring_operations(cluster, one, node) for one in active}
-    running = [one for one in active if not any(map(_is_pending_start_or_stop, last_operations[one]))]
+    running = [one for one in active if not any(map(_is_unfinished_start_or_stop, last_operations[one]))]
     since_s = [clocks.operation_time_s(node, last) for one in running for last in last_operations[one]]
     has_primary = any(rsc.promotable for rsc in resources)
     is_suspended = not has_primary and any(is_address_suspended_on(cluster, one, node) for one in active)
     was_cut_off = node.name in partitions.cut_off_nodes
-    has_only_pending_addresses = not running and all(one.uses_builtin_ipaddr2 for one in active)
-    serves_nobody = is_suspended or has_only_pending_addresses
+    has_only_unfinished_addresses = not running and all(one.uses_builtin_ipaddr2 for one in active)
+    serves_nobody = is_suspended or has_only_unfinished_addresses
     has_old_data = any(rsc.promotable and not cluster.data_copies.is_current(record_id(rsc), node.name) for rsc in resources)
     return (
         has_old_data,
@@ -241,8 +241,11 @@ def _surviving_copy_sort_key(
     )
 
 
-def _is_pending_start_or_stop(entry: HistoryEntry) -> bool:
-    return entry.status == PENDING and entry.task in ("start", "stop")
+def _is_unfinished_start_or_stop(entry: HistoryEntry) -> bool:
+    """Return True for a start or a stop that is pending, and for a start that has failed. Its copy is active, but not running."""
+    if entry.status == PENDING:
+        return entry.task in ("start", "stop")
+    return entry.task == "start" and entry.rc not in (RC_OK, RC_DEGRADED)
 
 
 def _sets_of_colocated_resources(cluster: Cluster) -> list[list[Resource]]:

@@ -37,6 +37,7 @@ def plan(
     demoted_on: str = "",
     degraded: tuple[str, str] | None = None,
     starting_on: str = "",
+    start_failed_on: str = "",
     failed_on: str = "",
     transitions: dict[str, int] | None = None,
     clock_offsets_s: dict[str, int] | None = None,
@@ -76,6 +77,8 @@ def plan(
         entry.attrib.update({"rc-code": "190", "exit-reason": "any wording"})
     for entry in cib.findall(f"status/node_state[@uname='{starting_on}']//lrm_rsc_op[@rc-code='0']"):
         entry.attrib.update({"op-status": "-1", "rc-code": "193", "call-id": "-1"})
+    for entry in cib.findall(f"status/node_state[@uname='{start_failed_on}']//lrm_rsc_op[@rc-code='0']"):
+        entry.set("rc-code", "1")
     for entry in cib.findall(f"status/node_state[@uname='{failed_on}']//lrm_rsc_op"):
         failure = {"id": entry.get("id").replace("last", "last_failure"), "rc-code": "1", "call-id": "0", "last-rc-change": "2"}
         entry.addprevious(etree.Element("lrm_rsc_op", {**entry.attrib, **failure}))
@@ -259,3 +262,14 @@ def test_larger_partition_loses_if_it_is_only_probing_for_a_failover_ip(starting
     runs = {"n1": starting, "n2": {"a": 5, "b": 5}}
     made = plan(address + dummy("b"), runs, constraints=WITH, came_with={"n1": 2, "n2": 0}, starting_on="n1")
     assert f"a_stop_0 {loser}" in stops(made)
+
+
+def test_larger_partition_loses_if_its_start_of_a_failover_ip_has_failed() -> None:
+    """From seed 30700409. That start has failed because the other node still answers for the address."""
+    address = '<primitive id="a" class="ocf" provider="heartbeat" type="IPaddr2"/>'
+    made = plan(address, {"n1": {"a": 9}, "n2": {"a": 5}}, came_with={"n1": 2, "n2": 0}, start_failed_on="n1")
+    assert stops(made) == ["a_stop_0 n1"]
+
+
+def test_older_copy_loses_if_its_start_has_failed() -> None:
+    assert stops(plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, start_failed_on="n1")) == ["a_stop_0 n1"]
