@@ -183,3 +183,30 @@ def test_service_stops_before_the_takeover_if_the_engine_of_a_cut_off_host_dies(
 
         wait_until("another host runs the service", lambda: any(map(runs_service, others)), 30)
         assert not runs_service(holder)
+
+
+@pytest.mark.long
+@pytest.mark.timed
+@pytest.mark.thorough
+def test_address_stays_while_the_holders_new_engine_waits_for_a_silent_third_host() -> None:
+    with Lab(["test-node-1", "test-node-2", "test-node-3"]) as lab:
+        stack = Daemons(lab)
+        stack.prepare()
+        write_for_three(lab)
+        for host in lab.hosts.values():
+            host.write("/etc/init.d/counted", SERVICE, 0o755)
+        stack.boot()
+        stack.configure()
+        next(iter(lab.hosts.values())).type(f"{CONFIGURE}; crm configure colocation together inf: counted ha-vip")
+        wait_until("the service runs", lambda: any(map(is_told_running, lab.hosts.values())), 30)
+        stack.wait_until_ready()
+        (name,) = lab.holders()
+        holder, third = lab.hosts[name], next(each for each in lab.hosts if each != name)
+        before = starts(holder)
+
+        # The first view then needs the third host's timeout, which ends two seconds after the old engine's lease.
+        stack.restart_engine(holder, signal.SIGKILL, 3.5, before_start=lambda: lab.silence(third))
+
+        holds_for("the address stays up", 8, lambda: lab.holders() == [name])
+        assert starts(holder) == before
+        assert "2 of 3 votes" in stack.log(holder).read_text().rpartition("the engine closed it")[2]

@@ -7,6 +7,7 @@ import select
 import signal
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from standfast.host import system_calls
@@ -38,7 +39,9 @@ class Daemons(Standfast):
     def start(self, host: Host, daemon: str, nice: int) -> None:
         host.start(["nice", "-n", str(nice), "standfast", daemon], self.log(host))
 
-    def restart_engine(self, host: Host, sign: signal.Signals, away_s: float) -> None:
+    def restart_engine(
+        self, host: Host, sign: signal.Signals, away_s: float, before_start: Callable[[], object] = lambda: None
+    ) -> None:
         (engine,) = host.named("sf-engine")
         host.start(["nice", "-n", "-15", sys.executable, "-c", LOADED_ENGINE, "engine"], self.log(host))
         loaded = Path(f"/proc/{engine}/root/run/engine-loaded")
@@ -50,6 +53,7 @@ class Daemons(Standfast):
         assert select.select([process], [], [], 10)[0], "the engine has not exited"
         os.close(process)
         time.sleep(away_s)
+        before_start()
         os.unlink(loaded.name, dir_fd=folder)
         os.close(folder)
 
