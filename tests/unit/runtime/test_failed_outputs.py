@@ -107,7 +107,7 @@ def test_full_local_disks_come_with_the_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mount: str, free_blocks: int, free_inodes: int, is_full: bool
 ) -> None:
     (tmp_path / "mounts").write_text(f"/dev/sdb /srv/my\\040data {mount} 0 0\n")
-    monkeypatch.setattr(full_disks, "MOUNTS_FILE", tmp_path / "mounts")
+    monkeypatch.setattr("standfast.host.mount_table.MOUNTS_FILE", tmp_path / "mounts")
     sizes = os.statvfs_result((4096, 4096, 1_000_000, free_blocks, free_blocks, 100, free_inodes, free_inodes, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: sizes)
     (output,) = read_outputs([FailedRun("db", "start", 1, ended_s=2)], [])

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
-from pathlib import Path
 
-MOUNTS_FILE = Path("/proc/self/mounts")
+from standfast.host.mount_table import read_mounts
+
 FREE_BYTES_MIN = 16 << 20
 """The size of one segment of PostgreSQL's write-ahead log. A small file system only needs FREE_SHARE_MIN of its size."""
 FREE_SHARE_MIN = 0.1
@@ -17,21 +16,14 @@ _LOCAL_TYPES = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs",
 
 
 def full_mount_points() -> tuple[str, ...]:
-    """Return where the writable local file systems are mounted that lack space or inodes, each with its first mount point."""
+    """Return one mount point of each writable local file system that has run out of space or inodes."""
     found: dict[int, str] = {}
     with contextlib.suppress(OSError):
-        rows = (line.split(b" ") for line in MOUNTS_FILE.read_bytes().splitlines())
-        topmost = {_unescaped(path): (kind.decode(), options.split(b",")) for _, path, kind, options, *_ in rows}
-        for path, (kind, options) in topmost.items():
+        for path, mount in {str(each.path): each for each in read_mounts()}.items():
             with contextlib.suppress(OSError):
-                if kind in _LOCAL_TYPES and b"rw" in options and _is_full(sizes := os.statvfs(path)):
+                if mount.file_system_type in _LOCAL_TYPES and mount.is_writable and _is_full(sizes := os.statvfs(path)):
                     found.setdefault(sizes.f_fsid or -len(found), path)
     return tuple(found.values())[:NAMED_DISKS_MAX]
-
-
-def _unescaped(path: bytes) -> str:
-    """The kernel writes blanks and backslashes as octal numbers (getmntent(3))."""
-    return re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), path).decode(errors="replace")
 
 
 def _is_full(sizes: os.statvfs_result) -> bool:

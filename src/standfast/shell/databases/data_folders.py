@@ -9,7 +9,6 @@ import contextlib
 import fcntl
 import os
 import pwd
-import re
 import shutil
 import time
 from collections import Counter
@@ -18,6 +17,7 @@ from pathlib import Path
 
 from standfast.base.report import Refused, error
 from standfast.host.atomic_file import sync_folder
+from standfast.host.mount_table import read_mounts
 from standfast.host.trusted_paths import pinned_folder, without_links
 from standfast.shell.databases.programs import run
 
@@ -226,9 +226,7 @@ def _is_mount_point(path: Path) -> bool:
 
 
 def _mount_points() -> list[Path]:
-    """The kernel writes blanks and backslashes as octal numbers (proc_pid_mountinfo(5))."""
-    paths = (line.split(b" ")[4] for line in Path("/proc/self/mountinfo").read_bytes().split(b"\n") if line)
-    return [Path(os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), path))) for path in paths]
+    return [mount.path for mount in read_mounts()]
 
 
 def _make_folder(folder: Path, user: str, mode: int = 0o700) -> None:
