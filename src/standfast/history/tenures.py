@@ -208,7 +208,7 @@ class TenureReader:
         yield from sorted([*cut_short, *entries], key=attrgetter("at_us"))
 
     def _boot_that_ended(self, entries: Sequence[Entry], index: int) -> int:
-        """Return when a manager started that has served the address of the lapse at `index` without recording that, or 0."""
+        """Return the start time of a later manager under which the lapse at `index` ended without an entry, or 0 if none."""
         lapse, node = entries[index], self._nodes[entries[index].node]
         if (boot_us := node.boots.first_after(lapse.at_us)) == NEVER:
             return 0

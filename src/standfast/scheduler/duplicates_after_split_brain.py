@@ -20,7 +20,7 @@ is still starting, has failed to start, or is already stopping, does not count a
 
 Whatever else holds, a primary that the data record lists as current wins against one that it does not list (old_data.py).
 
-A node that has nothing but failover IPs that do not count as running also comes last, whatever the size of its partition. It
+A node also comes last, whatever the size of its partition, if it has only failover IPs and none of them is running. It
 has taken nothing over, and its start cannot succeed while the other node answers for the address.
 
 Owns: choosing the duplicates and planning their stops. Does not own: detecting a merge (controller/), or ordinary plans.
@@ -242,7 +242,7 @@ def _surviving_copy_sort_key(
 
 
 def _is_unfinished_start_or_stop(entry: HistoryEntry) -> bool:
-    """Return True for a start or a stop that is pending, and for a start that has failed. Its copy is active, but not running."""
+    """Return True for a pending start or stop, and for a failed start. The scheduler counts such a copy as active anyway."""
     if entry.status == PENDING:
         return entry.task in ("start", "stop")
     return entry.task == "start" and entry.rc not in (RC_OK, RC_DEGRADED)

@@ -75,7 +75,7 @@ def with_output(session: CommandContext, findings: Sequence[Finding], situation:
 def _with_evidence(
     session: CommandContext, finding: Finding, failure: OperationStatus, kept: Mapping[str, Any], situation: ObservedClusterState
 ) -> Finding:
-    """Return the finding with what its failure's node has `kept`, which may be nothing, and with the advice that follows."""
+    """Add the output, logs and full disks in `kept` to the finding, and adapt its advice to them. `kept` may be empty."""
     advice = finding.advice
     if kept:
         lines = finding.output or _telling_lines(kept["lines"], failure)
@@ -90,7 +90,7 @@ def _with_evidence(
 
 
 def _with_full_disks(finding: Finding, failure: OperationStatus, disks: Sequence[str]) -> tuple[Finding, str]:
-    """Return the finding with the full disks of the failure's host, and the advice. Nothing shows that the service uses them."""
+    """Add the host's full disks to the finding, and return it with advice. The service may not use those disks at all."""
     name, fact = failure.resource.partition(":")[0], f"{said_of(disks, 'is full', 'file systems')} on {failure.node}"
     repair = f"if {name} writes to {english_list(disks, 'or')}, free space there on {failure.node} (df -h and df -i show it)"
     return finding._replace(detail="; ".join(filter(None, (fact, finding.detail)))), repair
@@ -149,7 +149,7 @@ def _kept_output(session: CommandContext, failure: OperationStatus) -> dict[str,
             if each["operation"] != failure.task:
                 continue
             if failure.task == "monitor" and not failure.interval_ms:
-                # A probe does nothing to the service, so the routine lines of that time say nothing about its failure.
+                # A probe only looks at the service, so only errors in the service's log can explain why it has failed.
                 return each | {"logs": {name: error_lines(lines) for name, lines in each.get("logs", {}).items()}}
             return each
     return {}

@@ -683,7 +683,7 @@ def _where_to_read_more(rsc: Resource, exit_reason: str) -> str:
 
 
 def journal_command(unit: str, exit_reason: str) -> str:
-    """Return the command that shows the log of `unit`, and of the units that its failure names, such as one that it requires."""
+    """Return a journalctl command for `unit`, and for any other unit that `exit_reason` names, such as a failed dependency."""
     words = (word.rstrip(",:;") for word in reason_without_output(exit_reason).split())
     units = dict.fromkeys((full_unit_name(unit), *(word for word in words if word.endswith(UNIT_SUFFIXES))))
     return "journalctl " + " ".join(f"-u {quoted(each)}" for each in units)

@@ -85,11 +85,11 @@ def with_own_fault_first(fault: Finding, findings: Sequence[Finding]) -> list[Fi
 
 
 def with_lost_engine_first(facts: Facts, findings: list[Finding]) -> list[Finding]:
-    """Put first that this host's manager runs without its engine. It then knows nothing of its peers, which may be serving."""
+    """Begin the findings with this host's missing engine, if it is missing. The peers only seem offline, and may be serving."""
     if not facts.status.get("without_engine"):
         return findings
     state = f"the engine of {facts.status['local_node']} does not work, so this host cannot see what the others run"
-    # A failed stop that this node brings back would block the resource everywhere, also where it has been taken over.
+    # Clear a failed stop first. Once this node rejoins, that failure blocks the resource even on the node that has taken over.
     stuck = {each.resource.partition(":")[0] for each in facts.situation.failures if each.task == "stop"}
     repairs = [facts.advisor.advise_on_failure(name) for name in sorted(stuck) if facts.advisor]
     first = "; ".join((*(each.first for each in repairs), "if the cluster uses Corosync or etcd, bring that back"))
@@ -102,7 +102,7 @@ def with_lost_engine_first(facts: Facts, findings: list[Finding]) -> list[Findin
 def with_own_links_as_cause(broken_links: Sequence[Report], findings: Sequence[Finding]) -> list[Finding]:
     """Name this host's broken links for each node that is offline without a known cause.
 
-    They prove nothing, because a direct cable also goes dark with the host at its other end.
+    They are only a possible cause, because a direct cable also loses its carrier when the host at its other end dies.
     """
     lost = [each for each in findings if each.code == OFFLINE_CODE and each.advice.first and not each.causes]
     if not (broken_links and lost):

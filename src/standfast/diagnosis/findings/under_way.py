@@ -22,7 +22,7 @@ QUIET_S_MAX = 60
 STEP_S_MAX = 10
 """The longest pause between two steps of a change. A health check may also fail for this long after its service has started."""
 RECOVERY_STEP_S_MAX = 45
-"""How long one operation of a failed resource may run before its recovery counts as stuck. Timeouts may be hours."""
+"""How long an operation of a failed resource may run before doctor reports it. Waiting for its timeout could take hours."""
 CATCH_UP_S_MAX = 30
 """How long after a start or a promotion an agent may take to see that its replica is in sync."""
 _HOLDS_THAT_END_SOON = (HoldReason.LOST_HOST_MAY_RUN_IT, HoldReason.MEMBER_IS_LATE, HoldReason.NODE_IS_BEING_FENCED)

@@ -119,7 +119,7 @@ class ViewChangeActions(Protocol):
         """Return True if `node`, which is not yet declared down, has been silent for long enough to count as a blip."""
 
     def restart_until_us(self, node: NodeId) -> int:
-        """Return until when a member whose engine has restarted may take to be heard by all other members."""
+        """Return the deadline by which all members must hear the new engine of `node`, or 0 if it has not restarted."""
 
     def fetch_missing_entries(self, now_us: int, output: StepOutput, last_seq: int, source_node: NodeId) -> bool:
         """Request the ordered messages that this node lacks, up to sequence number `last_seq`, from the node `source_node`.

@@ -96,7 +96,7 @@ class HeartbeatAckTracker:
 def extend_inherited_lease(
     now_us: int, former: ConfirmedMembership, acknowledged_us: int, times: EngineTimeouts
 ) -> ConfirmedMembership | None:
-    """Return the previous engine's `former` confirmation with a later end, or None if it cannot or need not be extended yet.
+    """Return `former`, the previous engine's lease, with a later expiry. Return None if that is unsafe or gains too little.
 
     `acknowledged_us` is when this engine, which has no view yet, sent the latest heartbeat that a majority has acknowledged.
     """

@@ -36,7 +36,7 @@ UNIT_LINES_MAX = 100
 MONITOR_LOOKBACK_S = 60
 """What a monitor finds has happened before it began, so a service's logs are read from this much earlier."""
 BEFORE_GOOD_RESULT_S = 10
-"""A service may take this long to die of an error. Older errors than that cannot matter if a later monitor has passed."""
+"""How far before the last successful monitor the logs are read. A service can pass a monitor just after a fatal error."""
 
 
 class FailedRun(NamedTuple):

@@ -37,7 +37,7 @@ _LOG_PARAMETER = re.compile(r"(?i)log(?:_?file)?$")
 _FROM_THIS_HOST = re.compile(r"(?:\S+:\d+ )?(?:127\.0\.0\.1|::1) ")
 """Matches the beginning of such a request in the Common Log Format, with or without the name of a virtual host."""
 _TIME_OF_DAY = re.compile(r"(?<!\d)\d?\d:\d\d:\d\d")
-"""MariaDB writes an early hour with one digit."""
+"""Matches a time such as 14:05:09. The hour may have one digit, because MariaDB writes 9:05:09."""
 
 
 def log_hints(parameters: Mapping[str, str]) -> tuple[str, ...]:

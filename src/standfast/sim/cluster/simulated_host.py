@@ -386,7 +386,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         return fx.Now(self.host.to_host_time_us(world_us), (self.world.wall_us + world_us + self.wall_us) // US_PER_S)
 
     def start(self) -> None:
-        """Start the manager from the journal on its disk. It exits at once if the journal is damaged or unreadable."""
+        """Start the manager with the CIB from its journal. If that is damaged or unreadable, the manager exits at once."""
         if self.is_running or self.is_engine_leaving or not self.host.is_powered:
             return
         self.life += 1
