@@ -11,6 +11,8 @@ MOUNTS_FILE = Path("/proc/self/mounts")
 
 
 class Mount(NamedTuple):
+    """One line of the mount table."""
+
     path: Path
     file_system_type: str
     is_writable: bool

@@ -11,7 +11,7 @@ import pytest
 
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.controller.exchange.resource_log import OUTPUT_CHARS_PER_OPERATION_MAX
-from standfast.runtime.manager import full_disks, service_logs
+from standfast.runtime.manager import service_logs
 from standfast.runtime.manager.failed_outputs import FailedOutputs, FailedRun, read_outputs
 
 
