@@ -10,6 +10,7 @@ from lxml import etree
 
 from standfast.agents.check.health_checks import CheckResult, CheckTcpService
 from standfast.agents.ip import ip_effects as ip
+from standfast.agents.user_commands import COMMAND_VARIABLE
 from standfast.base.effects import SetTimer
 from standfast.base.operations import AgentExited, RunAgent, RunOwner
 from standfast.base.report import Report
@@ -316,7 +317,8 @@ class CheckedHost(SimulatedHost):
                 self.deliver_soon(CheckResult(run, is_good, "" if is_good else "no answer"), COMMAND_US)
                 return
             case RunAgent(run) if run.owner in (RunOwner.HEALTH_CHECKS, RunOwner.NOTIFY):
-                has_failed = run.owner is RunOwner.HEALTH_CHECKS and not self.passes_check(" ".join(effect.argv))
+                is_check = run.owner is RunOwner.HEALTH_CHECKS
+                has_failed = is_check and not self.passes_check(dict(effect.environment)[COMMAND_VARIABLE])
                 self.deliver_soon(AgentExited(run, int(has_failed), b"", b""), COMMAND_US)
                 return
         super()._perform_one(effect)

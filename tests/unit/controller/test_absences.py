@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from lxml import etree
 
-from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT
+from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NOTIFY_AGENT
 from standfast.base.configuration_reader import LocalTime
 from standfast.base.holds import Hold, HoldReason
 from standfast.base.ids import US_PER_S as S
@@ -110,7 +110,7 @@ def test_member_whose_time_to_report_is_over_may_serve_and_may_be_fenced() -> No
     assert not partition.holds.find_hold(FENCING)
 
 
-@pytest.mark.parametrize("start", [action(), action(operation="promote"), action(HEALTH_CHECK_AGENT)])
+@pytest.mark.parametrize("start", [action(), action(operation="promote"), action(NOTIFY_AGENT)])
 def test_service_waits_until_the_lost_node_has_stopped_its_own(start: Action) -> None:
     partition = Partition()
     assert partition.holds.find_hold(start) == Hold(HoldReason.LOST_HOST_MAY_RUN_IT, "a", STOPPED_US)
@@ -118,8 +118,10 @@ def test_service_waits_until_the_lost_node_has_stopped_its_own(start: Action) ->
     assert not partition.holds.find_hold(start)
 
 
-@pytest.mark.parametrize("other", [action(FAILOVER_IP), action(("stonith", "", "fence_ipmilan")), action(operation="stop")])
-def test_failover_ips_fence_devices_and_stops_do_not_wait_for_a_lost_node(other: Action) -> None:
+@pytest.mark.parametrize(
+    "other", [action(FAILOVER_IP), action(HEALTH_CHECK_AGENT), action(("stonith", "", "fence_ipmilan")), action(operation="stop")]
+)
+def test_failover_ips_checks_fence_devices_and_stops_do_not_wait_for_a_lost_node(other: Action) -> None:
     assert not Partition().holds.find_hold(other)
 
 

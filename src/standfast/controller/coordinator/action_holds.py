@@ -110,7 +110,7 @@ class ActionHolds:
         This host reaches no client. A replica that was promoted here would diverge, and would need a full resynchronization.
         """
         report, now_us = self._managers.engine_report, self._out.now.us
-        if works[0] not in (Work.SERVICE, Work.HARMLESS_CLONE) or not report.is_isolated(now_us):
+        if works[0] not in (Work.SERVICE, Work.HARMLESS_CLONE, Work.NOTIFY_SCRIPT) or not report.is_isolated(now_us):
             return None
         lost = ", ".join(node.name for node in nodes if node.standing in (Standing.STOPPING, Standing.MAY_SERVE))
         recheck_us = report.rejoin_until_us if now_us < report.rejoin_until_us else None
@@ -122,7 +122,7 @@ class ActionHolds:
         no-quorum-policy=ignore assumes that the missing nodes are dead. These are not, and they run the services.
         """
         managers = self._managers
-        if works[0] is Work.HARMLESS_CLONE or not managers.engine_report.hears_majority:
+        if works[0] in (Work.HARMLESS_CLONE, Work.NOTIFY_SCRIPT) or not managers.engine_report.hears_majority:
             return None
         missing = (name for node, name in cib_queries.configured_nodes(self._replica.cib.root) if node not in managers.members)
         return Hold(HoldReason.MAJORITY_IS_ELSEWHERE, ", ".join(missing))

@@ -20,7 +20,9 @@ class Work(Enum):
     SERVICE = auto()
     """The start or promotion of a service."""
     HARMLESS_CLONE = auto()
-    """The start of a check, a notify script or a plain clone, which runs on every node anyway."""
+    """The start of a check or a plain clone. It runs on every node anyway, so it need not wait for the stop of another copy."""
+    NOTIFY_SCRIPT = auto()
+    """The start or promotion of keepalived's notify scripts. They run on every node too, but may start any service."""
     MIGRATION = auto()
     """The arrival of a live migration."""
     PROBED_ADDRESS = auto()
@@ -71,7 +73,8 @@ def _table() -> dict[tuple[Standing, Work], Wait]:
     rows = {
         #                        LATE     UNSEEN           STOPPING  MAY_SERVE  DOWN   BEING_FENCED  BEHIND
         Work.SERVICE:           (report,  stop | report,   stop,     stop,      no,    verdict,      catch_up),
-        Work.HARMLESS_CLONE:    (report,  stop,            stop,     stop,      no,    verdict,      catch_up),
+        Work.HARMLESS_CLONE:    (report,  no,              no,       no,        no,    verdict,      catch_up),
+        Work.NOTIFY_SCRIPT:     (report,  stop,            stop,     stop,      no,    verdict,      catch_up),
         Work.MIGRATION:         (no,      no,              no,       no,        no,    verdict,      catch_up),
         Work.PROBED_ADDRESS:    (holder,  blip,            no,       no,        no,    verdict,      catch_up),
         Work.FOLLOWING_ADDRESS: (holder,  report,          no,       no,        no,    verdict,      catch_up),
@@ -124,6 +127,8 @@ def works_of(action: Action, settings: Settings, node_count: int) -> tuple[Work,
         address = Work.FOLLOWING_ADDRESS if action.waits_for_peer else Work.PROBED_ADDRESS
         is_routed = attributes.get("routed_by") or action.resource in settings.addresses_moved_by_agents
         return (address, Work.ROUTED_ADDRESS) if is_routed else (address,)
+    if action.agent == NOTIFY_AGENT:
+        return (Work.NOTIFY_SCRIPT,)
     is_plain = attributes.get("CRM_meta_globally_unique") == "false" and "CRM_meta_promoted_max" not in attributes
     is_everywhere = is_plain and int(attributes.get("CRM_meta_clone_max", 0)) >= node_count
-    return (Work.HARMLESS_CLONE if is_everywhere or action.agent in (HEALTH_CHECK_AGENT, NOTIFY_AGENT) else Work.SERVICE,)
+    return (Work.HARMLESS_CLONE if is_everywhere or action.agent == HEALTH_CHECK_AGENT else Work.SERVICE,)

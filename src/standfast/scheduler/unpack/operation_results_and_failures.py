@@ -446,6 +446,13 @@ def _has_state_newer_than_migration(
     return monitor is not None and monitor.rc == e.RC_NOT_RUNNING and monitor.status == e.DONE and compare_age(monitor, entry) > 0
 
 
+def _was_found_running_after(cluster: Cluster, rsc_id: str, node: str, entry: HistoryEntry) -> bool:
+    return any(
+        other.is_probe and (other.status, other.rc) == (e.DONE, e.RC_OK) and compare_age(other, entry) > 0
+        for other in cluster.history.get((node, rsc_id), ())
+    )
+
+
 def _apply_successful_migrate_to(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> None:
     """Update the resource's state after a successful migrate_to, depending on the result of migrate_from on the target."""
     ends = _migration_endpoints(cluster, entry, node, "source")
@@ -462,7 +469,9 @@ def _apply_successful_migrate_to(cluster: Cluster, rsc: Resource, node: Node, en
         from_rc, from_status = arrival.rc or 0, e.PENDING if arrival.status is None else arrival.status
 
     target_newer = _has_state_newer_than_migration(cluster, rsc.id, target, entry, arrival)
-    if source_newer and target_newer:
+    # The target forgets its migrate_from when its history is erased. Pacemaker then takes a migration that ended long ago for
+    # unfinished, and restarts the healthy resource. The target's probe says all that is left to know.
+    if source_newer and (target_newer or _was_found_running_after(cluster, rsc.id, target, entry)):
         return
     if from_rc == e.RC_OK and from_status == e.DONE:
         rsc.role = Role.STOPPED
