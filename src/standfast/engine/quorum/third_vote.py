@@ -148,9 +148,14 @@ class QuorumDeviceVoteRequester:
         return self._answer.from_us if self._has_vote else 0
 
     @property
-    def vote_until_us(self) -> int:
-        """Return when the device's vote expires unless it is renewed, or 0 if this node does not have it."""
-        return self._answer.until_us if self._has_vote else 0
+    def services_until_us(self) -> int:
+        """Return when the manager would lose quorum if the device said nothing more, or 0 if the device plays no part in that.
+
+        A peer that wins the vote waits no longer, so the manager must keep this time even if the engine hangs or ends.
+        """
+        answer = self._answer
+        is_won_without_gap = self.is_withholding_view and answer.is_first and answer.from_us < answer.until_us
+        return answer.until_us if self._has_vote or is_won_without_gap else self._view_delivery_deadline_us or 0
 
     def inherit_vote(self, until_us: int) -> None:
         """Keep until `until_us` the vote with which a crashed engine ran alone. After the first view, it is too late for that."""
