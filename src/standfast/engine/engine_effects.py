@@ -535,6 +535,7 @@ class StepOutput:
         self._effects: list[EngineEffect] = []
         self._halt: HaltEngine | None = None
         self._deferred_events: list[ClientEvent] | None = None
+        self._shown_view: ViewInstalled | None = None
         self._membership = MembershipSummaryTracker()
         self._records: dict[NodeId, list[bytes]] = {}
         self._all_links_records: dict[NodeId, list[bytes]] = {}
@@ -573,6 +574,10 @@ class StepOutput:
         if self._deferred_events is not None and not isinstance(event, _PeriodicEvent):
             self._deferred_events.append(event)
             return
+        if isinstance(event, ViewInstalled):
+            self._shown_view = event
+        elif isinstance(event, QuorumChanged) and self._shown_view is not None:
+            self._shown_view = replace(self._shown_view, quorum=event.quorum)
         if self._membership.on_event(event):
             self._effects.append(ToKeeper(self._membership.current))
         if self.has_client:
@@ -652,21 +657,26 @@ class StepOutput:
         if self._deferred_events is None:
             self._deferred_events = []
 
-    def release_deferred_events(self, quorum: Quorum | None, stopping_until_us: int = 0) -> None:
+    def repeat_shown_view(self) -> None:
+        """Send a manager that has just connected the last view that was not held back. The held events follow it later."""
+        if (shown := self._shown_view) is not None:
+            self._effects.append(ToClient(replace(shown, view=replace(shown.view, joined=shown.view.members, left=()))))
+            self.client_event_count += 1
+
+    def release_deferred_events(self, quorum: Quorum, stopping_until_us: int) -> None:
         """Send the cluster manager the events that `defer_client_events` has held back.
 
         A membership change among them is sent with the up-to-date `quorum`, and delays starts at least until
-        `stopping_until_us`. If `quorum` is None, the events are out of date and are discarded instead.
+        `stopping_until_us`.
         """
         kept = self._deferred_events or []
         self._deferred_events = None
-        if quorum is not None:
-            for event in kept:
-                if isinstance(event, ViewInstalled):
-                    until_us = max(event.stopping_until_us, stopping_until_us)
-                    self.notify_client(replace(event, quorum=quorum, stopping_until_us=until_us))
-                else:
-                    self.notify_client(event)
+        for event in kept:
+            if isinstance(event, ViewInstalled):
+                until_us = max(event.stopping_until_us, stopping_until_us)
+                self.notify_client(replace(event, quorum=quorum, stopping_until_us=until_us))
+            else:
+                self.notify_client(event)
 
     def add_effect(self, effect: EngineEffect) -> None:
         """Queue an effect for the runtime to perform, such as reading a file or asking the quorum device for its vote."""

@@ -51,6 +51,7 @@ class QuorumDeviceVoteRequester:
 
     A node that has lost its peer has no quorum until it gets the vote. If the resource manager learned that at once, it would
     stop the resources of a healthy node. So the new membership view is withheld from the manager until the device decides.
+    A manager that connects meanwhile gets the previous view, so that it knows no more than its predecessor.
 
     The view is normally withheld for at most `decision_us`, which is `lease_ms` of corosync.conf.
     In two cases it is withheld until QDEVICE_DECISION_TIMEOUT_US after the peer's lease: this node's vote starts
@@ -210,14 +211,6 @@ class QuorumDeviceVoteRequester:
         """
         self.on_timer(now_us)
         return self._quorum.current_quorum
-
-    def on_manager_attached(self) -> None:
-        """Stop withholding the membership view, because a manager has just connected and is sent the current view anyway.
-
-        The events that were held back until the quorum device's vote are discarded.
-        """
-        self._held_back_until_us = None
-        self._output.release_deferred_events(None)
 
     def on_answer(self, now_us: int, answer: QuorumDeviceAnswer, own_note: WitnessNote | None = None) -> Quorum | None:
         """Apply the quorum device's answer to the request for its vote. `own_note` is what this engine remembers.
