@@ -38,4 +38,4 @@ def test_winner_has_the_whole_timeout_to_restart_its_engine_before_the_vote_begi
 def test_node_that_gets_no_answer_stops_before_the_winner_starts(fault: str) -> None:
     trace = trace_without_findings(f"{PAIR}; at 5s cut A B; at 5s qnetd cut A; {fault}; safety 18s")
     (stop_s,) = stops_of_app(trace)
-    assert stop_s < 12.5
+    assert stop_s < 12.5, "the winner leaves it no time to stop"
