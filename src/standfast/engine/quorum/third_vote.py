@@ -51,6 +51,7 @@ class QuorumDeviceVoteRequester:
 
     A node that has lost its peer has no quorum until it gets the vote. If the resource manager learned that at once, it would
     stop the resources of a healthy node. So the new membership view is withheld from the manager until the device decides.
+    A manager that connects meanwhile gets the previous view, so that it knows no more than its predecessor.
 
     The view is normally withheld for at most `decision_us`, which is `lease_ms` of corosync.conf.
     In two cases it is withheld until QDEVICE_DECISION_TIMEOUT_US after the peer's lease: this node's vote starts
@@ -148,9 +149,14 @@ class QuorumDeviceVoteRequester:
         return self._answer.from_us if self._has_vote else 0
 
     @property
-    def vote_until_us(self) -> int:
-        """Return when the device's vote expires unless it is renewed, or 0 if this node does not have it."""
-        return self._answer.until_us if self._has_vote else 0
+    def services_until_us(self) -> int:
+        """Return when the manager would lose quorum if the device said nothing more, or 0 if the device plays no part in that.
+
+        A peer that wins the vote waits no longer, so the manager must keep this time even if the engine hangs or ends.
+        """
+        answer = self._answer
+        is_won_without_gap = self.is_withholding_view and answer.is_first and answer.from_us < answer.until_us
+        return answer.until_us if self._has_vote or is_won_without_gap else self._view_delivery_deadline_us or 0
 
     def inherit_vote(self, until_us: int) -> None:
         """Keep until `until_us` the vote with which a crashed engine ran alone. After the first view, it is too late for that."""
@@ -205,14 +211,6 @@ class QuorumDeviceVoteRequester:
         """
         self.on_timer(now_us)
         return self._quorum.current_quorum
-
-    def on_manager_attached(self) -> None:
-        """Stop withholding the membership view, because a manager has just connected and is sent the current view anyway.
-
-        The events that were held back until the quorum device's vote are discarded.
-        """
-        self._held_back_until_us = None
-        self._output.release_deferred_events(None)
 
     def on_answer(self, now_us: int, answer: QuorumDeviceAnswer, own_note: WitnessNote | None = None) -> Quorum | None:
         """Apply the quorum device's answer to the request for its vote. `own_note` is what this engine remembers.
