@@ -442,24 +442,33 @@ class MembershipSummaryTracker:
     The summary is one ConfirmedMembership record. It is sent to the address keeper, the process that holds the failover IPs.
     """
 
-    __slots__ = ("current",)
+    __slots__ = ("_is_confirmed_without_peers", "_lacks_majority", "current")
 
     def __init__(self) -> None:
         self.current = ConfirmedMembership()
+        self._lacks_majority = False
+        self._is_confirmed_without_peers = False
 
     def on_event(self, event: ClientEvent) -> bool:
         """Apply one engine event to the membership record. Return True if the record changed."""
         match event:
             case MembershipConfirmed():
-                terms = structs.asdict(event)
+                self._is_confirmed_without_peers = False
+                terms = structs.asdict(event) | {"is_split_possible": self._lacks_majority}
                 return self._update_record(structs.replace(self.current, **terms, is_withdrawn=False, is_left_behind=False))
             case MembershipWithdrawn():
                 return self._update_record(structs.replace(self.current, until_us=0, is_withdrawn=True))
             case ViewInstalled(view, quorum):
+                self._is_confirmed_without_peers = False
                 return self._update_record(structs.replace(self._summary_with_quorum(quorum), member_count=len(view.members)))
             case QuorumChanged(quorum):
                 return self._update_record(self._summary_with_quorum(quorum))
         return False
+
+    def confirm_without_peers(self, until_us: int) -> None:
+        """Extend the lease although no member has answered. Until the next ordinary confirmation, the cluster may be split."""
+        self._is_confirmed_without_peers = True
+        self._update_record(structs.replace(self.current, until_us=until_us, is_split_possible=True))
 
     def set_manager_absent(self, *, absent: bool) -> bool:
         """Record whether the peers are being told that this node's cluster manager is gone. Return True if that is a change."""
@@ -512,7 +521,9 @@ class MembershipSummaryTracker:
         services only because of no-quorum-policy, two_node or auto_tie_breaker. Another partition may be doing the same.
         """
         is_minority = 2 * quorum.votes <= quorum.expected_votes and not quorum.is_sole
-        return structs.replace(self.current, is_quorate=quorum.quorate, is_split_possible=not quorum.quorate or is_minority)
+        self._lacks_majority = not quorum.quorate or is_minority
+        is_split_possible = self._lacks_majority or self._is_confirmed_without_peers
+        return structs.replace(self.current, is_quorate=quorum.quorate, is_split_possible=is_split_possible)
 
     def _update_record(self, record: ConfirmedMembership) -> bool:
         has_changed = record != self.current
@@ -586,6 +597,16 @@ class StepOutput:
         """
         if self._membership.on_event(event):
             self._effects.append(ToKeeper(self._membership.current))
+
+    @property
+    def confirmed_until_us(self) -> int:
+        """Return the end of the membership lease, as the keeper knows it."""
+        return self._membership.current.until_us
+
+    def confirm_without_peers(self, until_us: int) -> None:
+        """Let the keeper hold the failover IPs until `until_us`, under the same rules as in a view without peers."""
+        self._membership.confirm_without_peers(until_us)
+        self._effects.append(ToKeeper(self._membership.current))
 
     def set_manager_absent(self, *, absent: bool) -> None:
         """Tell the process that holds the failover IPs whether this node's manager is absent.

@@ -40,6 +40,7 @@ class ConfirmedMembership(Struct, frozen=True):
     - `until_us` is when this node's membership lease expires (CLOCK_MONOTONIC).
     - `is_quorate` and `member_count` describe the current view.
     - `is_split_possible` is True if the view lacks a majority of the votes, so that another partition may be acting too.
+      It is also True while a node that needs no quorum confirms itself ahead of its lone view.
     - `is_manager_absent` is True if the peers are being told that this node's manager is gone, so that they take over.
     - `peers` holds the other nodes' addresses if the nodelist has changed since the engine started, and is None otherwise.
     - `is_withdrawn` revokes all earlier confirmations of the membership immediately.

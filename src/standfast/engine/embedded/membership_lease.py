@@ -21,6 +21,10 @@ A new engine has no view yet, but the members of V keep the node in it while it 
 same as before, so the new engine extends the lease of the previous one, as long as that has not expired. But they may leave
 the node out without first waiting for a timeout. Such an extension is therefore one timeout shorter than a lease.
 
+A node that needs no quorum (two_node, no-quorum-policy=ignore) is outside this guarantee, because it confirms itself once it
+has given up its peers. Its own stalls postpone that moment, but not the end of its lease. It then confirms itself ahead of the
+view, and the keeper is told that the cluster may be split.
+
 What is not guaranteed: another view may exist before `until`, because views form within the timeout. A node that needs
 exclusive use of a resource must wait for `until`. Failover addresses do so, and ARP probes precede their takeover. Clocks
 of different hosts are never compared, and only need to run at the same rate during one lease. A node alone in its view
@@ -108,6 +112,19 @@ def extend_inherited_lease(
     if until_us - former.until_us < times.heartbeat_us:
         return None
     return structs.replace(former, until_us=until_us, lost_memberships=None)
+
+
+def is_lone_lease_due(now_us: int, until_us: int, given_up_us: int, woke_us: int, times: EngineTimeouts) -> bool:
+    """Return True if a node that needs no quorum must now confirm itself, although its silent peers are still in its view.
+
+    Its lease ends at `until_us`, and it gives up the last of those peers at `given_up_us`. It confirms itself no sooner than it
+    would have been alone without its stalls, the last of which ended at `woke_us`. A lease that has ended is not revived.
+    """
+    if not now_us < until_us <= given_up_us + times.poll_us:
+        return False
+    alone_us = until_us - times.lease_us + times.bound_us_min
+    listened_us = min(woke_us + times.listen_us, until_us - times.healthy_ack_age_us_max)
+    return now_us >= max(alone_us, listened_us)
 
 
 def latest_time_acked_by_quorum(
@@ -210,6 +227,11 @@ class StallRecovery:
     def is_waiting_for_peers(self) -> bool:
         """Return True while this node must not act because it is waiting to hear from its peers after a stall."""
         return self.until_us is not None
+
+    @property
+    def has_outlasted_timeout(self) -> bool:
+        """Return True while this node waits after a stall so long that a healthy peer has taken over."""
+        return self._stalled_us >= self._timeout_us_min
 
     def is_waiting_for(self, node: NodeId) -> bool:
         """Return True if `node` has not answered since this node resumed. Its packets may then date from during the stall."""
