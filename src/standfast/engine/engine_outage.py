@@ -52,7 +52,7 @@ class EngineOutageHandler:
         self._is_connected = False
         self._may_run_services = False
         self._terms = StepDownTerms()
-        self._heard_us = 0
+        self._last_chance_end_us: int | None = None
         self._is_hung = False
         self._is_deadline_binding = False
         self._deadline_us: int | None = None
@@ -96,12 +96,13 @@ class EngineOutageHandler:
     def on_engine_event(self, now_us: int, event: ClientEvent) -> tuple[SetTimer, ...]:
         """Record that an engine is connected. If the event installs a view, the engine's outage is over."""
         self._is_connected = True
-        self._heard_us = now_us
+        if self._last_chance_end_us is not None:
+            # A manager that is working off a backlog reads old terms, and must get the chance to read the newer ones.
+            self._last_chance_end_us = now_us + MANAGER_STALL_THRESHOLD_US
         if isinstance(event, StepDownTerms):
-            self._terms = event
+            self._terms, self._last_chance_end_us = event, None
             if event.hung_us and self._deadline_us is None:
-                self._was_extended = False
-                return (SetTimer(self._last_chance_us, Timer.ENGINE_GRACE),)
+                return (SetTimer(max(now_us, self._last_chance_us), Timer.ENGINE_GRACE),)
             if self._deadline_us is not None and event.due_us > self._deadline_us and not self.has_single_node_view:
                 self._deadline_us = event.due_us
                 return (SetTimer(max(now_us, event.due_us), Timer.ENGINE_GRACE),)
@@ -116,21 +117,21 @@ class EngineOutageHandler:
 
     @property
     def _last_chance_us(self) -> int:
-        """Return when the last part of the wait for new terms begins. That part is timed by itself.
+        """Return when the last part of the wait for new terms begins. That part is timed by itself, and any event restarts it.
 
         The whole host may have been paused until just now, so the engine gets that time while the manager is known to run.
         """
-        # A manager that is working off a backlog reads old terms, and must get the chance to read the newer ones.
-        return max(self._terms.hung_us - MANAGER_STALL_THRESHOLD_US, self._heard_us)
+        return self._terms.hung_us - MANAGER_STALL_THRESHOLD_US
 
     def _detach_from_hung_engine(self, now_us: int) -> tuple[SetTimer | DetachManager, ...]:
         if now_us < self._last_chance_us:
             return (SetTimer(self._last_chance_us, Timer.ENGINE_GRACE),)
-        if not self._was_extended:
-            self._was_extended = True
-            return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, Timer.ENGINE_GRACE),)
+        if self._last_chance_end_us is None:
+            self._last_chance_end_us = now_us + MANAGER_STALL_THRESHOLD_US
+        if now_us < self._last_chance_end_us:
+            return (SetTimer(self._last_chance_end_us, Timer.ENGINE_GRACE),)
         self._deadline_us = now_us
-        self._is_deadline_binding = self._is_hung = True
+        self._is_deadline_binding = self._is_hung = self._was_extended = True
         return (DetachManager(),)
 
     def on_timer(self, now_us: int) -> tuple[SetTimer | ToClient | DetachManager, ...]:
