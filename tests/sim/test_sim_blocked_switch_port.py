@@ -107,3 +107,11 @@ def test_host_that_was_fenced_behind_a_blocked_port_does_not_fence_back_after_it
     trace = trace_without_findings("""nodes=2 two_node=yes boots_alone=yes resources=vip+vm fencing=yes parts=management-network
         at 3s replug 1 34900 until 37900ms carrier 1 on; safety 39s""")
     assert [fencing.node for fencing in trace.entries(Seen.FENCING)] == ["n1"]
+
+
+@pytest.mark.slow
+def test_host_whose_link_has_bounced_fences_nobody_although_no_address_is_on_that_link() -> None:
+    """A container keeps a routed address on `lo`, which never goes dark."""
+    cluster = "nodes=2 two_node=yes fencing=yes delay=base first_level=fails resources=vip+app clients=0"
+    trace = trace_without_findings(f"{cluster} parts=routing-provider setup=container; at 20s replug 2 13000; safety 30s")
+    assert {each.node for each in trace.entries(Seen.FENCING)} == {"n2"}

@@ -17,7 +17,8 @@ class ServingState(Struct, frozen=True):
     """Whether this node holds a failover IP, and whether it lacks a link to the clients of one.
 
     `link_answered_us` is when a host first answered on a link to the other nodes after that link had come back, or 0.
-    `carrier_count` is the number of interfaces that have a carrier. A change tells a cut-off engine to read its links again.
+    `carrier_count` is the number of interfaces that have a carrier. The engine reads its links if it falls, or if it
+    changes while the host is cut off.
     """
 
     is_serving: bool = False

@@ -261,6 +261,8 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
         """Handle a restart of the cluster engine: the address keeper sends it the last membership that the keeper knows."""
         if self.keeper is not None:
             self._unreported = self._membership if self.is_paused else self.keeper.membership
+        else:
+            self._membership = ConfirmedMembership()  # No process is left that knows what the previous engine has confirmed.
         self._reported = None
         self._report_to_engine()
 
