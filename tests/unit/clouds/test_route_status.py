@@ -35,7 +35,7 @@ def status(holder: RouteReport, standby: RouteReport | None, routed_by: str = "h
 def findings(reply: dict) -> list:
     facts = Facts(reply)
     node = type("Node", (), {"name": "b", "kind": "member", "online": reply["is_b_online"]})
-    facts.situation = type("Situation", (), {"nodes": [node]})
+    facts.situation = type("Situation", (), {"nodes": [node], "operations": ()})
     return [*route_outages(facts), *route_faults(facts)]
 
 

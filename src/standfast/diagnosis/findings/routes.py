@@ -10,11 +10,13 @@ from standfast.base.routed_by import API_TOKEN_PARAMETER, DriverName, parse_rout
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.diagnosis.findings.facts import Facts
 from standfast.diagnosis.findings.finding import Finding, Impact
+from standfast.diagnosis.findings.under_way import has_just_started
 
 if TYPE_CHECKING:
     from standfast.base.status_reply import RouteJson, StatusReply
 
 CALLS_FAIL_ADVICE = "check the credentials, and that the node reaches the API; the cluster keeps trying"
+_WAIT_FOR_ROUTE_ADVICE = Advice("wait a moment: the holder is taking the route")
 
 
 def misrouted_addresses(status: StatusReply) -> list[RouteJson]:
@@ -26,7 +28,11 @@ def route_outages(facts: Facts) -> Iterator[Finding]:
     for route in misrouted_addresses(facts.status):
         resource, holder = route["resource"], route["holder"]
         state = f"clients do not reach {resource} on {holder}"
-        yield Finding("route.elsewhere", state, _advice(facts, route), route["text"], resource=resource, impact=Impact.OUTAGE)
+        advice = _advice(facts, route)
+        outage = Finding("route.elsewhere", state, advice, route["text"], resource=resource, impact=Impact.OUTAGE)
+        # The route is the last step of every move. It must not hide the fault that has caused the move.
+        is_moving = advice == _WAIT_FOR_ROUTE_ADVICE and has_just_started(facts, resource, holder)
+        yield outage._replace(under_way=f"{route['provider']} is moving {resource} to {holder}") if is_moving else outage
 
 
 def _advice(facts: Facts, route: RouteJson) -> Advice:
@@ -45,7 +51,7 @@ def _advice(facts: Facts, route: RouteJson) -> Advice:
     if parse_routed_by(route["routed_by"]).may_move_blocks and (rivals := _held_elsewhere(facts, route)):
         both = f"{route['resource']} and {rivals[0]['resource']}"
         return Advice(f"wait a moment; if the provider moves {both} as one, put them into one group")
-    return Advice("wait a moment: the holder is taking the route")
+    return _WAIT_FOR_ROUTE_ADVICE
 
 
 def _calls_fail_advice(route: RouteJson) -> str:

@@ -117,6 +117,10 @@ def start_that_check_awaits(facts: Facts, check: str, node: str) -> str:
     return next((f"{each.resource.partition(':')[0]} is starting on {node}" for each in starts), "")
 
 
+def has_just_started(facts: Facts, resource: str, node: str) -> bool:
+    return any((each.node, each.task) == (node, "start") for each in _recent_steps(facts, [resource], STEP_S_MAX))
+
+
 def replicas_catching_up(facts: Facts, database: str) -> str:
     """Return a clause if it is too early to say that a replica of the primitive lacks data, and otherwise ""."""
     return f"the replicas of {database} are catching up" if _recent_steps(facts, [database], CATCH_UP_S_MAX) else ""
