@@ -86,6 +86,7 @@ class ExitReason(NamedTuple):
     is_rival_a_node: bool = False  # Whether `rival_mac` belongs to a node of this cluster.
     check: str = ""  # The command or URL of the failed health check, if `codes` contains CHECK_FAILED.
     check_error: str = ""  # Why the health check failed, if `codes` contains CHECK_FAILED.
+    has_lost_carrier: bool = False  # Whether CUT_OFF began just now, with the loss of a carrier. A silence may be much older.
     paused_ms: int = 0  # The pause that has cost a node its failover IP. Only the keeper knows it, and `parse` never sets it.
 
     @property
@@ -130,18 +131,17 @@ def parse(text: str | None) -> ExitReason:
         return stray_address_reason(address)
     if rest.startswith(_ADDRESS_SUSPENDED_TEXT):
         cause = rest.removeprefix(_ADDRESS_SUSPENDED_TEXT).removeprefix(": ")
-        return ExitReason(text, (ReasonCode.SUSPENDED, *_codes_of_address_failure(cause)))
-    return ExitReason(text, _codes_of_address_failure(text))
+        return address_suspended_reason(address, _parse_address_failure(cause))._replace(text=text)
+    return _parse_address_failure(text)
 
 
 def from_message(text: str, codes: tuple[str, ...] | None) -> ExitReason:
     """Return the exit reason in a message. A later release may send unknown `codes`. Without any, read them from `text`."""
-    return parse(text) if codes is None else ExitReason(text, tuple(code for code in ReasonCode if code in codes))
-
-
-def tells_of_lost_carrier(text: str) -> bool:
-    """Return True if a stored sentence names a lost carrier. CUT_OFF also covers a link that may have been silent for long."""
-    return _NO_CARRIER_TEXT in text
+    if codes is None:
+        return parse(text)
+    known = tuple(code for code in ReasonCode if code in codes)
+    # No code tells of a lost carrier, because an older manager would refuse an answer that has a new one.
+    return ExitReason(text, known, has_lost_carrier=ReasonCode.CUT_OFF in known and parse(text).has_lost_carrier)
 
 
 def is_lack_of_copy(text: str | None) -> bool:
@@ -185,17 +185,18 @@ def _split_after_leading_address(text: str) -> tuple[str, str]:
     return "", ""
 
 
-def _codes_of_address_failure(text: str) -> tuple[ReasonCode, ...]:
-    """Return the codes of a sentence that says why a failover IP is not up."""
+def _parse_address_failure(text: str) -> ExitReason:
+    """Translate a sentence that says why a failover IP is not up."""
     if _split_after_leading_address(text)[1].startswith(_IN_USE_INFIX):
-        return (ReasonCode.IN_USE,)
+        return ExitReason(text, (ReasonCode.IN_USE,))
     if text.startswith((_NO_HOST_ANSWERS_TEXT, _WAS_CUT_OFF_TEXT)):
-        return (ReasonCode.CUT_OFF,)
+        return ExitReason(text, (ReasonCode.CUT_OFF,))
     if text.startswith("interface "):
-        _, space, state = text.removeprefix("interface ").partition(" ")
-        if (space + state).startswith((_NO_CARRIER_TEXT, _INTERFACE_DOWN_TEXT)) or space + state == _INTERFACE_GONE_TEXT:
-            return (ReasonCode.CUT_OFF,)
-    return ()
+        _, space, rest = text.removeprefix("interface ").partition(" ")
+        state = space + rest
+        if state.startswith((_NO_CARRIER_TEXT, _INTERFACE_DOWN_TEXT)) or state == _INTERFACE_GONE_TEXT:
+            return ExitReason(text, (ReasonCode.CUT_OFF,), has_lost_carrier=state.startswith(_NO_CARRIER_TEXT))
+    return ExitReason(text)
 
 
 def is_retryable_connection_failure(reason: ExitReason, rc: int) -> bool:
@@ -217,7 +218,8 @@ def address_suspended_reason(address: object, cause: ExitReason) -> ExitReason:
     It never has the code LEASE_ENDED, which is for an address that stays down.
     """
     codes = (code for code in cause.codes if code is not ReasonCode.LEASE_ENDED)
-    return ExitReason(f"{describe_suspended_address(address)}: {cause.text}", (ReasonCode.SUSPENDED, *codes))
+    text = f"{describe_suspended_address(address)}: {cause.text}"
+    return ExitReason(text, (ReasonCode.SUSPENDED, *codes), has_lost_carrier=cause.has_lost_carrier)
 
 
 def no_host_answers_reason(interface: str, neighbours: str) -> ExitReason:
@@ -249,7 +251,7 @@ def left_behind_reason(stall_s: float) -> ExitReason:
 
 def no_carrier_reason(interface: str) -> ExitReason:
     """Return the exit reason for a failover IP whose interface has no carrier."""
-    return ExitReason(f"interface {interface}{_NO_CARRIER_TEXT}", (ReasonCode.CUT_OFF,))
+    return ExitReason(f"interface {interface}{_NO_CARRIER_TEXT}", (ReasonCode.CUT_OFF,), has_lost_carrier=True)
 
 
 def interface_down_reason(interface: str) -> ExitReason:

@@ -13,7 +13,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S
 from standfast.history.history_entries import CHECKED, DARK, FAILED, HEALED, LOST, MOVED, NO_QUORUM, UNROUTED, Entry
 from standfast.history.outage_record import OutageRecord
-from standfast.history.tenures import STARTS
+from standfast.history.tenure_types import STARTS
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""

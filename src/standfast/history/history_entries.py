@@ -33,10 +33,14 @@ can have too. An `unserved` entry is made that long after the last sign of healt
 
 An `unserved` entry has `is_relapse` if a service that was restarted during a lapse has failed again before its check passed.
 
+A `served` entry has `is_unproven` if no host has answered on a returned link, and the keeper has only ceased to wait for one.
+
 A `taken` entry has `late_ms` if the cluster held back the result of an address's start for that long. The entry has the time
 at which the address came up.
 
 The report of a lost manager has `without_manager` [node]. The keepers of those members have given up their addresses.
+
+The report of a released address has `has_lost_carrier` if that was the reason.
 
 A `paused_ms` of 0 says that the lease has ended although the host was running. The report of a pause that an address has
 outlasted also has `resource` and `paused_ms`.
@@ -109,6 +113,9 @@ NO_QUORUM = "no-quorum"
 
 ADDRESS_RELEASED_REPORT_CODES = ("ip.lost", "ip.suspended")
 """The codes of the log messages which say that this node has given up a failover IP."""
+
+CONTACT_REPORT_CODES = ("links.link-up", "route.calls-work")
+"""The codes of the log messages which say that a network carries this node's traffic again."""
 
 PAUSE_REPORT_CODE = "ip.paused"
 """The code of the keeper's message which says that a failover IP has outlasted a pause of this node."""
@@ -216,6 +223,11 @@ class Entry:
     def is_about_suspended_ip(self) -> bool:
         """Return True if the entry is about a suspended failover IP, which is one that its node has removed temporarily."""
         return ReasonCode.SUSPENDED in exit_reason_in(self.facts).codes
+
+    @property
+    def is_about_lost_carrier(self) -> bool:
+        """Return True if the entry says that a failover IP was given up because its link had lost the carrier."""
+        return "has_lost_carrier" in self.facts or exit_reason_in(self.facts).has_lost_carrier
 
     def attributed_to_remote_node(self) -> Entry:
         """Return the entry as it is displayed: under the name of the Pacemaker Remote node on which the event happened.

@@ -32,6 +32,7 @@ from standfast.base.routed_by import ROUTED_BY_PARAMETER
 from standfast.history.history_entries import (
     ADDRESS_RELEASED_REPORT_CODES,
     CHECKED,
+    CONTACT_REPORT_CODES,
     FAILED,
     LOST,
     MOVED,
@@ -54,8 +55,8 @@ OPERATIONS_THAT_SHOW_RESOURCE_STATE = ("start", "stop", "promote", "demote", "mi
 CACHE_ITEMS_MAX = 1000
 """The maximum number of items in each of the observer's caches, such as those of outages and agent output."""
 REPEATED_REPORT_SUPPRESS_US = 60 * US_PER_S
-REPEATED_CARRIER_LOSS_SUPPRESS_US = 10 * US_PER_S
-"""A loss of the carrier is recorded more often, because an outage may count from it."""
+REPEATED_LINK_CHANGE_SUPPRESS_US = 10 * US_PER_S
+"""A loss of the carrier and a new contact are recorded more often, because an outage may begin or end with them."""
 TAKEOVER_AFTER_NODE_LOSS_US_MAX = 3600 * US_PER_S
 """A resource start counts as a takeover from a lost node only within this time after the loss."""
 STOP_BLAMED_ON_FAILURE_WINDOW_US = 5 * US_PER_S
@@ -80,7 +81,7 @@ RECORDED_NOTICE_CODES = (
     "ip.adopted",
     "openstack.back",
     "openstack.floating-ip-moved",
-    "route.calls-work",
+    *CONTACT_REPORT_CODES,
 )
 """The codes of the notices that are recorded in the history. Warnings and errors are always recorded."""
 MANAGER_LOST_REPORT_CODES = ("controller.manager-absent", "controller.manager-awaited")
@@ -227,7 +228,7 @@ class HistoryObserver:
     """Decides which of a manager's events become history entries. `local` is this node's name.
 
     Each method takes the monotonic time and returns the entries to store. Invariants: all state is bounded, and a repeated
-    report is recorded at most once a minute, except for a loss of the carrier or of a manager, and for a pause.
+    report is recorded at most once a minute, except for a change of a link, a loss of a manager, and a pause.
     """
 
     def __init__(self, local: str) -> None:
@@ -349,7 +350,8 @@ class HistoryObserver:
         if report.code in ADDRESS_RELEASED_REPORT_CODES:
             pattern += f" {report.where}"  # An outage counts from this entry, so that of vip2 is no repeat of vip1's.
         last_us = self._last_recorded_us.get(pattern)
-        suppress_us = REPEATED_CARRIER_LOSS_SUPPRESS_US if report.code == "ip.blip" else REPEATED_REPORT_SUPPRESS_US
+        is_link_change = report.code in ("ip.blip", *CONTACT_REPORT_CODES)
+        suppress_us = REPEATED_LINK_CHANGE_SUPPRESS_US if is_link_change else REPEATED_REPORT_SUPPRESS_US
         if last_us is not None and now_us - last_us < suppress_us and not (reason.paused_ms or without_manager):
             return ()
         store_in_bounded_cache(self._last_recorded_us, pattern, now_us)
@@ -359,6 +361,7 @@ class HistoryObserver:
             "severity": report.severity.value,
             "text": truncate_for_entry(report.as_one_line()),
             **about,
+            **({"has_lost_carrier": True} if about and reason.has_lost_carrier else {}),
             **({"without_manager": without_manager} if without_manager else {}),
         }
         return (PendingHistoryEntry("report", facts | ({"paused_ms": reason.paused_ms} if reason.has_lease_ended else {})),)

@@ -1,6 +1,6 @@
 """Decodes what the history says about each node itself: when it booted, whom it heard, and when its peers missed it.
 
-tenures.py needs these facts for a holder that could not record its own end.
+tenures.py and tenure_bounds.py need these facts for a holder that could not record its own end.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.history.history_entries import Entry, host_stopped_by_fencing
+from standfast.history.history_entries import CONTACT_REPORT_CODES, SIMULTANEOUS_EVENTS_GAP_US_MAX, Entry, host_stopped_by_fencing
 
 NEVER = 2**62
 """The time of an event that has not happened. No entry can have it."""
@@ -27,6 +27,8 @@ SAME_MOMENT_US_MAX = US_PER_S
 """The times that two nodes or daemons record for the same event differ by at most this much."""
 ROUNDING_US = 10 * US_PER_MS
 """A time that is computed from a rounded duration can seem to precede its cause by this much."""
+UNWATCHED_US_MAX = 30 * US_PER_S
+"""A manager that is silent for this long is given up by its peers, or replaced (EngineTimeouts.manager_silence_ms)."""
 
 
 class Times(list[int]):
@@ -72,6 +74,8 @@ class NodePresence:
     carrier_losses: Times = field(default_factory=Times)
     cut_offs: Times = field(default_factory=Times)
     """The times at which the node lost a peer while its own network link was down."""
+    contacts: Times = field(default_factory=Times)
+    """The times at which a silent link of the node, or its provider, answered again."""
     partings: Times = field(default_factory=Times)
     merges: Times = field(default_factory=Times)
     views: dict[int, View] = field(default_factory=dict)
@@ -80,6 +84,8 @@ class NodePresence:
 
     # The other nodes have recorded these.
     sightings: Times = field(default_factory=Times)
+    absences: Times = field(default_factory=Times)
+    """The `losses`, and the first views of managers that have started without this node."""
     fencings: Times = field(default_factory=Times)
     manager_losses: Times = field(default_factory=Times)
     late_manager_losses: dict[int, int] = field(default_factory=dict)
@@ -105,6 +111,23 @@ class NodePresence:
         """
         lost_us = self.losses.first_after(self.entries.last_until(at_us))
         return self.last_heartbeats[lost_us][0] if lost_us <= at_us else at_us
+
+    def first_missed_us(self, alive_us: int, until_us: int) -> int:
+        """Return the first of the `absences` after this node's last sign of life from `alive_us` to `until_us`, or NEVER.
+
+        What a host does after a reboot says nothing about the time before. Nor does a manager that has only just started.
+        """
+        gap_us = SIMULTANEOUS_EVENTS_GAP_US_MAX  # A node's engine joins shortly before its manager starts.
+        boot_us = min(self.reboots.first_after(alive_us), self.boots.first_after(max(alive_us, until_us - gap_us)))
+        seen_us = self.sightings.last_until(min(until_us, boot_us - gap_us))
+        alive_us = max(alive_us, seen_us, self.entries.last_until(min(until_us, boot_us - 1)))
+        if self.shutdowns.between(alive_us, alive_us):
+            return NEVER  # A shutdown either stops the resources, or leaves them running on purpose.
+        return self.absences.first_after(alive_us)
+
+    def last_watched_us(self, absent_us: int) -> int:
+        """Return until when this node's monitors surely ran, given that its manager was given up or replaced at `absent_us`."""
+        return max(self.entries.last_until(absent_us - 1), absent_us - UNWATCHED_US_MAX)
 
     def alive_at_most_until_us(self, heard_us: int) -> int:
         """Return until when this node may have run, if its last heartbeat came at `heard_us` and it has recorded no split.
@@ -148,6 +171,8 @@ def presence_of_nodes(entries: Iterable[Entry]) -> Nodes:
             node.carrier_losses.append(entry.at_us)
         elif entry.facts.get("code") == "engine.cut-off":
             node.cut_offs.append(entry.at_us)
+        elif entry.facts.get("code") in CONTACT_REPORT_CODES:
+            node.contacts.append(entry.at_us)
         elif absent := entry.names("without_manager"):
             _add_manager_losses(node, [nodes[name] for name in absent], entry.at_us)
         elif fenced := host_stopped_by_fencing(entry):
@@ -175,11 +200,14 @@ def _add_view(nodes: Nodes, entry: Entry) -> None:
         node.merges.append(at_us)
     for peer in {*members} - {entry.node}:
         nodes[peer].sightings.append(at_us)
+    for peer in () if before.members else nodes.keys() - {*members, entry.node}:
+        nodes[peer].absences.append(at_us)
     exact_ms = dict.fromkeys(left, 0) | entry.ms_by_node("silent_ms")
     for peer, longest_ms in (exact_ms | entry.ms_by_node("silent_ms_max")).items():
         if peer in members and not node.view_at(at_us - REBOOT_US_MIN).may_have(peer):
             continue  # The peer has only just joined, so this view tells nothing about when it was last heard before.
         nodes[peer].losses.append(at_us)
+        nodes[peer].absences.append(at_us)
         if not is_quorate or at_us - node.cut_offs.last_until(at_us) < SAME_MOMENT_US_MAX:
             nodes[peer].doubtful_losses.add(at_us)
         nodes[peer].last_heartbeats[at_us] = at_us - longest_ms * US_PER_MS, at_us - exact_ms.get(peer, 0) * US_PER_MS

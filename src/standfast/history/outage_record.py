@@ -13,7 +13,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
 
-from standfast.base.exit_reasons import tells_of_lost_carrier
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import (
     DARK,
@@ -31,7 +30,8 @@ from standfast.history.history_entries import (
     shows_resource_stopped,
 )
 from standfast.history.node_presence import CONSEQUENCE_US_MAX, NEVER, Nodes, presence_of_nodes
-from standfast.history.tenures import RANGE_US_MIN, STARTS, Basis, End, Tenure, TenureReader, claim_of, end_in
+from standfast.history.tenure_types import RANGE_US_MIN, STARTS, Basis, End, Tenure, claim_of
+from standfast.history.tenures import TenureReader, end_in
 
 STRANDED_CLIENTS_US_MAX = 15 * US_PER_S
 """A holder announces its address this often (agents/ip/announcement_schedule.py), which draws all clients to it."""
@@ -194,6 +194,8 @@ class _RoleRecord:
         gap = gap._replace(
             earliest_us=min(gap.earliest_us, start.at_us), latest_us=tenure.began_us if was_held_back else gap.latest_us
         )
+        if tenure.may_have_begun_earlier:
+            gap = gap._replace(latest_us=tenure.began_us, basis=gap.basis if gap.basis is Basis.BOOT else Basis.SILENT_LINK)
         if self._is_clone and gap.cause == MOVED:
             gap = gap._replace(node=start.node)  # A clone does not move. All its instances were stopped.
         if claim and (gap.earliest_us, gap.latest_us, tenure.began_us) == (claim.earliest_us, claim.latest_us, start.at_us):
@@ -238,8 +240,7 @@ class _RoleRecord:
         release = first.release
         assert release is not None
         lost_us = self._nodes[first.node].carrier_losses.last_until(release.at_us)
-        why = str(release.facts.get("reason") or release.facts.get("text"))
-        if release.at_us - lost_us > CONSEQUENCE_US_MAX and tells_of_lost_carrier(why):
+        if release.at_us - lost_us > CONSEQUENCE_US_MAX and release.is_about_lost_carrier:
             lost_us = release.at_us  # A fast cluster lets go at once, and records no loss of the carrier before that.
         has_gone_dark_since = lost_us > newer.began_us + RANGE_US_MIN
         if first.is_lapsed:

@@ -9,18 +9,16 @@ A tenure begins with an entry of its node: a start, a promotion, or the end of a
 | its peers | when it fell silent, lost its manager or was fenced | they do not know what it ran |
 
 A claim counts unless the holder's own entries contradict it. Without a claim, the holder is believed. The peers come last.
+tenure_bounds.py then makes a range of whatever no witness can vouch for.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import field
-from enum import StrEnum
+from itertools import zip_longest
 from operator import attrgetter
-from typing import NamedTuple
 
-from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON, ReasonCode
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import (
     CHECKED,
@@ -28,125 +26,29 @@ from standfast.history.history_entries import (
     FAILED,
     LOST,
     MOVED,
-    NO_MANAGER_BASIS,
-    OUTAGE_MEASUREMENT_TEXT_BY_CAUSE,
     PAUSE_REPORT_CODE,
     SIMULTANEOUS_EVENTS_GAP_US_MAX,
     UNROUTED,
-    UNSEEN_LOSS_BASIS,
     Entry,
     exit_reason_in,
     shows_resource_stopped,
 )
 from standfast.history.node_presence import CONSEQUENCE_US_MAX, NEVER, Nodes, Times
+from standfast.history.tenure_bounds import UNMANAGED_US_MAX, bounded_end, link_proven_us
+from standfast.history.tenure_types import RANGE_US_MAX, RANGE_US_MIN, STARTS, Basis, End, Tenure, claim_of
 
-RANGE_US_MIN = US_PER_S
-"""Witnesses agree if their times differ by less than this."""
-RANGE_US_MAX = 3600 * US_PER_S
-"""A holder that may have outlived a silence by more than this was probably serving. That silence does not date its end."""
 START_AFTER_BOOT_US_MAX = 600 * US_PER_S
 """A resource that starts later than this after a boot has another reason than that boot."""
 REBOOT_LOOP_US_MAX = 60 * US_PER_S
 """Losses of one host within this time are taken for one outage, unless a start lies between them."""
-UNMANAGED_US_MAX = 60 * US_PER_S
-"""The peers of a holder whose manager is away take its address over within this time."""
-LAPSE_AFTER_START_US_MAX = 2 * US_PER_S
-"""A holder that has not served since its start records that within this time."""
 LOSS_AFTER_PAUSE_US_MAX = 2 * US_PER_S
 """A holder that has lost its address because it was paused records that loss within this time after it resumes."""
 
-STARTS = ("taken", "promoted", "served")
-"""The kinds of entries that begin a tenure."""
 _SAME_FAULTS = ((CHECKED, CHECKED), (DARK, LOST))
 """The causes of a lapse and of the takeover after it that tell of one fault. The takeover's words are kept.
 
 They say how the check has failed. A node on a dark link may or may not report that link before it is lost.
 """
-
-
-class Basis(StrEnum):
-    """How an outage was measured, in the words of the fact `basis`. `node` is the old holder, and `successor` the new one."""
-
-    LAPSE = "from the last sign of health on {node} until {successor} served"
-    RELEASE = "from its end on {node} to the service on {successor}, by the clocks of both"
-    HEARTBEAT = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST]
-    UNSEEN_LOSS = UNSEEN_LOSS_BASIS
-    VIEW = "from the view without {node} to the service here"
-    NO_MANAGER = NO_MANAGER_BASIS
-    SPLIT = "from the last sign of health on {node}, which was out of contact and may have served for longer"
-    UNKNOWN_ROUTE = "for as long as {node} could not ask the provider; its route may have been there all the time"
-    KEPT = "{node} kept serving it"
-    SHARED = "both nodes had served it while they could not reach each other"
-    STRANDED = "clients of {node} may have waited for the next announcement of {successor}, which served too"
-    BOOT = "from the first start of a node that found {node} gone; no node ran when it was lost"
-
-
-class End(NamedTuple):
-    """`node` served surely until `earliest_us`, and possibly until `latest_us`."""
-
-    earliest_us: int
-    latest_us: int
-    node: str
-    cause: str = ""
-    reason: str = ""
-    basis: Basis = Basis.LAPSE
-
-    def not_before(self, at_us: int) -> End:
-        return self._replace(earliest_us=max(at_us, self.earliest_us), latest_us=max(at_us, self.latest_us))
-
-
-@dataclass(slots=True)
-class Tenure:
-    """`node` served from `began_us` until `end`. That is later than its entry `start` if the service came after the address.
-
-    `release` is the first entry in which the holder stopped serving. `successors` are the later starts that may have ended
-    the tenure: those before the release, and those with a claim about the holder.
-    """
-
-    node: str
-    start: Entry
-    began_us: int
-    end: End
-    release: Entry | None = None
-    successors: list[Entry] = field(default_factory=list)
-    route_unknown_us: int = 0
-    """When the holder became unable to check its route, or 0. The route last led to it, so it may have gone on serving."""
-    relapsed_us: int = 0
-    """When the service last failed again during the lapse that ends the tenure. It may have served before that failure."""
-    found_us: int = 0
-    """When a later manager of the holder last found the address still up. No earlier loss or takeover has ended the tenure."""
-
-    @property
-    def is_lapsed(self) -> bool:
-        """Return True if the holder ceased to serve while it still had the address."""
-        return self.release is not None and self.release.kind == "unserved"
-
-    @property
-    def has_never_served(self) -> bool:
-        lapse, reported_us = self.release, self.began_us + self.start.figure("late_ms") * US_PER_MS
-        return lapse is not None and "from_start" in lapse.facts and lapse.at_us < reported_us + LAPSE_AFTER_START_US_MAX
-
-    def overlaps(self, later: Tenure) -> bool:
-        """Return True if this tenure surely lasted beyond the beginning of a `later` one on another node."""
-        # A provider routes to the old holder until the new one takes the route, however late the old holder notices that.
-        has_lost_route = self.end.cause == UNROUTED and not self.route_unknown_us
-        until_us = self.end.latest_us if has_lost_route else self.end.earliest_us
-        return later.node != self.node and until_us > later.began_us - (later.start.at_us - later.start.started_us)
-
-    def claim_in(self, start: Entry) -> End | None:
-        """Return the claim in `start` if it is about this tenure, and not about an earlier one or another node."""
-        claim = claim_of(start)
-        return claim if claim and claim.node == self.node and claim.latest_us + RANGE_US_MIN > self.began_us else None
-
-
-def claim_of(start: Entry) -> End | None:
-    """Return when the outage before `start` began according to its own node, or None if that node has measured none."""
-    facts = start.facts
-    if not start.has_outage:
-        return None
-    earliest_us = start.at_us - round(facts["unserved_ms"] * US_PER_MS)
-    latest_us = earliest_us + round(start.uncertain_ms * US_PER_MS)
-    return End(earliest_us, latest_us, facts["from"], str(facts.get("cause")), str(facts.get("reason", "")))
 
 
 def end_in(entry: Entry, *, is_address: bool) -> End:
@@ -201,10 +103,12 @@ class TenureReader:
                 self._on_fault_or_stop(entry)
         self.tenures.sort(key=lambda tenure: tenure.began_us)
         for tenure in self.tenures:
-            end = self._with_doubtful_silence(tenure, self._end_of(tenure))
-            end = self._before_reboot(tenure, self._with_lost_manager(tenure, end))
-            end = end._replace(latest_us=max(end.latest_us, tenure.relapsed_us))
-            tenure.end = self._with_lost_carrier(tenure, end).not_before(tenure.began_us)
+            tenure.end = bounded_end(tenure, self._end_of(tenure), nodes, is_address=is_address)
+        for tenure, following in zip_longest(self.tenures, self.tenures[1:]) if is_address else ():
+            over_us = min(tenure.end.earliest_us, following.began_us if following else NEVER)
+            proven_us = min(link_proven_us(tenure, nodes[tenure.node]), over_us)
+            if proven_us > tenure.began_us + RANGE_US_MIN:
+                tenure.began_us, tenure.may_have_begun_earlier = proven_us, True
 
     # ---- which entries belong to a tenure ----
 
@@ -395,7 +299,7 @@ class TenureReader:
         ):
             return self._served_behind_split(tenure, claim, over_us)
         if release is None or tenure.release is None:
-            return self._with_earlier_reboots(tenure, claim)
+            return claim
         # An engine that resumes after a hang dates its peers' last heartbeats by that moment, when they were no members.
         sides = (successor.node, tenure.node), (tenure.node, successor.node)
         is_misdated = not all(self._nodes[node].view_at(claim.earliest_us).may_have(peer) for node, peer in sides)
@@ -411,14 +315,6 @@ class TenureReader:
         blamed = claim if release.cause == MOVED or (release.cause, claim.cause) in _SAME_FAULTS else release
         earliest_us, latest_us = min(release.earliest_us, claim.earliest_us), min(release.latest_us, claim.latest_us)
         return End(earliest_us, latest_us, claim.node, blamed.cause, blamed.reason, release.basis)
-
-    def _with_earlier_reboots(self, tenure: Tenure, claim: End) -> End:
-        """Let a host that has died right after a boot count from its first loss. It may have served briefly, unrecorded."""
-        uptime_us = claim.earliest_us - self._nodes[tenure.node].boots.last_until(claim.latest_us)
-        first = self._fell_silent(tenure, None, claim.earliest_us) if uptime_us < SIMULTANEOUS_EVENTS_GAP_US_MAX else None
-        if first and claim.cause == LOST and first.earliest_us + RANGE_US_MIN < claim.earliest_us:
-            return claim._replace(earliest_us=first.earliest_us, basis=first.basis)
-        return claim
 
     def _has_run_on(self, tenure: Tenure, heard_us: int, over_us: int) -> bool:
         """Return True if the holder was only cut off from its peers after its last heartbeat at `heard_us`."""
@@ -492,44 +388,3 @@ class TenureReader:
         recent_us = max(seen_us, start.at_us - START_AFTER_BOOT_US_MAX)
         firsts_us = (*(own[0] for own in boots), *(node.boots.first_after(recent_us) for node in self._nodes.values()))
         return End(min(firsts_us), min(own[-1] for own in boots), tenure.node, LOST, "", Basis.BOOT)
-
-    def _with_doubtful_silence(self, tenure: Tenure, end: End) -> End:
-        """Return `end` as a range if the only nodes that missed the holder's heartbeats may have been cut off themselves."""
-        if tenure.release or end.cause != LOST or end.earliest_us == NEVER:
-            return end
-        alive_us = self._nodes[tenure.node].alive_at_most_until_us(end.earliest_us)
-        return end._replace(latest_us=alive_us, basis=Basis.SPLIT) if alive_us > end.latest_us + RANGE_US_MIN else end
-
-    def _with_lost_manager(self, tenure: Tenure, end: End) -> End:
-        """Return `end`, moved back to when the peers declared the holder's manager lost, if that came first.
-
-        The holder's keeper removes the address at that moment, but without a manager the holder cannot record it.
-        """
-        holder = self._nodes[tenure.node]
-        lost_us = holder.manager_losses.first_after(max(tenure.began_us, holder.entries.last_until(end.earliest_us)))
-        # The keeper does not give up an unmanaged address. If the address long outlasted the manager, it must have been one.
-        if not self._is_address or lost_us == NEVER or not -RANGE_US_MIN < end.earliest_us - lost_us < UNMANAGED_US_MAX:
-            return end
-        if lost_us + RANGE_US_MIN < end.earliest_us:
-            end = End(lost_us, lost_us, tenure.node, LOST, MANAGER_UNRESPONSIVE_REASON, Basis.NO_MANAGER)
-        held_us = min(holder.surely_held_until_us(end.earliest_us), holder.late_manager_losses.get(lost_us, NEVER))
-        return end._replace(earliest_us=held_us, basis=Basis.LAPSE) if held_us + RANGE_US_MIN < end.earliest_us else end
-
-    def _before_reboot(self, tenure: Tenure, end: End) -> End:
-        """Return `end`, limited by the next reboot of the holder. No address outlasts that, whatever the witnesses say."""
-        holder = self._nodes[tenure.node]
-        reboot_us = holder.reboots.first_after(tenure.began_us)
-        if not self._is_address or "on" in tenure.start.facts or end.latest_us <= reboot_us:
-            return end
-        if end.earliest_us <= reboot_us:
-            return end._replace(latest_us=reboot_us)
-        alive_us = holder.entries.last_until(reboot_us - 1)
-        first_boot_us = min(node.boots.first_after(alive_us) for node in self._nodes.values())
-        return End(first_boot_us, reboot_us, tenure.node, LOST, "", Basis.BOOT)
-
-    def _with_lost_carrier(self, tenure: Tenure, end: End) -> End:
-        """Let the end of an address count from a loss of the carrier that the cluster was still riding out."""
-        lost_us = self._nodes[tenure.node].carrier_losses.last_until(end.earliest_us)
-        is_of_tenure = lost_us > tenure.began_us or end.cause == DARK  # A route can arrive at a link that is dark already.
-        is_recent = is_of_tenure and RANGE_US_MIN < end.earliest_us - lost_us < CONSEQUENCE_US_MAX
-        return end._replace(earliest_us=lost_us, basis=Basis.LAPSE) if self._is_address and is_recent else end

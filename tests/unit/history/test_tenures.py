@@ -174,7 +174,7 @@ def test_any_order_of_entries_opens_and_gives_outages_that_add_up() -> None:
 
 def test_address_ends_when_the_peers_give_up_the_manager_of_its_holder() -> None:
     absent = 20, "b", "report", {"code": "controller.manager-awaited", "without_manager": ["a"]}
-    assert last_outage(absent, (26, "b", "taken", STARTED)) == ("a", "node-lost", "6.00 s")
+    assert last_outage(absent, (26, "b", "taken", STARTED)) == ("a", "node-lost", "6.00 s to 25 s")
 
 
 def test_unmanaged_address_that_outlasts_its_manager_counts_from_the_loss_of_its_host() -> None:

@@ -206,8 +206,8 @@ class Recorder:
             case fx.ServiceLapsed():
                 store_in_bounded_cache(self._has_lapsed, event.resource, None)
                 yield from self._record(now, _lapse_draft(event), event.node)
-            case fx.ServiceResumed(lapse, unserved_us):
-                yield from self._record(now, _resumption_draft(lapse, unserved_us), lapse.node)
+            case fx.ServiceResumed(lapse):
+                yield from self._record(now, _resumption_draft(event), lapse.node)
             case OperationFinished(node, resource, "start", rc=0) if resource in self._has_lapsed:
                 if event.member != self._observer.local:  # That start has ended the outage, which the log must not count again.
                     yield from self._record(now, PendingHistoryEntry("taken", {"resource": resource}), node)
@@ -401,9 +401,10 @@ def _lapse_draft(lapse: fx.ServiceLapsed) -> PendingHistoryEntry:
     return PendingHistoryEntry("unserved", _lapse_facts(lapse) | {name: True for name, is_set in flags.items() if is_set})
 
 
-def _resumption_draft(lapse: fx.ServiceLapsed, unserved_us: int) -> PendingHistoryEntry:
-    outage = {"from": lapse.node, "unserved_ms": round(unserved_us / US_PER_MS, 1)}
-    return PendingHistoryEntry("served", _lapse_facts(lapse) | outage)
+def _resumption_draft(resumed: fx.ServiceResumed) -> PendingHistoryEntry:
+    outage = {"from": resumed.lapse.node, "unserved_ms": round(resumed.unserved_us / US_PER_MS, 1)}
+    doubt = {"is_unproven": True} if resumed.is_unproven else {}
+    return PendingHistoryEntry("served", _lapse_facts(resumed.lapse) | outage | doubt)
 
 
 def _author(event: fx.ChangeRequested | fx.CommandAccepted) -> dict[str, str]:

@@ -1,0 +1,58 @@
+"""The history counts the time in which no node can prove service as a possible outage, and doctor names a move's cause first."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim.runs.recorded_day import RecordedDay
+from tests.sim.test_sim_record import PAIR, faults_of, run_of
+
+pytestmark = pytest.mark.slow
+ROUTED = "nodes=2 two_node=yes clients=0 parts=routing-provider"
+TWO_LINKS = f"{PAIR} resources=vip parts=direct-cable"
+LONG_BLOCK = "at 8s replug 1 55000 until 63s carrier 1 on; safety 68s"
+DAYS = {
+    "port that blocks beyond the keeper's wait while the peer boots": f"{ROUTED}; at 4s stop 2 until 20s start 2; {LONG_BLOCK}",
+    "port that blocks beyond the keeper's wait on a lone node": f"{ROUTED}; at 4s stop 2; {LONG_BLOCK}",
+    "port that blocks beyond the keeper's wait beside a standby": f"{TWO_LINKS}; at 4s standby 2 2 on; {LONG_BLOCK}",
+    "port that blocks without a manager, and after the reboot": """nodes=3 resources=vip clients=1 fencing=yes addresses=1 \
+        parts=second-switch; at 5s restart-manager 1 59000; at 22s replug 1 35000 until 57s carrier 1 on; safety 62s""",
+    "dark link that the next manager finds": f"""{TWO_LINKS}
+        ; at 5s restart-manager 1 20000; at 8s carrier 1 off until 30s carrier 1 on; safety 32s""",
+    "crash that the next manager finds": f"""{PAIR} resources=vip+app
+        ; at 5s pause 1 manager until 50s resume 1; at 12s crash-service 1 app; safety 42s""",
+    "crash before the peers give the manager up": f"""{PAIR} resources=vip+app
+        ; at 5s restart-manager 1 59000; at 12s crash-service 1 app; safety 45s""",
+    "holder that dies unseen and is fenced after its return": """nodes=2 resources=vip clients=1 fencing=yes addresses=1 \
+        setup=init witness=yes; at 4s stop 2 until 10s start 2; at 8s power 1 until 35300ms start 1
+        ; at 14s power 2 until 15s start 2; safety 42s""",
+}
+
+
+@pytest.mark.parametrize("name", DAYS)
+def test_history_covers_the_whole_outage(name: str) -> None:
+    assert faults_of(DAYS[name]) == []
+
+
+@pytest.mark.parametrize(
+    "day",
+    [
+        f"{PAIR} resources=vip+app; at 5s restart-manager 1 20000; safety 30s",
+        f"{TWO_LINKS}; at 5s second-cable 1 off until 15s second-cable 1 on; safety 20s",
+    ],
+)
+def test_fault_that_leaves_the_service_alone_is_no_possible_outage(day: str) -> None:
+    run = run_of(day)
+    record = RecordedDay(run.world, run.plan)
+    run.safety()
+    assert [each for each in record.outages_of("vip") if each.end_s > 5] == []
+
+
+def test_doctor_names_the_failed_check_while_the_route_follows_the_address() -> None:
+    run = run_of(f"{ROUTED} addresses=1 resources=vip+clone+check setup=container; at 16s sick 1; safety 24s")
+    record = RecordedDay(run.world, run.plan)
+    for at_ms in range(16_000, 24_000, 200):
+        run.world.at(at_ms * 1000, record.run_doctor)
+    run.safety()
+    codes = [[code for code, _ in each.problems] for each in record.diagnoses]
+    assert {each[0] for each in codes if "route.elsewhere" in each} == {"check.failed"}
