@@ -15,6 +15,13 @@ DAYS = {
     "port that blocks beyond the keeper's wait while the peer boots": f"{ROUTED}; at 4s stop 2 until 20s start 2; {LONG_BLOCK}",
     "port that blocks beyond the keeper's wait on a lone node": f"{ROUTED}; at 4s stop 2; {LONG_BLOCK}",
     "port that blocks beyond the keeper's wait beside a standby": f"{TWO_LINKS}; at 4s standby 2 2 on; {LONG_BLOCK}",
+    "move to a node whose port blocks beyond the keeper's wait": f"{TWO_LINKS}; at 46s standby 2 2 on; {LONG_BLOCK}",
+    "takeover by a node whose port blocks beyond the keeper's wait": f"""{TWO_LINKS}
+        ; at 20s power 2 until 64s start 2; {LONG_BLOCK.replace("68s", "75s")}""",
+    "takeover behind a blocked port that has also split the pair": f"""{PAIR} resources=vip setup=init
+        ; at 8s replug 2 55000 until 63s carrier 2 on; at 20s power 1 until 66s start 1; safety 70s""",
+    "new manager that cannot ask for the route behind a blocked port": f"""{ROUTED}
+        ; at 4s stop 2; at 20s crash-manager 1 1000; {LONG_BLOCK.replace("68s", "76s")}""",
     "port that blocks without a manager, and after the reboot": """nodes=3 resources=vip clients=1 fencing=yes addresses=1 \
         parts=second-switch; at 5s restart-manager 1 59000; at 22s replug 1 35000 until 57s carrier 1 on; safety 62s""",
     "dark link that the next manager finds": f"""{TWO_LINKS}

@@ -14,6 +14,7 @@ kinds from later releases.
 | unserved | resource, address, cause, reason, uncertain_ms?, from_start?: the node has the address, but does not serve |
 | served | resource, address, from, cause, reason, unserved_ms, uncertain_ms?: it serves again |
 | found | resource: the first probe of a new manager has found the address up |
+| unanswered | interface, resources: the keeper has ceased to wait for a first answer on this returned link |
 | released | resource, on?, reason? |
 | promoted, demoted | resource, on? |
 | failed | resource, on?, operation, interval_ms, rc, reason?, output? |
@@ -32,8 +33,6 @@ Both kinds of a drill's entries may have `outage {resource, unserved_ms}`, the l
 can have too. An `unserved` entry is made that long after the last sign of health.
 
 An `unserved` entry has `is_relapse` if a service that was restarted during a lapse has failed again before its check passed.
-
-A `served` entry has `is_unproven` if no host has answered on a returned link, and the keeper has only ceased to wait for one.
 
 A `taken` entry has `late_ms` if the cluster held back the result of an address's start for that long. The entry has the time
 at which the address came up.
@@ -114,7 +113,8 @@ NO_QUORUM = "no-quorum"
 ADDRESS_RELEASED_REPORT_CODES = ("ip.lost", "ip.suspended")
 """The codes of the log messages which say that this node has given up a failover IP."""
 
-CONTACT_REPORT_CODES = ("links.link-up", "route.calls-work")
+LINK_UP_REPORT_CODE = "links.link-up"
+CONTACT_REPORT_CODES = (LINK_UP_REPORT_CODE, "route.calls-work")
 """The codes of the log messages which say that a network carries this node's traffic again."""
 
 PAUSE_REPORT_CODE = "ip.paused"

@@ -76,6 +76,13 @@ class NodePresence:
     """The times at which the node lost a peer while its own network link was down."""
     contacts: Times = field(default_factory=Times)
     """The times at which a silent link of the node, or its provider, answered again."""
+    link_faults: Times = field(default_factory=Times)
+    """The times at which a member of the node's view heard a peer only on some of its links."""
+    unanswered: dict[int, tuple[str, ...]] = field(default_factory=dict)
+    """The resources on each link that no host had answered on when the keeper ceased to wait, by that time.
+
+    They are missing if they were too many for an entry.
+    """
     partings: Times = field(default_factory=Times)
     merges: Times = field(default_factory=Times)
     views: dict[int, View] = field(default_factory=dict)
@@ -129,6 +136,20 @@ class NodePresence:
         """Return until when this node's monitors surely ran, given that its manager was given up or replaced at `absent_us`."""
         return max(self.entries.last_until(absent_us - 1), absent_us - UNWATCHED_US_MAX)
 
+    def first_contact_us(self, since_us: int, until_us: int, *, counts_merges: bool) -> int:
+        """Return the first time in this period at which a silent link of the node proved to work, or NEVER.
+
+        The engine also calls a link up when it loses the peer at its other end. And a merge may have used another link.
+        """
+        contacts = (
+            at_us
+            for at_us in self.contacts.between(since_us, until_us)
+            if not self.partings.between(at_us - SAME_MOMENT_US_MAX, at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
+        )
+        merges = self.merges.between(since_us, until_us) if counts_merges else ()
+        complete = (at_us for at_us in merges if not self.link_faults.between(at_us, at_us + CONSEQUENCE_US_MAX))
+        return min(next(contacts, NEVER), next(complete, NEVER))
+
     def alive_at_most_until_us(self, heard_us: int) -> int:
         """Return until when this node may have run, if its last heartbeat came at `heard_us` and it has recorded no split.
 
@@ -173,6 +194,11 @@ def presence_of_nodes(entries: Iterable[Entry]) -> Nodes:
             node.cut_offs.append(entry.at_us)
         elif entry.facts.get("code") in CONTACT_REPORT_CODES:
             node.contacts.append(entry.at_us)
+        elif entry.facts.get("code") == "links.link-down":
+            for member in node.view_at(entry.at_us).members:
+                nodes[member].link_faults.append(entry.at_us)
+        elif entry.kind == "unanswered":
+            node.unanswered[entry.at_us] = entry.names("resources")
         elif absent := entry.names("without_manager"):
             _add_manager_losses(node, [nodes[name] for name in absent], entry.at_us)
         elif fenced := host_stopped_by_fencing(entry):

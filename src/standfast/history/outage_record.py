@@ -18,6 +18,7 @@ from standfast.history.history_entries import (
     DARK,
     FAILED,
     HEALED,
+    LINK_UP_REPORT_CODE,
     LOST,
     MOVED,
     NO_QUORUM,
@@ -89,8 +90,12 @@ class OutageRecord:
 
 
 def _is_news(entry: Entry) -> bool:
-    """Return False for a found address, a planned lapse, and the end of any lapse. That end is shown if it ends an outage."""
-    return entry.kind not in ("found", "served") and (entry.kind, entry.facts.get("cause")) != ("unserved", MOVED)
+    """Return False for what only dates an outage, for a planned lapse, and for the end of any lapse.
+
+    That end is shown if it ends an outage.
+    """
+    is_evidence = entry.kind in ("found", "unanswered", "served") or entry.facts.get("code") == LINK_UP_REPORT_CODE
+    return not is_evidence and (entry.kind, entry.facts.get("cause")) != ("unserved", MOVED)
 
 
 def _with_cause_of_stop(entry: Entry, nodes: Nodes) -> Entry:

@@ -44,13 +44,16 @@ def bounded_end(tenure: Tenure, end: End, nodes: Nodes, *, is_address: bool) -> 
 
 def link_proven_us(tenure: Tenure, holder: NodePresence) -> int:
     """Return when the holder of an address first had an answer on a link that was silent as the tenure began, or 0."""
-    contact_us = holder.contacts.first_after(tenure.began_us)
-    if "is_unproven" in tenure.start.facts:
-        contact_us = min(contact_us, holder.merges.first_after(tenure.began_us))
-        return contact_us if contact_us - tenure.began_us < RANGE_US_MAX else 0
-    # A reboot takes the carrier away too. If a link answers only a little later, its switch port has probably blocked.
-    reboot_us = holder.reboots.last_until(tenure.began_us)
-    return contact_us if reboot_us and contact_us - reboot_us < SWITCH_PORT_SETTLING_US else 0
+    began_us, resource = tenure.began_us, tenure.start.facts.get("resource")
+    own = (at_us for at_us, resources in holder.unanswered.items() if resource in resources or not resources)
+    contact_us = NEVER
+    if silent_us := max((at_us for at_us in own if at_us < began_us + RANGE_US_MIN), default=0):
+        # The keeper of a standby reports an answer only after a damping, so that answer may be a little older.
+        contact_us = holder.first_contact_us(silent_us - CONSEQUENCE_US_MAX, silent_us + RANGE_US_MAX, counts_merges=True)
+    if not began_us < contact_us < NEVER and (reboot_us := holder.reboots.last_until(began_us)):
+        # A reboot takes the carrier away too. If a link answers only a little later, its switch port has probably blocked.
+        contact_us = holder.first_contact_us(began_us, reboot_us + SWITCH_PORT_SETTLING_US, counts_merges=False)
+    return contact_us if began_us < contact_us < NEVER else 0
 
 
 # ---- until when the holder may have served ----

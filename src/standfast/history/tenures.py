@@ -222,10 +222,10 @@ class TenureReader:
             own.release = entry
 
     def _may_have_route_again(self, own: Tenure | None, entry: Entry) -> bool:
-        """Return True if the last routed holder has its address back, and cannot ask whether the route has stayed with it."""
+        """Return True if the last routed holder could serve again, but cannot ask whether the route has stayed with it."""
         is_unconfirmed = entry.kind == "unserved" and entry.facts.get("cause") == UNROUTED and "from_start" in entry.facts
-        has_stopped = own is not None and own.release is not None and not own.is_lapsed
-        return is_unconfirmed and has_stopped and entry.node == self._routed_to
+        has_ended_otherwise = own is not None and own.release is not None and own.release.facts.get("cause") != UNROUTED
+        return is_unconfirmed and has_ended_otherwise and entry.node == self._routed_to
 
     def _was_replaced(self, tenure: Tenure, at_us: int) -> bool:
         """Return True if, well before `at_us`, the holder has booted and joined a successor that kept the address.

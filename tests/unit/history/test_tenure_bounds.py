@@ -13,7 +13,11 @@ from tests.unit.history.test_served_where import VIP, view
 from tests.unit.history.test_unheard_holders import STARTED, last_outage
 
 DARK = VIP | {"cause": "dark-link", "reason": "eth0 is silent"}
-SILENCE = (100, "a", "unserved", DARK), (135, "a", "served", DARK | {"from": "a", "unserved_ms": 35_000, "is_unproven": True})
+SILENCE = (
+    (100, "a", "unserved", DARK),
+    (135, "a", "served", DARK | {"from": "a", "unserved_ms": 35_000}),
+    (135, "a", "unanswered", {"interface": "eth0", "resources": ["vip"]}),
+)
 
 
 @pytest.mark.parametrize(("contact_s", "length"), [(160, "0 ms to 1 min 0 s"), (90_000, "35 s")])

@@ -141,14 +141,10 @@ class ServiceLapsed(Struct, frozen=True):
 
 
 class ServiceResumed(Struct, frozen=True):
-    """The node of `lapse` serves again, `unserved_us` after the last sign of health.
-
-    With `is_unproven`, no host has answered on the node's link since its carrier returned, so the switch port may still block.
-    """
+    """The node of `lapse` serves again, `unserved_us` after the last sign of health."""
 
     lapse: ServiceLapsed
     unserved_us: int
-    is_unproven: bool = False
 
 
 Observation = ClusterEvent | AdminEvent | RunAgent | AgentExited | ToKeeper | NativeOperationDone | ExitManager | AnswerFromHost

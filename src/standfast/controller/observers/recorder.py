@@ -14,6 +14,7 @@ from standfast import __version__
 from standfast.agents.ip.ip_effects import RunIpOperation
 from standfast.agents.ip.link_states import FAST_TIMEOUT_US
 from standfast.base.cluster_events import CibChanged, ClusterEvent, FencingChanged, OperationEvent, OperationFinished, ViewChanged
+from standfast.base.dark_links import DARK_LINKS_ATTRIBUTE, parse_dark_links
 from standfast.base.effects import TimerFired
 from standfast.base.exit_reasons import NO_EXIT_REASON, ReasonCode
 from standfast.base.ids import US_PER_MS
@@ -25,6 +26,7 @@ from standfast.controller.controller import Controller
 from standfast.controller.node_effects import AnswerFromHost, ExitManager, Now, ToKeeper
 from standfast.controller.observers import observer_effects as fx
 from standfast.controller.observers.service_watch import link_patience_us
+from standfast.controller.observers.silent_links import SilentLinks
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.executor.agent_metadata import printable_line
 from standfast.history.history_entries import (
@@ -105,6 +107,7 @@ class Recorder:
         self._has_lapsed: dict[str, None] = {}
         self._lost_nodes: set[str] = set()
         self._unseen_losses = UnseenLosses()
+        self._silent_links = SilentLinks()
         self._loss_times: dict[str, NodeLossTimestamps] = {}
         """The first reading after each node's last loss. The engine forgets it if either restarts before the takeover ends."""
         self._runs: dict[RunId, tuple[str, str]] = {}
@@ -164,6 +167,7 @@ class Recorder:
                 yield from self._record(now, self._view_draft(now.us, event))
             case _:
                 yield from self._follow_services(now, event)
+                yield from self._follow_links(now, event)
                 for draft in self._drafts_for(now.us, event):
                     yield from self._record(now, draft)
 
@@ -180,6 +184,8 @@ class Recorder:
             peers = {names.get(node, node) for node in view.joined} - {self._observer.local}
             silences_ms = self._unseen_losses.longest_silences_ms(now_us, sorted(peers), self._timeout_us)
             view = self._unseen_losses.on_view(view, names)
+        if view.lost:
+            self._silent_links.on_members_lost(now_us, self._timeout_us)
         self._observer.keep_loss_times(self._loss_times)
         (draft,) = self._drafts_for(now_us, view)
         return replace(draft, known={**draft.known, "silent_ms_max": silences_ms}) if silences_ms else draft
@@ -206,11 +212,22 @@ class Recorder:
             case fx.ServiceLapsed():
                 store_in_bounded_cache(self._has_lapsed, event.resource, None)
                 yield from self._record(now, _lapse_draft(event), event.node)
-            case fx.ServiceResumed(lapse):
-                yield from self._record(now, _resumption_draft(event), lapse.node)
+            case fx.ServiceResumed(lapse, unserved_us):
+                yield from self._record(now, _resumption_draft(lapse, unserved_us), lapse.node)
             case OperationFinished(node, resource, "start", rc=0) if resource in self._has_lapsed:
                 if event.member != self._observer.local:  # That start has ended the outage, which the log must not count again.
                     yield from self._record(now, PendingHistoryEntry("taken", {"resource": resource}), node)
+
+    def _follow_links(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
+        if isinstance(event, LogReport) and event.report.code == "ip.carrier-back":
+            self._silent_links.on_carrier_back(now.us, self._timeout_us)
+        elif isinstance(event, CibChanged):
+            states = (each for each in self._controller.cib.status if each.get("uname") == self._observer.local)
+            pairs = (pair for state in states for pair in state.iterfind("transient_attributes/instance_attributes/nvpair"))
+            text = next((pair.get("value", "") for pair in pairs if pair.get("name") == DARK_LINKS_ATTRIBUTE), "")
+            for link in self._silent_links.on_dark_links(now.us, parse_dark_links(text)):
+                facts = {"interface": link.interface, "resources": link.resources}
+                yield from self._record(now, PendingHistoryEntry("unanswered", facts))
 
     def _drafts_for(self, now_us: int, event: fx.ObserverEvent) -> Iterable[PendingHistoryEntry]:
         match event:
@@ -401,10 +418,9 @@ def _lapse_draft(lapse: fx.ServiceLapsed) -> PendingHistoryEntry:
     return PendingHistoryEntry("unserved", _lapse_facts(lapse) | {name: True for name, is_set in flags.items() if is_set})
 
 
-def _resumption_draft(resumed: fx.ServiceResumed) -> PendingHistoryEntry:
-    outage = {"from": resumed.lapse.node, "unserved_ms": round(resumed.unserved_us / US_PER_MS, 1)}
-    doubt = {"is_unproven": True} if resumed.is_unproven else {}
-    return PendingHistoryEntry("served", _lapse_facts(resumed.lapse) | outage | doubt)
+def _resumption_draft(lapse: fx.ServiceLapsed, unserved_us: int) -> PendingHistoryEntry:
+    outage = {"from": lapse.node, "unserved_ms": round(unserved_us / US_PER_MS, 1)}
+    return PendingHistoryEntry("served", _lapse_facts(lapse) | outage)
 
 
 def _author(event: fx.ChangeRequested | fx.CommandAccepted) -> dict[str, str]:

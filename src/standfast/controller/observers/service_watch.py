@@ -9,7 +9,7 @@ from lxml import etree
 from msgspec.structs import replace
 
 from standfast.agents.ip.link_states import FAST_TIMEOUT_US
-from standfast.base.assumptions import BLIP_US_MAX, SWITCH_PORT_SETTLING_US
+from standfast.base.assumptions import BLIP_US_MAX
 from standfast.base.cluster_events import CibChanged, OperationFinished, OperationStarted
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
@@ -27,9 +27,6 @@ PAUSE_PER_RESOURCE_US = 200
 
 BLIP_OUTAGE_US_MIN = US_PER_S
 """A shorter loss of the carrier is no outage. TCP's first retransmission covers it (RFC 6298, 2.1)."""
-
-REPORT_DELAY_US_MAX = US_PER_S
-"""What the keeper says about a link reaches the manager's log and the CIB within this time."""
 
 _CAUSE_BY_KIND = {
     LapseKind.DARK_LINK: DARK,
@@ -80,8 +77,6 @@ class ServiceWatch:
         """The routes that have arrived at this node, and that the CIB does not show yet."""
         self._carrier_loss: tuple[int, str] | None = None
         """When a link of this node last lost its carrier, and the words for that."""
-        self._carrier_back_us: int | None = None
-        """When a link of this node last got its carrier back, unless one has lost it since."""
         self._found_stopped: dict[Place, None] = {}
         """The resources that a probe has found stopped since the last look."""
         self._failed: dict[Place, int] = {}
@@ -124,25 +119,17 @@ class ServiceWatch:
             self._failed.pop(place, None)
             store_in_bounded_cache(self._started_us, place, now_us)
 
-    def _has_link_stayed_silent(self, now_us: int, node: str) -> bool:
-        """Return True if the keeper of `node` has just ceased to wait for a first answer on a returned link."""
-        if node != self._controller.identity.name or self._carrier_back_us is None:
-            return False
-        return abs(now_us - self._carrier_back_us - SWITCH_PORT_SETTLING_US) < REPORT_DELAY_US_MAX
-
     def _follow_carrier(self, now_us: int, report: Report) -> Iterator[ServiceResumed]:
         """Yield the outage of an address that has ridden out a loss of the carrier, which the CIB never shows."""
         if report.code == "ip.blip":
-            self._carrier_loss, self._carrier_back_us = (now_us, report.what), None
-        elif report.code == "ip.carrier-back":
-            self._carrier_back_us = now_us
+            self._carrier_loss = now_us, report.what
         if report.code != "ip.reachable-again" or self._carrier_loss is None:
             return
         (lost_us, reason), node = self._carrier_loss, self._controller.identity.name
         service = self._services.get(report.where)
         if service is not None and now_us - lost_us >= BLIP_OUTAGE_US_MIN and (service.resource, node) not in self._lapses:
             lapse = ServiceLapsed(service.resource, service.address, node, DARK, reason, 0, is_from_start=False)
-            yield ServiceResumed(lapse, now_us - lost_us, self._has_link_stayed_silent(now_us, node))
+            yield ServiceResumed(lapse, now_us - lost_us)
 
     def _follow_route(self, now_us: int, report: Report) -> Iterator[ServiceResumed]:
         """End a lapse when its route arrives. A change of the view can keep that news out of the CIB for seconds."""
@@ -190,8 +177,7 @@ class ServiceWatch:
                 if answer is Serving.YES:
                     self._served_since_us[place] = served_since_us.get(place, now_us)
                     if known is not None:
-                        is_unproven = known.kind is LapseKind.DARK_LINK and self._has_link_stayed_silent(now_us, node.node)
-                        yield replace(known.ended_at(now_us), is_unproven=is_unproven)
+                        yield known.ended_at(now_us)
                 elif answer is Serving.UNKNOWN and known is not None:
                     self._lapses[place] = known
                 elif answer is Serving.UNKNOWN and place in served_since_us:
