@@ -30,6 +30,8 @@ DAYS = {
         ; at 5s pause 1 manager until 50s resume 1; at 12s crash-service 1 app; safety 42s""",
     "crash before the peers give the manager up": f"""{PAIR} resources=vip+app
         ; at 5s restart-manager 1 59000; at 12s crash-service 1 app; safety 45s""",
+    "move to a node that is paused": f"""{ROUTED} resources=vip+check fencing=yes delay=base setup=container
+        ; at 10s freeze 2 until 15100ms thaw 2; at 10850ms standby 1 1 on; safety 20s""",
     "holder that dies unseen and is fenced after its return": """nodes=2 resources=vip clients=1 fencing=yes addresses=1 \
         setup=init witness=yes; at 4s stop 2 until 10s start 2; at 8s power 1 until 35300ms start 1
         ; at 14s power 2 until 15s start 2; safety 42s""",

@@ -74,6 +74,8 @@ class NodePresence:
     carrier_losses: Times = field(default_factory=Times)
     cut_offs: Times = field(default_factory=Times)
     """The times at which the node lost a peer while its own network link was down."""
+    stalls: Times = field(default_factory=Times)
+    """The times at which the node's engine has resumed after a pause or a hang."""
     contacts: Times = field(default_factory=Times)
     """The times at which a silent link of the node, or its provider, answered again."""
     link_faults: Times = field(default_factory=Times)
@@ -188,22 +190,31 @@ def presence_of_nodes(entries: Iterable[Entry]) -> Nodes:
             node.view_changes.append(entry.at_us)
         elif entry.kind == "ended":
             node.shutdowns.append(entry.at_us)
-        elif entry.facts.get("code") == "ip.blip":
-            node.carrier_losses.append(entry.at_us)
-        elif entry.facts.get("code") == "engine.cut-off":
-            node.cut_offs.append(entry.at_us)
-        elif entry.facts.get("code") in CONTACT_REPORT_CODES:
-            node.contacts.append(entry.at_us)
-        elif entry.facts.get("code") == "links.link-down":
-            for member in node.view_at(entry.at_us).members:
-                nodes[member].link_faults.append(entry.at_us)
         elif entry.kind == "unanswered":
             node.unanswered[entry.at_us] = entry.names("resources")
         elif absent := entry.names("without_manager"):
             _add_manager_losses(node, [nodes[name] for name in absent], entry.at_us)
         elif fenced := host_stopped_by_fencing(entry):
             nodes[fenced].fencings.append(entry.at_us)
+        elif entry.kind == "report":
+            _add_report(nodes, entry)
     return nodes
+
+
+def _add_report(nodes: Nodes, entry: Entry) -> None:
+    node, at_us = nodes[entry.node], entry.at_us
+    match entry.facts.get("code"):
+        case "ip.blip":
+            node.carrier_losses.append(at_us)
+        case "engine.cut-off":
+            node.cut_offs.append(at_us)
+        case "engine.stalled":
+            node.stalls.append(at_us)
+        case "links.link-down":
+            for member in node.view_at(at_us).members:
+                nodes[member].link_faults.append(at_us)
+        case code if code in CONTACT_REPORT_CODES:
+            node.contacts.append(at_us)
 
 
 def _add_manager_losses(witness: NodePresence, absent: list[NodePresence], at_us: int) -> None:

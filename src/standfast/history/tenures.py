@@ -305,7 +305,8 @@ class TenureReader:
         is_misdated = not all(self._nodes[node].view_at(claim.earliest_us).may_have(peer) for node, peer in sides)
         has_missed_failure = claim.cause == MOVED and release.cause != MOVED  # A merge makes a node forget the outages it saw.
         was_held_up = tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
-        may_be_late = is_misdated or has_missed_failure or was_held_up
+        has_read_late = self._nodes[successor.node].stalls.between(release.latest_us, claim.latest_us + RANGE_US_MIN)
+        may_be_late = is_misdated or has_missed_failure or was_held_up or has_read_late
         # A successor learns of a failure only through the cluster, so never before the holder's keeper has reported it.
         has_keeper_spoken = claim.cause == FAILED and tenure.release.kind == "report"
         if not (
