@@ -32,6 +32,8 @@ DAYS = {
         ; at 5s restart-manager 1 59000; at 12s crash-service 1 app; safety 45s""",
     "move to a node that is paused": f"""{ROUTED} resources=vip+check fencing=yes delay=base setup=container
         ; at 10s freeze 2 until 15100ms thaw 2; at 10850ms standby 1 1 on; safety 20s""",
+    "move to a node whose manager hangs": f"""{PAIR} resources=vip
+        ; at 10s pause 2 manager until 25s resume 2; at 10850ms standby 1 1 on; safety 28s""",
     "holder that dies unseen and is fenced after its return": """nodes=2 resources=vip clients=1 fencing=yes addresses=1 \
         setup=init witness=yes; at 4s stop 2 until 10s start 2; at 8s power 1 until 35300ms start 1
         ; at 14s power 2 until 15s start 2; safety 42s""",

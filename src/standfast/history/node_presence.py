@@ -74,8 +74,6 @@ class NodePresence:
     carrier_losses: Times = field(default_factory=Times)
     cut_offs: Times = field(default_factory=Times)
     """The times at which the node lost a peer while its own network link was down."""
-    stalls: Times = field(default_factory=Times)
-    """The times at which the node's engine has resumed after a pause or a hang."""
     contacts: Times = field(default_factory=Times)
     """The times at which a silent link of the node, or its provider, answered again."""
     link_faults: Times = field(default_factory=Times)
@@ -208,8 +206,6 @@ def _add_report(nodes: Nodes, entry: Entry) -> None:
             node.carrier_losses.append(at_us)
         case "engine.cut-off":
             node.cut_offs.append(at_us)
-        case "engine.stalled":
-            node.stalls.append(at_us)
         case "links.link-down":
             for member in node.view_at(at_us).members:
                 nodes[member].link_faults.append(at_us)

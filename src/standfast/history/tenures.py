@@ -305,17 +305,31 @@ class TenureReader:
         is_misdated = not all(self._nodes[node].view_at(claim.earliest_us).may_have(peer) for node, peer in sides)
         has_missed_failure = claim.cause == MOVED and release.cause != MOVED  # A merge makes a node forget the outages it saw.
         was_held_up = tenure.release.figure("paused_ms") or self.retries.between(release.latest_us, over_us)
-        has_read_late = self._nodes[successor.node].stalls.between(release.latest_us, claim.latest_us + RANGE_US_MIN)
-        may_be_late = is_misdated or has_missed_failure or was_held_up or has_read_late
+        may_be_late = is_misdated or has_missed_failure or was_held_up
         # A successor learns of a failure only through the cluster, so never before the holder's keeper has reported it.
         has_keeper_spoken = claim.cause == FAILED and tenure.release.kind == "report"
         if not (
             tenure.is_lapsed or has_keeper_spoken or (may_be_late and release.earliest_us + RANGE_US_MIN < claim.earliest_us)
         ):
-            return claim
+            return self._with_earlier_release(claim, release, successor.node)
         blamed = claim if release.cause == MOVED or (release.cause, claim.cause) in _SAME_FAULTS else release
         earliest_us, latest_us = min(release.earliest_us, claim.earliest_us), min(release.latest_us, claim.latest_us)
         return End(earliest_us, latest_us, claim.node, blamed.cause, blamed.reason, release.basis)
+
+    def _with_earlier_release(self, claim: End, release: End, successor: str) -> End:
+        """Return `claim` as a range from the holder's `release`, unless their clocks explain why that seems to be earlier.
+
+        A successor that hangs or is paused learns of an end late. The last view that both have recorded compares their clocks.
+        """
+        old, new = self._nodes[release.node], self._nodes[successor]
+        old_us, new_us = old.view_changes.last_until(release.latest_us), new.view_changes.last_until(claim.latest_us)
+        members = old.view_at(old_us).members
+        released_us = release.latest_us + max(0, new_us - old_us)
+        # No member is tolerated to lag for long. A much older release belongs to a tenure whose successors have been pruned.
+        is_late = RANGE_US_MIN < claim.earliest_us - released_us < UNMANAGED_US_MAX
+        if is_late and successor in members and members == new.view_at(new_us).members:
+            return claim._replace(earliest_us=released_us, basis=Basis.RELEASE)
+        return claim
 
     def _has_run_on(self, tenure: Tenure, heard_us: int, over_us: int) -> bool:
         """Return True if the holder was only cut off from its peers after its last heartbeat at `heard_us`."""

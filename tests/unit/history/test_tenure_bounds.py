@@ -37,6 +37,13 @@ def test_planned_move_after_a_restart_of_the_manager_is_no_range() -> None:
     assert last_outage(*restart, (501, "a", "released", VIP), (503, "b", "taken", STARTED)) == ("a", "moved", "2.00 s")
 
 
+@pytest.mark.parametrize(("ahead_s", "length"), [(0, "50 ms to 8.05 s"), (8, "50 ms")])
+def test_move_counts_from_an_earlier_release_unless_the_clocks_explain_it(ahead_s: int, length: str) -> None:
+    together = (10, "a", "view", view("a", "b")), (10 + ahead_s, "b", "view", view("a", "b"))
+    taken = 108.05, "b", "taken", VIP | {"from": "a", "cause": "moved", "unserved_ms": 50}
+    assert last_outage(*together, (100, "a", "released", VIP), taken) == ("a", "moved", length)
+
+
 @pytest.mark.parametrize("has_lost_carrier", [False, True])
 def test_lost_carrier_is_stored_as_a_fact(has_lost_carrier: bool) -> None:
     reason = (exit_reasons.no_carrier_reason if has_lost_carrier else exit_reasons.interface_down_reason)("eth0")
