@@ -77,6 +77,8 @@ class ServiceWatch:
         """The routes that have arrived at this node, and that the CIB does not show yet."""
         self._carrier_loss: tuple[int, str] | None = None
         """When a link of this node last lost its carrier, and the words for that."""
+        self._found_stopped: dict[Place, None] = {}
+        """The resources that a probe has found stopped since the last look."""
         self._failed: dict[Place, int] = {}
         """The last sign of health of each resource that has failed on a node, and has not started there since."""
 
@@ -99,7 +101,9 @@ class ServiceWatch:
             return []
         self._follow_configuration()
         self._next_look_us = now_us + self._pause_us
-        return list(self._look(now_us)) if self._services else []
+        changes = list(self._look(now_us)) if self._services else []
+        self._found_stopped.clear()
+        return changes
 
     def _on_operation_finished(self, now_us: int, event: OperationFinished) -> None:
         place = event.resource.partition(":")[0], event.node
@@ -107,6 +111,8 @@ class ServiceWatch:
             self._local_starts.pop(place[0], None)
         if is_failure(event):
             store_in_bounded_cache(self._failed, place, self._failed.get(place, now_us - event.interval_ms * US_PER_MS))
+        elif event.is_probe and event.rc == Rc.NOT_RUNNING:
+            store_in_bounded_cache(self._found_stopped, place, None)
         elif event.operation == "monitor" and event.rc != Rc.NOT_RUNNING:
             self._failed.pop(place, None)
         elif event.operation in ("start", "promote"):
@@ -204,6 +210,8 @@ class ServiceWatch:
         if lapse.kind is LapseKind.PART_STOPPED and (lapse.subject, node) in self._failed:
             cause, unnoticed_us = FAILED, now_us - self._failed[lapse.subject, node]  # Its stop has begun between two looks.
             lapse = lapse._replace(text=f"{lapse.subject} has failed")
+        elif lapse.kind is LapseKind.PART_STOPPED and (lapse.subject, node) in self._found_stopped and served_since_us:
+            cause = FAILED  # Nobody has stopped it, so it has ended while no monitor ran.
         elif lapse.kind is LapseKind.ROUTED_ELSEWHERE and served_since_us is None:
             cause = MOVED  # Every new holder reads the route before it takes it.
         elif cause == UNROUTED:
