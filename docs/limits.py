@@ -48,6 +48,7 @@ LIMITS = {
     "cluster script": format_size(run_script.SCRIPT_BYTES_MAX),
     "corosync.conf": format_size(cluster_config.COROSYNC_CONF_BYTES_MAX),
     "corosync.conf that `crm` sends to the other nodes": format_size(cluster_reload.CHANGED_FILE_BYTES_MAX),
+    "lines of corosync.conf, without comments": f"{cluster_config.SETTING_LINES_MAX:,}",
     "line of corosync.conf": format_size(cluster_config.LINE_BYTES_MAX),
     "nesting of corosync.conf": f"{cluster_config.SECTION_NESTING_MAX} sections",
     "nodes in corosync.conf": f"{NODES_MAX}",

@@ -11,6 +11,7 @@ pytestmark = pytest.mark.slow
 ROUTED = "nodes=2 two_node=yes clients=0 parts=routing-provider"
 TWO_LINKS = f"{PAIR} resources=vip parts=direct-cable"
 LONG_BLOCK = "at 8s replug 1 55000 until 63s carrier 1 on; safety 68s"
+HANG = "at 5s pause 1 manager until 25s resume 1; safety 35s"
 DAYS = {
     "port that blocks beyond the keeper's wait while the peer boots": f"{ROUTED}; at 4s stop 2 until 20s start 2; {LONG_BLOCK}",
     "port that blocks beyond the keeper's wait on a lone node": f"{ROUTED}; at 4s stop 2; {LONG_BLOCK}",
@@ -26,6 +27,10 @@ DAYS = {
         parts=second-switch; at 5s restart-manager 1 59000; at 22s replug 1 35000 until 57s carrier 1 on; safety 62s""",
     "dark link that the next manager finds": f"""{TWO_LINKS}
         ; at 5s restart-manager 1 20000; at 8s carrier 1 off until 30s carrier 1 on; safety 32s""",
+    "crash during a hang of the manager": f"{PAIR} resources=vip+app; {HANG}; at 8s crash-service 1 app",
+    "dark link during a hang of the manager": f"{TWO_LINKS}; {HANG}; at 8s carrier 1 off until 30s carrier 1 on",
+    "brief dark link during a hang of the manager": f"{TWO_LINKS}; {HANG}; at 8s carrier 1 off until 18s carrier 1 on",
+    "lease that ends during a hang of the manager": f"{TWO_LINKS}; {HANG}; at 8s wedge-keeper 1 until 20s resume 1",
     "crash that the next manager finds": f"""{PAIR} resources=vip+app
         ; at 5s pause 1 manager until 50s resume 1; at 12s crash-service 1 app; safety 42s""",
     "crash before the peers give the manager up": f"""{PAIR} resources=vip+app

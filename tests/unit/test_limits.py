@@ -188,6 +188,7 @@ CASES: dict[str, list[Callable[[], object]]] = {
     "cluster script": [lambda: crm(["script", "show", os.path.abspath(file("#" * 2 * MIB, "script.yml"))])],
     "corosync.conf": [lambda: config_check.main([endless_file()])],
     "corosync.conf that `crm` sends to the other nodes": [lambda: send_corosync_conf("#" * 600_000)],
+    "lines of corosync.conf, without comments": [lambda: check_corosync_conf("a {\n}\n" * 4000)],
     "line of corosync.conf": [lambda: check_corosync_conf(f"logging {{\nlogfile: {'a' * 600}\n}}\n")],
     "nesting of corosync.conf": [lambda: check_corosync_conf("a {\n" * 20 + "}\n" * 20)],
     "nodes in corosync.conf": [

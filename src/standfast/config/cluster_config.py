@@ -30,6 +30,8 @@ from standfast.config.corosync_timers import CorosyncTimers
 
 COROSYNC_CONF_BYTES_MAX = 1 << 20
 LINE_BYTES_MAX = 510  # Corosync reads lines into char[512], including the newline and NUL.
+SETTING_LINES_MAX = 6_000
+"""The most lines that are neither blank nor comments. 384 nodes with eight links each need about 5,000."""
 SECTION_NESTING_MAX = 8
 PARSE_ERRORS_MAX = 50
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
@@ -99,6 +101,7 @@ class _CorosyncConfParser:
         self.file = file
         self.reports: list[Report] = []
         self.error_count = 0
+        self.setting_lines = 0
         self.stack = [_OpenSection("", (0, 0))]
 
     def add_error(self, position: Place, code: str, what: str, why: str, remedy: str) -> None:
@@ -112,6 +115,7 @@ class _CorosyncConfParser:
         if not stripped or stripped.startswith("#"):
             return
 
+        self.setting_lines += 1
         place = number, text.index(stripped[0]) + 1
         if junk := _CONTROL_CHARACTER.search(text):
             place, remedy = (number, junk.end()), "is this the right file? `file` shows its type"
@@ -193,6 +197,8 @@ def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Repo
     for number, text in enumerate(lines, 1):
         if reader.error_count >= PARSE_ERRORS_MAX:
             break  # Stop at the error limit: further errors would not be shown.
+        if reader.setting_lines > SETTING_LINES_MAX:
+            break
         size = len(text) if text.isascii() else len(text.encode("utf-8", "replace"))
         if size > LINE_BYTES_MAX:
             why, remedy = f"{size} bytes, the limit is {LINE_BYTES_MAX}", "split it, or shorten the comment"
@@ -200,6 +206,10 @@ def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Repo
         else:
             reader.parse_line(number, text)
 
+    if reader.setting_lines > SETTING_LINES_MAX:
+        why = f"more than {SETTING_LINES_MAX} lines, not counting comments"
+        reader.add_error((1, 1), "too-large", "the file has too many settings", why, "is this the right file?")
+        return Section("", ()), reader.reports
     return reader.finish(len(lines)), reader.reports
 
 

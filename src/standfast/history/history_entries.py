@@ -41,6 +41,8 @@ The report of a lost manager has `without_manager` [node]. The keepers of those 
 
 The report of a released address has `has_lost_carrier` if that was the reason.
 
+An `unserved` or `failed` entry has `unwatched_ms` if its manager had been held up since that long before.
+
 A `paused_ms` of 0 says that the lease has ended although the host was running. The report of a pause that an address has
 outlasted also has `resource` and `paused_ms`.
 

@@ -139,13 +139,9 @@ class NodePresence:
     def first_contact_us(self, since_us: int, until_us: int, *, counts_merges: bool) -> int:
         """Return the first time in this period at which a silent link of the node proved to work, or NEVER.
 
-        The engine also calls a link up when it loses the peer at its other end. And a merge may have used another link.
+        A merge proves that only if no link is reported as down afterwards, because it may have used another link.
         """
-        contacts = (
-            at_us
-            for at_us in self.contacts.between(since_us, until_us)
-            if not self.partings.between(at_us - SAME_MOMENT_US_MAX, at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX)
-        )
+        contacts = iter(self.contacts.between(since_us, until_us))
         merges = self.merges.between(since_us, until_us) if counts_merges else ()
         complete = (at_us for at_us in merges if not self.link_faults.between(at_us, at_us + CONSEQUENCE_US_MAX))
         return min(next(contacts, NEVER), next(complete, NEVER))

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.exit_reasons import MANAGER_UNRESPONSIVE_REASON
-from standfast.base.ids import US_PER_S
+from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import DARK, LOST, MOVED
 from standfast.history.node_presence import CONSEQUENCE_US_MAX, NEVER, NodePresence, Nodes
 from standfast.history.tenure_types import RANGE_US_MAX, RANGE_US_MIN, STARTS, Basis, End, Tenure
@@ -111,7 +111,7 @@ def _doubt_of_host(tenure: Tenure, end: End, holder: NodePresence) -> _Doubt:
 
 
 def _doubt_of_manager(tenure: Tenure, end: End, holder: NodePresence) -> _Doubt:
-    """Return since when no monitor may have run, if the peers have given the manager up or the next one has found a fault."""
+    """Return since when no monitor may have run, if the manager was given up, or has found a fault after an absence."""
     if tenure.route_unknown_us or (tenure.release and end.cause == MOVED):
         return _NO_DOUBT
     if (lost_us := _manager_lost_us(tenure, end, holder)) != NEVER:
@@ -120,6 +120,8 @@ def _doubt_of_manager(tenure: Tenure, end: End, holder: NodePresence) -> _Doubt:
     fault = tenure.release or next((each for each in tenure.successors if each.kind not in STARTS), None)
     if fault is None or end.basis is Basis.BOOT or holder.reboots.between(tenure.began_us, fault.at_us):
         return _NO_DOUBT
+    if unwatched_ms := fault.figure("unwatched_ms"):
+        return fault.at_us - round(unwatched_ms * US_PER_MS), Basis.UNWATCHED
     boot_us = holder.boots.last_until(fault.at_us)
     is_found_at_once = boot_us > max(tenure.began_us, fault.at_us - CONSEQUENCE_US_MAX)
     return (holder.last_watched_us(boot_us), Basis.UNWATCHED) if is_found_at_once else _NO_DOUBT

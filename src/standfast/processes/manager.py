@@ -68,7 +68,7 @@ from standfast.controller.node_effects import (
     ToEngine,
     ToKeeper,
 )
-from standfast.controller.observers.observer_effects import Observation
+from standfast.controller.observers.observer_effects import HELD_UP_US_MIN, ManagerWasHeldUp, Observation
 from standfast.controller.observers.observers import Observers
 from standfast.controller.present_managers import LocalNodeIdentity
 from standfast.engine.engine_contract import (
@@ -277,6 +277,7 @@ class ManagerEventRouter:
         )
         self.openstack = openstack.OpenStackNodeMachine(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
         self.observers = Observers(self.controller, self.executor.is_using_fence_device)
+        self._stepped_us: int | None = None
         self.observations: tuple[Observation, ...] = ()
         """What has happened in the last step, for `observers`."""
 
@@ -289,7 +290,11 @@ class ManagerEventRouter:
 
     def step(self, now: Now, event: NodeInput) -> tuple[NodeEffect, ...]:
         """Handle one event and all internal events that it causes. Return the effects for the runtime."""
-        return self._keep_observations((event,) if isinstance(event, _OBSERVED_INPUTS) else (), self._handle(now, event))
+        inputs: tuple[Observation, ...] = (event,) if isinstance(event, _OBSERVED_INPUTS) else ()
+        if self._stepped_us is not None and now.us - self._stepped_us >= HELD_UP_US_MIN:
+            inputs = (ManagerWasHeldUp(self._stepped_us), *inputs)
+        self._stepped_us = now.us
+        return self._keep_observations(inputs, self._handle(now, event))
 
     def _keep_observations(self, inputs: tuple[Observation, ...], outputs: Iterable[_Output]) -> tuple[NodeEffect, ...]:
         """Set `observations` from the inputs and outputs of a step, and return the outputs that are effects for the runtime."""

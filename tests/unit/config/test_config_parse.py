@@ -421,3 +421,12 @@ def test_enabling_to_logfile_without_a_path_warns_but_is_accepted() -> None:
         note for note in parse_config(small(rest="logging {\nto_logfile: yes\n}\n")).notices if note.code == "config.logging"
     )
     assert "logging.logfile is missing: no file is written" in note.as_one_line()
+
+
+def test_largest_nodelist_is_within_the_limit_on_lines() -> None:
+    def node(number: int) -> str:
+        links = "".join(f"ring{link}_addr: 10.{link}.{number // 200}.{number % 200 + 1}\n" for link in range(8))
+        return f"# A comment.\n\nnode {{\nnodeid: {number + 1}\nname: n{number}\nquorum_votes: 1\n{links}}}\n"
+
+    text = "totem {\nversion: 2\ncluster_name: large\n}\nnodelist {\n" + "".join(map(node, range(384))) + "}\n"
+    assert len(parse_config(text).nodelist) == 384

@@ -64,6 +64,17 @@ def test_link_failure_and_recovery_are_each_logged_once() -> None:
 
 
 @pytest.mark.slow
+def test_failed_link_is_not_called_up_when_the_other_link_fails_too() -> None:
+    world = World(2, links=2)
+    for link in (1, 0):
+        for one, other in ((A, B), (B, A)):
+            world.network.cut(one, other, link)
+        world.run(30 * US_PER_S)
+    assert "links.link-down" in world.codes(A)
+    assert "links.link-up" not in world.codes(A)
+
+
+@pytest.mark.slow
 def test_flapping_link_is_logged_at_most_once_a_minute() -> None:
     world = World(2, links=2)
     for _ in range(10):

@@ -11,6 +11,7 @@ from msgspec import Struct
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.cluster_events import ClusterEvent
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.ids import US_PER_S
 from standfast.base.operations import AgentExited, NativeOperationDone, RunAgent
 from standfast.base.report import LogReport
 from standfast.cib.change_format import Operation
@@ -147,7 +148,20 @@ class ServiceResumed(Struct, frozen=True):
     unserved_us: int
 
 
-Observation = ClusterEvent | AdminEvent | RunAgent | AgentExited | ToKeeper | NativeOperationDone | ExitManager | AnswerFromHost
+class ManagerWasHeldUp(Struct, frozen=True):
+    """The manager has handled no event since `since_us`, because it or its engine has hung. So it could notice no fault."""
+
+    since_us: int
+
+
+HELD_UP_US_MIN = 4 * US_PER_S
+"""An engine confirms the membership of an idle manager several times within this time."""
+BACKLOG_US_MAX = 2 * US_PER_S
+"""A manager that was held up learns within this time of the faults that have happened meanwhile."""
+
+Observation = (
+    ClusterEvent | AdminEvent | RunAgent | AgentExited | ToKeeper | NativeOperationDone | ExitManager | AnswerFromHost
+) | ManagerWasHeldUp
 """What the observers learn of a step of the manager."""
 ObserverEvent = (
     Observation

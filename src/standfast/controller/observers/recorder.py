@@ -107,6 +107,8 @@ class Recorder:
         self._has_lapsed: dict[str, None] = {}
         self._lost_nodes: set[str] = set()
         self._unseen_losses = UnseenLosses()
+        self._held_up_us = 0, -fx.BACKLOG_US_MAX
+        """From when until when the manager was last held up."""
         self._silent_links = SilentLinks()
         self._loss_times: dict[str, NodeLossTimestamps] = {}
         """The first reading after each node's last loss. The engine forgets it if either restarts before the takeover ends."""
@@ -209,6 +211,8 @@ class Recorder:
 
     def _follow_services(self, now: Now, event: fx.ObserverEvent) -> Iterator[fx.ObserverEffect]:
         match event:
+            case fx.ManagerWasHeldUp(since_us):
+                self._held_up_us = since_us, now.us
             case fx.ServiceLapsed():
                 store_in_bounded_cache(self._has_lapsed, event.resource, None)
                 yield from self._record(now, _lapse_draft(event), event.node)
@@ -353,6 +357,9 @@ class Recorder:
     def _record(self, now: Now, draft: PendingHistoryEntry, node: str = "") -> Iterator[fx.ObserverEffect]:
         """Store and log `draft`. If another `node` stores it, it only tells the log when the outage before a takeover began."""
         node = node or self._observer.local
+        since_us, until_us = self._held_up_us
+        if draft.kind in ("unserved", "failed") and now.us - until_us < fx.BACKLOG_US_MAX:
+            draft = replace(draft, known={**draft.known, "unwatched_ms": (now.us - since_us) // US_PER_MS})
         cause = self._causes.cause_of(now.us, draft.kind, draft.known.get("resource"), draft.known.get("on", node))
         entry = _WaitingEntry(now.wall_us - draft.late_us, draft, cause, node)
         if not self._waiting and not draft.about and draft.kind != "view":

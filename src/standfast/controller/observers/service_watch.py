@@ -17,7 +17,13 @@ from standfast.base.operations import Rc
 from standfast.base.report import LogReport, Report
 from standfast.clouds.route_reconciler import HOLDER_READ_PERIOD_US
 from standfast.controller.controller import Controller
-from standfast.controller.observers.observer_effects import ObserverEvent, ServiceLapsed, ServiceResumed
+from standfast.controller.observers.observer_effects import (
+    BACKLOG_US_MAX,
+    ManagerWasHeldUp,
+    ObserverEvent,
+    ServiceLapsed,
+    ServiceResumed,
+)
 from standfast.diagnosis.served_services import Lapse, LapseKind, Service, Serving, configured_services, present_nodes
 from standfast.history.history_entries import CHECKED, DARK, FAILED, MOVED, UNROUTED
 from standfast.history.history_observer import is_failure, store_in_bounded_cache
@@ -77,6 +83,8 @@ class ServiceWatch:
         """The routes that have arrived at this node, and that the CIB does not show yet."""
         self._carrier_loss: tuple[int, str] | None = None
         """When a link of this node last lost its carrier, and the words for that."""
+        self._held_up_us = 0, -BACKLOG_US_MAX
+        """From when until when the manager was last held up. The keeper's reports of that time arrive together."""
         self._found_stopped: dict[Place, None] = {}
         """The resources that a probe has found stopped since the last look."""
         self._failed: dict[Place, int] = {}
@@ -87,6 +95,8 @@ class ServiceWatch:
             self._on_operation_finished(now_us, event)
         elif isinstance(event, OperationStarted) and (event.operation, event.node) == ("start", self._controller.identity.name):
             store_in_bounded_cache(self._local_starts, event.resource.partition(":")[0], None)
+        elif isinstance(event, ManagerWasHeldUp):
+            self._held_up_us = event.since_us, now_us
         elif isinstance(event, LogReport):
             report = event.report
             return [*self._follow_carrier(now_us, report), *self._follow_route(now_us, report), *self._follow_address(report)]
@@ -126,9 +136,12 @@ class ServiceWatch:
         if report.code != "ip.reachable-again" or self._carrier_loss is None:
             return
         (lost_us, reason), node = self._carrier_loss, self._controller.identity.name
+        since_us, until_us = self._held_up_us
+        unnoticed_us = lost_us - since_us if 0 <= lost_us - until_us < BACKLOG_US_MAX else 0
+        lost_us -= unnoticed_us
         service = self._services.get(report.where)
         if service is not None and now_us - lost_us >= BLIP_OUTAGE_US_MIN and (service.resource, node) not in self._lapses:
-            lapse = ServiceLapsed(service.resource, service.address, node, DARK, reason, 0, is_from_start=False)
+            lapse = ServiceLapsed(service.resource, service.address, node, DARK, reason, unnoticed_us, is_from_start=False)
             yield ServiceResumed(lapse, now_us - lost_us)
 
     def _follow_route(self, now_us: int, report: Report) -> Iterator[ServiceResumed]:

@@ -181,7 +181,7 @@ class NetworkFaultMonitor:
                 found.update(self._faults_of_absent_peer(now_us, node, name, listed))
             if self._links.has_duplicate_node(now_us, node):
                 found["links.twin", node, 0] = _cloned_node_report(name, self._links.health(node))
-        self._update_faults(now_us, found)
+        self._update_faults(now_us, found, listed)
         self._log_flaps(now_us, listed)
 
     def _record_flaps(self, node: NodeId, heartbeat_us: int) -> None:
@@ -202,7 +202,7 @@ class NetworkFaultMonitor:
             why = f"{name} was heard only on other links for {about} {max(outages_us) / US_PER_S:.1f} s"
             self._output.log(warning("links.link-flapped", what, why, "check that network's cables and switch"))
 
-    def _update_faults(self, now_us: int, faults: dict[NetworkFaultKey, Report]) -> None:
+    def _update_faults(self, now_us: int, faults: dict[NetworkFaultKey, Report], listed: NodelistIndex) -> None:
         """Replace the list of current network faults with `faults`.
 
         Log each fault that has lasted long enough, and each link that has recovered.
@@ -217,21 +217,24 @@ class NetworkFaultMonitor:
             ):
                 self._logged_us[key] = now_us
                 self._output.log(downgrade_if_quorum_ignored(report, ignores_quorum=self._ignores_quorum))
-        for key in self.current:
-            if key not in lasting and key in self._logged_us and key[0] == "links.link-down":
-                self._output.log(notice("links.link-up", f"link: host: {key[1]} link: {key[2]} is up"))
+        ended = (key for key in self.current if key not in lasting and key in self._logged_us)
+        for code, node, link in ended:
+            # The fault of a link also ends when the peer falls silent on all other links, or is removed.
+            if code == "links.link-down" and node in listed.peers and self._is_heard(now_us, node, link):
+                self._output.log(notice("links.link-up", f"link: host: {node} link: {link} is up"))
         self._logged_us = {
             key: told_us for key, told_us in self._logged_us.items() if now_us - told_us < FAULT_LOG_INTERVAL_US or key in lasting
         }
         self.current = lasting
 
+    def _is_heard(self, now_us: int, node: NodeId, link: int) -> bool:
+        return any(each.link == link and not _is_silent(now_us, each.last_heard_us) for each in self._links.health(node))
+
     # ---- diagnosis of a member --------------------------------------------------------------------------------------
 
     def _link_faults(self, now_us: int, node: NodeId, name: str, own_name: str) -> Iterator[tuple[NetworkFaultKey, Report]]:
         health = self._links.health(node)
-        silent = [
-            each for each in health if each.last_heard_us is None or now_us - each.last_heard_us >= LINK_SILENCE_THRESHOLD_US
-        ]
+        silent = [each for each in health if _is_silent(now_us, each.last_heard_us)]
         if len(silent) == len(health):
             # If every link to the peer is silent, the peer is down. The failure detector reports that, so it is no link fault.
             return
@@ -337,6 +340,10 @@ def _old_release_report(name: str, level: int) -> Report:
         remedy += f"; if its side still serves, {way_to_upgrade(level)}"
     why = f"it {release}, and may run services a second time"
     return error(OLD_RELEASE_FAULT_CODE, what, why, remedy)
+
+
+def _is_silent(now_us: int, last_heard_us: int | None) -> bool:
+    return last_heard_us is None or now_us - last_heard_us >= LINK_SILENCE_THRESHOLD_US
 
 
 def _address_conflict_report(address: str, mac: str) -> Report:
