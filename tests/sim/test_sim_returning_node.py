@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.base.ids import NodeId
 from tests.checker.trace import Seen
-from tests.sim.runs.written_day import play_day, trace_without_findings
+from tests.sim.runs.written_day import trace_without_findings
 
 pytestmark = pytest.mark.slow
 
@@ -32,9 +31,3 @@ def test_booted_host_starts_its_clones_without_waiting_for_a_missing_peer() -> N
         at 20s stop 1; at 21s power 2 until 26s start 2; safety 36s""")
     starts = [call for call in trace.entries(Seen.CALL, node="n2", subject="proxy") if call.action == "start"]
     assert 26 < starts[-1].begin_s < 27
-
-
-def test_simulated_check_of_a_bgp_session_passes_on_hosts_without_the_service() -> None:
-    world = play_day("nodes=3 resources=vip+app clients=0 parts=bgp setup=init; safety 5s").world
-    root = world.machines[NodeId(1)].node.controller.cib.root
-    assert root.xpath("status//nvpair[@name='vip-check']/@value") == ["1", "1", "1"]

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from standfast.agents.check.health_checks import SetNodeAttribute
+from standfast.agents.check.health_checks import CheckFailureDue, SetNodeAttribute
 from standfast.agents.database.contract import Publication
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.byte_reader import Malformed
@@ -81,7 +81,7 @@ from standfast.scheduler.settings import SettingsCache
 _AgentEvent = Result | DelayedStartsDropped | SetNodeAttribute | StartMayBeRetried | FencingJobFinished | RequestFencingApproval
 _CloudEvent = SetPermanentAttributes | GateChanged
 _RemoteNodeEvent = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
-Input = node_effects.NodeInput | _AgentEvent | _CloudEvent | _RemoteNodeEvent | Publication
+Input = node_effects.NodeInput | _AgentEvent | _CloudEvent | _RemoteNodeEvent | Publication | CheckFailureDue
 
 
 class Controller:

@@ -6,6 +6,7 @@ from itertools import groupby
 
 import msgspec
 
+from standfast.agents.check.health_checks import CheckFailureDue
 from standfast.agents.ip.ip_effects import KeeperRequest
 from standfast.base.cluster_events import ClusterEvent, OperationFinished, OperationStarted
 from standfast.base.dataclass import dataclass
@@ -60,6 +61,7 @@ Effect = (
     | ExecutorInput
     | RemoteInput
     | RemoteVerdictDue
+    | CheckFailureDue
     | KeeperRequest
     | CloudNotice
     | ListSecrets

@@ -20,7 +20,7 @@ from types import UnionType
 from typing import Any, cast
 
 from standfast.agents.check.asked_checks import AskedChecks
-from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetNodeAttribute
+from standfast.agents.check.health_checks import CheckFailureDue, CheckInput, HealthChecks, SetNodeAttribute
 from standfast.agents.database.contract import DriverAnswered, Publication
 from standfast.agents.database.databases import Databases
 from standfast.agents.ip.ip_effects import ClusterLinkState, KeeperRequest, RestartAddressAnnouncements, ServicesMayRunUntil
@@ -164,6 +164,7 @@ _INTERNAL_EFFECTS = (
     | fence.RunnerInput
     | fence.RequestFencingApproval
     | SetNodeAttribute
+    | CheckFailureDue
     | Publication
     | remote.RemoteInput
     | remote.RemoteNodeEvent

@@ -173,6 +173,13 @@ class SetNodeAttribute:
     value: str
 
 
+@dataclass(frozen=True, slots=True)
+class CheckFailureDue:
+    """Publish the verdict of the check with this attribute, which has turned bad. The other members are known to hear this node."""
+
+    attribute: str
+
+
 CheckInput = RunNativeOperation | CancelNativeOperation | CheckResult | AgentExited
 CheckEffect = RunAgent | CheckTcpService | NativeOperationDone | SetNodeAttribute
 

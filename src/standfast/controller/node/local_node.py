@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from enum import Enum, auto
 
 from standfast import __version__
-from standfast.agents.check.health_checks import SetNodeAttribute
+from standfast.agents.check.health_checks import CheckFailureDue, SetNodeAttribute
 from standfast.agents.ip.ip_effects import AddressesRevoked, LeaveAddressesUp, RunIpOperation
 from standfast.base.agent_names import REMOTE_CONNECTION_AGENT
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
@@ -179,6 +179,12 @@ class LocalNode:
                 self.remote.on_connection_event(event)
             case RemoteWatcherAsked() | RemoteVerdictDue():
                 self._remote_watchdogs.on_event(event)
+            case SetNodeAttribute(name, "0") if self._is_check_published_as_good(name):
+                self.attributes.on_health_check_result(name, "0")
+                self.orders.submit(CheckFailureDue(name))
+                self.orders.request_membership_confirmation()
+            case CheckFailureDue(name):
+                self._record_node_info_in_cib(SetNodeAttribute(name, self.attributes.latest_verdict(name)))
             case SetPermanentAttributes() | SetNodeAttribute() | node_effects.WatchdogStatus():
                 self._record_node_info_in_cib(event)
             case StartMayBeRetried(resource, reason):
@@ -187,6 +193,10 @@ class LocalNode:
                 self.terminate()
             case _:
                 raise AssertionError(f"not the controller's: {event!r}")
+
+    def _is_check_published_as_good(self, attribute: str) -> bool:
+        replica = self._replica
+        return replica.is_synced and cib_queries.transient_attribute(replica.cib.root, self.identity.id, attribute) == "1"
 
     def _is_queued_start_still_valid(self, request: OperationRequest) -> bool:
         """Return False if the cluster may have moved on while the start waited in the executor's queue.
@@ -371,6 +381,8 @@ class LocalNode:
                     self._out.add(AnswerRemoteWatcher(node, number, Verdict.UNKNOWN))
                 case FencingApproved(job):
                     self._out.add(FencingDenied(job, "the view changed before it began"))
+                case CheckFailureDue():
+                    pass  # This node's next announcement restores its verdicts.
                 case _:
                     self.remote.needs_resend = True
 

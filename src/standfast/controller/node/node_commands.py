@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from lxml.etree import _Element as Element
 
+from standfast.agents.check.health_checks import CheckFailureDue
 from standfast.base.agent_names import FAILOVER_IP, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
@@ -46,7 +47,9 @@ from standfast.remote.remote_effects import (
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.unpack.history_entries import ResourceHistory, read_history
 
-LocalCommand = OperationRequest | RequestRemoteOperation | FencingApproved | RemoteVerdictDue | ReleaseRemoteWatcher
+LocalCommand = (
+    OperationRequest | RequestRemoteOperation | FencingApproved | RemoteVerdictDue | ReleaseRemoteWatcher | CheckFailureDue
+)
 
 
 @dataclass(slots=True)
@@ -75,6 +78,9 @@ class StaleCommandGuard:
     This costs one round trip for each start, each operation on a remote node, and each fencing action. Failover IPs wait too,
     although the keeper probes for the address first: on an overcommitted host, probe replies can arrive too late. If the view
     ends or this manager is declared absent, the waiting commands are dropped and the coordinator replans.
+
+    The failure of a health check waits in the same way. A blip can be its cause, and the node that sequences the messages would
+    otherwise stop the service at once, for a move to a node that does not hear it.
 
     Invariants (`check`): commands for the same target keep their order, so a command behind a waiting one waits too. A harmless
     command waits for no other reason. Every waiting command has its confirmation message sent by the end of the step.
@@ -184,7 +190,7 @@ def _is_harmful_if_stale(command: LocalCommand) -> bool:
 
 
 def _command_target(command: LocalCommand) -> tuple[str, str]:
-    """Return what the command acts on, as (kind, name): a resource, a remote node, its watcher or a fencing job.
+    """Return what the command acts on, as (kind, name): a resource, a remote node, its watcher, a fencing job or a check.
 
     Commands with the same result are executed in the order in which they arrived.
     """
@@ -199,6 +205,8 @@ def _command_target(command: LocalCommand) -> tuple[str, str]:
             return "node", node
         case FencingApproved(job):
             return "fencing", job
+        case CheckFailureDue(attribute):
+            return "check", attribute
 
 
 @dataclass(frozen=True, slots=True)

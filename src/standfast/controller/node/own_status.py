@@ -249,6 +249,9 @@ class OwnAttributeBackup:
         if self._reported is not None:
             self._reported[name] = verdict
 
+    def latest_verdict(self, name: str) -> str:
+        return self._check_results.get(name, "")
+
     def on_local_cib_change_applied(self, root: Element) -> None:
         """Update the backups of this node's attributes from the CIB `root`. Call this after each CIB change by this node."""
         if self._reported is not None:
