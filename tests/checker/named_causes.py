@@ -69,9 +69,15 @@ def wrong_cause(facts: Facts, diagnosis: Diagnosis) -> str:
     # A finding about a route names the other node as its provider does, and the lack of quorum may name no node.
     needs_name = not code.startswith(("route.", "quorum.none"))
     named = [fault for fault in injected if not needs_name or re.search(rf"\b{fault.node}\b", sentence)]
+    if code == "service.unknown" and any(_is_in_maintenance(facts, diagnosis, fault) for fault in named):
+        code = "node.offline"  # The sentence says that, and adds why nothing is taken over.
     if not any(code.startswith(CODES_BY_FAULT[fault.kind]) for fault in named):
         return f"{said} begins with {code} ({sentence}), although {truth}"
     return ""
+
+
+def _is_in_maintenance(facts: Facts, diagnosis: Diagnosis, fault: Entry) -> bool:
+    return any(diagnosis.at_s in facts.maybe(f"maintenance {owner}", diagnosis.node) for owner in ("cluster", fault.node))
 
 
 def _has_had(facts: Facts, diagnosis: Diagnosis, node: str, faults: tuple[Fault, ...]) -> bool:

@@ -322,6 +322,16 @@ def test_wrong_first_cause_is_found(problems: tuple, fault: str) -> None:
     assert bool(found) == bool(fault)
 
 
+@pytest.mark.parametrize(("maintained", "is_true"), [("n1", True), ("cluster", True), ("n2", False)])
+def test_doctor_may_blame_the_maintenance_of_a_lost_node_only_if_there_is_one(maintained: str, *, is_true: bool) -> None:
+    """From seed 31200180."""
+    facts = facts_with(
+        Entry(Seen.COMMAND, 5, 5, "n1", f"maintenance {maintained}", "on", 0), Entry(Fault.POWER_OFF, 60, 90, "n1")
+    )
+    problem = "service.unknown", "n1 is offline, and nothing fails over during maintenance, so vip may be down"
+    assert (wrong_cause(facts, Diagnosis(70, "n2", (problem,))) == "") == is_true
+
+
 def test_shutdown_of_another_node_is_a_second_incident() -> None:
     diagnosis = Diagnosis(30, "n2", (("service.unserved", "app is not running on n2"),))
     lost = Entry(Fault.POWER_OFF, 20, 50, "n1")
