@@ -175,7 +175,7 @@ class SetNodeAttribute:
 
 @dataclass(frozen=True, slots=True)
 class CheckFailureDue:
-    """Publish the verdict of the check with this attribute, which has turned bad. The other members are known to hear this node."""
+    """Publish a check's verdict that has turned bad, now that the other members are known to hear this node."""
 
     attribute: str
 

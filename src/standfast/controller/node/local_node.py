@@ -179,24 +179,14 @@ class LocalNode:
                 self.remote.on_connection_event(event)
             case RemoteWatcherAsked() | RemoteVerdictDue():
                 self._remote_watchdogs.on_event(event)
-            case SetNodeAttribute(name, "0") if self._is_check_published_as_good(name):
-                self.attributes.on_health_check_result(name, "0")
-                self.orders.submit(CheckFailureDue(name))
-                self.orders.request_membership_confirmation()
-            case CheckFailureDue(name):
-                self._record_node_info_in_cib(SetNodeAttribute(name, self.attributes.latest_verdict(name)))
-            case SetPermanentAttributes() | SetNodeAttribute() | node_effects.WatchdogStatus():
-                self._record_node_info_in_cib(event)
+            case SetPermanentAttributes() | SetNodeAttribute() | CheckFailureDue() | node_effects.WatchdogStatus():
+                self._on_node_info(event)
             case StartMayBeRetried(resource, reason):
                 self._forget_failed_start(resource, reason)
             case node_effects.TerminationRequested():
                 self.terminate()
             case _:
                 raise AssertionError(f"not the controller's: {event!r}")
-
-    def _is_check_published_as_good(self, attribute: str) -> bool:
-        replica = self._replica
-        return replica.is_synced and cib_queries.transient_attribute(replica.cib.root, self.identity.id, attribute) == "1"
 
     def _is_queued_start_still_valid(self, request: OperationRequest) -> bool:
         """Return False if the cluster may have moved on while the start waited in the executor's queue.
@@ -233,6 +223,24 @@ class LocalNode:
                 and node_commands.can_delay_reporting_result(result)
             )
             self._out.propose(report.operations, event=report.operation_ended, expected=True, may_wait=may_wait)
+
+    def _on_node_info(
+        self, event: SetPermanentAttributes | SetNodeAttribute | CheckFailureDue | node_effects.WatchdogStatus
+    ) -> None:
+        """Record a fact about this node. A check's failure first waits until the other members hear the node (`orders`)."""
+        match event:
+            case SetNodeAttribute(name, "0") if self._is_check_published_as_good(name):
+                self.attributes.on_health_check_result(name, "0")
+                self.orders.submit(CheckFailureDue(name))
+                self.orders.request_membership_confirmation()
+            case CheckFailureDue(name):
+                self._record_node_info_in_cib(SetNodeAttribute(name, self.attributes.latest_verdict(name)))
+            case _:
+                self._record_node_info_in_cib(event)
+
+    def _is_check_published_as_good(self, attribute: str) -> bool:
+        replica = self._replica
+        return replica.is_synced and cib_queries.transient_attribute(replica.cib.root, self.identity.id, attribute) == "1"
 
     def _record_node_info_in_cib(self, event: SetPermanentAttributes | SetNodeAttribute | node_effects.WatchdogStatus) -> None:
         """Record a fact about this node in the CIB: its identity in a cloud, a health check result, or its watchdog state."""
