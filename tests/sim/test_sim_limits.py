@@ -351,6 +351,9 @@ class ThreeOfMany(Listing):
 ENGINE_INPUTS = {
     "corosync.conf": partial(corosync_conf, size_bytes=cluster_config.COROSYNC_CONF_BYTES_MAX),
     "corosync.conf that `crm` sends to the other nodes": partial(corosync_conf, size_bytes=CHANGED_FILE_BYTES_MAX),
+    "lines of corosync.conf, without comments": partial(
+        corosync_conf, "a {\n}\n" * ((cluster_config.SETTING_LINES_MAX - corosync_conf().count("\n") - 1) // 2)
+    ),
     "line of corosync.conf": partial(corosync_conf, f"logging {{\nlogfile: /{'a' * (cluster_config.LINE_BYTES_MAX - 10)}\n}}\n"),
     "nesting of corosync.conf": partial(
         corosync_conf, "a {\n" * cluster_config.SECTION_NESTING_MAX + "}\n" * cluster_config.SECTION_NESTING_MAX
