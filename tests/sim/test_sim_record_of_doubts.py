@@ -35,6 +35,8 @@ DAYS = {
         ; at 5s pause 1 manager until 50s resume 1; at 12s crash-service 1 app; safety 42s""",
     "crash before the peers give the manager up": f"""{PAIR} resources=vip+app
         ; at 5s restart-manager 1 59000; at 12s crash-service 1 app; safety 45s""",
+    "routed address that is back before the cluster has heard of its suspension": f"""{ROUTED} resources=vip+svc
+        ; at 4s standby 1 1 on; at 8s freeze 2 until 25s thaw 2; at 8s freeze 1 until 26300ms thaw 1; safety 60s""",
     "move to a node that is paused": f"""{ROUTED} resources=vip+check fencing=yes delay=base setup=container
         ; at 10s freeze 2 until 15100ms thaw 2; at 10850ms standby 1 1 on; safety 20s""",
     "move to a node whose manager hangs": f"""{PAIR} resources=vip

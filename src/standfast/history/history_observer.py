@@ -309,7 +309,7 @@ class HistoryObserver:
                 self._decided_us = now_us
             case OperationStarted():
                 self._on_action_started(now_us, event, service)
-            case OperationFinished():
+            case OperationFinished() if not self._tells_of_ended_suspension(event):
                 has_ended_here = self._is_local_event(event) and (event.operation == "stop" or is_failure(event))
                 unrouted = self._stop_awaiting_route(now_us, event.resource) if has_ended_here else ()
                 entries = self._on_action_ended(now_us, event, service)
@@ -558,6 +558,13 @@ class HistoryObserver:
         return any(
             other != node and other in self._members for other in {*resource_facts.active_on} - {*resource_facts.unmanaged_on}
         )
+
+    def _tells_of_ended_suspension(self, event: OperationFinished) -> bool:
+        """Return True for a late report of a suspension whose end the keeper has told of, and whose outage is on record."""
+        resource = event.resource
+        is_own_monitor = event.operation == "monitor" and event.node == self.local
+        is_back = resource in self._up_since_us and resource not in self._outages and resource not in self._suspended
+        return is_own_monitor and ReasonCode.SUSPENDED in event.reason.codes and is_back
 
     def _is_local_event(self, event: OperationEvent) -> bool:
         """Return True if the event happened on this node, or on a Pacemaker Remote node whose connection runs on this node."""
