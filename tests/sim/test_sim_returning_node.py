@@ -31,3 +31,15 @@ def test_booted_host_starts_its_clones_without_waiting_for_a_missing_peer() -> N
         at 20s stop 1; at 21s power 2 until 26s start 2; safety 36s""")
     starts = [call for call in trace.entries(Seen.CALL, node="n2", subject="proxy") if call.action == "start"]
     assert 26 < starts[-1].begin_s < 27
+
+
+def test_node_that_restarts_in_a_blip_waits_for_a_long_token_before_it_takes_the_address() -> None:
+    trace = trace_without_findings("""nodes=3 policy=ignore token_ms=10000 clients=1
+        at 6s cast vip; at 6s isolate B until 12s rejoin B; at 7s kill B until 7300ms start B; safety 20s""")
+    assert len(trace.entries(Seen.ADDRESS)) == 1
+
+
+@pytest.mark.parametrize(("token", "earliest_s", "latest_s"), [("", 7, 8), ("token_ms=10000", 17, 19.5)])
+def test_node_that_boots_alone_takes_the_address_after_one_timeout(token: str, earliest_s: float, latest_s: float) -> None:
+    trace = trace_without_findings(f"nodes=3 policy=ignore {token} clients=1; at 6s power 1 2 3; at 7s start 2; safety 22s")
+    assert earliest_s < trace.entries(Seen.ADDRESS)[-1].begin_s < latest_s

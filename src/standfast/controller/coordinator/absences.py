@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from lxml.etree import _Element as Element
 
+from standfast.agents.ip.link_states import FAST_TIMEOUT_US
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.cib.address_lookup import resources_running_on
 from standfast.cib.booted_alone import has_booted_alone
@@ -156,12 +157,16 @@ def _as_unseen(root: Element, managers: PresentManagers, lost: Absence) -> Absen
     until_us = since_us + managers.settings.duration_ms("dc-deadtime") * US_PER_MS
     unseen = lost._replace(standing=Standing.UNSEEN, since_us=since_us, fenceable_us=max(lost.fenceable_us, until_us))
     has_majority = managers.quorum is not None and managers.quorum.quorate and not managers.has_two_node_quorum
-    if has_majority or not (managers.settings.stake or managers.settings.has_routed_address):
+    # A long `token` asks for patience too. In a fast cluster, the engine has waited one timeout before its first view.
+    is_patient = managers.settings.stake is not None or managers.timeout_us > FAST_TIMEOUT_US
+    if has_majority or not (is_patient or managers.settings.has_routed_address):
         return unseen
     heard_us = min(until_us, since_us + managers.timeout_us)
-    if managers.settings.stake is None:
-        return unseen._replace(heard_us=heard_us, is_left_to_probes=True, reported_us=heard_us)
-    return unseen._replace(heard_us=heard_us, is_left_to_probes=serves_without_peer(root, managers), reported_us=until_us)
+    return unseen._replace(
+        heard_us=heard_us,
+        is_left_to_probes=not is_patient or serves_without_peer(root, managers),
+        reported_us=heard_us if managers.settings.stake is None else until_us,
+    )
 
 
 def is_alone_since_boot(root: Element, managers: PresentManagers) -> bool:
