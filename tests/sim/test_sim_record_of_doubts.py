@@ -37,6 +37,9 @@ DAYS = {
         ; at 5s restart-manager 1 59000; at 12s crash-service 1 app; safety 45s""",
     "routed address that is back before the cluster has heard of its suspension": f"""{ROUTED} resources=vip+svc
         ; at 4s standby 1 1 on; at 8s freeze 2 until 25s thaw 2; at 8s freeze 1 until 26300ms thaw 1; safety 60s""",
+    "holder that outlasts a split, and much later reboots behind a blocked port": f"""{PAIR} setup=init
+        ; at 4s stop 2 until 7s start 2; at 6s cut 1 2 until 15s mend 1 2
+        ; at 40s power 1 until 40350ms start 1; at 40400ms replug 1 9000; safety 55s""",
     "move to a node that is paused": f"""{ROUTED} resources=vip+check fencing=yes delay=base setup=container
         ; at 10s freeze 2 until 15100ms thaw 2; at 10850ms standby 1 1 on; safety 20s""",
     "move to a node whose manager hangs": f"""{PAIR} resources=vip

@@ -275,9 +275,8 @@ class TenureReader:
             return not is_only_copy and holder.boots.first_after(tenure.began_us) > at_us
         if holder.view_at(at_us).may_have(start.node) and holder.view_at(near_us).may_have(start.node):
             return False  # The holder has not noticed the split, so it was dead or paused.
-        if tenure.release:
-            if holder.boots.between(max(at_us, tenure.release.at_us - RANGE_US_MIN), tenure.release.at_us):
-                return False  # A fault that a manager records at its start may be much older than that entry.
+        # A fault that a manager records at its start may be much older than that entry, so it proves nothing here.
+        if tenure.release and not holder.boots.between(max(at_us, tenure.release.at_us - RANGE_US_MIN), tenure.release.at_us):
             # A stop just after a takeover belongs to it, unless the successor's claim shows that it knew nothing of this holder.
             return tenure.release.at_us > (at_us if tenure.is_lapsed or (claim and claim.node != tenure.node) else near_us)
         parted_us = max(tenure.began_us, holder.partings.last_until(near_us))
