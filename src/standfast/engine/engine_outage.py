@@ -117,7 +117,7 @@ class EngineOutageHandler:
 
     @property
     def _last_chance_us(self) -> int:
-        """Return when the last part of the wait for new terms begins. That part is timed by itself, and any event restarts it.
+        """Return when an engine that has sent no new terms gets a last short wait, which any event from it restarts.
 
         The whole host may have been paused until just now, so the engine gets that time while the manager is known to run.
         """

@@ -79,7 +79,7 @@ class NodePresence:
     link_faults: Times = field(default_factory=Times)
     """The times at which a member of the node's view heard a peer only on some of its links."""
     unanswered: dict[int, tuple[str, ...]] = field(default_factory=dict)
-    """The resources on each link that no host had answered on when the keeper ceased to wait, by that time.
+    """Maps each time at which the keeper gave up waiting for an answer on a link to the resources on that link.
 
     They are missing if they were too many for an entry.
     """
@@ -92,7 +92,7 @@ class NodePresence:
     # The other nodes have recorded these.
     sightings: Times = field(default_factory=Times)
     absences: Times = field(default_factory=Times)
-    """The `losses`, and the first views of managers that have started without this node."""
+    """The times at which a peer lost this node, or started and found it missing."""
     fencings: Times = field(default_factory=Times)
     manager_losses: Times = field(default_factory=Times)
     late_manager_losses: dict[int, int] = field(default_factory=dict)

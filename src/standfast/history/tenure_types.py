@@ -82,7 +82,7 @@ class Tenure:
     found_us: int = 0
     """When a later manager of the holder last found the address still up. No earlier loss or takeover has ended the tenure."""
     may_have_begun_earlier: bool = False
-    """True if `began_us` is only the first proof that the holder's link carried traffic."""
+    """True if the address came up on a silent link. `began_us` is then the first answer, and service may be older."""
 
     @property
     def is_lapsed(self) -> bool:

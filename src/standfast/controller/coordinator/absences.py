@@ -178,7 +178,7 @@ def is_alone_since_boot(root: Element, managers: PresentManagers) -> bool:
     # A CIB may never have met the peer, as on a container's empty volume. During a join, this host has quorum.
     is_peer_unseen = any(_is_unseen(root, managers, peer) for peer in peers) if peers else not quorum.quorate
     # An engine that was away for long waits for all nodes as after a boot, although its manager has met the peer. That peer has
-    # probably taken over meanwhile, so only an address for which probes would find it may start.
+    # probably taken over meanwhile. ARP probes would find it, unless an address is routed, in which case nothing may start.
     is_routed = managers.settings.has_routed_address or managers.settings.addresses_moved_by_agents
     return is_peer_unseen or has_booted_alone(root) or not (quorum.quorate or is_routed)
 

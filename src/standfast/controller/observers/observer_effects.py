@@ -155,9 +155,9 @@ class ManagerWasHeldUp(Struct, frozen=True):
 
 
 HELD_UP_US_MIN = 4 * US_PER_S
-"""An engine confirms the membership of an idle manager several times within this time."""
+"""A gap of this length between two events counts as a hang. Even an idle manager hears from its engine more often."""
 BACKLOG_US_MAX = 2 * US_PER_S
-"""A manager that was held up learns within this time of the faults that have happened meanwhile."""
+"""After a hang, a manager needs at most this long to learn of the faults that have happened during it."""
 
 Observation = (
     ClusterEvent | AdminEvent | RunAgent | AgentExited | ToKeeper | NativeOperationDone | ExitManager | AnswerFromHost

@@ -108,7 +108,7 @@ class Recorder:
         self._lost_nodes: set[str] = set()
         self._unseen_losses = UnseenLosses()
         self._held_up_us = 0, -fx.BACKLOG_US_MAX
-        """From when until when the manager was last held up."""
+        """The beginning and the end of the manager's last hang."""
         self._silent_links = SilentLinks()
         self._loss_times: dict[str, NodeLossTimestamps] = {}
         """The first reading after each node's last loss. The engine forgets it if either restarts before the takeover ends."""

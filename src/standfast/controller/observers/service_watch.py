@@ -84,7 +84,7 @@ class ServiceWatch:
         self._carrier_loss: tuple[int, str] | None = None
         """When a link of this node last lost its carrier, and the words for that."""
         self._held_up_us = 0, -BACKLOG_US_MAX
-        """From when until when the manager was last held up. The keeper's reports of that time arrive together."""
+        """The beginning and the end of the manager's last hang. The keeper's reports from that time arrive at its end."""
         self._found_stopped: dict[Place, None] = {}
         """The resources that a probe has found stopped since the last look."""
         self._failed: dict[Place, int] = {}

@@ -1,6 +1,7 @@
-"""Notices when the keeper ceases to wait for a first answer on a returned link of this node (agents/ip/link_states.py).
+"""Notices when a link has its carrier back, but no host has answered on it for as long as the keeper waits for that.
 
-The link then counts as working, although its switch port may still block. The history must not take that for service.
+The keeper then counts the link as working (agents/ip/link_states.py), although its switch port may still block. The history
+must not take that for service.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ class SilentLinks:
     def __init__(self) -> None:
         self._silences: dict[str, _Silence] = {}
         self._unreported_since_us = self._reported_by_us = 0
-        """A silence that shows in the CIB before the second time has begun at the first."""
+        """The CIB can show a silent link late. If it shows one before `_reported_by_us`, date it `_unreported_since_us`."""
 
     def on_carrier_back(self, now_us: int, timeout_us: int) -> None:
-        """Note when a silence may begin. The keeper says so only on a holder, where it damps its report of the link."""
+        """Note that a link may be silent from now on. The holder of an address reports that only one timeout later."""
         self._unreported_since_us, self._reported_by_us = now_us, now_us + timeout_us + REPORT_DELAY_US_MAX
 
     def on_members_lost(self, now_us: int, timeout_us: int) -> None:
@@ -38,7 +39,7 @@ class SilentLinks:
             self._unreported_since_us, self._reported_by_us = now_us - timeout_us, now_us + REPORT_DELAY_US_MAX
 
     def on_dark_links(self, now_us: int, links: DarkLinks) -> list[DarkLink]:
-        """Return the links that have just ceased to be dark, after a silence that has lasted for the keeper's whole wait."""
+        """Return the links that the keeper now counts as working only because its wait for an answer has run out."""
         since_us = self._unreported_since_us if now_us < self._reported_by_us else now_us
         before, dark = self._silences, {link.interface for link in links}
         self._silences = {
